@@ -1,5 +1,5 @@
 //! Reads the memory limit of this process's control group, such as a container's limit on Linux.
-#![allow(clippy::disallowed_methods, reason = "these files are the system's answers, on no disk")]
+#![allow(clippy::disallowed_methods, reason = "the files in /proc and /sys are on no disk")]
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,8 @@ pub(crate) fn memory_limit() -> Option<u64> {
 /// the host. The search reaches that root too.
 fn lowest_limit(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let version_1 = groups.lines().find_map(|line| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (_hierarchy, rest) = line.split_once(':')?;
+        let (controllers, group) = rest.split_once(':')?;
         controllers.split(',').any(|name| name == "memory").then_some(group)
     });
     let (mount, name, group) = match version_1 {
@@ -31,6 +32,7 @@ fn lowest_limit(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<
             ("/sys/fs/cgroup", "memory.max", group)
         }
     };
+
     let groups = Path::new(group.trim_start_matches('/')).ancestors();
     let limits = groups.filter_map(|group| read(&Path::new(mount).join(group).join(name)));
     limits.filter_map(|text| text.trim().parse().ok()).min()
@@ -43,7 +45,8 @@ mod tests {
     fn limit(groups: &str, files: &[(&str, &str)]) -> Option<u64> {
         let read = |file: &Path| {
             let name = file.strip_prefix("/sys/fs/cgroup").ok()?;
-            files.iter().find(|it| Path::new(it.0) == name).map(|it| format!("{}\n", it.1))
+            let (_, text) = files.iter().find(|(path, _)| Path::new(path) == name)?;
+            Some(format!("{text}\n"))
         };
         lowest_limit(groups, read)
     }

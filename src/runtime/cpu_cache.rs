@@ -29,5 +29,7 @@ pub(crate) fn prefetch<T>(place: *const T) {
 pub(crate) fn prefetch_bytes(bytes: &[u8], lines_max: usize) {
     let skew = bytes.as_ptr().addr() % LINE_SIZE;
     let lines = (skew + bytes.len()).div_ceil(LINE_SIZE).min(lines_max);
-    (0..lines).for_each(|line| prefetch(bytes.as_ptr().wrapping_add(line * LINE_SIZE)));
+    for line in 0..lines {
+        prefetch(bytes.as_ptr().wrapping_add(line * LINE_SIZE));
+    }
 }

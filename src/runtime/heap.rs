@@ -41,9 +41,12 @@ mod tests {
         child::run_ok(|_| {
             let resident = || rss_bytes().expect("its memory");
             pin_mmap_threshold();
-            drop(vec![1_u8; 8 << 20]); // Without the pinned threshold, this makes glibc keep later buffers.
+
+            // Without the pinned threshold, freeing this buffer makes glibc keep later ones.
+            drop(vec![1_u8; 8 << 20]);
             let all: Vec<_> = (0..20).map(|_| (vec![1_u8; 8 << 20], vec![1_u8; 100])).collect();
             assert!(resident() > 160 << 20);
+
             let small: Vec<_> = all.into_iter().map(|(_, small)| small).collect();
             assert!(resident() < 30 << 20, "{} bytes beside {}", resident(), small.len());
         });

@@ -105,6 +105,7 @@ impl Runtime for InlineRuntime {
             state: Mutex::new(state),
             step_finished: Condvar::new(),
         });
+
         let mut workers = self.inner.workers.lock();
         workers.retain(|worker| worker.strong_count() > 0);
         workers.push(Arc::downgrade(&core));
@@ -177,6 +178,7 @@ impl InlineWorkerCore {
         {
             self.step_finished.wait(&mut state);
         }
+
         // Drop the closure after releasing the lock, because dropping its captures may call back
         // into this worker.
         let step = state.step.take();
@@ -201,13 +203,17 @@ struct Running<'a> {
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
+        let has_panicked = self.result.is_none();
         let stopped = self.core.state.lock().stopped;
-        if stopped || self.result.is_none() {
+        if stopped || has_panicked {
             // Drop the closure first: it must be gone by the time `stop` returns.
             self.step = None;
         }
+
         let mut state = self.core.state.lock();
-        state.stopped |= self.result.is_none();
+        if has_panicked {
+            state.stopped = true;
+        }
         let again = match self.result {
             Some(Step::Worked) => Some(0),
             Some(Step::After(us)) => {
@@ -218,6 +224,7 @@ impl Drop for Running<'_> {
         // If `wake` was called during the step, it has set `due`. Keep the earlier of the two
         // times, so that the wake-up is not lost.
         state.due = state.due.into_iter().chain(again).min();
+
         state.step = self.step.take();
         state.running = None;
         drop(state);

@@ -43,7 +43,9 @@ pub fn raise_open_files() {
 pub(crate) fn restore_open_files(child: i32) {
     use rustix::process::{Pid, prlimit};
 
-    if let (Some(child), Some(limit)) = (Pid::from_raw(child), STARTING_OPEN_FILES.get()) {
+    if let Some(child) = Pid::from_raw(child)
+        && let Some(limit) = STARTING_OPEN_FILES.get()
+    {
         let _ = prlimit(Some(child), Resource::Nofile, *limit);
     }
 }

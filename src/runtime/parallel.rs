@@ -35,6 +35,7 @@ pub fn in_order<T: Send, E>(
     if threads <= 1 || count <= 1 {
         return one_by_one(count, work, take);
     }
+
     let (queues, results) = sync_channel(QUEUES_MAX);
     let claims = Mutex::new(Claims { next: 0, count, queues: Some(queues) });
     thread::scope(|scope| {
@@ -45,6 +46,7 @@ pub fn in_order<T: Send, E>(
                 }
             });
         }
+
         let taken = take_all(results, take);
         // Stop handing out tasks. After an error, `take_all` has dropped the receivers, so no
         // thread stays blocked on a full queue.
@@ -58,7 +60,12 @@ fn take_all<T, E>(
     results: Receiver<Receiver<T>>,
     take: &mut dyn FnMut(T) -> Result<(), E>,
 ) -> Result<(), E> {
-    results.into_iter().flatten().try_for_each(take)
+    for queue in results {
+        for result in queue {
+            take(result)?;
+        }
+    }
+    Ok(())
 }
 
 /// The tasks that have not been claimed yet.
@@ -77,6 +84,7 @@ fn claim<T>(claims: &Mutex<Claims<T>>) -> Option<(usize, SyncSender<T>)> {
     if index >= claims.count {
         claims.queues = None;
     }
+
     let (queue, results) = sync_channel(QUEUE_SIZE);
     claims.queues.as_ref()?.send(results).ok()?;
     claims.next += 1;
@@ -94,7 +102,7 @@ fn one_by_one<T, E>(
             if failed.is_none() {
                 failed = take(result).err();
             }
-            failed.as_ref().map_or(Ok(()), |_| Err(Stopped))
+            if failed.is_some() { Err(Stopped) } else { Ok(()) }
         });
         if let Some(error) = failed {
             return Err(error);
@@ -126,6 +134,7 @@ mod tests {
                 Ok::<(), ()>(())
             })
             .expect("nothing fails");
+
             let expected: Vec<_> = (0..40)
                 .flat_map(|index| (0..1000 / (index + 1)).map(move |n| (index, n)))
                 .collect();

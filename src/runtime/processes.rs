@@ -81,10 +81,12 @@ impl ChildProcess {
 
     /// Waits for the next line of the child's output. Returns an error if the output has ended.
     pub fn line(&mut self) -> io::Result<String> {
-        let line = self.output.as_mut().and_then(|output| output.lines().next());
-        line.unwrap_or_else(|| {
-            Err(io::Error::other("the child process has exited; see its error above"))
-        })
+        if let Some(output) = &mut self.output
+            && let Some(line) = output.lines().next()
+        {
+            return line;
+        }
+        Err(io::Error::other("the child process has exited; see its error above"))
     }
 
     /// Whether the child has not exited yet.

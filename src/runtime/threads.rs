@@ -42,14 +42,14 @@ pub struct ThreadRuntime {
 }
 
 impl Default for ThreadRuntime {
-    #[expect(clippy::disallowed_methods, reason = "this module is what the others go through")]
+    #[expect(clippy::disallowed_methods, reason = "the runtime wraps the clock")]
     fn default() -> ThreadRuntime {
         ThreadRuntime { start: Instant::now() }
     }
 }
 
 impl Runtime for ThreadRuntime {
-    #[expect(clippy::disallowed_methods, reason = "this module is what the others go through")]
+    #[expect(clippy::disallowed_methods, reason = "the runtime wraps the clock")]
     fn now_ms(&self) -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
@@ -95,11 +95,11 @@ impl Runtime for ThreadRuntime {
     }
 
     fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
-        let stage = Mutex::new(Stage::Waiting(name.to_owned(), priority, step));
+        let stage = Mutex::new(Stage::Waiting { name: name.to_owned(), priority, step });
         Arc::new(LazyWorker { stage })
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this module is what the others go through")]
+    #[expect(clippy::disallowed_methods, reason = "the runtime wraps the clock")]
     fn sleep_us(&self, us: u64) {
         thread::sleep(Duration::from_micros(us));
     }
@@ -127,7 +127,7 @@ struct LazyWorker {
 }
 
 enum Stage {
-    Waiting(String, Priority, StepFn),
+    Waiting { name: String, priority: Priority, step: StepFn },
     Running(Arc<dyn Worker>),
     Stopped,
 }
@@ -138,14 +138,14 @@ impl LazyWorker {
     fn running(&self) -> Option<Arc<dyn Worker>> {
         match &*self.stage.lock() {
             Stage::Running(worker) => Some(Arc::clone(worker)),
-            Stage::Waiting(..) | Stage::Stopped => None,
+            Stage::Waiting { .. } | Stage::Stopped => None,
         }
     }
 
     fn begin(&self) {
         let mut stage = self.stage.lock();
         *stage = match std::mem::replace(&mut *stage, Stage::Stopped) {
-            Stage::Waiting(name, priority, step) => Stage::Running(start(&name, priority, step)),
+            Stage::Waiting { name, priority, step } => Stage::Running(start(&name, priority, step)),
             other => other,
         };
     }
@@ -189,20 +189,23 @@ fn start(name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
     // A failed spawn drops its closure, so keep the step function in a shared slot from which the
     // fallback can take it.
     let slot = Arc::new(Mutex::new(Some(step)));
-    let (worker, step) = (Arc::clone(&shared), Arc::clone(&slot));
+
+    let thread_shared = Arc::clone(&shared);
+    let thread_slot = Arc::clone(&slot);
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Declared first, so dropped last: the step function must be dropped before the thread
         // reports its exit.
-        let _exit_guard = ExitGuard(&worker);
+        let _exit_guard = ExitGuard(&thread_shared);
         #[cfg(target_os = "linux")]
         if priority == Priority::Patient {
             time_slice::lengthen_time_slice();
         }
-        let step = step.lock().take();
+        let step = thread_slot.lock().take();
         if let Some(step) = step {
-            run(&worker, step);
+            run(&thread_shared, step);
         }
     });
+
     match spawned {
         Ok(join) => Arc::new(ThreadWorker {
             process: std::process::id(),
@@ -251,6 +254,7 @@ impl WorkerShared {
                 break;
             }
         }
+
         // Clear `woken` before the steps run, so that a later `wake` call makes them run again.
         state.woken = false;
         !state.stopping
@@ -310,15 +314,18 @@ impl Worker for ThreadWorker {
         if self.process != std::process::id() {
             return;
         }
+
         self.shared.set(|state| state.stopping = true);
         if thread::current().id() == self.thread.id() {
             return;
         }
+
         let mut state = self.shared.state.lock();
         while !state.has_exited {
             self.shared.changed.wait(&mut state);
         }
         drop(state);
+
         let join = self.join.lock().take();
         if let Some(join) = join {
             // An error means that the step panicked, which the panic hook has already reported.
@@ -359,6 +366,7 @@ mod tests {
             }),
         );
         assert!(receive.recv_timeout(Duration::from_millis(20)).is_err(), "stepped unasked");
+
         for round in 0..2 {
             worker.wake();
             for step in 1..=4 {
@@ -389,6 +397,7 @@ mod tests {
             })
         });
         assert!(itself.set(Arc::clone(&worker)).is_ok());
+
         worker.wake();
         for expected in [3, 2, 1] {
             assert_eq!(receive.recv_timeout(TIMEOUT), Ok(expected));
@@ -411,12 +420,14 @@ mod tests {
                 Step::Worked
             })
         });
+
         worker.wake();
         receive.recv_timeout(TIMEOUT).expect("a step began");
         worker.stop();
         let finished = count.load(Ordering::SeqCst);
         assert!(finished >= 1);
         assert_eq!(Arc::strong_count(&count), 1);
+
         worker.wake();
         worker.stop();
         assert_eq!(count.load(Ordering::SeqCst), finished);
@@ -434,6 +445,7 @@ mod tests {
             if std::mem::replace(&mut asked, true) { Step::Idle } else { Step::After(20_000) }
         };
         let worker = runtime.spawn("again", Priority::Normal, Box::new(step));
+
         worker.wake();
         let first = receive.recv_timeout(TIMEOUT).expect("a step");
         let second = receive.recv_timeout(TIMEOUT).expect("another step");
@@ -450,6 +462,7 @@ mod tests {
             Box::new(|| panic!("on purpose")),
         );
         worker.wake();
+
         let (send, receive) = mpsc::channel();
         // On a separate thread, so that a hanging `stop` fails the test instead of blocking it.
         let stopping = thread::Builder::new().spawn(move || {
@@ -475,6 +488,7 @@ mod tests {
             })
         });
         assert!(itself.set(Arc::clone(&worker)).is_ok());
+
         worker.wake();
         assert_eq!(receive.recv_timeout(TIMEOUT), Ok(()));
         assert_eq!(receive.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
@@ -492,6 +506,7 @@ mod tests {
                 Step::Idle
             })
         });
+
         worker.wake();
         drop(worker);
         assert_eq!(Arc::strong_count(&held), 1);

@@ -27,6 +27,7 @@ pub(super) fn lengthen_time_slice() {
     if got != 0 {
         return;
     }
+
     attributes.sched_runtime = TIME_SLICE_NS;
     // SAFETY: the kernel reads as many bytes as the `size` field of `attributes` states, which is
     // at most its real size.
@@ -43,7 +44,7 @@ mod tests {
     /// time slice.
     #[test]
     fn the_time_slice_grows_and_the_policy_is_unchanged() {
-        let now = || {
+        let read_settings = || {
             let size = mem::size_of::<sched_attr>() as c_uint;
             // SAFETY: as in `lengthen_time_slice`.
             let mut attributes: sched_attr = unsafe { mem::zeroed() };
@@ -52,11 +53,12 @@ mod tests {
             assert_eq!(got, 0);
             (attributes.sched_policy, attributes.sched_nice, attributes.sched_runtime)
         };
+
         thread::scope(|scope| {
             scope.spawn(|| {
-                let (policy, nice, before) = now();
+                let (policy, nice, before) = read_settings();
                 lengthen_time_slice();
-                let (policy_after, nice_after, after) = now();
+                let (policy_after, nice_after, after) = read_settings();
                 assert_eq!((policy_after, nice_after), (policy, nice));
                 assert!(after == TIME_SLICE_NS || after == before, "{after} ns");
             });

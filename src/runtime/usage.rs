@@ -1,5 +1,5 @@
 //! Resource usage of this process, from Linux's `/proc`; `None` on other systems.
-#![allow(clippy::disallowed_methods, reason = "these files are the system's answers, on no disk")]
+#![allow(clippy::disallowed_methods, reason = "the files in /proc are on no disk")]
 
 use std::fs;
 
@@ -37,13 +37,13 @@ impl Usage {
     /// The usage since `before`. The peak is not a difference, and is copied from `self`.
     #[must_use]
     pub fn since(&self, before: &Usage) -> Usage {
-        let both = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?));
+        let growth = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?));
         let cpu = self.cpu_seconds.zip(before.cpu_seconds).map(|(now, then)| now - then);
         Usage {
             cpu_seconds: cpu,
             rss_peak_bytes: self.rss_peak_bytes,
-            disk_read_bytes: both(self.disk_read_bytes, before.disk_read_bytes),
-            disk_written_bytes: both(self.disk_written_bytes, before.disk_written_bytes),
+            disk_read_bytes: growth(self.disk_read_bytes, before.disk_read_bytes),
+            disk_written_bytes: growth(self.disk_written_bytes, before.disk_written_bytes),
         }
     }
 }
@@ -98,7 +98,9 @@ fn times_in(stat: &str) -> Option<(f64, f64)> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);
     let mut seconds = || Some(fields.next()?.parse::<u64>().ok()? as f64 / TICKS);
-    Some((seconds()?, seconds()?))
+    let user = seconds()?;
+    let system = seconds()?;
+    Some((user, system))
 }
 
 #[cfg(test)]

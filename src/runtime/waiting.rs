@@ -60,6 +60,7 @@ mod tests {
         });
         assert!(matches!(error, Err(Error::Moved { .. })));
         assert_eq!(attempts, READS_MAX);
+
         let mut left = 2;
         let read = retry_while_moved(|| {
             left -= 1;

@@ -15,7 +15,8 @@ pub(super) const KILLED: u32 = 137;
 
 /// Returns the performance counter, which all processes share, in microseconds.
 pub(super) fn monotonic_us() -> u64 {
-    let (mut ticks, mut per_second) = (0, 1);
+    let mut ticks = 0;
+    let mut per_second = 1;
     // SAFETY: each call writes one integer, and cannot fail.
     unsafe {
         QueryPerformanceCounter(&raw mut ticks);

@@ -24,7 +24,8 @@ fn logger(
 /// confirms that the generator is exactly SplitMix64.
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let (one, two) = (InlineRuntime::new(7), InlineRuntime::new(7));
+    let one = InlineRuntime::new(7);
+    let two = InlineRuntime::new(7);
     for _ in 0..10 {
         assert_eq!(one.random_u64(), two.random_u64());
         assert_eq!(one.now_ms(), two.now_ms());
@@ -56,6 +57,7 @@ fn step_one_selects_the_worker_by_index() {
     let (a, log_a) = logger(&runtime, "a", 9);
     let (b, log_b) = logger(&runtime, "b", 9);
     assert!(!runtime.step_one(0));
+
     a.wake();
     b.wake();
     assert_eq!(runtime.woken_count(), 2);
@@ -63,6 +65,7 @@ fn step_one_selects_the_worker_by_index() {
         assert!(runtime.step_one(choice));
         assert_eq!((log_a.try_iter().count(), log_b.try_iter().count()), steps);
     }
+
     runtime.run_until_idle();
     assert_eq!((log_a.try_iter().count(), log_b.try_iter().count()), (7, 7));
     assert_eq!(runtime.woken_count(), 0);
@@ -79,14 +82,17 @@ fn a_worker_is_ready_again_when_its_time_has_come() {
         Step::After(5_000)
     };
     let worker = runtime.spawn("later", Priority::Normal, Box::new(step));
+
     worker.wake();
     runtime.run_until_idle();
     assert_eq!(receive.try_iter().count(), 1);
+
     runtime.sleep_us(4_000);
     assert_eq!(runtime.woken_count(), 0, "too early");
     runtime.sleep_us(1_000);
     runtime.run_until_idle();
     assert_eq!(receive.try_iter().count(), 1);
+
     worker.wake();
     assert_eq!(runtime.woken_count(), 1);
 }
@@ -112,6 +118,7 @@ fn a_worker_does_not_run_inside_itself() {
         })
     });
     assert!(itself.set(Arc::clone(&worker)).is_ok());
+
     worker.wake();
     runtime.run_until_idle();
     assert_eq!(receive.try_iter().collect::<Vec<_>>(), [(1, false), (2, false), (3, false)]);
@@ -152,6 +159,7 @@ fn stopping_from_within_a_step_does_not_block() {
         })
     });
     assert!(itself.set(Arc::clone(&worker)).is_ok());
+
     worker.wake();
     runtime.run_until_idle();
     assert_eq!(receive.try_recv(), Ok(()));
@@ -187,6 +195,7 @@ fn stop_waits_for_a_step_in_another_thread() {
             Step::Worked
         })
     });
+
     worker.wake();
     thread::scope(|scope| {
         scope.spawn(|| worker.help());

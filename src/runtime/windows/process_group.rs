@@ -29,6 +29,7 @@ impl ProcessGroup {
         let job = owned(unsafe {
             HandleOrNull::from_raw_handle(CreateJobObjectW(ptr::null(), ptr::null()))
         })?;
+
         // The child must not run before it is in the job, or its own children would stay outside.
         let mut child =
             command.creation_flags(CREATE_SUSPENDED | CREATE_NEW_PROCESS_GROUP).spawn()?;
@@ -38,13 +39,18 @@ impl ProcessGroup {
                 0 => Err(io::Error::last_os_error()),
                 _ => resume(child.id()),
             };
-        started.inspect_err(|_| drop(child.kill())).map(|()| (child, ProcessGroup(job)))
+        if let Err(error) = started {
+            let _ = child.kill();
+            return Err(error);
+        }
+        Ok((child, ProcessGroup(job)))
     }
 
     /// Kills all members, and returns whether there were any.
     pub(crate) fn kill(&self) -> bool {
         let mut found = JOBOBJECT_BASIC_ACCOUNTING_INFORMATION::default();
-        let (job, size) = (self.0.as_raw_handle(), size_of_val(&found) as u32);
+        let job = self.0.as_raw_handle();
+        let size = size_of_val(&found) as u32;
         let class = JobObjectBasicAccountingInformation;
         // SAFETY: the handle is open, and the query writes at most `size` bytes.
         unsafe {
@@ -65,10 +71,8 @@ fn resume(process: u32) -> io::Result<()> {
         THREADENTRY32 { dwSize: size_of::<THREADENTRY32>() as u32, ..Default::default() };
     // SAFETY: nothing else owns the new handles, and `entry` states its own size.
     unsafe {
-        let all = owned(HandleOrInvalid::from_raw_handle(CreateToolhelp32Snapshot(
-            TH32CS_SNAPTHREAD,
-            0,
-        )))?;
+        let snapshot = CreateToolhelp32Snapshot(TH32CS_SNAPTHREAD, 0);
+        let all = owned(HandleOrInvalid::from_raw_handle(snapshot))?;
         let mut is_found = Thread32First(all.as_raw_handle(), &raw mut entry) != 0;
         while is_found && entry.th32OwnerProcessID != process {
             is_found = Thread32Next(all.as_raw_handle(), &raw mut entry) != 0;
@@ -76,6 +80,7 @@ fn resume(process: u32) -> io::Result<()> {
         if !is_found {
             return Err(io::Error::last_os_error());
         }
+
         let thread = OpenThread(THREAD_SUSPEND_RESUME, 0, entry.th32ThreadID);
         match ResumeThread(owned(HandleOrNull::from_raw_handle(thread))?.as_raw_handle()) {
             u32::MAX => Err(io::Error::last_os_error()),

@@ -26,7 +26,8 @@ const PIPE_SIZE: u32 = 64 << 10;
 /// console counts as ready after any input event, even if the line is not complete.
 #[must_use]
 pub fn is_ready(input: &impl AsStream) -> bool {
-    let (handle, mut number) = (input.as_handle().as_raw_handle(), 0);
+    let handle = input.as_handle().as_raw_handle();
+    let mut number = 0;
     let null = ptr::null_mut();
     // SAFETY: the handle is open, and the calls write only to `number`.
     unsafe {
@@ -92,7 +93,8 @@ pub fn unbuffered_stdin() -> io::Result<fs::File> {
 pub fn nonblocking_pipe() -> io::Result<(PipeReader, PipeWriter)> {
     use std::os::windows::io::FromRawHandle;
 
-    let (mut reader, mut writer) = (ptr::null_mut(), ptr::null_mut());
+    let mut reader = ptr::null_mut();
+    let mut writer = ptr::null_mut();
     // SAFETY: `CreatePipe` returns two new handles, which nothing else owns.
     unsafe {
         if CreatePipe(&raw mut reader, &raw mut writer, ptr::null(), PIPE_SIZE) == 0 {
