@@ -60,6 +60,7 @@ pub fn identify(file: &dyn File) -> Result<FileType> {
         Some(FileKind::Manifest) => return Ok(FileType::Manifest),
         None => {}
     }
+
     let mut end = [0; FOOTER_SIZE];
     if let Some(offset) = file.size()?.checked_sub(FOOTER_SIZE as u64) {
         let read = file.read_at(&mut end, offset)?;
@@ -93,16 +94,17 @@ pub fn read_current(vfs: &dyn Vfs, dir: &Path) -> Result<Option<FileNumber>> {
 /// Returns the error to report when `dir` could not be opened: [`Error::NoStore`] if `dir` is
 /// another program's single-file database, and otherwise `error`.
 pub fn no_dir(vfs: &dyn Vfs, dir: &Path, error: Error) -> Error {
-    database(vfs, dir).map_or(error, |what| Error::NoStore {
-        path: dir.to_owned(),
-        detail: format!("it looks like {what}"),
-    })
+    let Some(what) = database(vfs, dir) else { return error };
+    Error::NoStore { path: dir.to_owned(), detail: format!("it looks like {what}") }
 }
 
 /// Names the foreign database that a file belongs to. The file is opened only if its name suggests
 /// a database.
 fn database(vfs: &dyn Vfs, path: &Path) -> Option<&'static str> {
-    path.file_name()?.to_str().filter(|name| foreign::may_identify_database(name))?;
+    let name = path.file_name()?.to_str()?;
+    if !foreign::may_identify_database(name) {
+        return None;
+    }
     let file = vfs.open(path, Access::Read).ok()?;
     if is_go_record_file(&*file).ok()? {
         return Some(GO_STORE);
@@ -133,23 +135,32 @@ fn is_go_record_file(file: &dyn File) -> Result<bool> {
     {
         return Ok(false);
     }
+
     let record = vfs::read_all(file, HEADER_SIZE as u64 + u64::from(size))?;
-    Ok(record
-        .get(HEADER_SIZE..)
-        .is_some_and(|payload| header[14..] == crc32c(payload).to_be_bytes()))
+    let Some(payload) = record.get(HEADER_SIZE..) else { return Ok(false) };
+    Ok(header[14..] == crc32c(payload).to_be_bytes())
 }
 
 /// Computes a CRC-32C bit by bit, so that the engine needs no crate for this rare case.
 fn crc32c(bytes: &[u8]) -> u32 {
-    let shift = |crc: u32, _| crc >> 1 ^ if crc & 1 == 1 { 0x82f6_3b78 } else { 0 };
-    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
+    let mut crc = u32::MAX;
+    for &byte in bytes {
+        crc ^= u32::from(byte);
+        for _ in 0..8 {
+            let polynomial = if crc & 1 == 1 { 0x82f6_3b78 } else { 0 };
+            crc = (crc >> 1) ^ polynomial;
+        }
+    }
+    !crc
 }
 
 /// Names a file of another program that could be mistaken for a corrupt WAL, manifest or SSTable.
 pub(crate) fn lookalike(file: &dyn File) -> Result<Option<&'static str>> {
-    let (mut start, mut end) = ([0; 8], [0; 40]);
+    let mut start = [0; 8];
     file.read_at(&mut start, 0)?;
+    let mut end = [0; 40];
     file.read_at(&mut end, file.size()?.saturating_sub(40))?;
+
     let is_go_table = end.starts_with(b"BEACHSST") && end[36..] == crc32c(&end[..36]).to_be_bytes();
     Ok(if is_go_table || is_go_record_file(file)? {
         Some("a file of the BeachDB that is written in Go, which has another format")
@@ -157,8 +168,12 @@ pub(crate) fn lookalike(file: &dyn File) -> Result<Option<&'static str>> {
         Some(
             "a blob file of Pebble; beach scan and beach check read its values as part of its store",
         )
+    } else if start == foreign::ROCKSDB_BLOB_MAGIC {
+        Some(
+            "a blob file of RocksDB; beach scan and beach check read its values as part of its store",
+        )
     } else {
-        (start == foreign::ROCKSDB_BLOB_MAGIC).then_some("a blob file of RocksDB; beach scan and beach check read its values as part of its store")
+        None
     })
 }
 

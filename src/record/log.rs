@@ -93,6 +93,7 @@ pub fn scan_log(
         ended: false,
         first_bad: None,
     };
+
     // The previous frame, if it is the first of a pair of close frames.
     let mut half_closed = None;
     let end = scan.size.min(limit.unwrap_or(u64::MAX));
@@ -101,9 +102,15 @@ pub fn scan_log(
         match item {
             ScanItem::Frame { offset, kind, synced_upto, payload, size } => {
                 // Decode all frames except batches, edits and gaps, which are left to `on_frame`.
-                let is_own = !matches!(kind, FrameKind::Batch | FrameKind::Edit | FrameKind::Gap);
-                let record = is_own.then(|| LogRecord::decode(kind, offset, payload)).transpose();
-                let record = record.map_err(|why| Error::corruption(file.path(), offset, why))?;
+                let record = match kind {
+                    FrameKind::Batch | FrameKind::Edit | FrameKind::Gap => None,
+                    _ => {
+                        let decoded = LogRecord::decode(kind, offset, payload);
+                        Some(decoded.map_err(|why| Error::corruption(file.path(), offset, why))?)
+                    }
+                };
+
+                // A frame after a bad region is not replayed, but its synced offsets count.
                 let marked = record.and_then(|record| record.manifest_promise());
                 scan.promised = scan.promised.max(synced_upto);
                 scan.manifest_promise = scan.manifest_promise.max(marked);
@@ -112,18 +119,24 @@ pub fn scan_log(
                     bad.bytes = offset + size - bad.offset;
                     continue;
                 }
+
                 on_frame(offset, kind, payload)?;
                 scan.records += 1;
                 scan.valid_end = offset + size;
                 scan.ended = kind == FrameKind::End;
-                (half_closed, scan.closed) = match record {
-                    Some(LogRecord::Close(close)) if close.log_end == offset => (Some(close), None),
-                    // The second close frame must have the same payload as the first. Equal
-                    // payloads have the same `log_end`, which proves that this frame directly
-                    // follows the first.
-                    Some(LogRecord::Close(close)) => (None, half_closed.filter(|it| *it == close)),
-                    _ => (None, None),
-                };
+
+                let first_half = half_closed.take();
+                scan.closed = None;
+                if let Some(LogRecord::Close(close)) = record {
+                    if close.log_end == offset {
+                        half_closed = Some(close);
+                    } else if first_half == Some(close) {
+                        // The second close frame must have the same payload as the first. Equal
+                        // payloads have the same `log_end`, which proves that this frame directly
+                        // follows the first.
+                        scan.closed = Some(close);
+                    }
+                }
             }
             ScanItem::Bad { offset, data_end, detail, flipped, .. } => {
                 let bytes = data_end - offset;
@@ -138,7 +151,10 @@ pub fn scan_log(
             ScanItem::Zeros { .. } => {}
         }
     }
-    scan.closed = scan.closed.filter(|_| scan.first_bad.is_none());
+
+    if scan.first_bad.is_some() {
+        scan.closed = None;
+    }
     Ok(scan)
 }
 

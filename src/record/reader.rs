@@ -108,34 +108,36 @@ impl<'f> Scanner<'f> {
     /// Any error from reading the file. The scanner does not advance, so the call can be retried.
     #[allow(clippy::should_implement_trait, reason = "an item borrows from the scanner")]
     pub fn next(&mut self) -> Result<Option<ScanItem<'_>>> {
-        let (offset, id) = (self.offset, self.id);
+        let offset = self.offset;
         if offset >= self.window.end() {
             return Ok(None);
         }
+
         let mut read_size = DECODE_SIZE;
         loop {
-            return match frame::decode(self.window.from(offset, read_size)?, id, offset) {
+            let bytes = self.window.from(offset, read_size)?;
+            let item = match frame::decode(bytes, self.id, offset) {
                 Decoded::Frame { kind, synced_upto, payload, size } => {
                     let payload_size = payload.len();
-                    self.frame(kind, synced_upto, payload_size, size)
+                    self.frame(kind, synced_upto, payload_size, size)?
                 }
-                Decoded::Zeros => self.zeros(),
+                Decoded::Zeros => self.zeros()?,
                 Decoded::Torn { size: Some(size) } => {
                     if self.fits(offset, size) {
+                        // The file has the whole frame, so decode it again with more bytes.
                         read_size = size;
                         continue;
                     }
-                    self.bad_region(
-                        format!("a frame of {size} bytes extends past the end of the file"),
-                        None,
-                    )
+                    let detail =
+                        format!("a frame of {size} bytes extends past the end of the file");
+                    self.bad_region(detail, None)?
                 }
                 Decoded::Torn { size: None } => {
-                    self.bad_region("the file ends inside a frame's header".to_owned(), None)
+                    self.bad_region("the file ends inside a frame's header".to_owned(), None)?
                 }
-                Decoded::Damaged { detail, flipped } => self.bad_region(detail, flipped),
-            }
-            .map(Some);
+                Decoded::Damaged { detail, flipped } => self.bad_region(detail, flipped)?,
+            };
+            return Ok(Some(item));
         }
     }
 
@@ -181,6 +183,7 @@ impl<'f> Scanner<'f> {
         let offset = self.offset;
         let end = self.next_frame(offset)?;
         let content = self.measure(offset, end)?;
+
         let mut flipped = flipped.map(|(byte, bit)| (offset + byte as u64, bit));
         if let Some((at, _)) = flipped
             && self.is_lost_sector(at)?
@@ -189,7 +192,8 @@ impl<'f> Scanner<'f> {
         }
         if let Some((at, bit)) = flipped {
             detail.push_str(&format!("; one flipped bit explains it: bit {bit} at {at:#x}"));
-        } else if let (true, Some((at, bit))) = (end == self.window.end(), content.only_bit)
+        } else if end == self.window.end()
+            && let Some((at, bit)) = content.only_bit
             && (self.is_after_end || at / SECTOR_SIZE == offset / SECTOR_SIZE)
         {
             detail = format!(
@@ -197,6 +201,7 @@ impl<'f> Scanner<'f> {
             );
             flipped = content.only_bit;
         }
+
         self.offset = end;
         self.is_after_end = false;
         Ok(ScanItem::Bad { offset, end, data_end: content.data_end, detail, flipped })

@@ -82,7 +82,8 @@ impl Tail {
         let mut buffer = vec![0; size.max(READ_SIZE)];
         let read = file.read_at(&mut buffer, self.offset)?;
         buffer.truncate(read);
-        (self.buffer, self.buffer_start) = (buffer, self.offset);
+        self.buffer = buffer;
+        self.buffer_start = self.offset;
         Ok(())
     }
 }

@@ -68,13 +68,14 @@ impl<'f> FileWindow<'f> {
 
     /// Moves the window to `offset`, keeping the bytes that it already has from there on.
     fn fill(&mut self, offset: u64, size: usize) -> Result<()> {
-        let have = self.start + self.buffer.len() as u64;
-        if (self.start..have).contains(&offset) {
+        let buffer_end = self.start + self.buffer.len() as u64;
+        if (self.start..buffer_end).contains(&offset) {
             self.buffer.drain(..(offset - self.start) as usize);
         } else {
             self.buffer.clear();
         }
         self.start = offset;
+
         let left = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
         let target_size = size.max(WINDOW_SIZE).min(left);
         self.buffer.shrink_to(target_size.max(WINDOW_SIZE));

@@ -21,15 +21,21 @@ pub struct Writer {
     /// The buffer's offset in the file.
     written: u64,
     buffer: Vec<u8>,
-    /// The payload parts that were not copied into the buffer, each as (position in the buffer,
-    /// size).
-    gaps: Vec<(usize, usize)>,
+    gaps: Vec<Gap>,
     /// The last frame pushed.
     last: Option<WrittenFrame>,
     /// The last frame written.
     trace: Option<WrittenFrame>,
     /// The error message of the failed write.
     failed: Option<String>,
+}
+
+/// A payload part that was not copied into the buffer.
+#[derive(Debug)]
+struct Gap {
+    /// The position in the buffer at which the part belongs.
+    position: usize,
+    size: usize,
 }
 
 /// Identifies a written frame, so that [`WrittenFrame::is_there`] can check later that the file
@@ -56,8 +62,16 @@ impl Writer {
     /// A writer whose next frame goes to `offset` of the file with this id.
     #[must_use]
     pub fn new(file: Arc<dyn File>, id: FileId, offset: u64) -> Writer {
-        let (buffer, gaps, last, trace, failed) = Default::default();
-        Writer { file, id, written: offset, buffer, gaps, last, trace, failed }
+        Writer {
+            file,
+            id,
+            written: offset,
+            buffer: Vec::new(),
+            gaps: Vec::new(),
+            last: None,
+            trace: None,
+            failed: None,
+        }
     }
 
     /// Buffers a frame for the next [`Writer::write`] and returns its offset. The payload is the
@@ -86,9 +100,10 @@ impl Writer {
         );
         let header = frame::encode_header(self.id, offset, kind, synced_upto, payload);
         frame::assemble(&mut self.buffer, &header, payload, |buffer, part| {
-            match part.len() < uncopied_min {
-                true => buffer.extend_from_slice(part),
-                false => self.gaps.push((buffer.len(), part.len())),
+            if part.len() < uncopied_min {
+                buffer.extend_from_slice(part);
+            } else {
+                self.gaps.push(Gap { position: buffer.len(), size: part.len() });
             }
         });
         self.last = Some(WrittenFrame { offset, header });
@@ -98,7 +113,7 @@ impl Writer {
     /// Bytes pushed but not written yet.
     #[must_use]
     pub fn pending_size(&self) -> usize {
-        self.buffer.len() + self.gaps.iter().map(|(_, size)| size).sum::<usize>()
+        self.buffer.len() + self.gaps.iter().map(|gap| gap.size).sum::<usize>()
     }
 
     /// The offset after all frames, including those not written yet.
@@ -150,33 +165,42 @@ impl Writer {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        let written = match self.gaps.is_empty() {
-            true => self.file.write_at(&self.buffer, self.written),
-            false => self.file.write_parts_at(&self.parts(uncopied), self.written),
+
+        let written = if self.gaps.is_empty() {
+            self.file.write_at(&self.buffer, self.written)
+        } else {
+            self.file.write_parts_at(&self.parts(uncopied), self.written)
         };
         if let Err(error) = written {
-            match vfs::is_refusal(&error) {
-                true => self.discard_pending(),
+            if vfs::is_refusal(&error) {
+                self.discard_pending();
+            } else {
                 // Rule 6: after a failed append, nothing more is appended.
-                false => self.failed = Some(error.to_string()),
+                self.failed = Some(error.to_string());
             }
             return Err(error);
         }
-        (self.trace, self.written) = (self.last, self.end());
+
+        self.trace = self.last;
+        self.written = self.end();
         self.discard_pending();
         Ok(())
     }
 
     #[cold]
     fn parts<'a>(&'a self, uncopied: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        let sizes = self.gaps.iter().map(|(_, size)| *size);
+        let sizes = self.gaps.iter().map(|gap| gap.size);
         assert!(
             sizes.eq(uncopied.iter().map(|part| part.len())),
             "`uncopied` must match the payload parts that were not copied"
         );
-        let (mut parts, mut done) = (Vec::new(), 0);
-        for (&(at, _), part) in self.gaps.iter().zip(uncopied) {
-            parts.extend([&self.buffer[std::mem::replace(&mut done, at)..at], part]);
+
+        let mut parts = Vec::new();
+        let mut done = 0;
+        for (gap, &part) in self.gaps.iter().zip(uncopied) {
+            parts.push(&self.buffer[done..gap.position]);
+            parts.push(part);
+            done = gap.position;
         }
         parts.push(&self.buffer[done..]);
         parts

@@ -102,11 +102,12 @@ fn an_intact_log_is_summed_up() {
     let log = mixed();
     let bytes = log.allocated(1000);
     let (scan, frames) = try_scan(&bytes, None).unwrap();
-    let kinds: Vec<FrameKind> = frames.iter().map(|frame| frame.1).collect();
+    let kinds: Vec<FrameKind> = frames.iter().map(|(_, kind, _)| *kind).collect();
     use FrameKind::{Batch, Close, Gap, Mark};
     assert_eq!(kinds, [Batch, Batch, Mark, Batch, Gap, Close, Close]);
     assert_eq!(frames[0], (64, Batch, b"first batch".to_vec()));
     assert_eq!(frames[1].0, 64 + 40);
+
     let log_end = frames[5].0;
     let expected = LogScan {
         header: header(),
@@ -138,12 +139,14 @@ fn every_flipped_bit_of_a_log_is_noticed() {
             assert!(matches!(try_scan(&flipped, None), Err(Error::Corruption(_))), "bit {bit}");
             continue;
         }
+
         let scan = scan(&flipped);
         let bad = scan.first_bad.as_ref().unwrap_or_else(|| panic!("bit {bit} is not noticed"));
         assert_eq!(bad.flipped, Some((at, (bit % 8) as u8)), "bit {bit}: {bad:?}");
         assert!(bad.detail.contains("one flipped bit"), "{}", bad.detail);
         assert_eq!(scan.closed, None);
-        let before = frames.iter().filter(|frame| frame.0 < bad.offset).count() as u64;
+
+        let before = frames.iter().filter(|(offset, ..)| *offset < bad.offset).count() as u64;
         assert_eq!(scan.records, before);
         assert_eq!(scan.valid_end, bad.offset);
         if at < whole.valid_end {
@@ -164,8 +167,9 @@ fn a_truncated_log_keeps_its_complete_frames() {
     let log = mixed();
     let bytes = log.bytes();
     let (_, frames) = try_scan(&bytes, None).unwrap();
-    let mut starts: Vec<u64> = frames.iter().map(|frame| frame.0).collect();
+    let mut starts: Vec<u64> = frames.iter().map(|(offset, ..)| *offset).collect();
     starts.push(log.end());
+
     for cut in 0..bytes.len() {
         if cut < HEADER_SIZE {
             assert!(matches!(try_scan(&bytes[..cut], None), Err(Error::Corruption(_))));
@@ -213,6 +217,7 @@ fn one_bad_byte_costs_one_record_of_three_thousand() {
         .map(|i| log.push(FrameKind::Batch, 0, &i.to_le_bytes().repeat(1 + i as usize % 97)))
         .collect();
     let bytes = log.allocated(1 << 20);
+
     for place in [0, 1, 1500, 2998, 2999] {
         for at in [0, 2, 5, 30] {
             let mut bytes = bytes.clone();
@@ -298,6 +303,7 @@ fn intact_frames_with_invalid_payloads_are_corruption() {
         (FrameKind::Close, vec![0xff; 24]),
         (FrameKind::Close, vec![0; 23]),
     ];
+
     for (kind, payload) in cases {
         for bad_before in [false, true] {
             let mut log = Log::new();
@@ -327,8 +333,10 @@ fn promises_after_bad_regions_are_collected() {
     log.push(FrameKind::Mark, second, &newer.encode());
     log.push(FrameKind::Mark, first, &MARK.encode());
     let mut bytes = log.bytes();
+
     bytes[first as usize..][..30].fill(0);
     bytes[second as usize..][..30].fill(0xff);
+
     let scan = scan(&bytes);
     assert_eq!((scan.records, scan.valid_end), (0, first));
     assert_eq!(scan.promised, second);
