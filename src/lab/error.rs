@@ -51,6 +51,9 @@ pub(crate) struct Interrupt(pub(crate) fn() -> Option<i32>);
 impl Interrupt {
     /// Fails with [`TestError::Signal`] if a signal has arrived.
     pub(crate) fn check(self) -> TestResult {
-        self.0().map_or(Ok(()), |signal| Err(TestError::Signal(signal)))
+        match self.0() {
+            Some(signal) => Err(TestError::Signal(signal)),
+            None => Ok(()),
+        }
     }
 }

@@ -2,13 +2,21 @@
 
 /// Replaces the numbers, hashes and random suffixes in a path with `#`.
 pub(crate) fn mask_name(path: &str) -> String {
-    let mask = |(depth, name): (usize, &str)| match name.split_once("tmp") {
-        // The first two digits of a hash often name a subdirectory, as in Git's `objects/ab`.
-        _ if depth > 0 && name.len() == 2 && is_hexadecimal(name) => "#".to_owned(),
+    let names = path.split('/').enumerate();
+    let masked: Vec<String> = names.map(|(depth, name)| mask_component(name, depth)).collect();
+    masked.join("/")
+}
+
+/// Masks one component of a path, which has `depth` components before it.
+fn mask_component(name: &str, depth: usize) -> String {
+    // The first two digits of a hash often name a subdirectory, as in Git's `objects/ab`.
+    if depth > 0 && name.len() == 2 && is_hexadecimal(name) {
+        return "#".to_owned();
+    }
+    match name.split_once("tmp") {
         Some((start, suffix)) if !suffix.is_empty() => mask_words(start) + "tmp#",
         _ => mask_words(name),
-    };
-    path.split('/').enumerate().map(mask).collect::<Vec<_>>().join("/")
+    }
 }
 
 fn is_hexadecimal(word: &str) -> bool {
@@ -24,10 +32,14 @@ fn mask_words(name: &str) -> String {
         let is_hash = word.len() >= 8 && is_hexadecimal(word);
         let is_random = stem.contains(|c: char| c.is_ascii_digit())
             || (word.len() >= 6 && has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase));
-        match (is_hash || is_random, stem == word) {
-            (true, _) => masked.push('#'),
-            (false, true) => masked.push_str(word),
-            (false, false) => masked.extend([stem, "#"]),
+
+        if is_hash || is_random {
+            masked.push('#');
+        } else if stem == word {
+            masked.push_str(word);
+        } else {
+            masked.push_str(stem);
+            masked.push('#');
         }
         masked.push_str(&part[word.len()..]);
     }

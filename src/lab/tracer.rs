@@ -82,11 +82,16 @@ impl Supervisor {
             target_os = "linux" => event_loop::adopt_orphans(),
             _ => false,
         };
-        let mut has_seen = false;
-        if let Some(probe) = probe.filter(|_| cfg!(target_os = "linux")) {
+
+        let mut has_seen_call = false;
+        if cfg!(target_os = "linux")
+            && let Some(probe) = probe
+        {
             let at_call = |call: Option<SystemCall>| {
-                has_seen |= call.is_some();
-                !has_seen
+                if call.is_some() {
+                    has_seen_call = true;
+                }
+                !has_seen_call
             };
             let pause = || {
                 ThreadRuntime::default().sleep_us(1000);
@@ -95,7 +100,7 @@ impl Supervisor {
             // Any failure means that tracing is unavailable.
             let _ = Supervisor { is_tracing: true, adopts }.run(probe, at_call, pause);
         }
-        Supervisor { is_tracing: has_seen, adopts }
+        Supervisor { is_tracing: has_seen_call, adopts }
     }
 
     /// Returns this supervisor with tracing turned off. If this process is not a subreaper (it does
@@ -170,7 +175,8 @@ impl Supervisor {
         mut meanwhile: impl FnMut() -> bool,
     ) -> io::Result<ExitStatus> {
         let (group_sender, started) = mpsc::channel();
-        let (has_ended, caller) = (&AtomicBool::new(false), std::thread::current());
+        let has_ended = &AtomicBool::new(false);
+        let caller = std::thread::current();
         let follow = move || -> io::Result<ExitStatus> {
             let ended = ProcessGroup::spawn(&mut command).and_then(|(child, group)| {
                 group_sender.send(group).map_err(io::Error::other)?;
@@ -182,22 +188,35 @@ impl Supervisor {
             caller.unpark();
             ended
         };
+
         let (group, ended) = std::thread::scope(|scope| {
             let follower = scope.spawn(follow);
             let group = started.recv().ok();
             // A follower that panics finishes without setting the flag.
             while !has_ended.load(Ordering::SeqCst) && !follower.is_finished() && meanwhile() {}
-            group.as_ref().map(ProcessGroup::kill);
-            (group, follower.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+
+            if let Some(group) = &group {
+                group.kill();
+            }
+            let ended = follower.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            (group, ended)
         });
+
         #[cfg(target_os = "linux")]
         if self.adopts {
             event_loop::end_orphans();
         }
+
         // The process group is usually empty by now. Otherwise wait about a second at most: a zombie
         // stays in the group until it is reaped, which may never happen.
-        for _ in (0..1000).take_while(|_| group.as_ref().is_some_and(ProcessGroup::kill)) {
-            ThreadRuntime::default().sleep_us(1000);
+        if let Some(group) = &group {
+            for _ in 0..1000 {
+                let had_members = group.kill();
+                if !had_members {
+                    break;
+                }
+                ThreadRuntime::default().sleep_us(1000);
+            }
         }
         ended
     }

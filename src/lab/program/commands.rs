@@ -89,9 +89,8 @@ impl CommandRunner {
     /// [`TestError::Usage`] if `--ready` succeeds already. The test would then write to some other
     /// server, which may hold real data.
     pub(super) fn add_server(&mut self, commands: ServerCommands) -> TestResult {
-        if let Ending::Passed =
-            self.run(&UserCommand::new("--ready", &commands.ready), &[], |_| ())?
-        {
+        let ready = UserCommand::new("--ready", &commands.ready);
+        if let Ending::Passed = self.run(&ready, &[], |_| ())? {
             let why = "--ready succeeds although the server has not been started; stop the other server, or give a command that fails until this one answers";
             return Err(TestError::Usage(why.to_owned()));
         }
@@ -109,6 +108,7 @@ impl CommandRunner {
                 command
             }
         };
+
         // A confirmation that stays in a buffer would hide the loss of its write.
         command.env("PYTHONUNBUFFERED", "1").env("BEACH_SEED", seed.to_string());
         self.set_up(&mut command);
@@ -128,12 +128,13 @@ impl CommandRunner {
         variables: &[(&str, &OsStr)],
     ) -> TestResult<Option<String>> {
         let mut tail = Vec::new();
-        let (how, has_hung, pipes) =
-            match self.run(command, variables, |bytes| append_to_tail(&mut tail, bytes))? {
-                Ending::Passed => return Ok(None),
-                Ending::ServerDown(why) => return Ok(Some(why)),
-                Ending::Failed { how, has_hung, pipes } => (how, has_hung, pipes),
-            };
+        let ending = self.run(command, variables, |bytes| append_to_tail(&mut tail, bytes))?;
+        let (how, has_hung, pipes) = match ending {
+            Ending::Passed => return Ok(None),
+            Ending::ServerDown(why) => return Ok(Some(why)),
+            Ending::Failed { how, has_hung, pipes } => (how, has_hung, pipes),
+        };
+
         let printed = format!("{}\n{}", String::from_utf8_lossy(&tail).trim(), pipes.error_tail());
         Ok(Some(match printed.trim() {
             "" => how,
@@ -162,6 +163,7 @@ impl CommandRunner {
         let mut pipes = CommandPipes::of(&mut command).map_err(&failed)?;
         // The pipes now close when the command exits, which ends the wait below at once.
         pipes.close_writers();
+
         let began = waiting::now();
         let mut is_late = false;
         let listen = || {
@@ -179,6 +181,7 @@ impl CommandRunner {
         let status = self.supervisor.untraced().run(command, |_| true, listen).map_err(&failed)?;
         self.interrupt.check()?;
         pipes.take(consume);
+
         if let Some(why) = self.server_failure() {
             return Ok(Ending::ServerDown(why));
         }
@@ -186,20 +189,20 @@ impl CommandRunner {
             user.has_passed.set(true);
             return Ok(Ending::Passed);
         }
-        if matches!(status.code(), Some(126 | 127))
-            && !(user.has_passed() && blames_a_file(status, &pipes.error_tail()))
-        {
+
+        let could_not_start = matches!(status.code(), Some(126 | 127));
+        if could_not_start && !(user.has_passed() && blames_a_file(status, &pipes.error_tail())) {
             return Err(TestError::Usage(format!(
                 "{option} names a command that was not found or is not executable ({status}){}",
                 pipes.errors()
             )));
         }
+
         let has_hung = is_late && status.code().is_none();
-        let how = match has_hung {
-            true => {
-                format!("{option} did not finish within {} s (see --wait)", self.wait.as_secs_f64())
-            }
-            false => format!("{option} failed ({status})"),
+        let how = if has_hung {
+            format!("{option} did not finish within {} s (see --wait)", self.wait.as_secs_f64())
+        } else {
+            format!("{option} failed ({status})")
         };
         Ok(Ending::Failed { how, has_hung, pipes })
     }

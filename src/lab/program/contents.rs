@@ -62,6 +62,7 @@ fn read_served_store(runner: &CommandRunner, dir: &Path) -> TestResult<Reading> 
     {
         return Ok(Reading::ServerDown(why));
     }
+
     match read_store(dir) {
         Err(TestError::Engine(error @ Error::Corruption(_))) => {
             Ok(Reading::Unreadable(error.to_string()))
@@ -86,7 +87,10 @@ pub(crate) fn empty_contents() -> StoreContents {
 
 fn scan_store(dir: &Path) -> crate::Result<StoreContents> {
     let db = Options::new().filters(false).open_read_only(dir)?;
-    let (snapshot, ahead_ms, mut pairs) = (db.snapshot(), db.ahead_ms(), Vec::new());
+    let snapshot = db.snapshot();
+    let ahead_ms = db.ahead_ms();
+
+    let mut pairs = Vec::new();
     for (name, keyspace) in snapshot.keyspaces()? {
         for pair in snapshot.prefix(keyspace) {
             let (key, value) = pair?;
@@ -94,6 +98,7 @@ fn scan_store(dir: &Path) -> crate::Result<StoreContents> {
             pairs.push((NamedKey::new(Some(&name), &key), ValueDigest::new(&value, attributes)));
         }
     }
+
     let now_ms = ThreadRuntime::default().now_ms();
     Ok(StoreContents { pairs: pairs.into_iter().collect(), now_ms, has_attributes: true })
 }
@@ -103,13 +108,15 @@ fn parse_dump(printed: Vec<u8>, parser: DumpParser) -> TestResult<StoreContents>
     if printed.trim_ascii().is_empty() {
         return Ok(found);
     }
+
     let parsed = parser(printed, &mut |record| {
         let key = NamedKey::new(record.keyspace.as_deref(), &record.key);
         found.pairs.insert(key, ValueDigest::new(&record.value, record.attributes));
     });
-    parsed.map(|()| found).map_err(|why| {
+    if let Err(why) = parsed {
         let how = r#"it should print KEY<TAB>VALUE or {"key":"a","value":"1"} on each line"#;
         let why = why.split("; ").next().unwrap_or_default();
-        TestError::Usage(format!("the output of --dump: {why}; {how}"))
-    })
+        return Err(TestError::Usage(format!("the output of --dump: {why}; {how}")));
+    }
+    Ok(found)
 }

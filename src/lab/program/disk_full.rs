@@ -64,6 +64,7 @@ impl<'a> DiskFullTest<'a> {
             let why = "the program needed no new space; let it create a file, or write past the next multiple of 4,096 bytes";
             return Err(TestError::NoVerdict(why.to_owned()));
         }
+
         let time_limit = trial.options.wait.saturating_add(elapsed * 2);
         let mut judge = Judge::new(trial, record)?;
         let starting = record.starting_state();
@@ -73,11 +74,10 @@ impl<'a> DiskFullTest<'a> {
             return Err(judge.trial.faulty_check(what, &complaint));
         }
         if let Some(complaint) = judge.complaint(&record.final_state(), &record.printed, Some(0))? {
-            return Err(judge.trial.faulty_check(
-                "rejects the final contents, although there was enough space",
-                &complaint,
-            ));
+            let what = "rejects the final contents, although there was enough space";
+            return Err(judge.trial.faulty_check(what, &complaint));
         }
+
         Ok(DiskFullTest {
             judge,
             starting,
@@ -96,8 +96,10 @@ impl<'a> DiskFullTest<'a> {
         };
         let run = self.judge.trial.record_on(disk)?;
         let Some(first) = run.allocations.iter().find(|it| it.fitted.is_some()).cloned() else {
-            return self.judge.trial.expect_success(&run).map(|()| Outcome::Missed);
+            self.judge.trial.expect_success(&run)?;
+            return Ok(Outcome::Missed);
         };
+
         let mut complaint = None;
         if !run.has_hung {
             let state = run.record.final_state();
@@ -105,19 +107,13 @@ impl<'a> DiskFullTest<'a> {
                 || self.judge.complaint(&state, &run.record.printed, Some(exit_code(run.status)));
             let Some(text) = check()? else { return Ok(Outcome::Passed) };
             if check()?.is_none() {
-                return Err(self
-                    .judge
-                    .trial
-                    .faulty_check("rejected a state, and then accepted the same state", &text));
+                let what = "rejected a state, and then accepted the same state";
+                return Err(self.judge.trial.faulty_check(what, &text));
             }
             complaint = Some(text);
         }
-        Ok(Outcome::Failed(Box::new(Failure {
-            run,
-            is_temporary: fault.is_temporary,
-            first,
-            complaint,
-        })))
+        let failure = Failure { run, is_temporary: fault.is_temporary, first, complaint };
+        Ok(Outcome::Failed(Box::new(failure)))
     }
 }
 
@@ -127,27 +123,28 @@ pub(crate) fn faults(first: &Recorded) -> Vec<Fault> {
     let record = &first.record;
     let signature =
         |index: usize| record.calls.get(index).map(|call| record.signature(call, false));
+
     let mut kinds = HashSet::new();
     let mut turns = HashMap::<&str, usize>::new();
     let mut ranked = Vec::new();
     for Allocation { index, call, .. } in &first.allocations {
-        if kinds.insert((
-            &call.signature,
-            index.checked_sub(1).and_then(signature),
-            signature(index + 1),
-        )) {
-            let turn = turns.entry(&call.signature).or_default();
-            *turn += 1;
-            // Writes do the most harm, and a lasting lack of space is the most common.
-            let is_name = !call.signature.starts_with("write ");
-            for is_temporary in [false, true] {
-                ranked.push((
-                    (*turn, is_temporary, is_name),
-                    Fault { call: call.clone(), is_temporary },
-                ));
-            }
+        let previous = index.checked_sub(1).and_then(signature);
+        let next = signature(index + 1);
+        let is_new_kind = kinds.insert((&call.signature, previous, next));
+        if !is_new_kind {
+            continue;
+        }
+
+        let turn = turns.entry(&call.signature).or_default();
+        *turn += 1;
+        // Writes do the most harm, and a lasting lack of space is the most common.
+        let is_name = !call.signature.starts_with("write ");
+        for is_temporary in [false, true] {
+            let rank = (*turn, is_temporary, is_name);
+            ranked.push((rank, Fault { call: call.clone(), is_temporary }));
         }
     }
+
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked.into_iter().map(|(_, fault)| fault).collect()
 }
@@ -162,21 +159,27 @@ pub(crate) fn untested_files(first: &Recorded) -> BTreeSet<&str> {
             .iter()
             .any(|verb| tested.contains(format!("{verb} {}", mask_name(path)).as_str()))
     };
-    grown_files(&first.record).filter(|path| !is_tested(path)).collect()
+    grown_files(&first.record).into_iter().filter(|path| !is_tested(path)).collect()
 }
 
 /// Returns the path of each write that ends beyond its file's starting size, unless the program
 /// has resized that file.
-fn grown_files(record: &Record) -> impl Iterator<Item = &str> {
+fn grown_files(record: &Record) -> Vec<&str> {
     let mut resized = HashSet::new();
-    record.calls.iter().filter_map(move |call| match &call.effect {
-        Effect::Resize { node, .. } => {
-            resized.insert(*node);
-            None
+    let mut grown = Vec::new();
+    for call in &record.calls {
+        match &call.effect {
+            Effect::Resize { node, .. } => {
+                resized.insert(*node);
+            }
+            Effect::Write { node, offset, bytes, .. } => {
+                let end = offset + bytes.len() as u64;
+                if !resized.contains(node) && end > record.nodes[*node].size() {
+                    grown.push(call.path.as_str());
+                }
+            }
+            _ => {}
         }
-        Effect::Write { node, offset, bytes, .. } if !resized.contains(node) => {
-            (offset + bytes.len() as u64 > record.nodes[*node].size()).then_some(call.path.as_str())
-        }
-        _ => None,
-    })
+    }
+    grown
 }

@@ -55,6 +55,7 @@ impl<'a> Judge<'a> {
             readings: HashMap::new(),
             cached_key_count: 0,
         };
+
         if let Method::Compare(source) = &judge.trial.method {
             if parse(&record.printed)?.confirmed == 0 {
                 let why = "the program confirmed no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
@@ -79,27 +80,20 @@ impl<'a> Judge<'a> {
         exit_code: Option<i32>,
     ) -> TestResult<Option<String>> {
         self.trial.runner.interrupt.check()?;
-        if !self.judged.insert((disk.hash, printed.len())) {
+        let is_new = self.judged.insert((disk.hash, printed.len()));
+        if !is_new {
             // A state is repeated to detect an unstable answer, which the cache would hide.
             self.readings.remove(&disk.hash);
         }
+
         let source = match &self.trial.method {
             Method::Compare(source) => source,
             Method::Check(command) => {
                 self.trial.workspace.build(disk)?;
-                // The path of the temporary directory may be relative.
-                let path = self.trial.start_dir.join(&self.scratch.0).join("printed");
-                if tree::find(&path)?.is_some() {
-                    tree::remove(&path)?;
-                }
-                tree::create_file(&path, printed)?;
-                let status = exit_code.map(|code| code.to_string());
-                let mut variables = vec![("BEACH_PRINTED", path.as_os_str())];
-                variables
-                    .extend(status.as_ref().map(|status| ("BEACH_STATUS", OsStr::new(status))));
-                return self.trial.runner.complaint(command, &variables);
+                return self.run_check(command, printed, exit_code);
             }
         };
+
         if !self.readings.contains_key(&disk.hash) {
             self.trial.workspace.build(disk)?;
             // A test begins with the first and the last state. Once the database could be read in
@@ -115,6 +109,28 @@ impl<'a> Judge<'a> {
             self.cache(disk.hash, reading);
         }
         self.compare(disk.hash, printed)
+    }
+
+    /// Runs `--check` on the present contents of the directory, and returns its complaint.
+    fn run_check(
+        &self,
+        command: &UserCommand,
+        printed: &[u8],
+        exit_code: Option<i32>,
+    ) -> TestResult<Option<String>> {
+        // The path of the temporary directory may be relative.
+        let path = self.trial.start_dir.join(&self.scratch.0).join("printed");
+        if tree::find(&path)?.is_some() {
+            tree::remove(&path)?;
+        }
+        tree::create_file(&path, printed)?;
+
+        let status = exit_code.map(|code| code.to_string());
+        let mut variables = vec![("BEACH_PRINTED", path.as_os_str())];
+        if let Some(status) = &status {
+            variables.push(("BEACH_STATUS", OsStr::new(status)));
+        }
+        self.trial.runner.complaint(command, &variables)
     }
 
     /// Compares the cached reading of a state with the printed operations.
@@ -134,16 +150,21 @@ impl<'a> Judge<'a> {
                 return Ok(Some(reason.clone()));
             }
         };
+
         let wrong = transcript.check(self.before.as_ref().unwrap_or(&empty), found).wrong;
+        if wrong.is_empty() {
+            return Ok(None);
+        }
+
         let mut lines: Vec<String> =
             wrong.iter().take(LISTED_MAX).map(ToString::to_string).collect();
         if wrong.len() > LISTED_MAX {
             lines.push(format!("and {}", plural((wrong.len() - LISTED_MAX) as u64, "more key")));
         }
-        if !wrong.is_empty() && matches!(reading, Reading::NoStore) {
+        if matches!(reading, Reading::NoStore) {
             lines.push("there is no store in the directory that --db names".to_owned());
         }
-        Ok((!lines.is_empty()).then(|| lines.join("\n")))
+        Ok(Some(lines.join("\n")))
     }
 
     fn cache(&mut self, hash: u128, reading: Reading) {

@@ -31,12 +31,14 @@ impl KeptStates {
     /// Removes the results of an earlier test of `dir`, which the user named `named`. Fails, and
     /// removes nothing, if the directory holds anything else.
     pub(super) fn prepare(dir: &Path, named: &Path, start_dir: &Path) -> TestResult<KeptStates> {
-        let (path, shown) = (sibling(dir, ".failed"), sibling(named, ".failed"));
+        let path = sibling(dir, ".failed");
+        let shown = sibling(named, ".failed");
         let refusal = |reason: &str| {
             let advice = "move or remove it, or name another --dir";
             let name = shown.display();
             TestError::Usage(format!("{name} is needed for the results, but {reason}; {advice}"))
         };
+
         match tree::find(&path)? {
             None => {}
             Some(found) if !found.is_dir() => return Err(refusal("it is not a directory")),
@@ -66,11 +68,13 @@ impl KeptStates {
             Some(index) => index,
             None => tree::create_file(&index_path, INDEX_HEADER.as_bytes())?,
         };
+
         let state = self.path.join(number.to_string());
         fs::create_dir(&state).map_err(TestError::file("create", &state))?;
         TreeWriter::new(state.clone()).write(disk)?;
         let lines = sibling(&state, ".printed");
         tree::create_file(&lines, printed)?;
+
         for listed in [state, lines].iter().filter_map(|path| fingerprint(path)) {
             writeln!(index, "{listed}").map_err(TestError::file("write", &index_path))?;
         }
@@ -81,10 +85,12 @@ impl KeptStates {
 
 /// Whether every entry of the directory is an unchanged result of an earlier test.
 fn holds_only_results(dir: &Path) -> TestResult<bool> {
-    let (entries, index_path) = (tree::children(dir)?, dir.join(INDEX_NAME));
+    let entries = tree::children(dir)?;
+    let index_path = dir.join(INDEX_NAME);
     if !tree::find(&index_path)?.is_some_and(|found| found.is_file()) {
         return Ok(entries.is_empty());
     }
+
     let index = fs::read_to_string(&index_path).unwrap_or_default();
     let Some(listed) = index.strip_prefix(INDEX_HEADER) else { return Ok(false) };
     let is_listed =
@@ -100,5 +106,6 @@ fn fingerprint(root: &Path) -> Option<String> {
         hash.update(path.as_os_str().as_bytes());
         hash.update(format!("\0{:?}", Stamp::of(metadata)).as_bytes());
     });
-    walked.ok().map(|()| format!("{:032x}", hash.digest128()))
+    walked.ok()?;
+    Some(format!("{:032x}", hash.digest128()))
 }

@@ -23,7 +23,7 @@ use crate::lab::SeededRng;
 use crate::lab::error::{Interrupt, TestError, TestResult};
 use execution::{KillPlan, ProgramExecution, ProgramOutput};
 use judge::{CommandJudge, KeyJudge, ProgramFailure};
-use kill_point::{KillPoint, KillSite, KillTrigger};
+use kill_point::{KillPoint, KillTrigger};
 use planner::KillPlanner;
 
 /// The least time that `--dump` and `--check` get, so that a short `--wait` gives no false alarm.
@@ -91,13 +91,14 @@ impl<'a> KillTest<'a> {
         let wait = options.wait.max(COMMAND_WAIT_MIN);
         let mut runner = CommandRunner::new(options.wants_tracing, wait, options.interrupt)?;
         let is_tracing = runner.supervisor.is_tracing;
-        if !is_tracing
-            && options.kill_at.iter().any(|point| matches!(point.trigger, KillTrigger::Call(..)))
-        {
+        let names_call =
+            options.kill_at.iter().any(|point| matches!(point.trigger, KillTrigger::Call(..)));
+        if names_call && !is_tracing {
             let why =
                 "--kill-at names a system call, but system calls cannot be traced without ptrace";
             return Err(TestError::Usage(why.to_owned()));
         }
+
         let mut may_repair = true;
         if let Criterion::Compare(ContentSource::Store(dir)) = &criterion {
             runner.variables.push(("BEACH_DB", dir.into()));
@@ -106,11 +107,13 @@ impl<'a> KillTest<'a> {
         if let Some(server) = options.server.clone() {
             runner.add_server(server)?;
         }
+
         let judge = match criterion {
             Criterion::Check(command) => Judge::Command(CommandJudge::begin(command, &runner)?),
             Criterion::Compare(source) => Judge::Keys(KeyJudge::begin(source, &runner)?),
         };
-        let planner = KillPlanner::new(is_tracing, matches!(judge, Judge::Keys(_)), may_repair);
+        let needs_oks = matches!(judge, Judge::Keys(_));
+        let planner = KillPlanner::new(is_tracing, needs_oks, may_repair);
         Ok(KillTest {
             options,
             runner,
@@ -128,11 +131,13 @@ impl<'a> KillTest<'a> {
 
     fn plan(&self, cycle: u64) -> KillPlan {
         let points = self.options.kill_at;
-        let Some(index) = (cycle - 1).checked_rem(points.len() as u64) else {
+        if points.is_empty() {
             return self.planner.plan(cycle, &mut SeededRng::new(self.seed(cycle), 0));
-        };
-        let is_checked = index as usize + 1 == points.len();
-        KillPlan { is_checked, ..KillPlan::at(points[index as usize], self.options.wait) }
+        }
+
+        let index = ((cycle - 1) % points.len() as u64) as usize;
+        let is_checked = index + 1 == points.len();
+        KillPlan { is_checked, ..KillPlan::at(points[index], self.options.wait) }
     }
 
     /// Runs the program up to its kill. The caller must pass the result to [`KillTest::end_cycle`].
@@ -143,12 +148,11 @@ impl<'a> KillTest<'a> {
             Judge::Keys(_) => (ProgramOutput::Operations(Transcript::default()), wait),
             Judge::Command(_) => {
                 let is_patient = !kill_at.is_empty() || self.runner.server.is_some();
-                (
-                    ProgramOutput::Text(Vec::new()),
-                    if is_patient { wait } else { wait.min(LINE_WAIT_MAX) },
-                )
+                let line_wait = if is_patient { wait } else { wait.min(LINE_WAIT_MAX) };
+                (ProgramOutput::Text(Vec::new()), line_wait)
             }
         };
+
         let plan = self.plan(cycle);
         let execution = ProgramExecution::run(
             &self.runner,
@@ -158,10 +162,14 @@ impl<'a> KillTest<'a> {
             output,
             &mut self.planner.coverage,
         )?;
+
         self.counts.cycles += 1;
-        self.counts.kills += u64::from(execution.site.is_some());
-        self.counts.kills_at_calls +=
-            u64::from(execution.site.as_ref().is_some_and(KillSite::is_at_call));
+        if let Some(site) = &execution.site {
+            self.counts.kills += 1;
+            if site.is_at_call() {
+                self.counts.kills_at_calls += 1;
+            }
+        }
         self.counts.operations += execution.confirmed();
         Ok(execution)
     }
@@ -175,28 +183,35 @@ impl<'a> KillTest<'a> {
         // A planned kill can come before the server is up.
         let has_ended_early = execution.site.is_none() || execution.has_timed_out();
         self.unchecked.push(execution);
-        if let Some(why) = self.runner.server_failure().filter(|_| has_ended_early) {
-            return Ok(Some(ProgramFailure::server_down(
-                &why,
-                self.has_server_run && self.counts.kills > 0,
-            )));
+        match self.runner.server_failure() {
+            Some(why) if has_ended_early => {
+                let is_after_kill = self.has_server_run && self.counts.kills > 0;
+                return Ok(Some(ProgramFailure::server_down(&why, is_after_kill)));
+            }
+            Some(_) => {}
+            None => self.has_server_run = true,
         }
-        self.has_server_run |= self.runner.server_failure().is_none();
-        let mut failure = match &mut self.judge {
-            _ if !is_checked => None,
-            Judge::Keys(judge) => judge.judge(&self.runner, &mut self.unchecked)?,
-            Judge::Command(judge) => judge.judge(&self.runner, &self.unchecked)?,
-        };
-        self.counts.states += u64::from(is_checked);
+
+        let mut failure = None;
+        if is_checked {
+            failure = match &mut self.judge {
+                Judge::Keys(judge) => judge.judge(&self.runner, &mut self.unchecked)?,
+                Judge::Command(judge) => judge.judge(&self.runner, &self.unchecked)?,
+            };
+            self.counts.states += 1;
+        }
+
         let (changed, unchanged) = self.key_changes();
         if let Some(last) = self.unchecked.last() {
-            self.planner.learn(last, unchanged > changed / 4);
+            let is_repeating = unchanged > changed / 4;
+            self.planner.learn(last, is_repeating);
             let is_violation = matches!(failure, Some(ProgramFailure::Violation(_)));
             if last.site.is_none() && !last.status.success() && !is_violation {
                 let why = format!("the program failed ({}){}", last.status, last.errors);
                 failure = Some(ProgramFailure::Undecided(why));
             }
         }
+
         if is_checked && failure.is_none() {
             self.unchecked.clear();
         }

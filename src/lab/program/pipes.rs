@@ -17,20 +17,28 @@ const TAIL_SIZE: usize = 2000;
 
 /// Non-blocking pipes for a command's standard output and standard error.
 pub(crate) struct CommandPipes {
+    /// The read ends for standard output and standard error, in this order.
     pipes: [PipeReader; 2],
     /// Keeps the write ends open. Without a writer, waiting for a pipe would return immediately.
     writers: Vec<PipeWriter>,
-    /// The read buffer, and the last bytes of standard error.
-    read: Mutex<(Vec<u8>, Vec<u8>)>,
+    buffers: Mutex<Buffers>,
+}
+
+struct Buffers {
+    /// Receives the bytes of one read.
+    read: Vec<u8>,
+    /// The last bytes of standard error.
+    error_tail: Vec<u8>,
 }
 
 impl CommandPipes {
     /// Connects the command's output streams to new pipes, and its input to `/dev/null`.
     pub(crate) fn of(command: &mut Command) -> io::Result<CommandPipes> {
-        let ((output, to_output), (errors, to_errors)) = (nonblocking_pipe()?, nonblocking_pipe()?);
+        let (output, to_output) = nonblocking_pipe()?;
+        let (errors, to_errors) = nonblocking_pipe()?;
         command.stdin(Stdio::null()).stdout(to_output.try_clone()?).stderr(to_errors.try_clone()?);
-        let read = Mutex::new((vec![0; PIPE_SIZE], Vec::new()));
-        Ok(CommandPipes { pipes: [output, errors], writers: vec![to_output, to_errors], read })
+        let buffers = Mutex::new(Buffers { read: vec![0; PIPE_SIZE], error_tail: Vec::new() });
+        Ok(CommandPipes { pipes: [output, errors], writers: vec![to_output, to_errors], buffers })
     }
 
     /// Makes [`CommandPipes::wait`] return immediately once the command has closed a stream.
@@ -41,14 +49,15 @@ impl CommandPipes {
     /// Waits briefly for output on either pipe, then reads any available standard error.
     pub(crate) fn wait(&self, longest: Duration) {
         await_any(&self.pipes, longest.min(POLL_INTERVAL));
-        let (buffer, errors) = &mut *self.read.lock();
-        let size = (&self.pipes[1]).read(buffer).unwrap_or(0);
-        append_to_tail(errors, &buffer[..size]);
+        let Buffers { read, error_tail } = &mut *self.buffers.lock();
+        let size = (&self.pipes[1]).read(read).unwrap_or(0);
+        append_to_tail(error_tail, &read[..size]);
     }
 
     /// Passes the available bytes of standard output to `consume`.
     pub(crate) fn take<T>(&self, consume: impl FnOnce(&[u8]) -> T) -> T {
-        let (buffer, _) = &mut *self.read.lock();
+        let mut buffers = self.buffers.lock();
+        let buffer = &mut buffers.read;
         let size = (&self.pipes[0]).read(buffer).unwrap_or(0);
         consume(&buffer[..size])
     }
@@ -64,7 +73,7 @@ impl CommandPipes {
     /// Returns the end of standard error, without surrounding white space.
     pub(super) fn error_tail(&self) -> String {
         self.wait(Duration::ZERO);
-        String::from_utf8_lossy(&self.read.lock().1).trim().to_owned()
+        String::from_utf8_lossy(&self.buffers.lock().error_tail).trim().to_owned()
     }
 }
 

@@ -89,6 +89,7 @@ pub(super) fn record(
         let why = "recording a program needs an x86-64 or AArch64 processor";
         return Err(TestError::Usage(why.to_owned()));
     }
+
     let failed = TestError::trying(format!("start {}", command.get_program().display()));
     let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
     let (to_output, output) =
@@ -103,18 +104,21 @@ pub(super) fn record(
             (Some(Space::new(Some(fault))), time_limit, call_limit)
         }
     };
-    let mut recorder =
-        Recorder::new(RecordBuilder::scan(dir, is_ignored)?, output, &call_count, space);
+    let builder = RecordBuilder::scan(dir, is_ignored)?;
+    let mut recorder = Recorder::new(builder, output, &call_count, space);
+
     let began = waiting::now();
-    let mut last_seen = (0, began);
+    let mut last_count = 0;
+    let mut last_call_at = began;
     let mut is_late = false;
     let meanwhile = || {
         pipes.wait(runner.wait);
         let count = call_count.load(Ordering::Relaxed);
-        if count != last_seen.0 {
-            last_seen = (count, waiting::now());
+        if count != last_count {
+            last_count = count;
+            last_call_at = waiting::now();
         }
-        is_late = last_seen.1.elapsed() > runner.wait
+        is_late = last_call_at.elapsed() > runner.wait
             || began.elapsed() > time_limit
             || count > call_limit;
         !is_late && runner.interrupt.check().is_ok()
@@ -122,6 +126,7 @@ pub(super) fn record(
     let status =
         runner.supervisor.run_observed(command, &mut recorder, meanwhile).map_err(&failed)?;
     runner.interrupt.check()?;
+
     let Observations { record, notices, allocations } = recorder.finish()?;
     // The program may have exited just before the kill.
     let has_hung = is_late && status.code().is_none();
@@ -139,5 +144,6 @@ fn output_file() -> io::Result<(File, Handle)> {
     let writer = File::options().append(true).create_new(true).mode(0o600).open(&path)?;
     let handle = Handle::open(&path);
     fs::remove_file(&path)?;
-    Ok((writer, handle?.ok_or(io::ErrorKind::NotFound)?.into_readable()?))
+    let reader = handle?.ok_or(io::ErrorKind::NotFound)?.into_readable()?;
+    Ok((writer, reader))
 }

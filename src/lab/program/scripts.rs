@@ -41,10 +41,14 @@ impl ScriptFinder<'_> {
     /// Returns a program and its arguments, with the script made absolute.
     pub(super) fn in_words(&self, words: &[OsString]) -> Vec<OsString> {
         let mut role = Role::Command;
-        let resolve = |word: &OsString| {
-            self.next_word(word, &mut role).map_or_else(|| word.clone(), PathBuf::into_os_string)
-        };
-        words.iter().map(resolve).collect()
+        let mut resolved = Vec::new();
+        for word in words {
+            match self.next_word(word, &mut role) {
+                Some(script) => resolved.push(script.into_os_string()),
+                None => resolved.push(word.clone()),
+            }
+        }
+        resolved
     }
 
     /// Returns a shell command with its scripts made absolute.
@@ -53,17 +57,20 @@ impl ScriptFinder<'_> {
     /// an expansion or other syntax. The meaning of later words is not known without a full parser.
     pub(super) fn in_shell(&self, text: &str) -> String {
         let is_plain = |c: char| c.is_alphanumeric() || "_-./+,:=@%".contains(c);
-        let (mut result, mut rest, mut role) = (String::new(), text, Role::Command);
+        let mut result = String::new();
+        let mut rest = text;
+        let mut role = Role::Command;
         for part in text.split_inclusive(SEPARATORS) {
             let (word, separator) = part.split_at(part.find(SEPARATORS).unwrap_or(part.len()));
             if !word.chars().all(is_plain) || matches!(word, "cd" | "pushd") {
                 break;
             }
+
             let script = self.next_word(OsStr::new(word), &mut role);
-            result += &script
-                .as_deref()
-                .and_then(Path::to_str)
-                .map_or(word.to_owned(), shell_command::quote);
+            match script.as_deref().and_then(Path::to_str) {
+                Some(script) => result += &shell_command::quote(script),
+                None => result += word,
+            }
             result += separator;
             if !matches!(separator, " " | "\t") {
                 role = Role::Command;
@@ -76,14 +83,14 @@ impl ScriptFinder<'_> {
     /// Returns advice for the end of an error message, if the message names a file that exists only
     /// in the starting directory.
     pub(super) fn advice(&self, message: &str) -> String {
-        let words = message.split(|c: char| c.is_whitespace() || ":'\"`‘’".contains(c));
+        let mut words = message.split(|c: char| c.is_whitespace() || ":'\"`‘’".contains(c));
         let is_misplaced = |word: &&str| {
             let name = Path::new(word).strip_prefix(self.dir).unwrap_or(Path::new(word));
             name.is_relative()
                 && self.start_dir.join(name).is_file()
                 && !self.dir.join(name).exists()
         };
-        let Some(word) = words.into_iter().find(is_misplaced) else { return String::new() };
+        let Some(word) = words.find(is_misplaced) else { return String::new() };
         let name = Path::new(word).strip_prefix(self.dir).unwrap_or(Path::new(word)).display();
         format!(
             "\n  the commands run in --dir; to use {name} from the current directory, write \"$BEACH_START_DIR/{name}\""
@@ -107,9 +114,14 @@ impl ScriptFinder<'_> {
             }
             Role::Argument => false,
         };
+        if !is_script {
+            return None;
+        }
+
         let path = self.start_dir.join(word);
-        (is_script && path.is_file() && self.dir.join(word).symlink_metadata().is_err())
-            .then_some(path)
+        let is_only_in_start_dir =
+            path.is_file() && self.dir.join(word).symlink_metadata().is_err();
+        is_only_in_start_dir.then_some(path)
     }
 }
 
@@ -128,11 +140,13 @@ mod tests {
     #[test]
     fn only_scripts_are_made_absolute() {
         let home = tempfile::tempdir().unwrap();
-        let (start_dir, dir) = (home.path().join("my work"), home.path().join("scratch"));
+        let start_dir = home.path().join("my work");
+        let dir = home.path().join("scratch");
         for (parent, name) in [(&start_dir, "a.sh"), (&start_dir, "both.sh"), (&dir, "both.sh")] {
             std::fs::create_dir_all(parent).unwrap();
             std::fs::write(parent.join(name), "").unwrap();
         }
+
         let finder = ScriptFinder { start_dir: &start_dir, dir: &dir };
         for (text, expected) in [
             ("sh a.sh a.sh", "sh '@/a.sh' a.sh"),
@@ -147,6 +161,7 @@ mod tests {
         ] {
             assert_eq!(finder.in_shell(text), expected.replace('@', start_dir.to_str().unwrap()));
         }
+
         let words = finder.in_words(&["sh".into(), "a.sh".into()]);
         assert_eq!(words, [OsString::from("sh"), start_dir.join("a.sh").into_os_string()]);
     }

@@ -60,6 +60,7 @@ impl TestServer {
         for path in [LOG_NAME, STARTING_NAME].map(|name| self.dir.join(name)) {
             File::create(&path).map_err(TestError::file("create", &path))?;
         }
+
         let this = std::env::current_exe().map_err(TestError::trying("find this program"))?;
         let mut command = Command::new(this);
         command.args([
@@ -78,6 +79,7 @@ impl TestServer {
         if !self.dir.join(STARTING_NAME).exists() {
             return None;
         }
+
         let log = read_end(&self.dir.join(LOG_NAME)).unwrap_or_default();
         let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
         Some(match &lines[lines.len().saturating_sub(LOG_LINES_MAX)..] {
@@ -108,16 +110,20 @@ pub(crate) fn run_with_server(
         .stdout(log.try_clone()?)
         .stderr(log.try_clone()?)
         .spawn()?;
+
     let mut ready = shell_command(&commands.ready);
     ready.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     while !ready.status()?.success() {
         // A server that puts itself in the background exits with 0.
-        if let Some(status) = server.try_wait()?.filter(|status| !status.success()) {
+        if let Some(status) = server.try_wait()?
+            && !status.success()
+        {
             writeln!(log, "\n--server failed ({status})")?;
             return Ok(status);
         }
         waiting::pause(READY_INTERVAL);
     }
+
     fs::remove_file(dir.join(STARTING_NAME))?;
     then.status()
 }

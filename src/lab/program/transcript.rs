@@ -55,7 +55,10 @@ impl fmt::Display for NamedKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (keyspace, key) = self.parts();
         write!(f, "\"{}\"", Encoding::Escape.encode(key))?;
-        keyspace.map_or(Ok(()), |name| write!(f, " in {name}"))
+        if let Some(name) = keyspace {
+            write!(f, " in {name}")?;
+        }
+        Ok(())
     }
 }
 
@@ -81,11 +84,15 @@ fn shown(value: Option<&ValueDigest>) -> String {
         return "nothing".to_owned();
     };
     let mut text = format!("\"{}\"", Encoding::Escape.encode(head));
-    text.extend(
-        (*size > head.len()).then(|| format!("... ({size} bytes, hash {:08x})", *hash as u32)),
-    );
-    text.extend(attributes.expires_ms.map(|at| format!(" until {at}")));
-    text.extend((attributes.tag > 0).then(|| format!(" with tag {}", attributes.tag)));
+    if *size > head.len() {
+        text += &format!("... ({size} bytes, hash {:08x})", *hash as u32);
+    }
+    if let Some(at) = attributes.expires_ms {
+        text += &format!(" until {at}");
+    }
+    if attributes.tag > 0 {
+        text += &format!(" with tag {}", attributes.tag);
+    }
     text
 }
 
@@ -105,12 +112,14 @@ impl StoreContents {
     fn matches(&self, written: Option<&ValueDigest>, found: Option<&ValueDigest>) -> bool {
         let Some(written) = written else { return found.is_none() };
         let Some(found) = found else { return written.attributes.is_expired(self.now_ms) };
-        let (asked, kept) = (written.attributes, found.attributes);
-        let is_same = asked.tag == kept.tag
+
+        let has_same_bytes = written.hash == found.hash && written.size == found.size;
+        let asked = written.attributes;
+        let kept = found.attributes;
+        let has_same_attributes = asked.tag == kept.tag
             && asked.expires_ms.is_some() == kept.expires_ms.is_some()
             && asked.expires_ms <= kept.expires_ms;
-        (written.hash, written.size) == (found.hash, found.size)
-            && (is_same || !self.has_attributes)
+        has_same_bytes && (has_same_attributes || !self.has_attributes)
     }
 }
 
@@ -176,8 +185,8 @@ pub(crate) struct WrongKey {
 
 impl WrongKey {
     pub(crate) fn fields(&self) -> impl Serialize {
-        let (WrongKey { kind, line, expected, found, .. }, (keyspace, key)) =
-            (self, self.key.parts());
+        let WrongKey { kind, line, expected, found, .. } = self;
+        let (keyspace, key) = self.key.parts();
         fields!("wrong", kind, keyspace, key: ByteString(key), line, expected, found)
     }
 }
@@ -229,19 +238,23 @@ impl Transcript {
     /// transcript.
     pub(super) fn append(&mut self, later: Transcript) {
         self.appended += 1;
-        let (offset, execution) = (self.lines, self.appended);
-        self.operations.extend(later.operations.into_iter().map(|it| PrintedOp {
-            execution,
-            line: it.line + offset,
-            batch: it.batch + offset,
+        let offset = self.lines;
+        for mut op in later.operations {
+            op.execution = self.appended;
+            op.line += offset;
+            op.batch += offset;
             // The addition saturates, so `UNCONFIRMED` keeps its value.
-            confirmed: it.confirmed.saturating_add(offset),
-            ..it
-        }));
+            op.confirmed = op.confirmed.saturating_add(offset);
+            self.operations.push(op);
+        }
+
+        // A later `ok` cannot confirm the operations of an execution that has ended.
         self.writers.extend(later.writers);
-        self.writers.values_mut().for_each(|open| {
-            *open = UnconfirmedOps { writer: open.writer, ..UnconfirmedOps::default() };
-        });
+        for open in self.writers.values_mut() {
+            open.indexes.clear();
+            open.committed = 0;
+        }
+
         self.partial = later.partial;
         self.lines += later.lines;
         self.oks += later.oks;
@@ -272,11 +285,7 @@ impl Transcript {
         {
             self.confirm(&String::from_utf8_lossy(name.trim_ascii()), earlier);
         } else if line.starts_with(b"{") && has(b"\"op\"") {
-            let fields =
-                has(b"\"writer\"").then(|| serde_json::from_slice::<Value>(line).ok()).flatten();
-            let name = fields.as_ref().and_then(|fields| fields.get("writer"));
-            let name =
-                name.map(|name| name.as_str().map_or_else(|| name.to_string(), str::to_owned));
+            let name = if has(b"\"writer\"") { writer_name(line) } else { None };
             self.add_operation(name.unwrap_or_default(), parse_operation(line)?)?;
         }
         Ok(())
@@ -296,21 +305,25 @@ impl Transcript {
     }
 
     fn add_operation(&mut self, name: String, operation: Operation) -> Result<(), String> {
-        let (writer, line) = (self.writers.len(), self.lines);
+        let writer = self.writers.len();
+        let line = self.lines;
         let open =
             self.writers.entry(name).or_insert(UnconfirmedOps { writer, ..Default::default() });
-        let only = |key: Vec<u8>| (key.clone(), Some([key, vec![0]].concat()));
+
+        let single_key = |key: Vec<u8>| (key.clone(), Some([key, vec![0]].concat()));
         let (keyspace, (from, to), value) = match operation {
-            Operation::Put(it, _) => {
-                (it.keyspace, only(it.key), Some(ValueDigest::new(&it.value, it.attributes)))
+            Operation::Put(record, _) => {
+                let value = ValueDigest::new(&record.value, record.attributes);
+                (record.keyspace, single_key(record.key), Some(value))
             }
-            Operation::Delete(keyspace, key) => (keyspace, only(key), None),
-            Operation::DeleteRange(keyspace, it) => {
-                (keyspace, (it.from.unwrap_or_default(), it.to), None)
+            Operation::Delete(keyspace, key) => (keyspace, single_key(key), None),
+            Operation::DeleteRange(keyspace, range) => {
+                (keyspace, (range.from.unwrap_or_default(), range.to), None)
             }
             Operation::Commit(_) => {
-                let batch = &open.indexes[open.committed..];
-                batch.iter().for_each(|index| self.operations[*index].batch = line);
+                for index in &open.indexes[open.committed..] {
+                    self.operations[*index].batch = line;
+                }
                 open.committed = open.indexes.len();
                 return Ok(());
             }
@@ -318,16 +331,20 @@ impl Transcript {
                 return Err("only put, del, del_range and commit are supported, because they state exactly which data is written".to_owned());
             }
         };
-        let (keyspace, writer) = (keyspace.as_deref(), open.writer);
+
+        let keyspace = keyspace.as_deref();
         let from = NamedKey::new(keyspace, &from);
-        let to = to
-            .map_or_else(|| NamedKey::joined(keyspace, 1, b""), |to| NamedKey::new(keyspace, &to));
+        let to = match to {
+            Some(to) => NamedKey::new(keyspace, &to),
+            // This key sorts after every key of the keyspace.
+            None => NamedKey::joined(keyspace, 1, b""),
+        };
         open.indexes.push(self.operations.len());
         self.operations.push(PrintedOp {
             from,
             to,
             value,
-            writer,
+            writer: open.writer,
             execution: self.appended,
             line,
             batch: line,
@@ -345,25 +362,43 @@ impl Transcript {
         let mut waiting: Vec<&PrintedOp> =
             self.operations.iter().filter(|it| it.from < it.to).collect();
         waiting.sort_by(|one, other| other.from.cmp(&one.from));
+
         // `covering` holds the operations on the current key, in order of confirmation. `ends`
         // holds the ends of their key ranges.
-        let (mut covering, mut ends) = (BTreeMap::new(), BTreeSet::new());
+        let mut covering = BTreeMap::new();
+        let mut ends = BTreeSet::new();
         let mut checker = KeyChecker::default();
         for key in keys {
-            while let Some(it) = waiting.pop_if(|it| it.from <= *key) {
-                covering.insert((it.confirmed, it.line), it);
-                ends.insert((&it.to, (it.confirmed, it.line)));
+            while let Some(op) = waiting.pop_if(|op| op.from <= *key) {
+                let place = (op.confirmed, op.line);
+                covering.insert(place, op);
+                ends.insert((&op.to, place));
             }
-            while let Some((_, place)) = ends.first().filter(|(to, _)| *to <= key) {
+            while let Some((to, place)) = ends.first()
+                && *to <= key
+            {
                 covering.remove(place);
                 ends.pop_first();
             }
             checker.check_key(key, covering.values().rev().copied(), before.pairs.get(key), after);
         }
+
         let KeyChecker { mut judgement, present, absent } = checker;
-        let torn = absent.into_iter().filter(|(batch, _)| present.contains(batch));
-        judgement.wrong.extend(torn.map(|(_, wrong)| wrong));
+        for (batch, wrong) in absent {
+            if present.contains(&batch) {
+                judgement.wrong.push(wrong);
+            }
+        }
         judgement
+    }
+}
+
+/// Returns the field `writer` of a line of JSON. A value that is not a string keeps its JSON form.
+fn writer_name(line: &[u8]) -> Option<String> {
+    let fields: Value = serde_json::from_slice(line).ok()?;
+    match fields.get("writer")? {
+        Value::String(name) => Some(name.clone()),
+        other => Some(other.to_string()),
     }
 }
 
@@ -388,7 +423,8 @@ impl KeyChecker {
         old: Option<&ValueDigest>,
         after: &StoreContents,
     ) {
-        let (standing, found) = (candidate_ops(covering.clone()), after.pairs.get(key));
+        let standing = candidate_ops(covering.clone());
+        let found = after.pairs.get(key);
         let fits = |it: &&PrintedOp| after.matches(it.value.as_ref(), found);
         let last = standing.iter().copied().find(|it| it.confirmed != UNCONFIRMED);
         let is_old = after.matches(old, found);
@@ -403,8 +439,16 @@ impl KeyChecker {
                 fingerprint: found.map(|value| fingerprint(key, value)),
             }
         };
-        self.judgement.changed += u64::from(last.is_some() && !is_old);
-        self.judgement.unchanged += u64::from(last.is_some() && is_old && found.is_some());
+
+        if last.is_some() {
+            if !is_old {
+                self.judgement.changed += 1;
+            } else if found.is_some() {
+                self.judgement.unchanged += 1;
+            }
+        }
+
+        // An operation must explain the value, unless the key may still have its old value.
         let fitting: Vec<&PrintedOp> = standing.iter().copied().filter(fits).collect();
         if last.is_some() || !is_old {
             let Some(first) = fitting.first() else {
@@ -412,24 +456,28 @@ impl KeyChecker {
                 let last_of_batch = source
                     .filter(|it| it.confirmed == UNCONFIRMED)
                     .and_then(|it| standing.iter().copied().find(|last| last.batch == it.batch));
-                return self.judgement.wrong.push(match source {
+                let violation = match source {
                     Some(_) if last_of_batch.is_some() => wrong("torn", last_of_batch),
                     None if found.is_some() && !is_old => wrong("unprinted", last),
                     _ => wrong("lost", last),
-                });
+                };
+                self.judgement.wrong.push(violation);
+                return;
             };
             if fitting.len() == 1 && first.confirmed == UNCONFIRMED {
                 self.present.insert(first.batch);
             }
         }
-        for it in standing.iter().filter(|it| it.confirmed == UNCONFIRMED && it.batch != it.line) {
+
+        // An unconfirmed batch is absent from this key if only earlier operations explain the value.
+        for op in standing.iter().filter(|op| op.confirmed == UNCONFIRMED && op.batch != op.line) {
             let is_earlier = |other: &&PrintedOp| {
-                other.confirmed < it.line
-                    || other.execution < it.execution
-                    || (other.writer == it.writer && other.line < it.line)
+                other.confirmed < op.line
+                    || other.execution < op.execution
+                    || (other.writer == op.writer && other.line < op.line)
             };
             if fitting.iter().all(is_earlier) {
-                self.absent.push((it.batch, wrong("torn", Some(it))));
+                self.absent.push((op.batch, wrong("torn", Some(op))));
             }
         }
     }
@@ -437,19 +485,26 @@ impl KeyChecker {
 
 /// Returns the operations on a key that are not known to be superseded.
 fn candidate_ops<'a>(covering: impl Iterator<Item = &'a PrintedOp>) -> Vec<&'a PrintedOp> {
-    let (mut standing, mut newest_line) = (Vec::new(), 0);
-    let (mut writers, mut batches) = (BTreeSet::new(), BTreeSet::new());
-    for it in covering {
-        let is_last = match it.confirmed {
-            UNCONFIRMED => batches.insert(it.batch),
+    let mut standing = Vec::new();
+    let mut newest_line = 0;
+    let mut writers = BTreeSet::new();
+    let mut batches = BTreeSet::new();
+    for op in covering {
+        // Only the last operation of each unconfirmed batch, and of each writer, can stand.
+        let is_last = match op.confirmed {
+            UNCONFIRMED => batches.insert(op.batch),
             confirmed if confirmed < newest_line => break,
             _ => {
-                newest_line = newest_line.max(it.line);
-                writers.insert(it.writer)
+                newest_line = newest_line.max(op.line);
+                writers.insert(op.writer)
             }
         };
-        standing.extend(is_last.then_some(it));
+        if is_last {
+            standing.push(op);
+        }
     }
+
+    // A confirmed operation supersedes all operations of earlier executions.
     let confirmed = standing.iter().filter(|it| it.confirmed != UNCONFIRMED);
     let newest_execution = confirmed.map(|it| it.execution).max().unwrap_or(0);
     standing.retain(|it| it.execution >= newest_execution);

@@ -23,9 +23,10 @@ use crate::lab::power_loss::{Attributes, DiskEntry, DiskState, EntryKind, NodeId
 use crate::runtime::inodes::set_times;
 use crate::vfs::sim::FileContent;
 
-/// A write changes a file's modification time unless that time is this close to the present. The
-/// second value is for a file system that keeps only whole seconds.
-const CLOCK_TICKS: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(2)];
+/// A write changes a file's modification time unless that time is this close to the present.
+const CLOCK_TICK: Duration = Duration::from_millis(20);
+/// The same limit for a file system that keeps only whole seconds.
+const COARSE_CLOCK_TICK: Duration = Duration::from_secs(2);
 
 /// Where times are unreliable, a file up to this size is reused if its bytes are unchanged.
 const COMPARED_SIZE_MAX: u64 = 1 << 20;
@@ -103,14 +104,7 @@ impl TreeWriter {
     pub(super) fn write(&mut self, disk: &DiskState) -> TestResult {
         let entries: Vec<(PathBuf, &DiskEntry)> =
             disk.entries.iter().map(|entry| (self.root.join(&entry.path), entry)).collect();
-        let mut previous = std::mem::take(&mut self.written);
-        let still_wanted = |(path, entry): &(PathBuf, &DiskEntry)| {
-            let (old_version, stamp) = previous.remove(path)?;
-            let is_same = Some(old_version) == version(entry)
-                && (self.has_reliable_times || has_same_bytes(path, &stamp, entry));
-            is_same.then(|| (path.clone(), (entry.node, stamp)))
-        };
-        let wanted: HashMap<_, _> = entries.iter().filter_map(still_wanted).collect();
+        let wanted = self.take_reusable(&entries);
         let mut kept = HashMap::new();
         prune(&self.root, &wanted, &mut kept)?;
 
@@ -130,13 +124,32 @@ impl TreeWriter {
         // Children come first, because the permissions of a directory may deny access to them.
         for (path, entry) in entries.into_iter().rev() {
             let metadata = restore_attributes(&path, entry.attributes)?;
-            if let Some(version) =
-                version(entry).filter(|_| metadata.is_dir() || shows_next_write(&metadata))
+            if let Some(version) = version(entry)
+                && (metadata.is_dir() || shows_next_write(&metadata))
             {
                 self.written.insert(path, (version, Stamp::of(&metadata)));
             }
         }
-        restore_attributes(&self.root, disk.root).map(drop)
+        restore_attributes(&self.root, disk.root)?;
+        Ok(())
+    }
+
+    /// Forgets the previous state, and returns its entries that `entries` contains unchanged.
+    fn take_reusable(
+        &mut self,
+        entries: &[(PathBuf, &DiskEntry)],
+    ) -> HashMap<PathBuf, (NodeId, Stamp)> {
+        let mut previous = std::mem::take(&mut self.written);
+        let mut reusable = HashMap::new();
+        for (path, entry) in entries {
+            let Some((old_version, stamp)) = previous.remove(path) else { continue };
+            let is_same = Some(old_version) == version(entry)
+                && (self.has_reliable_times || has_same_bytes(path, &stamp, entry));
+            if is_same {
+                reusable.insert(path.clone(), (entry.node, stamp));
+            }
+        }
+        reusable
     }
 }
 
@@ -154,9 +167,13 @@ fn version(entry: &DiskEntry) -> Option<Version> {
 
 /// Whether a write from now on would give the file another modification time.
 fn shows_next_write(file: &Metadata) -> bool {
-    let tick = CLOCK_TICKS[usize::from(file.ctime_nsec() == 0)];
-    let age = file.modified().map(|time| SystemTime::now().duration_since(time));
-    age.is_ok_and(|age| age.unwrap_or_else(|ahead| ahead.duration()) > tick)
+    let Ok(modified) = file.modified() else { return false };
+    let distance = match SystemTime::now().duration_since(modified) {
+        Ok(age) => age,
+        Err(ahead) => ahead.duration(),
+    };
+    let tick = if file.ctime_nsec() == 0 { COARSE_CLOCK_TICK } else { CLOCK_TICK };
+    distance > tick
 }
 
 /// Whether the entry is not a file, or is still the stamped file and has the right bytes.
@@ -175,6 +192,7 @@ fn restore_attributes(path: &Path, wanted: Attributes) -> TestResult<Metadata> {
     if found == wanted {
         return Ok(metadata);
     }
+
     let restore = || -> io::Result<()> {
         // A new owner clears the set-user-ID bit, so the permissions come second.
         let has_owner = (found.owner, found.group) == (wanted.owner, wanted.group);
@@ -185,8 +203,8 @@ fn restore_attributes(path: &Path, wanted: Attributes) -> TestResult<Metadata> {
             fs::set_permissions(path, Permissions::from_mode(wanted.mode))?;
         }
         // Only the owner may set a time, and `--dir` itself can belong to another user.
-        set_times(path, wanted.modified_ns)
-            .or_else(|error| if metadata.is_dir() { Ok(()) } else { Err(error) })
+        let timed = set_times(path, wanted.modified_ns);
+        if metadata.is_dir() { Ok(()) } else { timed }
     };
     restore().map_err(TestError::file("restore the attributes of", path))?;
     inspect(path)
@@ -221,12 +239,15 @@ pub(super) fn remove(path: &Path) -> TestResult {
     if !inspect(path)?.is_dir() {
         return fs::remove_file(path).map_err(failed);
     }
+
     // Linux reports a mount point as busy before it tests whether the directory is empty. Unlike a
     // comparison of devices, this also detects a bind mount.
     match fs::remove_dir(path) {
         Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
             change_mode(path, |mode| mode | OWNER_ACCESS)?;
-            children(path)?.iter().try_for_each(|child| remove(child))?;
+            for child in children(path)? {
+                remove(&child)?;
+            }
             fs::remove_dir(path).map_err(failed)
         }
         Err(error) if error.kind() == ErrorKind::ResourceBusy => {
@@ -284,11 +305,12 @@ pub(super) fn create_file(path: &Path, bytes: &[u8]) -> TestResult<File> {
 /// Changes the permissions of a directory, unless they are already right.
 fn change_mode(dir: &Path, change: impl FnOnce(u32) -> u32) -> TestResult {
     let old_mode = inspect(dir)?.mode() & PERMISSION_BITS;
-    match change(old_mode) & PERMISSION_BITS {
-        mode if mode == old_mode => Ok(()),
-        mode => fs::set_permissions(dir, Permissions::from_mode(mode))
-            .map_err(TestError::file("change the permissions of", dir)),
+    let mode = change(old_mode) & PERMISSION_BITS;
+    if mode == old_mode {
+        return Ok(());
     }
+    fs::set_permissions(dir, Permissions::from_mode(mode))
+        .map_err(TestError::file("change the permissions of", dir))
 }
 
 /// Creates a file. Unless it must be allocated, each page of zeros becomes a hole.
@@ -297,6 +319,7 @@ fn write_file(path: &Path, content: &FileContent, is_allocated: bool) -> io::Res
     if is_allocated {
         return file.write_all(&content.to_vec());
     }
+
     let mut writer = BufWriter::with_capacity(256 << 10, &file);
     let mut position = 0;
     for (offset, bytes) in content.nonzero_pages() {
@@ -307,7 +330,11 @@ fn write_file(path: &Path, content: &FileContent, is_allocated: bool) -> io::Res
         position = offset + bytes.len() as u64;
     }
     writer.flush()?;
-    if position == content.size() { Ok(()) } else { file.set_len(content.size()) }
+
+    if position != content.size() {
+        file.set_len(content.size())?;
+    }
+    Ok(())
 }
 
 fn is_on_tmpfs(dir: &Path) -> bool {

@@ -62,6 +62,7 @@ impl<'a> Trial<'a> {
         if !runner.supervisor.is_tracing {
             return Err(TestError::NoVerdict(CANNOT_TRACE.to_owned()));
         }
+
         let start_dir =
             std::env::current_dir().map_err(TestError::trying("find the current directory"))?;
         let workspace = Workspace::claim(options.dir, &start_dir)?;
@@ -77,6 +78,7 @@ impl<'a> Trial<'a> {
         if let Some(setup) = options.setup {
             run_setup(&runner, &scripts, setup)?;
         }
+
         // The setup may have created a link on the way to the store, and scripts in the directory.
         let method = match options.criterion {
             Criterion::Check(text) => {
@@ -154,8 +156,8 @@ impl<'a> Trial<'a> {
     }
 
     fn no_verdict(&self, reason: String) -> TestError {
-        let advice =
-            ScriptFinder { start_dir: &self.start_dir, dir: self.workspace.path() }.advice(&reason);
+        let scripts = ScriptFinder { start_dir: &self.start_dir, dir: self.workspace.path() };
+        let advice = scripts.advice(&reason);
         TestError::NoVerdict(reason + &advice)
     }
 }
@@ -164,9 +166,9 @@ impl<'a> Trial<'a> {
 fn store_path(db: &Path, dir: &Path) -> TestResult<PathBuf> {
     let path: PathBuf = dir.join(db).components().collect();
     let existing = path.ancestors().find_map(|part| part.canonicalize().ok());
-    if path.components().any(|part| part == Component::ParentDir)
-        || !existing.is_some_and(|existing| existing.starts_with(dir))
-    {
+    let has_parent_step = path.components().any(|part| part == Component::ParentDir);
+    let is_inside = existing.is_some_and(|existing| existing.starts_with(dir));
+    if has_parent_step || !is_inside {
         return Err(TestError::Usage(format!(
             "--db {} must lie inside --dir; give a path relative to that directory",
             db.display()
@@ -176,17 +178,20 @@ fn store_path(db: &Path, dir: &Path) -> TestResult<PathBuf> {
 }
 
 fn run_setup(runner: &CommandRunner, scripts: &ScriptFinder<'_>, text: &str) -> TestResult {
+    let setup = UserCommand::new("--setup", &scripts.in_shell(text));
+    if let Some(complaint) = runner.complaint(&setup, &[])? {
+        let reason =
+            format!("--setup failed: {}{}", indented(&complaint), scripts.advice(&complaint));
+        return Err(TestError::NoVerdict(reason));
+    }
+
     let dir = scripts.dir;
-    let reason = match runner
-        .complaint(&UserCommand::new("--setup", &scripts.in_shell(text)), &[])?
-    {
-        Some(complaint) => {
-            format!("--setup failed: {}{}", indented(&complaint), scripts.advice(&complaint))
-        }
-        None if dir.is_dir() && dir.canonicalize().is_ok_and(|found| found == dir) => return Ok(()),
-        None => "--setup removed the directory that --dir names".to_owned(),
-    };
-    Err(TestError::NoVerdict(reason))
+    let still_exists = dir.is_dir() && dir.canonicalize().is_ok_and(|found| found == dir);
+    if !still_exists {
+        let reason = "--setup removed the directory that --dir names";
+        return Err(TestError::NoVerdict(reason.to_owned()));
+    }
+    Ok(())
 }
 
 /// Whether a pattern matches the path or the name of this entry, or of a directory above it.

@@ -62,6 +62,7 @@ impl Workspace {
                 return Err(refusal(named, "is not empty, and the test would delete its files"));
             }
         }
+
         let mut workspace = Workspace {
             handle: File::open(&path).map_err(TestError::file("open", named))?,
             parent_identity: parent_identity(&path)?,
@@ -94,12 +95,14 @@ impl Workspace {
             let reason = format!("the parent of {} was replaced during the test", path.display());
             return Err(TestError::NoVerdict(reason));
         }
+
         let ours = self.handle.metadata().map_err(TestError::file("inspect", path))?;
         match tree::find(path)? {
             Some(found) if identity(&found) == identity(&ours) => return Ok(()),
             Some(_) => tree::remove(path)?,
             None => {}
         }
+
         fs::create_dir(path).map_err(TestError::file("create", path))?;
         self.handle = File::open(path).map_err(TestError::file("open", path))?;
         self.marker.describe(&tree::inspect(path)?)
@@ -126,8 +129,11 @@ fn resolve(named: &Path, start_dir: &Path) -> TestResult<PathBuf> {
     let (Some(parent), Some(name)) = (whole.parent(), whole.file_name()) else {
         return Err(refusal(named, "does not end with a name"));
     };
-    let parent = fs::create_dir_all(parent).and_then(|()| fs::canonicalize(parent));
-    Ok(parent.map_err(TestError::file("create", named))?.join(name))
+
+    let failed = TestError::file("create", named);
+    fs::create_dir_all(parent).map_err(&failed)?;
+    let parent = fs::canonicalize(parent).map_err(&failed)?;
+    Ok(parent.join(name))
 }
 
 fn parent_identity(dir: &Path) -> TestResult<(u64, u64)> {
@@ -168,23 +174,31 @@ impl Marker {
         let (Ok(marker), Ok(found)) = (self.file.metadata(), tree::inspect(dir)) else {
             return false;
         };
-        let (limit, mut is_unchanged) = (change_time(&marker) + HEARTBEAT_TOLERANCE, true);
-        self.old_text == marker_text(&found)
-            && tree::walk(dir, &mut |_, entry| is_unchanged &= change_time(entry) <= limit).is_ok()
-            && is_unchanged
+        if self.old_text != marker_text(&found) {
+            return false;
+        }
+
+        let limit = change_time(&marker) + HEARTBEAT_TOLERANCE;
+        let mut is_unchanged = true;
+        let walked = tree::walk(dir, &mut |_, entry| {
+            if change_time(entry) > limit {
+                is_unchanged = false;
+            }
+        });
+        walked.is_ok() && is_unchanged
     }
 
     /// Records which directory the test is using.
     fn describe(&self, dir: &Metadata) -> TestResult {
         let text = marker_text(dir);
-        let written = self.file.write_all_at(text.as_bytes(), 0);
-        written
-            .and_then(|()| self.file.set_len(text.len() as u64))
-            .map_err(TestError::file("write", &self.path))
+        let failed = TestError::file("write", &self.path);
+        self.file.write_all_at(text.as_bytes(), 0).map_err(&failed)?;
+        self.file.set_len(text.len() as u64).map_err(&failed)
     }
 
     fn start_heartbeat(&self) -> io::Result<Sender<()>> {
-        let (file, (sender, receiver)) = (self.file.try_clone()?, mpsc::channel::<()>());
+        let file = self.file.try_clone()?;
+        let (sender, receiver) = mpsc::channel::<()>();
         std::thread::Builder::new().spawn(move || {
             while receiver.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 // Writing the header again updates the change time. After a failure, the next test
@@ -215,6 +229,7 @@ fn lock_existing(path: &Path, named: &Path) -> TestResult<(File, String)> {
         let advice = "wait for that test to end, or name another --dir";
         TestError::Usage(format!("--dir {} is in use by another test; {advice}", named.display()))
     };
+
     if !tree::inspect(path)?.is_file() {
         return Err(foreign());
     }
@@ -225,6 +240,7 @@ fn lock_existing(path: &Path, named: &Path) -> TestResult<(File, String)> {
         Ok(()) | Err(TryLockError::WouldBlock) => return Err(in_use()),
         Err(TryLockError::Error(error)) => return Err(TestError::file("lock", path)(error)),
     }
+
     let mut text = String::new();
     let is_read = Read::take(&file, 1024).read_to_string(&mut text).is_ok();
     if is_read && text.starts_with(MARKER_HEADER) { Ok((file, text)) } else { Err(foreign()) }

@@ -272,6 +272,8 @@ impl RawCall {
 
     fn operation(&self, name: &str) -> Option<Operation> {
         let arguments = &self.arguments;
+
+        // These helpers interpret the argument at an index.
         let int = |index: usize| arguments[index] as i32;
         let path =
             |index: usize| PathArgument { directory: libc::AT_FDCWD, address: arguments[index] };
@@ -281,6 +283,8 @@ impl RawCall {
             0 => None,
             address => self.thread.read_bytes(address).map(u64::from_ne_bytes),
         };
+
+        // These helpers build the operations that several calls share.
         let write = |descriptor: i32, offset: Option<u64>, flags: i32, source: WriteSource| {
             Operation::Write(WriteRequest { descriptor, offset, flags, source })
         };
@@ -289,20 +293,24 @@ impl RawCall {
         let copy = |descriptor: i32, offset: Option<u64>, size_index: usize| {
             WriteSource::Descriptor { descriptor, offset, size: arguments[size_index], size_index }
         };
-        let set = |verb: &'static str, path: PathArgument, flags: i32| Operation::SetAttributes {
-            verb,
-            path,
-            follows_link: flags & libc::AT_SYMLINK_NOFOLLOW == 0,
-        };
+        let set_attributes =
+            |verb: &'static str, path: PathArgument, flags: i32| Operation::SetAttributes {
+                verb,
+                path,
+                follows_link: flags & libc::AT_SYMLINK_NOFOLLOW == 0,
+            };
         let own_file = PathArgument { directory: int(0), address: 0 };
-        let changes = |flags: i32| flags & (libc::O_CREAT | libc::O_TRUNC) != 0;
+        let creates_or_truncates = |flags: i32| flags & (libc::O_CREAT | libc::O_TRUNC) != 0;
+
         Some(match name {
             "write" => write(int(0), None, 0, buffer),
             "writev" => write(int(0), None, 0, vectors),
             "pwrite64" => write(int(0), Some(arguments[3]), 0, buffer),
             "pwritev" => write(int(0), Some(arguments[3]), 0, vectors),
             "pwritev2" => {
-                write(int(0), (arguments[3] != u64::MAX).then_some(arguments[3]), int(5), vectors)
+                // An offset of -1 stands for the position of the descriptor.
+                let offset = (arguments[3] != u64::MAX).then_some(arguments[3]);
+                write(int(0), offset, int(5), vectors)
             }
             "sendfile" => write(int(0), None, 0, copy(int(1), pointed_to(2), 3)),
             "splice" | "copy_file_range" => {
@@ -311,10 +319,10 @@ impl RawCall {
             "sendto" | "sendmsg" | "sendmmsg" | "vmsplice" => Operation::Send(int(0)),
             "tee" => Operation::Send(int(1)),
             "creat" => Operation::Open(path(0)),
-            "open" if changes(int(1)) => Operation::Open(path(0)),
-            "openat" if changes(int(2)) => Operation::Open(path_at(0)),
+            "open" if creates_or_truncates(int(1)) => Operation::Open(path(0)),
+            "openat" if creates_or_truncates(int(2)) => Operation::Open(path_at(0)),
             // The flags are the first field of `struct open_how`.
-            "openat2" if changes(pointed_to(2)? as i32) => Operation::Open(path_at(0)),
+            "openat2" if creates_or_truncates(pointed_to(2)? as i32) => Operation::Open(path_at(0)),
             "mkdir" | "mknod" | "unlink" | "rmdir" => Operation::ChangeName(path(0)),
             "mkdirat" | "mknodat" | "unlinkat" => Operation::ChangeName(path_at(0)),
             "symlink" => Operation::ChangeName(path(1)),
@@ -323,17 +331,17 @@ impl RawCall {
             "linkat" => Operation::Link { from: path_at(0), to: path_at(2) },
             "rename" => Operation::Rename { from: path(0), to: path(1) },
             "renameat" | "renameat2" => Operation::Rename { from: path_at(0), to: path_at(2) },
-            "chmod" => set("chmod", path(0), 0),
-            "fchmod" => set("chmod", own_file, 0),
-            "fchmodat" => set("chmod", path_at(0), 0),
-            "fchmodat2" => set("chmod", path_at(0), int(3)),
-            "chown" => set("chown", path(0), 0),
-            "lchown" => set("chown", path(0), libc::AT_SYMLINK_NOFOLLOW),
-            "fchown" => set("chown", own_file, 0),
-            "fchownat" => set("chown", path_at(0), int(4)),
-            "utime" | "utimes" => set("utime", path(0), 0),
-            "futimesat" => set("utime", path_at(0), 0),
-            "utimensat" => set("utime", path_at(0), int(3)),
+            "chmod" => set_attributes("chmod", path(0), 0),
+            "fchmod" => set_attributes("chmod", own_file, 0),
+            "fchmodat" => set_attributes("chmod", path_at(0), 0),
+            "fchmodat2" => set_attributes("chmod", path_at(0), int(3)),
+            "chown" => set_attributes("chown", path(0), 0),
+            "lchown" => set_attributes("chown", path(0), libc::AT_SYMLINK_NOFOLLOW),
+            "fchown" => set_attributes("chown", own_file, 0),
+            "fchownat" => set_attributes("chown", path_at(0), int(4)),
+            "utime" | "utimes" => set_attributes("utime", path(0), 0),
+            "futimesat" => set_attributes("utime", path_at(0), 0),
+            "utimensat" => set_attributes("utime", path_at(0), int(3)),
             "truncate" => Operation::TruncatePath(path(0)),
             "ftruncate" => Operation::Truncate(int(0)),
             "fallocate" => Operation::Allocate {

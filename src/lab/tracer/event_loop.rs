@@ -64,6 +64,7 @@ pub(super) fn follow(root: Pid, observer: &mut dyn Observer) -> io::Result<ExitS
     if let Some(status) = seize(root)? {
         return Ok(ExitStatus::from_raw(status.as_raw()));
     }
+
     let mut tracer = Tracer {
         observer,
         threads: BTreeSet::new(),
@@ -75,17 +76,23 @@ pub(super) fn follow(root: Pid, observer: &mut dyn Observer) -> io::Result<ExitS
     tracer.add(Tracee(root.as_raw_pid()));
     // This fails only if the process has been killed, which the loop then sees.
     let _ = process::kill_process(root, Signal::CONT);
-    let all = WaitOptions::from_bits_retain((libc::__WALL | libc::__WNOTHREAD).cast_unsigned());
+
+    let all_tracees =
+        WaitOptions::from_bits_retain((libc::__WALL | libc::__WNOTHREAD).cast_unsigned());
     let mut ended = None;
     loop {
-        let (id, status) = match process::wait(all) {
+        let (id, status) = match process::wait(all_tracees) {
             Ok(Some(found)) => found,
             Ok(None) | Err(rustix::io::Errno::INTR) => continue,
             Err(error) => return ended.ok_or(error.into()),
         };
+
         let thread = Tracee(id.as_raw_pid());
         match status.stopping_signal() {
-            Some(signal) => tracer.handle_stop(thread, signal, status.as_raw() >> 16),
+            Some(signal) => {
+                let event = status.as_raw() >> 16;
+                tracer.handle_stop(thread, signal, event);
+            }
             None => {
                 tracer.remove(thread);
                 if id == root && ended.is_none() {
@@ -109,6 +116,7 @@ fn seize(root: Pid) -> io::Result<Option<WaitStatus>> {
         let found = retry_on_intr(|| process::waitpid(Some(root), options))?;
         Ok(found.map(|(_, status)| status).filter(|status| !status.stopped()))
     };
+
     let thread = Tracee(root.as_raw_pid());
     // Each of the next two waits normally ends because the process has stopped.
     if let Some(death) = wait_for_death(WaitOptions::UNTRACED)? {
@@ -118,6 +126,7 @@ fn seize(root: Pid) -> io::Result<Option<WaitStatus>> {
     if let Some(death) = wait_for_death(WaitOptions::UNTRACED)? {
         return Ok(Some(death));
     }
+
     let Err(error) = ptrace::seize(thread) else { return Ok(None) };
     // Either the process has just been killed, or tracing it is forbidden.
     if let Some(death) = wait_for_death(WaitOptions::NOHANG)? {
@@ -156,9 +165,13 @@ impl Tracer<'_> {
     }
 
     fn kill_all(&mut self) {
-        if !std::mem::replace(&mut self.is_over, true) {
-            self.held.clear();
-            self.threads.iter().for_each(|thread| kill(thread.0));
+        if self.is_over {
+            return;
+        }
+        self.is_over = true;
+        self.held.clear();
+        for thread in &self.threads {
+            kill(thread.0);
         }
     }
 
@@ -167,6 +180,7 @@ impl Tracer<'_> {
         if self.is_over {
             return kill(thread.0);
         }
+
         match event {
             0 if signal == libc::SIGTRAP | 0x80 => match ptrace::call_stop(thread) {
                 Some(CallStop::Entry(call)) => self.enter(call),
@@ -211,7 +225,9 @@ impl Tracer<'_> {
             }
             Action::Shorten(size) => {
                 let thread = call.thread;
-                self.shortened.extend(ShortWrite::begin(call, size).map(|write| (thread, write)));
+                if let Some(write) = ShortWrite::begin(call, size) {
+                    self.shortened.insert(thread, write);
+                }
                 ptrace::resume(thread, 0);
             }
             Action::Kill => self.kill_all(),
@@ -226,9 +242,12 @@ impl Tracer<'_> {
         if let Some(write) = self.shortened.remove(&thread) {
             write.end(result);
         }
-        match self.observer.on_exit(thread, result) {
-            true => ptrace::resume(thread, 0),
-            false => self.kill_all(),
+
+        let may_continue = self.observer.on_exit(thread, result);
+        if may_continue {
+            ptrace::resume(thread, 0);
+        } else {
+            self.kill_all();
         }
     }
 
@@ -245,14 +264,16 @@ impl Tracer<'_> {
 /// that succeeded. Does nothing if the process already has children, because `end_orphans` must not
 /// kill those.
 pub(super) fn adopt_orphans() -> bool {
-    children().is_some_and(|children| children.is_empty())
-        && process::set_child_subreaper(Some(process::getpid())).is_ok()
+    let is_childless = children().is_some_and(|children| children.is_empty());
+    is_childless && process::set_child_subreaper(Some(process::getpid())).is_ok()
 }
 
 /// Kills and reaps the children of this process. Repeats until none is left, because this process
 /// adopts the children of each killed process.
 pub(super) fn end_orphans() {
-    while let Some(children) = children().filter(|children| !children.is_empty()) {
+    while let Some(children) = children()
+        && !children.is_empty()
+    {
         for child in children {
             kill(child);
             // If the wait is interrupted, the child is still listed in the next round.
@@ -268,6 +289,8 @@ fn children() -> Option<Vec<i32>> {
 }
 
 fn kill(id: i32) {
-    // This fails if the process has exited.
-    let _ = Pid::from_raw(id).map(|process| process::kill_process(process, Signal::KILL));
+    if let Some(pid) = Pid::from_raw(id) {
+        // This fails if the process has exited.
+        let _ = process::kill_process(pid, Signal::KILL);
+    }
 }

@@ -23,7 +23,8 @@ impl<F> KillPoints<F> {
 
     /// Describes the call, unless it has no visible effect.
     fn describe(&self, call: &RawCall) -> Option<TracedCall> {
-        let ((name, operation), thread) = (call.decode()?, call.thread);
+        let (name, operation) = call.decode()?;
+        let thread = call.thread;
         let file = match operation {
             Operation::Write(WriteRequest { descriptor, .. })
             | Operation::Send(descriptor)
@@ -49,11 +50,13 @@ impl<F> KillPoints<F> {
             | Operation::AllowStores
             | Operation::Reflink(_) => return None,
         };
+
         // Ignore writes to `/dev/null` and to event descriptors, which threads use to wake each other.
         let is_idle = |file: &str| file == "/dev/null" || file.starts_with("anon_inode:[event");
         if file.as_ref().and_then(|file| file.to_str()).is_some_and(is_idle) {
             return None;
         }
+
         let is_standard_output = matches!(operation, Operation::Write(_) | Operation::Send(_))
             && file == self.standard_output;
         Some(TracedCall { call: SystemCall { name, file }, thread: thread.0, is_standard_output })
@@ -62,11 +65,14 @@ impl<F> KillPoints<F> {
 
 impl<F: FnMut(Option<TracedCall>) -> bool> Observer for KillPoints<F> {
     fn on_start(&mut self, thread: Tracee) {
-        self.standard_output.get_or_insert_with(|| file_of(thread, 1).unwrap_or_default());
+        if self.standard_output.is_none() {
+            self.standard_output = Some(file_of(thread, 1).unwrap_or_default());
+        }
     }
 
     fn on_entry(&mut self, call: &RawCall) -> Action {
-        let may_run = self.describe(call).is_none_or(|call| (self.should_continue)(Some(call)));
+        let Some(traced) = self.describe(call) else { return Action::Run };
+        let may_run = (self.should_continue)(Some(traced));
         if may_run { Action::Run } else { Action::Kill }
     }
 

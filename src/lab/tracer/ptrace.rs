@@ -81,11 +81,13 @@ pub(super) fn call_stop(thread: Tracee) -> Option<CallStop> {
         number_or_result: u64,
         arguments: [u64; 6],
     }
+
     let mut info = Info::default();
     let address = (&raw mut info).expose_provenance();
     // SAFETY: the kernel writes at most the given number of bytes to `info`, and any bytes are a
     // valid `Info`.
     unsafe { request(GET_CALL, thread, size_of::<Info>(), address) }.ok()?;
+
     let Info { architecture, number_or_result: number, arguments, .. } = info;
     match info.stage {
         1 => Some(CallStop::Entry(RawCall { thread, architecture, number, arguments })),
@@ -126,11 +128,8 @@ pub(super) fn set_argument(thread: Tracee, index: usize, arguments: [u64; 6]) {
     if cfg!(target_arch = "x86_64") {
         set_register(thread, OFFSETS[index], arguments[index] as usize);
     } else if cfg!(target_arch = "aarch64") {
-        set_register_set(
-            thread,
-            NT_PRSTATUS,
-            arguments.map(u64::to_ne_bytes)[..=index].as_flattened(),
-        );
+        let registers = arguments.map(u64::to_ne_bytes);
+        set_register_set(thread, NT_PRSTATUS, registers[..=index].as_flattened());
     }
 }
 

@@ -9,8 +9,13 @@ pub(super) struct ShortWrite {
     call: RawCall,
     /// The index of the changed argument.
     index: usize,
-    /// The address and the old value of a changed size in an array of `iovec`.
-    vector_size: Option<(u64, u64)>,
+    vector_size: Option<ChangedSize>,
+}
+
+/// A size in an array of `iovec` that was lowered.
+struct ChangedSize {
+    address: u64,
+    old_size: u64,
 }
 
 impl ShortWrite {
@@ -20,22 +25,29 @@ impl ShortWrite {
         let (_, Operation::Write(WriteRequest { source, .. })) = call.decode()? else {
             return None;
         };
+
         let mut vector_size = None;
         let (index, value) = match source {
             WriteSource::Buffer(_) => (2, size),
             WriteSource::Descriptor { size_index, .. } => (size_index, size),
             WriteSource::Vectors { address, count } => {
                 let sizes = call.thread.vector_sizes(address, count)?;
+
+                // Find the buffer in which the write must end, and the number of its bytes that fit.
                 let mut left = size;
-                let last = sizes
-                    .iter()
-                    .position(|size| left.checked_sub(*size).map(|rest| left = rest).is_none())?;
+                let mut last = 0;
+                while left >= *sizes.get(last)? {
+                    left -= sizes[last];
+                    last += 1;
+                }
+
                 let size_address = address + last as u64 * VECTOR_SIZE + VECTOR_SIZE / 2;
                 call.thread.write_bytes(size_address, &left.to_ne_bytes()).ok()?;
-                vector_size = Some((size_address, sizes[last]));
+                vector_size = Some(ChangedSize { address: size_address, old_size: sizes[last] });
                 (2, last as u64 + 1)
             }
         };
+
         let mut arguments = call.arguments;
         arguments[index] = value;
         ptrace::set_argument(call.thread, index, arguments);
@@ -47,9 +59,9 @@ impl ShortWrite {
         let RawCall { thread, mut arguments, .. } = self.call;
         arguments[0] = result.cast_unsigned();
         ptrace::set_argument(thread, self.index, arguments);
-        if let Some((address, size)) = self.vector_size {
+        if let Some(ChangedSize { address, old_size }) = self.vector_size {
             // This fails only if the thread has been killed.
-            let _ = thread.write_bytes(address, &size.to_ne_bytes());
+            let _ = thread.write_bytes(address, &old_size.to_ne_bytes());
         }
     }
 }

@@ -42,6 +42,13 @@ pub(crate) struct SharedMapping {
     pub(crate) file: String,
 }
 
+/// The result of [`Tracee::resolve_or_descriptor`].
+pub(crate) struct ResolvedPath {
+    pub(crate) path: PathBuf,
+    /// Whether `path` is the link of a descriptor in `/proc`, which must be followed.
+    pub(crate) is_descriptor: bool,
+}
+
 impl Tracee {
     /// Returns the path of the program that the thread runs.
     pub(crate) fn program(self) -> io::Result<PathBuf> {
@@ -75,7 +82,10 @@ impl Tracee {
 
     /// Returns the sizes in an array of `iovec`, or `None` if the kernel would reject the array.
     pub(crate) fn vector_sizes(self, address: u64, count: u64) -> Option<Vec<u64>> {
-        let count = Some(count).filter(|count| *count <= libc::UIO_MAXIOV as u64)?;
+        if count > libc::UIO_MAXIOV as u64 {
+            return None;
+        }
+
         let mut bytes = vec![0; (count * VECTOR_SIZE) as usize];
         fs::File::open(self.proc_path("mem")).ok()?.read_exact_at(&mut bytes, address).ok()?;
         let (words, _) = bytes.as_chunks();
@@ -83,12 +93,12 @@ impl Tracee {
     }
 
     /// Like [`Tracee::resolve`], but a missing or empty path stands for its directory descriptor.
-    /// The second result says whether that is the case, so that the link must be followed.
-    pub(crate) fn resolve_or_descriptor(self, path: PathArgument) -> Option<(PathBuf, bool)> {
-        match path.address == 0 || self.read_path(path)?.as_os_str().is_empty() {
-            true => Some((self.descriptor_link(path.directory), true)),
-            false => Some((self.resolve(path)?, false)),
+    pub(crate) fn resolve_or_descriptor(self, path: PathArgument) -> Option<ResolvedPath> {
+        if path.address == 0 || self.read_path(path)?.as_os_str().is_empty() {
+            let link = self.descriptor_link(path.directory);
+            return Some(ResolvedPath { path: link, is_descriptor: true });
         }
+        Some(ResolvedPath { path: self.resolve(path)?, is_descriptor: false })
     }
 
     /// Returns a path as the thread has spelled it.
@@ -109,12 +119,14 @@ impl Tracee {
 
     /// Like [`Tracee::resolve`], for a path that is absolute or relative to `directory`.
     pub(crate) fn resolve_from(self, directory: &Path, path: &Path) -> PathBuf {
-        let own = OWN_PATHS.iter().find_map(|(prefix, place)| {
-            let mut resolved = self.proc_path(place);
-            resolved.extend(path.strip_prefix(prefix).ok()?);
-            Some(resolved)
-        });
-        own.unwrap_or_else(|| directory.join(path))
+        for (prefix, place) in OWN_PATHS {
+            if let Ok(rest) = path.strip_prefix(prefix) {
+                let mut resolved = self.proc_path(place);
+                resolved.extend(rest);
+                return resolved;
+            }
+        }
+        directory.join(path)
     }
 
     /// Lists the shared mappings of the thread's process. A dead thread has none.
@@ -134,7 +146,10 @@ fn parse_shared_mapping(line: &str) -> Option<SharedMapping> {
     let mut fields = line.split_ascii_whitespace();
     let (start, end) = fields.next()?.split_once('-')?;
     let permissions = fields.next().filter(|permissions| permissions.ends_with('s'))?;
-    let (offset, device, inode) = (fields.next()?, fields.next()?, fields.next()?);
+    let offset = fields.next()?;
+    let device = fields.next()?;
+    let inode = fields.next()?;
+
     Some(SharedMapping {
         addresses: hexadecimal(start)?..hexadecimal(end)?,
         offset: hexadecimal(offset)?,

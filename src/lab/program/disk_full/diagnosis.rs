@@ -19,6 +19,10 @@ pub(crate) enum Mistake {
 
 impl Failure {
     pub(crate) fn mistake(&self) -> Mistake {
+        if self.run.has_hung {
+            return Mistake::Hang;
+        }
+
         let calls = &self.run.record.calls;
         let first = self.first.index;
         let is_failed = |call: &Call| matches!(call.effect, Effect::NoSpace);
@@ -28,12 +32,16 @@ impl Failure {
         let is_renamed =
             calls[first..].iter().any(|call| call.to.is_some() && call.path == calls[first].path);
         let went_on = self.run.status.success() || is_renamed;
-        match (failed, self.earlier_damage()) {
-            _ if self.run.has_hung => Mistake::Hang,
-            (None, _) if went_on => Mistake::IgnoredShortWrite(first),
-            (Some(failed), _) if went_on => Mistake::IgnoredError(failed),
-            (_, Some(call)) => Mistake::ChangedInPlace(call),
-            _ => Mistake::Unfinished,
+        if went_on {
+            return match failed {
+                Some(failed) => Mistake::IgnoredError(failed),
+                None => Mistake::IgnoredShortWrite(first),
+            };
+        }
+
+        match self.earlier_damage() {
+            Some(call) => Mistake::ChangedInPlace(call),
+            None => Mistake::Unfinished,
         }
     }
 
@@ -45,9 +53,11 @@ impl Failure {
         let is_removal = |call: &Call| {
             call.path == *path && matches!(call.verb, "truncate" | "rename" | "unlink")
         };
-        let is_overwrite = |call: &Call| {
-            call.path == *path
-                && matches!(call.effect, Effect::Write { node, offset, .. } if offset < record.nodes[node].size())
+        let is_overwrite = |call: &Call| match call.effect {
+            Effect::Write { node, offset, .. } => {
+                call.path == *path && offset < record.nodes[node].size()
+            }
+            _ => false,
         };
         calls.iter().rposition(is_removal).or_else(|| calls.iter().position(is_overwrite))
     }

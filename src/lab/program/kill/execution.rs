@@ -65,6 +65,13 @@ pub(crate) enum ProgramOutput {
     Text(Vec<u8>),
 }
 
+/// The longest times for which a program has printed no `ok`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OkGaps {
+    pub(crate) before_first: Duration,
+    pub(crate) between: Duration,
+}
+
 /// One finished execution of the program.
 #[derive(Debug)]
 pub(crate) struct ProgramExecution {
@@ -79,8 +86,7 @@ pub(crate) struct ProgramExecution {
     pub(crate) errors: String,
     /// The number of threads and processes that were seen writing to standard output.
     pub(crate) printing_threads: usize,
-    /// The time before the first `ok`, and the longest time between two `ok` lines.
-    pub(crate) gaps: [Duration; 2],
+    pub(crate) gaps: OkGaps,
     /// The time from the first `ok` to the last.
     pub(crate) ok_span: Duration,
     /// The time from the first `ok` to the end. Without an `ok`, it is the time from the start.
@@ -100,6 +106,7 @@ impl ProgramExecution {
         let failed = TestError::trying(format!("start {}", command.get_program().display()));
         let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
         let monitor = Mutex::new(Monitor::new(runner, wait, plan, output, coverage));
+
         // Read the output while the traced thread is stopped at its system call, so that the same
         // system calls follow the same `ok` in each execution.
         let at_call = |call: Option<TracedCall>| {
@@ -112,6 +119,7 @@ impl ProgramExecution {
             pipes.wait(left);
             monitor.lock().may_continue(&pipes, None) && runner.interrupt.check().is_ok()
         };
+
         let status =
             runner.supervisor.run_detailed(command, at_call, meanwhile).map_err(&failed)?;
         runner.interrupt.check()?;
@@ -146,7 +154,7 @@ struct Monitor<'c> {
     first_ok: Option<Instant>,
     /// The time of the last `ok`, or the start time if there has been no `ok`.
     last_ok: Instant,
-    gaps: [Duration; 2],
+    gaps: OkGaps,
     /// The number of system calls since `last_ok`, by name.
     calls: BTreeMap<&'static str, u64>,
     /// The number of steps since `last_ok`, by kind.
@@ -184,7 +192,7 @@ impl<'c> Monitor<'c> {
             oks: 0,
             first_ok: None,
             last_ok: now,
-            gaps: [Duration::ZERO; 2],
+            gaps: OkGaps::default(),
             calls: BTreeMap::new(),
             steps: BTreeMap::new(),
             last_call: None,
@@ -203,15 +211,18 @@ impl<'c> Monitor<'c> {
         if let Some(why) = self.bad_line.take() {
             return Err(TestError::Usage(why));
         }
+
         // The program may have exited just before the kill.
         if !was_killed(status) {
-            (self.site, self.killed_step) = (None, None);
+            self.site = None;
+            self.killed_step = None;
         }
         // For a program that prints nothing, the first gap is the whole execution.
         let is_silent = self.oks == 0 && self.plan.point.oks > 0;
         if self.site.is_none() || is_silent {
             self.end_gap();
         }
+
         let working_time = self.working_time();
         Ok(ProgramExecution {
             plan: self.plan,
@@ -231,7 +242,10 @@ impl<'c> Monitor<'c> {
     fn read_output(&mut self, pipes: &CommandPipes) {
         let oks = pipes.take(|bytes| match &mut self.output {
             ProgramOutput::Operations(transcript) => {
-                self.bad_line = self.bad_line.take().or(transcript.feed(bytes).err());
+                let fed = transcript.feed(bytes);
+                if self.bad_line.is_none() {
+                    self.bad_line = fed.err();
+                }
                 transcript.oks
             }
             ProgramOutput::Text(text) => {
@@ -239,19 +253,27 @@ impl<'c> Monitor<'c> {
                 self.oks + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
             }
         });
-        if oks > self.oks {
-            self.end_gap();
-            (self.oks, self.last_ok) = (oks, waiting::now());
-            self.calls.clear();
-            self.steps.clear();
-            self.last_event = StepEvent::Acknowledgment;
-            self.first_ok.get_or_insert(self.last_ok);
-            self.armed_at = self.armed_at.or((oks >= self.plan.point.oks).then_some(self.last_ok));
+        if oks <= self.oks {
+            return;
+        }
+
+        self.end_gap();
+        self.oks = oks;
+        self.last_ok = waiting::now();
+        self.calls.clear();
+        self.steps.clear();
+        self.last_event = StepEvent::Acknowledgment;
+
+        if self.first_ok.is_none() {
+            self.first_ok = Some(self.last_ok);
+        }
+        if self.armed_at.is_none() && oks >= self.plan.point.oks {
+            self.armed_at = Some(self.last_ok);
         }
     }
 
     fn end_gap(&mut self) {
-        let gap = &mut self.gaps[usize::from(self.oks > 0)];
+        let gap = if self.oks == 0 { &mut self.gaps.before_first } else { &mut self.gaps.between };
         *gap = self.last_ok.elapsed().max(*gap);
     }
 
@@ -316,6 +338,7 @@ impl<'c> Monitor<'c> {
         };
         self.last_call = Some(call);
         *self.calls.entry(name).or_default() += 1;
+
         let step = self.count_step(event);
         if self.armed_at.is_some() && self.is_target(name, step) {
             let trigger = KillTrigger::Call(Some(name), self.calls[name]);
@@ -331,8 +354,9 @@ impl<'c> Monitor<'c> {
         };
         let previous = std::mem::replace(&mut self.last_event, call.clone());
         let working_time = self.working_time();
-        let id =
-            self.coverage.record(Step { is_startup, previous, call }, self.oks, working_time)?;
+        let step = Step { is_startup, previous, call };
+        let id = self.coverage.record(step, self.oks, working_time)?;
+
         let count = self.steps.entry(id).or_default();
         *count += 1;
         // An ordinary execution does not wait long enough for later occurrences.
@@ -359,7 +383,10 @@ impl<'c> Monitor<'c> {
                 (step == Some(id), number)
             }
         };
-        self.matches += u64::from(is_match);
+
+        if is_match {
+            self.matches += 1;
+        }
         self.matches == number
     }
 

@@ -76,6 +76,7 @@ impl KeyJudge {
                 }
             },
         };
+
         let mut history = ValueHistory::default();
         history.add_contents(&contents);
         Ok(KeyJudge {
@@ -105,6 +106,7 @@ impl KeyJudge {
             }
         }
         self.has_flushed |= transcript.has_announced;
+
         let was_killed = has_kill(executions);
         let reading = self.read(runner, was_killed)?;
         self.has_server_run |= transcript.oks > 0 || !matches!(reading, Reading::ServerDown(_));
@@ -118,12 +120,11 @@ impl KeyJudge {
             }
             Reading::Unreadable(why) => return Ok(Some(self.unreadable(&why, was_killed))),
             Reading::ServerDown(why) => {
-                return Ok(Some(ProgramFailure::server_down(
-                    &why,
-                    self.has_server_run && was_killed,
-                )));
+                let is_after_kill = self.has_server_run && was_killed;
+                return Ok(Some(ProgramFailure::server_down(&why, is_after_kill)));
             }
         };
+
         self.has_seen_key |= !found.pairs.is_empty();
         let mut result = transcript.check(&self.contents, &found);
         self.contents = found;
@@ -138,13 +139,17 @@ impl KeyJudge {
 
         let may_buffer = !self.has_flushed && transcript.seems_buffered();
         if !may_buffer {
-            result.wrong.iter_mut().for_each(|key| self.history.reclassify(key));
+            for key in &mut result.wrong {
+                self.history.reclassify(key);
+            }
         }
+
+        // Collect the mistakes in the use of the test that could explain the wrong keys.
         let mut notes = Vec::new();
         if let Some(key) = result.wrong.iter().find(|key| key.kind == "unprinted") {
-            notes.extend(first_error.map(|why| {
-                format!("the database was assumed to be empty at first, because {why}")
-            }));
+            if let Some(why) = first_error {
+                notes.push(format!("the database was assumed to be empty at first, because {why}"));
+            }
             if may_buffer {
                 notes.insert(0, format!("{key}; {HOW_TO_PRINT}"));
                 return Ok(Some(ProgramFailure::Undecided(notes.join("\n  "))));
@@ -157,7 +162,10 @@ impl KeyJudge {
             let note = r#"if threads write concurrently, each needs a "writer":"NAME" and its own `ok NAME`"#;
             notes.push(note.to_owned());
         }
-        notes.extend(self.source_note(is_missing));
+        if let Some(note) = self.source_note(is_missing) {
+            notes.push(note);
+        }
+
         let what = format!("{} wrong", plural(result.wrong.len() as u64, "key"));
         Ok(Some(ProgramFailure::Violation(Violation { what, keys: result.wrong, notes })))
     }
@@ -179,13 +187,17 @@ impl KeyJudge {
     }
 
     fn unreadable(&self, why: &str, was_killed: bool) -> ProgramFailure {
-        match self.source {
-            _ if self.first_error.is_some() => {
-                ProgramFailure::Undecided(format!("the dump has not worked in this run: {why}"))
-            }
-            _ if was_killed => ProgramFailure::damage(format!(
+        if self.first_error.is_some() {
+            return ProgramFailure::Undecided(format!(
+                "the dump has not worked in this run: {why}"
+            ));
+        }
+        if was_killed {
+            return ProgramFailure::damage(format!(
                 "the database cannot be read after this kill: {why}"
-            )),
+            ));
+        }
+        match self.source {
             ContentSource::Store(_) => ProgramFailure::damage(why.to_owned()),
             ContentSource::Command(..) => ProgramFailure::Undecided(why.to_owned()),
         }
@@ -261,18 +273,18 @@ impl CommandJudge {
                 written.map_err(TestError::file("write", &self.printed_path))?;
             }
         }
+
         let Some(complaint) = self.run(runner)? else { return Ok(None) };
-        Ok(Some(match (self.command.has_passed(), has_kill(executions)) {
-            (true, true) => {
-                ProgramFailure::damage(format!("the check fails after this kill:\n  {complaint}"))
-            }
-            (true, false) => {
-                ProgramFailure::Undecided(format!("the check fails without a kill:\n  {complaint}"))
-            }
-            (false, _) => ProgramFailure::Undecided(format!(
+        let failure = if !self.command.has_passed() {
+            ProgramFailure::Undecided(format!(
                 "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
-            )),
-        }))
+            ))
+        } else if has_kill(executions) {
+            ProgramFailure::damage(format!("the check fails after this kill:\n  {complaint}"))
+        } else {
+            ProgramFailure::Undecided(format!("the check fails without a kill:\n  {complaint}"))
+        };
+        Ok(Some(failure))
     }
 
     /// Returns the complaint of the check, indented for an error message.

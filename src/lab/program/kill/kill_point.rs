@@ -51,7 +51,8 @@ impl FromStr for KillPoint {
                         names.join(", ")
                     ));
                 }
-                KillTrigger::Call(known, number.parse().ok().filter(|it| *it > 0).ok_or(FORMS)?)
+                let number = number.parse().ok().filter(|number| *number > 0);
+                KillTrigger::Call(known, number.ok_or(FORMS)?)
             }
             None => {
                 let micros = rest.strip_suffix("us").and_then(|it| it.parse().ok());
@@ -73,7 +74,10 @@ pub(crate) struct ShownCall {
 impl fmt::Display for ShownCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)?;
-        self.file.as_ref().map_or(Ok(()), |file| write!(f, " ({file})"))
+        if let Some(file) = &self.file {
+            write!(f, " ({file})")?;
+        }
+        Ok(())
     }
 }
 
@@ -98,7 +102,8 @@ impl KillSite {
 
 impl fmt::Display for KillSite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (KillPoint { oks, trigger }, unit) = (self.point, self.unit);
+        let KillPoint { oks, trigger } = self.point;
+        let unit = self.unit;
         let call = self.call.as_ref().map(ShownCall::to_string);
         let position = match oks {
             0 => format!("before its first {unit}"),
@@ -107,9 +112,13 @@ impl fmt::Display for KillSite {
         let KillTrigger::Delay(delay) = trigger else {
             return write!(f, "at the system call {}, {position}", call.unwrap_or_default());
         };
+
         let origin = if oks == 0 { "after it started, " } else { "" };
         write!(f, "{} {origin}{position}", format_delay(delay))?;
-        call.map_or(Ok(()), |call| write!(f, ", when its last system call was {call}"))
+        if let Some(call) = call {
+            write!(f, ", when its last system call was {call}")?;
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::execution::{Aim, KillPlan, LONG_EXECUTION, ProgramExecution};
+use super::execution::{Aim, KillPlan, LONG_EXECUTION, OkGaps, ProgramExecution};
 use super::kill_point::{KillPoint, KillSite, KillTrigger};
 use super::steps::{StepCoverage, StepId, StepKind};
 use crate::lab::SeededRng;
@@ -53,8 +53,8 @@ pub(crate) struct KillPlanner {
     has_exited: bool,
     /// Whether the program rewrites values that the store already holds.
     is_repeating: bool,
-    /// The longest time before the first `ok`, and the longest time between two `ok` lines.
-    gaps: [Duration; 2],
+    /// The longest gaps of all executions.
+    gaps: OkGaps,
     /// How long the program had been working at the furthest kill at an untried step. That kill hid
     /// the following steps, which may be untried too.
     frontier: Option<Duration>,
@@ -77,24 +77,29 @@ impl KillPlanner {
             let trigger = if self.is_tracing && cycle % 2 == 1 { NEXT_CALL } else { AT_ONCE };
             return self.at_point(self.furthest + 1, trigger);
         }
-        let oks = match self.is_settled() {
-            _ if cycle > 1 && self.is_silent() => 0,
-            true => 1 + rng.below(self.furthest.max(1)),
-            false => self.furthest + 1 + rng.below(self.furthest / 4 + 1),
+
+        let oks = if cycle > 1 && self.is_silent() {
+            0
+        } else if self.is_settled() {
+            1 + rng.below(self.furthest.max(1))
+        } else {
+            self.furthest + 1 + rng.below(self.furthest / 4 + 1)
         };
-        let precedes_recovery = cycle % 6 == 4;
+
+        // The next cycle kills the recovery, so no check may repair the data before it.
+        let skips_check = cycle % 6 == 4 && self.may_repair;
         let plan = match cycle % 12 {
             5 | 11 => self.during_startup(rng),
             2 if oks > 0 => self.at_point(oks, AT_ONCE),
             1 | 7 if !self.is_tracing && oks > 0 => self.at_point(oks, AT_ONCE),
             2 | 8 => self.at_random_moment(oks, rng),
             _ if !self.is_tracing => self.at_random_moment(oks, rng),
-            _ if precedes_recovery && self.may_repair => self.at_step(oks, rng, |kind| {
+            _ if skips_check => self.at_step(oks, rng, |kind| {
                 u64::from(kind.is_output || kind.is_startup || kind.misses > kind.kills)
             }),
             _ => self.search(cycle).unwrap_or_else(|| self.at_step(oks, rng, kill_share)),
         };
-        KillPlan { is_checked: !(precedes_recovery && self.may_repair), ..plan }
+        KillPlan { is_checked: !skips_check, ..plan }
     }
 
     /// Takes the result of an execution into account. `is_repeating` is whether the program's
@@ -106,19 +111,28 @@ impl KillPlanner {
             let kind = &mut self.coverage.kinds[id];
             was_untried = plan.is_checked && !kind.is_tried;
             kind.kills += 1;
-            kind.is_tried |= plan.is_checked;
+            if plan.is_checked {
+                kind.is_tried = true;
+            }
         }
+
         let is_at_call = execution.site.as_ref().is_some_and(KillSite::is_at_call);
         match plan.aim {
             Aim::Point => {}
             Aim::Step(id, _) => {
-                self.coverage.kinds[id].misses += u64::from(!is_at_call);
-                self.frontier = self.frontier.max(was_untried.then_some(working_time));
+                if !is_at_call {
+                    self.coverage.kinds[id].misses += 1;
+                }
+                if was_untried {
+                    self.frontier = self.frontier.max(Some(working_time));
+                }
             }
             Aim::Startup(target) => {
                 self.has_startup_frontier = was_untried;
-                if let Some((id, _)) = target {
-                    self.coverage.kinds[id].misses += u64::from(oks > 0 || !is_at_call);
+                if let Some((id, _)) = target
+                    && (oks > 0 || !is_at_call)
+                {
+                    self.coverage.kinds[id].misses += 1;
                 }
             }
             Aim::Untried { is_exploration } => {
@@ -127,12 +141,16 @@ impl KillPlanner {
                     self.frontier = self.frontier.max(Some(working_time));
                 } else {
                     self.frontier = None;
-                    self.explorations += u32::from(is_exploration);
-                    let untried = self.coverage.kinds.iter_mut().filter(|kind| !kind.is_tried);
-                    untried.for_each(|kind| kind.misses += 1);
+                    if is_exploration {
+                        self.explorations += 1;
+                    }
+                    for kind in self.coverage.kinds.iter_mut().filter(|kind| !kind.is_tried) {
+                        kind.misses += 1;
+                    }
                 }
             }
         }
+
         // A search may run far longer than the ordinary executions should.
         if matches!(plan.aim, Aim::Untried { .. }) {
             self.furthest = self.furthest.max(oks.min(1));
@@ -143,7 +161,8 @@ impl KillPlanner {
         self.is_repeating = is_repeating;
         self.has_end |= oks < plan.point.oks;
         self.has_exited |= execution.site.is_none();
-        self.gaps = [0, 1].map(|index| self.gaps[index].max(execution.gaps[index]));
+        self.gaps.before_first = self.gaps.before_first.max(execution.gaps.before_first);
+        self.gaps.between = self.gaps.between.max(execution.gaps.between);
     }
 
     /// Whether the executions have stopped growing longer.
@@ -161,12 +180,14 @@ impl KillPlanner {
     }
 
     fn at_point(&self, oks: u64, trigger: KillTrigger) -> KillPlan {
-        let startup = if oks == 0 { self.gaps[0].min(STARTUP_ALLOWANCE) } else { Duration::ZERO };
+        let startup =
+            if oks == 0 { self.gaps.before_first.min(STARTUP_ALLOWANCE) } else { Duration::ZERO };
         KillPlan::at(KillPoint { oks, trigger }, LONG_EXECUTION + startup)
     }
 
     fn at_random_moment(&self, oks: u64, rng: &mut SeededRng) -> KillPlan {
-        let longest = self.gaps[usize::from(oks > 0)].min(LONG_EXECUTION);
+        let gap = if oks == 0 { self.gaps.before_first } else { self.gaps.between };
+        let longest = gap.min(LONG_EXECUTION);
         let delay = Duration::from_micros(rng.below(longest.as_micros() as u64 + 1));
         self.at_point(oks, KillTrigger::Delay(delay))
     }
@@ -177,11 +198,14 @@ impl KillPlanner {
         if !self.is_tracing || rng.below(6) == 0 {
             return self.at_random_moment(0, rng);
         }
+
         let rank = |kind: &StepKind| {
-            (kind.first_oks == 0).then(|| kill_share(kind) * if kind.is_startup { 1 } else { 4 })
+            let penalty = if kind.is_startup { 1 } else { 4 };
+            (kind.first_oks == 0).then(|| kill_share(kind) * penalty)
         };
         let wants_untried = self.has_startup_frontier || rng.below(3) == 0;
-        let target = self.choose(rng, rank).filter(|_| !wants_untried);
+        let chosen = self.choose(rng, rank);
+        let target = if wants_untried { None } else { chosen };
         KillPlan { aim: Aim::Startup(target), ..self.at_point(0, NEXT_CALL) }
     }
 
@@ -193,6 +217,7 @@ impl KillPlanner {
         else {
             return self.at_point(oks, NEXT_CALL);
         };
+
         let StepKind { first_oks, last_oks, .. } = self.coverage.kinds[id];
         let may_go_further = !self.is_settled() && last_oks > 0 && last_oks + 1 >= self.furthest;
         let oks = if may_go_further { oks } else { oks.clamp(first_oks, last_oks) };
@@ -222,13 +247,17 @@ impl KillPlanner {
         if is_over_budget || (self.is_repeating && !self.is_settled()) {
             return None;
         }
+
         let is_wanted =
             |kind: &&StepKind| !kind.is_tried && kind.misses < MISSES_MAX && self.is_ordinary(kind);
         let known = self.coverage.kinds.iter().filter(is_wanted).map(|kind| kind.first_seen_after);
         let expected = known.max().max(self.frontier).map(|time| time * 2);
+
         let factor = 2_u64.saturating_pow(self.explorations);
         let is_due = !self.has_exited && cycle >= FIRST_EXPLORATION.saturating_mul(factor);
-        let extension = expected.max(is_due.then(|| Duration::from_secs(factor)))?;
+        let exploration_time = is_due.then(|| Duration::from_secs(factor));
+        let extension = expected.max(exploration_time)?;
+
         let plan = self.at_point(u64::from(self.needs_oks), NEXT_CALL);
         let aim = Aim::Untried { is_exploration: is_due };
         Some(KillPlan { aim, patience: plan.patience + extension, ..plan })
@@ -237,5 +266,6 @@ impl KillPlanner {
 
 /// Ranks a kind of step by the attention that it has had. The lowest rank gets the next kill.
 fn kill_share(kind: &StepKind) -> u64 {
-    (1 + kind.kills + 2 * kind.misses) * if kind.is_output { OUTPUT_PENALTY } else { 1 }
+    let share = 1 + kind.kills + 2 * kind.misses;
+    if kind.is_output { share * OUTPUT_PENALTY } else { share }
 }

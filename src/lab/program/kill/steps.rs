@@ -77,9 +77,11 @@ impl StepCoverage {
     pub(crate) fn record(&mut self, step: Step, oks: u64, after: Duration) -> Option<StepId> {
         if let Some(&id) = self.ids.get(&step) {
             let kind = &mut self.kinds[id];
-            (kind.first_oks, kind.last_oks) = (kind.first_oks.min(oks), kind.last_oks.max(oks));
+            kind.first_oks = kind.first_oks.min(oks);
+            kind.last_oks = kind.last_oks.max(oks);
             return Some(id);
         }
+
         let id = self.kinds.len();
         if id == KINDS_MAX {
             return None;

@@ -52,6 +52,7 @@ impl<'a> RecordBuilder<'a> {
             peak_sizes: HashMap::new(),
             is_scanning: true,
         };
+
         let root = Handle::open(dir).and_then(|root| root.ok_or(io::ErrorKind::NotFound.into()));
         builder.import(root.map_err(TestError::file("read", dir))?, PathBuf::new())?;
         for (id, node) in builder.record.nodes.iter_mut().enumerate() {
@@ -127,7 +128,9 @@ impl<'a> RecordBuilder<'a> {
 
     /// Marks the calls from `first` on as stores whose order is unknown.
     pub(super) fn join_stores(&mut self, first: usize) {
-        self.record.calls.iter_mut().skip(first + 1).for_each(|call| call.joins_previous = true);
+        for call in self.record.calls.iter_mut().skip(first + 1) {
+            call.joins_previous = true;
+        }
     }
 
     /// Records one write for each page of a real file that differs from the record. Returns the
@@ -141,17 +144,15 @@ impl<'a> RecordBuilder<'a> {
                 content.read_at(&mut recorded, chunk.start);
             }
             compared_size += real.len() as u64;
+
             let pages = real.chunks(PAGE_SIZE as usize).zip(recorded.chunks(PAGE_SIZE as usize));
             for (index, (real, recorded)) in pages.enumerate() {
                 let Some(changed) = changed_range(real, recorded) else { continue };
                 let offset = chunk.start + index as u64 * PAGE_SIZE + changed.start as u64;
                 let bytes = real[changed].to_vec();
                 self.count_range(node, &(offset..offset + bytes.len() as u64))?;
-                self.push_for(
-                    verb,
-                    node,
-                    Effect::Write { node, offset, bytes, is_durable: false },
-                )?;
+                let effect = Effect::Write { node, offset, bytes, is_durable: false };
+                self.push_for(verb, node, effect)?;
             }
         }
         Ok(compared_size)
@@ -179,7 +180,10 @@ impl<'a> RecordBuilder<'a> {
     pub(super) fn print(&mut self, output: &Handle, range: Range<u64>) -> TestResult {
         self.count(range.end - range.start)?;
         let bytes = output.read(&range).map_err(TestError::trying("read the program's output"))?;
-        self.print_count += usize::from(bytes.contains(&b'\n'));
+        if bytes.contains(&b'\n') {
+            self.print_count += 1;
+        }
+
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.record.printed.extend_from_slice(part);
             if part.ends_with(b"\n") {
@@ -202,8 +206,10 @@ impl<'a> RecordBuilder<'a> {
                        test a shorter run";
             return Err(TestError::NoVerdict(why.to_owned()));
         }
+
         if let Some(node) = call.effect.sync_target() {
-            call.modified_ns = Some(attributes(&self.inspect(node, Handle::metadata)?).modified_ns);
+            let metadata = self.inspect(node, Handle::metadata)?;
+            call.modified_ns = Some(attributes(&metadata).modified_ns);
         }
         self.record.calls.push(call);
         Ok(())
@@ -255,10 +261,10 @@ impl<'a> RecordBuilder<'a> {
 
 /// Formats a relative path for [`Call::path`].
 pub(super) fn shown(path: &Path) -> String {
-    match path.as_os_str().is_empty() {
-        true => ".".to_owned(),
-        false => path.to_string_lossy().into_owned(),
+    if path.as_os_str().is_empty() {
+        return ".".to_owned();
     }
+    path.to_string_lossy().into_owned()
 }
 
 /// Returns the range from the first to the last byte that differs between two pages.
@@ -268,5 +274,7 @@ fn changed_range(real: &[u8], recorded: &[u8]) -> Option<Range<usize>> {
         return None;
     }
     let differs = |index: &usize| real[*index] != recorded[*index];
-    Some((0..real.len()).find(differs)?..(0..real.len()).rfind(differs)? + 1)
+    let first = (0..real.len()).find(differs)?;
+    let last = (0..real.len()).rfind(differs)?;
+    Some(first..last + 1)
 }

@@ -19,11 +19,15 @@ pub(super) const PAGE_SIZE: u64 = 4096;
 /// The most bytes that are read at once when a whole file is read.
 const CHUNK_SIZE: u64 = 256 << 10;
 
-/// A device and an inode number.
-pub(super) type Identity = (u64, u64);
+/// The numbers that distinguish a file from all others.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Identity {
+    pub(super) device: u64,
+    inode: u64,
+}
 
 pub(super) fn identity(metadata: &Metadata) -> Identity {
-    (metadata.dev(), metadata.ino())
+    Identity { device: metadata.dev(), inode: metadata.ino() }
 }
 
 /// While a handle exists, the system cannot give its identity to another file.
@@ -83,7 +87,8 @@ impl Handle {
 
     /// Reads a range of a readable file. Bytes past the end of the file are zeros.
     pub(super) fn read(&self, range: &Range<u64>) -> io::Result<Vec<u8>> {
-        let (mut bytes, mut done) = (vec![0; (range.end - range.start) as usize], 0);
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        let mut done = 0;
         while done < bytes.len() {
             match self.file.read_at(&mut bytes[done..], range.start + done as u64) {
                 Ok(0) => break,
@@ -98,10 +103,12 @@ impl Handle {
     /// Returns the parts of `range` that hold data in a readable file, in chunks of a moderate
     /// size. The chunks consist of whole pages, except at the ends of the range and of the file.
     pub(super) fn data_chunks(&self, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
-        let (mut offset, end) = (range.start, range.end.min(self.metadata()?.len()));
+        let end = range.end.min(self.metadata()?.len());
+        let mut offset = range.start;
         let mut chunks = Vec::new();
         while offset < end
-            && let Some(data) = next_data(&self.file, offset).filter(|data| data.start < end)
+            && let Some(data) = next_data(&self.file, offset)
+            && data.start < end
         {
             offset = offset.max(data.start / PAGE_SIZE * PAGE_SIZE);
             let data_end = data.end.clamp(offset + 1, end).next_multiple_of(PAGE_SIZE).min(end);
@@ -128,7 +135,8 @@ impl Handle {
                     |mode| fs::set_permissions(self.link(), Permissions::from_mode(mode));
                 set_mode(mode | bits).map_err(|_| error)?;
                 let result = action();
-                set_mode(mode).and(result)
+                set_mode(mode)?;
+                result
             }
             result => result,
         }

@@ -39,9 +39,10 @@ impl Mappings {
             return;
         };
         self.nodes.insert(mapping.file, node);
-        self.has_read_only |= !mapping.is_writable;
         if mapping.is_writable {
             self.watched.entry(node).or_default();
+        } else {
+            self.has_read_only = true;
         }
     }
 
@@ -62,10 +63,13 @@ impl Mappings {
         let end = address.saturating_add(size.div_ceil(PAGE_SIZE).saturating_mul(PAGE_SIZE));
         let mut scopes = Vec::new();
         for mapping in thread.shared_mappings() {
-            let (first, last) = (mapping.addresses.start, mapping.addresses.end);
+            let first = mapping.addresses.start;
+            let last = mapping.addresses.end;
             let offset_of = |address: u64| mapping.offset + (address.clamp(first, last) - first);
             let range = offset_of(address)..offset_of(end);
-            if let Some(node) = self.nodes.get(&mapping.file).filter(|_| !range.is_empty()) {
+            if !range.is_empty()
+                && let Some(node) = self.nodes.get(&mapping.file)
+            {
                 scopes.push(SyncScope::Range(*node, range));
             }
         }
@@ -83,15 +87,18 @@ impl Mappings {
             self.has_skipped = true;
             return Ok(());
         }
+
         // The listing comes first, so that a file is compared once more after its last store.
         let is_listing_due = self.cost_since_listing > LISTING_COST * self.threads.len() as u64;
         let still_mapped = is_listing_due.then(|| self.mapped_nodes());
+
         let first = builder.call_count();
         for (node, size) in &mut self.watched {
             *size = builder.update_pages("store", *node)?;
             self.cost_since_listing += FILE_COST + *size;
         }
         builder.join_stores(first);
+
         if let Some(still_mapped) = still_mapped {
             self.watched.retain(|node, _| still_mapped.contains(node));
             self.cost_since_listing = 0;

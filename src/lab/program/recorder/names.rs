@@ -25,12 +25,15 @@ impl RecordBuilder<'_> {
     pub(super) fn update_names(&mut self, call: NameCall) -> TestResult {
         match call {
             NameCall::Single(place) => {
-                self.look_up(&place)?.map_or(Ok(()), |change| self.push_single(change))
+                let Some(change) = self.look_up(&place)? else { return Ok(()) };
+                self.push_single(change)
             }
             NameCall::Pair { verb, source, from, to } => {
                 let mut changes = Vec::new();
                 for place in from.iter().chain(&to) {
-                    changes.extend(self.look_up(place)?);
+                    if let Some(change) = self.look_up(place)? {
+                        changes.push(change);
+                    }
                 }
                 if changes.is_empty() {
                     return Ok(());
@@ -71,6 +74,7 @@ impl RecordBuilder<'_> {
         if let Some(known) = self.tree.find(handle.identity) {
             return Ok(known);
         }
+
         let node = self.add_node(handle, path)?;
         match self.tree.contents(node) {
             NodeKind::File(_) => {

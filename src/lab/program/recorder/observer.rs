@@ -90,6 +90,7 @@ impl<'a> Recorder<'a> {
             return Err(failure);
         }
         self.mappings.compare(&mut self.builder, true)?;
+
         let notices = [
             self.has_refused_io_uring.then_some(IO_URING_NOTICE),
             self.mappings.has_skipped.then_some(LARGE_MAPPINGS_NOTICE),
@@ -111,6 +112,7 @@ impl<'a> Recorder<'a> {
                 thread.program().unwrap_or_else(|_| "the program".into()).display()
             )));
         }
+
         let Some((name, operation)) = call.decode() else { return Ok(Action::Run) };
         // Even a call that turns out to concern other files waits. The running call may be moving
         // those files into the directory, and it cannot take long.
@@ -118,13 +120,20 @@ impl<'a> Recorder<'a> {
         {
             return Ok(Action::Hold);
         }
-        let (builder, mappings) = (&mut self.builder, &self.mappings);
-        let mut planner = Planner { thread, builder, mappings, output: self.output.identity };
+
+        let mut planner = Planner {
+            thread,
+            builder: &mut self.builder,
+            mappings: &self.mappings,
+            output: self.output.identity,
+        };
         match planner.decide(name, operation) {
             None => Ok(Action::Run),
-            Some(Decision::Record(plan)) => self.start(thread, (name, operation), plan),
+            Some(Decision::Record(plan)) => self.start(thread, name, operation, plan),
             Some(Decision::Fail(error_number)) => {
-                self.has_refused_io_uring |= matches!(operation, Operation::SetUpIoUring);
+                if matches!(operation, Operation::SetUpIoUring) {
+                    self.has_refused_io_uring = true;
+                }
                 Ok(Action::Fail(error_number))
             }
             Some(Decision::Refuse(why)) => Err(TestError::NoVerdict(why)),
@@ -132,7 +141,13 @@ impl<'a> Recorder<'a> {
     }
 
     /// Records the stores that precede a call, and notes the call as running.
-    fn start(&mut self, thread: Tracee, call: (&str, Operation), plan: Plan) -> TestResult<Action> {
+    fn start(
+        &mut self,
+        thread: Tracee,
+        name: &str,
+        operation: Operation,
+        plan: Plan,
+    ) -> TestResult<Action> {
         match plan {
             Plan::Sync { .. }
             | Plan::Writeback(..)
@@ -147,10 +162,12 @@ impl<'a> Recorder<'a> {
             }
             Plan::SyncOutside(_) | Plan::Map(_) | Plan::AllowStores => {}
         }
+
+        // On a simulated disk, a call that needs space may fail or be shortened.
         let began = self.builder.call_count();
         let mut allocation = None;
         if let Some(space) = &mut self.space
-            && let Some(demand) = space.demand(&self.builder, thread, call, &plan)
+            && let Some(demand) = space.demand(&self.builder, thread, name, operation, &plan)
         {
             let decided = space.decide(&demand, began);
             if decided.fitted == Some(0) {
@@ -161,41 +178,55 @@ impl<'a> Recorder<'a> {
             }
             allocation = Some(decided);
         }
-        if matches!(
+
+        let takes_turn = matches!(
             plan,
             Plan::Write { may_block: false, .. }
                 | Plan::Resize { .. }
                 | Plan::Names(_)
                 | Plan::SetAttributes { .. }
-        ) {
+        );
+        if takes_turn {
             self.turn = Some(thread);
         }
-        let action =
-            allocation.as_ref().and_then(|it| it.fitted).map_or(Action::Run, Action::Shorten);
-        self.running.insert(thread, RunningCall { plan, operation: call.1, began, allocation });
+
+        let action = match allocation {
+            Some(Allocation { fitted: Some(size), .. }) => Action::Shorten(size),
+            _ => Action::Run,
+        };
+        self.running.insert(thread, RunningCall { plan, operation, began, allocation });
         Ok(action)
     }
 
     /// Ends the running call of a thread, if it has one. `result` is `None` if the thread has died.
     fn end_call(&mut self, thread: Tracee, result: Option<i64>) {
-        self.turn.take_if(|holder| *holder == thread);
+        if self.turn == Some(thread) {
+            self.turn = None;
+        }
         let Some(running) = self.running.remove(&thread) else { return };
         if self.failure.is_some() {
             return;
         }
+
         let RunningCall { plan, operation, began, allocation } = running;
         let index = self.builder.call_count();
-        if let (Some(space), Some(0..), Plan::Resize { target: Target::Node(node), .. }) =
-            (&mut self.space, result, &plan)
+        let has_succeeded = matches!(result, Some(0..));
+        if has_succeeded
+            && let Some(space) = &mut self.space
+            && let Plan::Resize { target: Target::Node(node), .. } = &plan
         {
             let size = self.builder.tree.handle(*node).metadata().map_or(0, |file| file.len());
             space.update_reserved(*node, operation, size);
         }
+
         let recorded = match result.map(u64::try_from) {
             Some(Ok(result)) => self.record_success(thread, plan, began, result),
             _ => self.record_remains(plan, result.is_none()),
         };
-        if let (Some(space), Some(allocation), Some(0..)) = (&mut self.space, allocation, result) {
+        if has_succeeded
+            && let Some(space) = &mut self.space
+            && let Some(allocation) = allocation
+        {
             space.allocations.push(Allocation { index, ..allocation });
         }
         self.failure = recorded.err();
@@ -235,13 +266,14 @@ impl<'a> Recorder<'a> {
                 }
             }
             Plan::SetAttributes { verb, node } => builder.update_attributes(verb, node)?,
-            Plan::Writeback(node, range) => builder.push_for(
-                "sync_file_range",
-                node,
-                Effect::Writeback { node, range, began },
-            )?,
+            Plan::Writeback(node, range) => {
+                let effect = Effect::Writeback { node, range, began };
+                builder.push_for("sync_file_range", node, effect)?;
+            }
             Plan::SyncOutside(path) => {
-                fs::metadata(path).iter().for_each(|file| builder.synced_outside.insert(file))
+                if let Ok(file) = fs::metadata(path) {
+                    builder.synced_outside.insert(&file);
+                }
             }
             Plan::Map(node) => self.mappings.add(thread, node, result),
             Plan::AllowStores => self.mappings.update_protection(thread),
@@ -259,8 +291,10 @@ impl<'a> Recorder<'a> {
                 builder.update_size("truncate", node)
             }
             Plan::Resize { verb, target: Target::Node(node), zeroed } => {
-                for range in zeroed.into_iter().filter(|_| was_killed) {
-                    builder.write(verb, node, range, false)?;
+                if was_killed {
+                    for range in zeroed {
+                        builder.write(verb, node, range, false)?;
+                    }
                 }
                 builder.update_size(verb, node)
             }
@@ -273,7 +307,8 @@ impl<'a> Recorder<'a> {
 impl Observer for Recorder<'_> {
     fn on_start(&mut self, thread: Tracee) {
         // The recorder holds every node open and needs a high limit, but the program may not expect it.
-        if !std::mem::replace(&mut self.has_started, true) {
+        if !self.has_started {
+            self.has_started = true;
             limits::restore_open_files(thread.0);
         }
         self.mappings.threads.insert(thread);
@@ -283,10 +318,13 @@ impl Observer for Recorder<'_> {
         if self.failure.is_some() {
             return Action::Kill;
         }
-        self.begin_call(call).unwrap_or_else(|failure| {
-            self.failure = Some(failure);
-            Action::Kill
-        })
+        match self.begin_call(call) {
+            Ok(action) => action,
+            Err(failure) => {
+                self.failure = Some(failure);
+                Action::Kill
+            }
+        }
     }
 
     fn on_exit(&mut self, thread: Tracee, result: i64) -> bool {

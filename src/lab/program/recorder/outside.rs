@@ -8,7 +8,11 @@ use std::time::SystemTime;
 use super::handle::{Identity, identity};
 
 /// The size and the modification time, which reveal changes other than writes.
-type Version = (u64, Option<SystemTime>);
+#[derive(PartialEq, Eq)]
+struct Version {
+    size: u64,
+    modified: Option<SystemTime>,
+}
 
 #[derive(Default)]
 pub(super) struct SyncedOutside {
@@ -34,16 +38,18 @@ impl SyncedOutside {
 
     /// Whether the file has no unsynced contents.
     pub(super) fn contains(&self, file: &Metadata) -> bool {
+        if file.len() == 0 {
+            return true;
+        }
         let is_older = |time: SystemTime| file.modified().is_ok_and(|modified| modified <= time);
-        file.len() == 0
-            || match self.files.get(&identity(file)) {
-                Some(None) => false,
-                Some(Some(synced)) if *synced == version(file) => true,
-                _ => self.all_synced_at.is_some_and(is_older),
-            }
+        match self.files.get(&identity(file)) {
+            Some(None) => false,
+            Some(Some(synced)) if *synced == version(file) => true,
+            _ => self.all_synced_at.is_some_and(is_older),
+        }
     }
 }
 
 fn version(file: &Metadata) -> Version {
-    (file.len(), file.modified().ok())
+    Version { size: file.len(), modified: file.modified().ok() }
 }

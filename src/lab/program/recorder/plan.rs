@@ -5,6 +5,7 @@
 
 use std::fs::{self, Metadata};
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::builder::{RecordBuilder, shown};
@@ -14,7 +15,7 @@ use super::names::NameCall;
 use super::tree::Place;
 use crate::lab::power_loss::{NodeId, ROOT, SyncScope};
 use crate::lab::tracer::calls::{Operation, PathArgument, WriteRequest, WriteSource};
-use crate::lab::tracer::tracee::Tracee;
+use crate::lab::tracer::tracee::{ResolvedPath, Tracee};
 
 /// The most symbolic links that Linux follows in one path.
 const SYMLINK_COUNT_MAX: usize = 40;
@@ -87,11 +88,13 @@ impl Planner<'_, '_> {
             Operation::Open(path) => self.open(path)?,
             Operation::ChangeName(path) => Plan::Names(NameCall::Single(self.place(path)?)),
             Operation::Link { from, to } => {
-                let (to, source) = (Some(self.place(to)?), self.source_path(from)?);
-                Plan::Names(NameCall::Pair { verb: "link", source, from: None, to })
+                let to = self.place(to)?;
+                let source = self.source_path(from)?;
+                Plan::Names(NameCall::Pair { verb: "link", source, from: None, to: Some(to) })
             }
             Operation::Rename { from: path, to } => {
-                let (from, to) = (self.place(path), self.place(to));
+                let from = self.place(path);
+                let to = self.place(to);
                 if from.is_none() && to.is_none() {
                     return None;
                 }
@@ -99,31 +102,10 @@ impl Planner<'_, '_> {
                 Plan::Names(NameCall::Pair { verb: "rename", source, from, to })
             }
             Operation::SetAttributes { verb, path, follows_link } => {
-                let (path, is_descriptor) = self.thread.resolve_or_descriptor(path)?;
-                let file = if follows_link || is_descriptor {
-                    fs::metadata(&path)
-                } else {
-                    fs::symlink_metadata(&path)
-                }
-                .ok()?;
-                match self.builder.tree.find(identity(&file)) {
-                    Some(node) => Plan::SetAttributes { verb, node },
-                    None => self
-                        .builder
-                        .synced_outside
-                        .contains(&file)
-                        .then_some(Plan::SyncOutside(path))?,
-                }
+                self.set_attributes(verb, path, follows_link)?
             }
             Operation::StartWriteback { descriptor, offset, size, waits: true } => {
-                let end = offset
-                    .saturating_add(size)
-                    .checked_next_multiple_of(PAGE_SIZE)
-                    .filter(|_| size > 0);
-                Plan::Writeback(
-                    self.node(descriptor)?,
-                    offset / PAGE_SIZE * PAGE_SIZE..end.unwrap_or(u64::MAX),
-                )
+                Plan::Writeback(self.node(descriptor)?, writeback_range(offset, size))
             }
             Operation::TruncatePath(path) => {
                 self.truncate(&fs::metadata(self.thread.resolve(path)?).ok()?)?
@@ -141,8 +123,8 @@ impl Planner<'_, '_> {
             }
             Operation::SyncFileSystem(descriptor) => {
                 if let Some(descriptor) = descriptor
-                    && identity(&self.file(descriptor)?).0
-                        != self.builder.tree.handle(ROOT).identity.0
+                    && self.file(descriptor)?.dev()
+                        != self.builder.tree.handle(ROOT).identity.device
                 {
                     return None;
                 }
@@ -155,14 +137,16 @@ impl Planner<'_, '_> {
                 let node = self.node(descriptor)?;
                 // A mapping of a read-only descriptor can never become writable.
                 let flags = self.thread.descriptor_state(descriptor)?.flags;
-                (flags & libc::O_RDWR != 0).then_some(Plan::Map(node))?
+                if flags & libc::O_RDWR == 0 {
+                    return None;
+                }
+                Plan::Map(node)
             }
             Operation::AllowStores => Plan::AllowStores,
             // A program copies the bytes instead, as on a file system without reflinks.
             Operation::Reflink(descriptor) => {
-                return self
-                    .target(&self.file(descriptor)?)
-                    .map(|_| Decision::Fail(libc::EOPNOTSUPP));
+                let is_recorded = self.target(&self.file(descriptor)?).is_some();
+                return is_recorded.then_some(Decision::Fail(libc::EOPNOTSUPP));
             }
             Operation::SetUpIoUring => return Some(Decision::Fail(libc::ENOSYS)),
             Operation::SubmitAio { count, address } => return self.submit_aio(count, address),
@@ -179,6 +163,7 @@ impl Planner<'_, '_> {
         if !file.is_file() {
             return None;
         }
+
         let state = self.thread.descriptor_state(request.descriptor)?;
         let requests = |flags: i32| request.flags & flags != 0;
         // On Linux, `O_APPEND` overrides even the offset of a `pwrite`.
@@ -188,12 +173,14 @@ impl Planner<'_, '_> {
         // `O_SYNC` includes the bit of `O_DSYNC`.
         let is_durable =
             state.flags & libc::O_DSYNC != 0 || requests(libc::RWF_DSYNC | libc::RWF_SYNC);
+
         let Some(target) = self.target(&file) else {
             let stays_synced = is_durable && self.builder.synced_outside.contains(&file);
             self.builder.synced_outside.remove(&file);
             return stays_synced
                 .then(|| Plan::SyncOutside(self.thread.descriptor_link(request.descriptor)));
         };
+
         let may_block = match request.source {
             WriteSource::Descriptor { descriptor, .. } => {
                 self.file(descriptor).is_some_and(|source| !source.is_file())
@@ -201,6 +188,26 @@ impl Planner<'_, '_> {
             WriteSource::Buffer(_) | WriteSource::Vectors { .. } => false,
         };
         Some(Plan::Write { target, offset, is_durable, may_block })
+    }
+
+    fn set_attributes(
+        &self,
+        verb: &'static str,
+        path: PathArgument,
+        follows_link: bool,
+    ) -> Option<Plan> {
+        let ResolvedPath { path, is_descriptor } = self.thread.resolve_or_descriptor(path)?;
+        let file = if follows_link || is_descriptor {
+            fs::metadata(&path).ok()?
+        } else {
+            fs::symlink_metadata(&path).ok()?
+        };
+
+        if let Some(node) = self.builder.tree.find(identity(&file)) {
+            return Some(Plan::SetAttributes { verb, node });
+        }
+        // A synced file outside the record stays synced, even if its modification time changes.
+        self.builder.synced_outside.contains(&file).then_some(Plan::SyncOutside(path))
     }
 
     /// Plans an open that truncates an existing file or creates a new one. An open of a FIFO can
@@ -223,13 +230,15 @@ impl Planner<'_, '_> {
     }
 
     fn allocate(&self, descriptor: i32, mode: i32, range: Range<u64>) -> Option<Decision> {
-        let (node, tree) = (self.node(descriptor)?, &self.builder.tree);
+        let node = self.node(descriptor)?;
+        let tree = &self.builder.tree;
         if mode & (libc::FALLOC_FL_COLLAPSE_RANGE | libc::FALLOC_FL_INSERT_RANGE) != 0 {
             return Some(Decision::Refuse(format!(
                 "the program shifts the bytes of {} with fallocate, which cannot be recorded",
                 shown(&tree.path(node))
             )));
         }
+
         // Only the parts that hold data change. The holes read as zeros already.
         let zeroed = match mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) {
             0 => Vec::new(),
@@ -247,8 +256,12 @@ impl Planner<'_, '_> {
             let field = |offset: u64| u64::from_ne_bytes(pointer).saturating_add(offset);
             let command = u16::from_ne_bytes(self.thread.read_bytes(field(16))?);
             let descriptor = i32::from_ne_bytes(self.thread.read_bytes(field(20))?);
-            let path = match self.target(&self.file(descriptor)?) {
-                _ if !AIO_WRITE_COMMANDS.contains(&command) => continue,
+            let target = self.target(&self.file(descriptor)?);
+            if !AIO_WRITE_COMMANDS.contains(&command) {
+                continue;
+            }
+
+            let path = match target {
                 Some(Target::Node(node)) => shown(&self.builder.tree.path(node)),
                 Some(Target::Output) => "its standard output".to_owned(),
                 None => continue,
@@ -282,10 +295,16 @@ impl Planner<'_, '_> {
     }
 
     fn place_of(&self, path: &Path) -> Option<Place> {
-        let (tree, parent) = (&self.builder.tree, fs::metadata(path.parent()?).ok()?);
-        let directory = tree.find(identity(&parent)).filter(|_| parent.is_dir())?;
+        let parent = fs::metadata(path.parent()?).ok()?;
+        if !parent.is_dir() {
+            return None;
+        }
+
+        let tree = &self.builder.tree;
+        let directory = tree.find(identity(&parent))?;
         let place = Place { directory, name: path.file_name()?.to_owned() };
-        (!(self.builder.is_ignored)(&tree.place_path(&place))).then_some(place)
+        let is_ignored = (self.builder.is_ignored)(&tree.place_path(&place));
+        if is_ignored { None } else { Some(place) }
     }
 
     /// Describes the source of a rename or a link. A path outside the record keeps its spelling.
@@ -296,4 +315,14 @@ impl Planner<'_, '_> {
         let spelled = self.thread.read_path(path)?;
         Some(if spelled.as_os_str().is_empty() { "(unnamed)".to_owned() } else { shown(&spelled) })
     }
+}
+
+/// Returns the whole pages that a `sync_file_range` covers. A size of 0 means the rest of the file.
+fn writeback_range(offset: u64, size: u64) -> Range<u64> {
+    let start = offset / PAGE_SIZE * PAGE_SIZE;
+    if size == 0 {
+        return start..u64::MAX;
+    }
+    let end = offset.saturating_add(size).checked_next_multiple_of(PAGE_SIZE);
+    start..end.unwrap_or(u64::MAX)
 }

@@ -94,7 +94,8 @@ impl Space {
         &self,
         builder: &RecordBuilder<'_>,
         thread: Tracee,
-        call: (&str, Operation),
+        name: &str,
+        operation: Operation,
         plan: &Plan,
     ) -> Option<Demand> {
         let for_blocks = |verb, node: NodeId, range: Range<u64>| {
@@ -102,50 +103,57 @@ impl Space {
             let path = shown(&builder.tree.path(node));
             (!new_blocks.is_empty()).then_some(Demand { verb, path, range, new_blocks })
         };
-        let (verb, place) = match (plan, call) {
-            (
-                Plan::Write { target: Target::Node(node), offset, .. },
-                (_, Operation::Write(request)),
-            ) => {
+
+        let (verb, place) = match (plan, operation) {
+            (Plan::Write { target: Target::Node(node), offset, .. }, Operation::Write(request)) => {
                 let size = transfer_size(thread, request.source)?.min(TRANSFER_SIZE_MAX);
                 return for_blocks("write", *node, *offset..offset.checked_add(size)?);
             }
             (
                 Plan::Resize { target: Target::Node(node), .. },
-                (_, Operation::Allocate { mode, offset, size, .. }),
+                Operation::Allocate { mode, offset, size, .. },
             ) if mode & libc::FALLOC_FL_PUNCH_HOLE == 0 => {
                 return for_blocks("fallocate", *node, offset..offset.checked_add(size)?);
             }
-            (Plan::Names(NameCall::Single(place)), (_, Operation::Open(_))) => ("create", place),
-            (Plan::Names(NameCall::Single(place)), ("mkdir" | "mkdirat", _)) => ("mkdir", place),
-            (Plan::Names(NameCall::Single(place)), ("symlink" | "symlinkat", _)) => {
+            (Plan::Names(NameCall::Single(place)), Operation::Open(_)) => ("create", place),
+            (Plan::Names(NameCall::Single(place)), _) if matches!(name, "mkdir" | "mkdirat") => {
+                ("mkdir", place)
+            }
+            (Plan::Names(NameCall::Single(place)), _)
+                if matches!(name, "symlink" | "symlinkat") =>
+            {
                 ("symlink", place)
             }
-            (Plan::Names(NameCall::Pair { to: Some(place), .. }), (_, Operation::Link { .. })) => {
+            (Plan::Names(NameCall::Pair { to: Some(place), .. }), Operation::Link { .. }) => {
                 ("link", place)
             }
             _ => return None,
         };
+
+        // Only a new name needs space.
+        if builder.tree.node_at(place).is_some() {
+            return None;
+        }
         let path = shown(&builder.tree.place_path(place));
-        builder.tree.node_at(place).is_none().then_some(Demand {
-            verb,
-            path,
-            range: 0..0,
-            new_blocks: Vec::new(),
-        })
+        Some(Demand { verb, path, range: 0..0, new_blocks: Vec::new() })
     }
 
     /// Decides how much of a demand fits. The call is going to have this index in the record.
     pub(super) fn decide(&mut self, demand: &Demand, index: usize) -> Allocation {
         let signature = format!("{} {}", demand.verb, mask_name(&demand.path));
         let count = self.occurrences.entry(signature.clone()).or_default();
-        let call = SpaceCall { signature, occurrence: std::mem::replace(count, *count + 1) };
+        let call = SpaceCall { signature, occurrence: *count };
+        *count += 1;
+
+        // If the fault begins at this call, half of its new blocks still fit.
         let Range { start, end } = demand.range;
         let mut free_blocks = 0;
-        if self.fault.take_if(|fault| fault.call == call).is_some() {
+        if self.fault.as_ref().is_some_and(|fault| fault.call == call) {
+            self.fault = None;
             self.lack = if start == end { Lack::Everything } else { Lack::Blocks };
             free_blocks = demand.new_blocks.len() / 2;
         }
+
         let fitted = match (self.lack, demand.verb) {
             (Lack::Nothing, _) | (Lack::Blocks, "create" | "link" | "symlink") => None,
             (_, "write") => Some(demand.new_blocks[free_blocks].saturating_sub(start)),
@@ -164,14 +172,19 @@ impl Space {
             Operation::Allocate { mode, offset, size, .. }
                 if mode & libc::FALLOC_FL_PUNCH_HOLE == 0 =>
             {
-                return reserved.push(offset / PAGE_SIZE * PAGE_SIZE..offset + size);
+                reserved.push(offset / PAGE_SIZE * PAGE_SIZE..offset + size);
+                return;
             }
             Operation::Allocate { offset, size, .. } => offset..offset + size,
             _ => size..u64::MAX,
         };
-        let rest =
-            |it: &Range<u64>| [it.start..it.end.min(freed.start), it.start.max(freed.end)..it.end];
-        *reserved = reserved.iter().flat_map(rest).filter(|it| !it.is_empty()).collect();
+
+        let remainders = |range: &Range<u64>| {
+            let before = range.start..range.end.min(freed.start);
+            let after = range.start.max(freed.end)..range.end;
+            [before, after]
+        };
+        *reserved = reserved.iter().flat_map(remainders).filter(|it| !it.is_empty()).collect();
     }
 
     /// Returns the offsets of the blocks in `range` that a file does not have.
@@ -179,22 +192,31 @@ impl Space {
         let first = range.start / PAGE_SIZE * PAGE_SIZE;
         // A program can ask `fallocate` for more blocks than a list could hold.
         let end = range.end.min(first + TRANSFER_SIZE_MAX);
+
         let file = handle.metadata().ok()?;
         let mut existing = handle.data_chunks(first..end).ok()?;
-        existing.extend((file.blocks() * 512 >= file.len()).then_some(0..file.len()));
-        existing.extend(self.reserved.get(&node).into_iter().flatten().cloned());
+        let has_no_holes = file.blocks() * 512 >= file.len();
+        if has_no_holes {
+            existing.push(0..file.len());
+        }
+        if let Some(reserved) = self.reserved.get(&node) {
+            existing.extend_from_slice(reserved);
+        }
         existing.sort_by_key(|it| it.start);
+
+        let mut blocks = Vec::new();
+        if range.is_empty() {
+            return Some(blocks);
+        }
         let mut existing = existing.into_iter().peekable();
-        let mut is_new = |block: &u64| {
-            while existing.next_if(|it| it.end <= *block).is_some() {}
-            existing.peek().is_none_or(|it| it.start > *block)
-        };
-        Some(
-            (first..end)
-                .step_by(PAGE_SIZE as usize)
-                .filter(|block| !range.is_empty() && is_new(block))
-                .collect(),
-        )
+        for block in (first..end).step_by(PAGE_SIZE as usize) {
+            // Skip the existing ranges that end before this block.
+            while existing.next_if(|it| it.end <= block).is_some() {}
+            if existing.peek().is_none_or(|it| it.start > block) {
+                blocks.push(block);
+            }
+        }
+        Some(blocks)
     }
 }
 
@@ -209,11 +231,9 @@ fn transfer_size(thread: Tracee, source: WriteSource) -> Option<u64> {
             let file = fs::metadata(thread.descriptor_link(descriptor)).ok()?;
             let offset = offset.or_else(|| Some(thread.descriptor_state(descriptor)?.position))?;
             // The contents of a pipe are unknown, so such a call counts as needing one block.
-            Some(size.min(if file.is_file() {
-                file.len().saturating_sub(offset)
-            } else {
-                PAGE_SIZE
-            }))
+            let available =
+                if file.is_file() { file.len().saturating_sub(offset) } else { PAGE_SIZE };
+            Some(size.min(available))
         }
     }
 }

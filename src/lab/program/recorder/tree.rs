@@ -35,7 +35,8 @@ struct LiveNode {
 impl Tree {
     /// Adds an empty node without a name. `path` is where it is going to be.
     pub(super) fn add(&mut self, handle: Handle, path: PathBuf) -> NodeId {
-        let (node, contents) = (self.nodes.len(), handle.node.kind.clone());
+        let node = self.nodes.len();
+        let contents = handle.node.kind.clone();
         self.ids.insert(handle.identity, node);
         self.nodes.push(LiveNode { handle, contents, places: Vec::new(), last_path: path });
         node
@@ -91,7 +92,11 @@ impl Tree {
                     content.set_size(*size);
                 }
             }
-            Effect::Names(changes) => changes.iter().for_each(|change| self.change_name(change)),
+            Effect::Names(changes) => {
+                for change in changes {
+                    self.change_name(change);
+                }
+            }
             Effect::SetAttributes { .. }
             | Effect::Sync { .. }
             | Effect::Writeback { .. }
@@ -109,6 +114,7 @@ impl Tree {
             Some(node) => entries.insert(place.name.clone(), node),
             None => entries.remove(&place.name),
         };
+
         if let Some(replaced) = replaced {
             let path = self.place_path(&place);
             let replaced = &mut self.nodes[replaced];

@@ -18,8 +18,12 @@ pub(super) fn compare(record: &Record, dir: &Path, is_ignored: IgnoreRule<'_>) -
     let mut expected: BTreeMap<PathBuf, EntryKind> =
         entries.map(|entry| (entry.path, entry.kind)).collect();
     expected.insert(PathBuf::new(), EntryKind::Directory);
+
     let root = Handle::open(dir).map_err(TestError::file("read", dir))?;
-    let mut unchecked = Vec::from_iter(root.map(|root| (PathBuf::new(), root)));
+    let mut unchecked = Vec::new();
+    if let Some(root) = root {
+        unchecked.push((PathBuf::new(), root));
+    }
     while let Some((path, handle)) = unchecked.pop() {
         let failed = |error: io::Error| TestError::file("read", &dir.join(&path))(error);
         let handle = handle.into_readable().map_err(failed)?;
@@ -32,9 +36,10 @@ pub(super) fn compare(record: &Record, dir: &Path, is_ignored: IgnoreRule<'_>) -
             (Some(EntryKind::Directory), NodeKind::Directory(_)) => {
                 for name in handle.names().map_err(failed)? {
                     let child_path = path.join(&name);
-                    if !is_ignored(&child_path) {
-                        let child = handle.child(&name).map_err(failed)?;
-                        unchecked.extend(child.map(|child| (child_path, child)));
+                    if !is_ignored(&child_path)
+                        && let Some(child) = handle.child(&name).map_err(failed)?
+                    {
+                        unchecked.push((child_path, child));
                     }
                 }
                 true
@@ -45,6 +50,7 @@ pub(super) fn compare(record: &Record, dir: &Path, is_ignored: IgnoreRule<'_>) -
             return Err(incomplete(&path, "was changed"));
         }
     }
+
     // Renaming a directory can give an ignored path to a recorded file.
     let is_left_out =
         |path: &Path| path.ancestors().any(|part| !part.as_os_str().is_empty() && is_ignored(part));
@@ -58,6 +64,7 @@ fn has_content(handle: &Handle, expected: &FileContent) -> io::Result<bool> {
     if handle.metadata()?.len() != expected.size() {
         return Ok(false);
     }
+
     let mut real = FileContent::default();
     for chunk in handle.data_chunks(0..expected.size())? {
         real.write_at(&handle.read(&chunk)?, chunk.start);

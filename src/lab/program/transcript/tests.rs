@@ -7,14 +7,22 @@ const KILL: &str = "KILL";
 /// and `;` a commit. The prefix `A:` names the writer, and `ok:A` confirms that writer's
 /// operations.
 fn line(word: &str) -> String {
+    if word == KILL {
+        return KILL.to_owned();
+    }
     let (writer, rest) = word.split_once(':').unwrap_or(("", word));
-    let fields = match (rest.split_once('='), rest.split_once(".."), rest.strip_prefix('-')) {
-        _ if word == KILL => return KILL.to_owned(),
-        _ if writer == "ok" || rest == "ok" => return word.replace(':', " ") + "\n",
-        (Some((key, value)), ..) => format!(r#""put","key":"{key}","value":"{value}""#),
-        (_, Some((from, to)), _) => format!(r#""del_range","from":"{from}","to":"{to}""#),
-        (.., Some(key)) => format!(r#""del","key":"{key}""#),
-        _ => r#""commit""#.to_owned(),
+    if writer == "ok" || rest == "ok" {
+        return word.replace(':', " ") + "\n";
+    }
+
+    let fields = if let Some((key, value)) = rest.split_once('=') {
+        format!(r#""put","key":"{key}","value":"{value}""#)
+    } else if let Some((from, to)) = rest.split_once("..") {
+        format!(r#""del_range","from":"{from}","to":"{to}""#)
+    } else if let Some(key) = rest.strip_prefix('-') {
+        format!(r#""del","key":"{key}""#)
+    } else {
+        r#""commit""#.to_owned()
     };
     format!("{{\"writer\":\"{writer}\",\"op\":{fields}}}\n")
 }
@@ -22,10 +30,9 @@ fn line(word: &str) -> String {
 fn holdings(pairs: &str) -> StoreContents {
     let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
     let pairs = pairs.map(|(key, value)| {
-        (
-            NamedKey::new(None, key.as_bytes()),
-            ValueDigest::new(value.as_bytes(), Attributes::default()),
-        )
+        let key = NamedKey::new(None, key.as_bytes());
+        let value = ValueDigest::new(value.as_bytes(), Attributes::default());
+        (key, value)
     });
     StoreContents { pairs: pairs.collect(), now_ms: 100, has_attributes: true }
 }
@@ -34,9 +41,12 @@ fn wrong(before: &StoreContents, text: &str, after: &StoreContents) -> String {
     let mut transcript = Transcript::default();
     for output in text.split(KILL) {
         let mut execution = Transcript::default();
-        output.as_bytes().chunks(7).for_each(|part| execution.feed(part).unwrap());
+        for part in output.as_bytes().chunks(7) {
+            execution.feed(part).unwrap();
+        }
         transcript.append(execution);
     }
+
     let wrong = transcript.check(before, after).wrong;
     wrong
         .iter()
@@ -100,11 +110,13 @@ fn a_store_may_hold_only_what_the_lines_allow() {
 
 #[test]
 fn unrelated_and_truncated_lines_are_ignored() {
-    let (empty, put) = (holdings(""), line("a=1"));
+    let empty = holdings("");
+    let put = line("a=1");
     for rest in ["OK\n", "okay\n", "ok", "ok 7\n", "{\"t\":\"ack\"}\n", "{\"op\":\"pu"] {
         assert_eq!(wrong(&empty, &format!("{put}{rest}"), &empty), "", "{rest}");
     }
     assert_eq!(wrong(&empty, &format!("hello\n{put}\nok\r\n"), &empty), "lost a");
+
     let why = Transcript::default().feed(b"\n{\"op\":\"set\"}\n").unwrap_err();
     assert!(why.starts_with("line 2 of the program's output: unknown operation"), "{why}");
 }
@@ -114,14 +126,20 @@ fn unrelated_and_truncated_lines_are_ignored() {
 #[test]
 fn expiry_times_and_keyspaces_are_checked() {
     let put = |more: &str| format!("{{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\",{more}}}\nok\n");
-    let (empty, mut kept) = (holdings(""), holdings("a=1"));
+    let empty = holdings("");
+    let mut kept = holdings("a=1");
+
     assert_eq!(wrong(&empty, &put("\"keyspace\":\"default\""), &kept), "");
     assert_eq!(wrong(&kept, &put("\"keyspace\":\"k\""), &kept), "lost a in k");
     let all = "{\"op\":\"del_range\",\"keyspace\":\"k\",\"from\":\"\"}\nok\n";
     assert_eq!(wrong(&kept, &(put("\"keyspace\":\"k\"") + all), &kept), "");
+
     assert_eq!(wrong(&empty, &put("\"expires_ms\":100"), &empty), "");
     assert_eq!(wrong(&empty, &put("\"expires_ms\":101"), &empty), "lost a");
-    kept.pairs.values_mut().for_each(|it| it.attributes = Attributes::expiring(200));
+
+    for value in kept.pairs.values_mut() {
+        value.attributes = Attributes::expiring(200);
+    }
     assert_eq!(wrong(&empty, &put("\"expires_ms\":190"), &kept), "");
     assert_eq!(wrong(&kept, &put("\"expires_ms\":300"), &kept), "lost a");
     assert_eq!(wrong(&kept, &put("\"expires_ms\":null"), &kept), "lost a");
