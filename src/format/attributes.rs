@@ -71,7 +71,8 @@ impl Attributes {
         match kind {
             ValueKind::PutWith => {
                 let mut reader = ByteReader::new(stored);
-                let (tag, expiry) = (reader.u8()?, reader.u64()?);
+                let tag = reader.u8()?;
+                let expiry = reader.u64()?;
                 let expires_ms = (expiry < u64::MAX).then_some(expiry);
                 Some((Attributes { expires_ms, tag }, &stored[ATTRIBUTES_SIZE..]))
             }

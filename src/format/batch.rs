@@ -253,21 +253,26 @@ impl WriteBatch {
             && !matches!(kind, ValueKind::Delete | ValueKind::DeleteRange)
         {
             self.refused.get_or_insert_with(|| reason.to_owned());
-        } else if self.admit(key, size) {
-            self.bytes.reserve(key.len() + size + OP_OVERHEAD_MAX);
-            self.bytes.push(kind as u8);
-            put_sized(&mut self.bytes, key);
-            if kind != ValueKind::Delete {
-                put_varint(&mut self.bytes, size as u64);
-                self.bytes.extend_from_slice(head);
-                self.bytes.extend_from_slice(value);
-            }
-            if key == TIME_KEY {
-                self.time_ms = read_time(value).filter(|_| head.is_empty());
-            }
-            self.names_keyspace |= key.starts_with(KEYSPACE_NAME_PREFIX);
-            self.increment_count();
+            return self;
         }
+        if !self.admit(key, size) {
+            return self;
+        }
+
+        self.bytes.reserve(key.len() + size + OP_OVERHEAD_MAX);
+        self.bytes.push(kind as u8);
+        put_sized(&mut self.bytes, key);
+        if kind != ValueKind::Delete {
+            put_varint(&mut self.bytes, size as u64);
+            self.bytes.extend_from_slice(head);
+            self.bytes.extend_from_slice(value);
+        }
+
+        if key == TIME_KEY {
+            self.time_ms = if head.is_empty() { read_time(value) } else { None };
+        }
+        self.names_keyspace |= key.starts_with(KEYSPACE_NAME_PREFIX);
+        self.increment_count();
         self
     }
 
@@ -294,8 +299,10 @@ impl WriteBatch {
         self.bytes.truncate(1);
         self.bytes.extend_from_slice(&[0; 4]);
         self.count = 0;
-        (self.time_ms, self.names_keyspace) = (None, false);
-        (self.refused, self.origin) = (None, Origin::ANY);
+        self.time_ms = None;
+        self.names_keyspace = false;
+        self.refused = None;
+        self.origin = Origin::ANY;
     }
 
     /// The operations, in the order in which they were added.
@@ -319,11 +326,16 @@ impl WriteBatch {
     /// decoding starts there to find the cut's byte offset.
     pub(crate) fn truncate(&mut self, earlier: BatchPosition, count: u32) {
         let mut ops = self.between(earlier, count);
-        ops.by_ref().take((count - earlier.count) as usize).for_each(drop);
+        for _ in earlier.count..count {
+            ops.next();
+        }
         self.bytes.truncate(BATCH_HEADER_SIZE + earlier.size + ops.cursor.position());
         self.bytes[1..BATCH_HEADER_SIZE].copy_from_slice(&count.to_le_bytes());
         self.count = count;
-        self.time_ms = self.time_ms.and_then(|_| self.last_time());
+
+        if self.time_ms.is_some() {
+            self.time_ms = self.last_time();
+        }
         self.names_keyspace = self.names_keyspace && self.has_keyspace_name();
     }
 
@@ -377,21 +389,28 @@ impl WriteBatch {
     /// batch then keeps only its operation count and its time.
     #[inline]
     pub(crate) fn take_if_huge(&mut self) -> Option<Vec<u8>> {
-        let huge = || self.ops().map(|op| op.value().len()).filter(|size| *size >= HUGE_SIZE);
         let size = self.bytes.len();
-        let is_huge = size >= HUGE_SIZE && huge().sum::<usize>() >= size - size / 8;
-        is_huge.then(|| std::mem::take(&mut self.bytes))
+        if size < HUGE_SIZE {
+            return None;
+        }
+        let value_sizes = self.ops().map(|op| op.value().len());
+        let huge_bytes: usize = value_sizes.filter(|size| *size >= HUGE_SIZE).sum();
+        if huge_bytes < size - size / 8 {
+            return None;
+        }
+        Some(std::mem::take(&mut self.bytes))
     }
 
     /// Moves the buffer into a new, empty batch for reuse. Returns `None` if the buffer's capacity
     /// is zero or exceeds `size_max` bytes. Afterwards only `len` is meaningful on this batch.
     pub(crate) fn take_buffer(&mut self, size_max: usize) -> Option<WriteBatch> {
-        (1..=size_max).contains(&self.bytes.capacity()).then(|| {
-            let bytes = std::mem::take(&mut self.bytes);
-            let mut batch = WriteBatch::with_encoding(bytes, 0);
-            batch.clear();
-            batch
-        })
+        if !(1..=size_max).contains(&self.bytes.capacity()) {
+            return None;
+        }
+        let bytes = std::mem::take(&mut self.bytes);
+        let mut batch = WriteBatch::with_encoding(bytes, 0);
+        batch.clear();
+        Some(batch)
     }
 
     /// Decodes a batch, validating all of it.
@@ -401,7 +420,8 @@ impl WriteBatch {
     pub fn from_bytes(bytes: &[u8]) -> Result<WriteBatch, String> {
         let count = validate(bytes)?;
         let mut batch = WriteBatch::with_encoding(bytes.to_vec(), count);
-        (batch.time_ms, batch.names_keyspace) = (batch.last_time(), batch.has_keyspace_name());
+        batch.time_ms = batch.last_time();
+        batch.names_keyspace = batch.has_keyspace_name();
         Ok(batch)
     }
 
@@ -496,15 +516,12 @@ impl<'a> Decoder<'a> {
 
     fn op(&mut self) -> Result<Op<'a>, String> {
         let truncated = |what: &str| format!("batch ends inside a {what}, or its length is wrong");
-        let kind = match self.cursor.u8() {
-            Some(byte) => {
-                ValueKind::from_repr(byte).ok_or_else(|| format!("unsupported kind {byte}"))?
-            }
-            None => {
-                return Err(format!("batch is truncated: {} more operations expected", self.left));
-            }
+        let Some(byte) = self.cursor.u8() else {
+            return Err(format!("batch is truncated: {} more operations expected", self.left));
         };
+        let kind = ValueKind::from_repr(byte).ok_or_else(|| format!("unsupported kind {byte}"))?;
         let key = self.cursor.sized(KEY_SIZE_MAX).ok_or_else(|| truncated("key"))?;
+
         match kind {
             ValueKind::Delete => Ok(Op::Delete { key }),
             ValueKind::Put => {
@@ -520,12 +537,12 @@ impl<'a> Decoder<'a> {
             }
             ValueKind::DeleteRange => {
                 let to = self.cursor.sized(KEY_SIZE_MAX + 1).ok_or_else(|| truncated("key"))?;
-                match to.is_empty() || key < to {
-                    true => Ok(Op::DeleteRange { from: key, to }),
-                    false => {
-                        Err("a range delete's end key is not greater than its start key".to_owned())
-                    }
+                if !to.is_empty() && to <= key {
+                    return Err(
+                        "a range delete's end key is not greater than its start key".to_owned()
+                    );
                 }
+                Ok(Op::DeleteRange { from: key, to })
             }
         }
     }
@@ -557,9 +574,11 @@ impl<'a> Iterator for Decoder<'a> {
 /// # Errors
 /// A description of the first problem found.
 pub fn validate(bytes: &[u8]) -> Result<u32, String> {
-    let mut decoder = Decoder::new(bytes)?;
+    let decoder = Decoder::new(bytes)?;
     let count = decoder.left();
-    decoder.try_for_each(|op| op.map(drop))?;
+    for op in decoder {
+        op?;
+    }
     Ok(count)
 }
 

@@ -33,6 +33,7 @@ pub fn build(hashes: &[u64], bits_per_key: u32) -> Vec<u8> {
     // For a plain Bloom filter, the optimal number of probes is 0.69 times the bits per key.
     // Slightly fewer probes are better here, since keys share cache lines.
     let probes = if count == 0 { 0 } else { (bits_per_key * 6 / 10).clamp(1, 12) as u8 };
+
     let mut lines = vec![Line::default(); count as usize];
     // Rule 15: a filter has no false negative.
     for &hash in hashes {
@@ -40,6 +41,7 @@ pub fn build(hashes: &[u64], bits_per_key: u32) -> Vec<u8> {
             line.set(hash as u32, probes);
         }
     }
+
     let mut out = Vec::with_capacity(HEADER_SIZE + lines.len() * LINE_SIZE);
     out.extend_from_slice(&[probes, 0, 0, 0]);
     out.extend_from_slice(&count.to_le_bytes());
@@ -95,6 +97,7 @@ impl Filter {
                 "invalid Bloom filter header: {probes} probes and {count} cache lines"
             ));
         }
+
         let lines = bytes.chunks_exact(LINE_SIZE).map(Line::from_bytes).collect();
         Ok(Filter { probes, lines })
     }
@@ -253,7 +256,9 @@ mod tests {
         let built = build(&present, 10);
         let mut content = vec![0; built.len()];
         content[..8].copy_from_slice(&built[..8]);
-        present.iter().for_each(|&hash| insert(&mut content, hash));
+        for &hash in &present {
+            insert(&mut content, hash);
+        }
         assert_eq!(content, built);
         insert(&mut [6, 0, 0, 0, 9, 0, 0, 0, 1], 5);
     }

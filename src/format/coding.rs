@@ -40,13 +40,21 @@ pub(crate) fn put_filled(out: &mut Vec<u8>, tag: u8, fill: impl FnOnce(&mut Vec<
 
 /// Appends a tagged field of varints.
 pub(crate) fn put_numbers(out: &mut Vec<u8>, tag: u8, numbers: &[u64]) {
-    put_filled(out, tag, |bytes| numbers.iter().for_each(|&number| put_varint(bytes, number)));
+    put_filled(out, tag, |bytes| {
+        for &number in numbers {
+            put_varint(bytes, number);
+        }
+    });
 }
 
 /// Decodes a field that consists of varints. Returns `None` if it contains anything else.
 pub(crate) fn numbers(bytes: &[u8]) -> Option<Vec<u64>> {
     let mut cursor = ByteReader::new(bytes);
-    std::iter::from_fn(|| (!cursor.is_empty()).then(|| cursor.varint())).collect()
+    let mut numbers = Vec::new();
+    while !cursor.is_empty() {
+        numbers.push(cursor.varint()?);
+    }
+    Some(numbers)
 }
 
 /// Reads from the start of a slice; every method returns `None` rather than read past the end.
@@ -266,10 +274,12 @@ mod tests {
                 assert_eq!(found, Some(FlippedBit::Data { byte, bit }));
             }
         }
+
         for bit in 0..32 {
             let found = find_flipped_bit(stored ^ 1 << bit, stored, bytes.len());
             assert_eq!(found, Some(FlippedBit::Checksum { bit: bit as u8 }));
         }
+
         let mut torn = bytes.clone();
         torn[40..].fill(0);
         assert_eq!(find_flipped_bit(stored, crc32(&[&torn]), bytes.len()), None);

@@ -170,6 +170,7 @@ impl Edit {
     pub fn decode(payload: &[u8]) -> Result<Edit, String> {
         let mut edit = Edit::default();
         let mut cursor = ByteReader::new(payload);
+        // Bit N is set once the field with tag N has been decoded.
         let mut seen = 0u128;
         while !cursor.is_empty() {
             let at = cursor.position();
@@ -180,12 +181,14 @@ impl Edit {
                 fields::decode_hint(&mut edit, tag, bytes);
                 continue;
             }
+
             if seen >> tag & 1 == 1 && !fields::may_repeat(tag) {
                 return Err(format!("field {tag} appears twice"));
             }
             seen |= 1 << tag;
             fields::decode(&mut edit, tag, bytes)?;
         }
+
         match fields::REQUIRED.iter().find(|&&tag| seen >> tag & 1 == 0) {
             Some(tag) => Err(format!("field {tag} is missing")),
             None => Ok(edit),

@@ -30,6 +30,9 @@ pub const CLUSTER_INCOMING: &str = "raft.incoming";
 
 const MANIFEST_PREFIX: &str = "MANIFEST-";
 
+/// The endings of the names that parse as [`FileName::TableAside`].
+const ASIDE_SUFFIXES: [&str; 3] = [".sst.tmp", ".sst.old", ".ingest.old"];
+
 /// A parsed name in a store's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FileName {
@@ -121,9 +124,8 @@ pub fn parse(name: &str) -> FileName {
                 numbered(digits, FileName::Manifest)
             } else if let Some(digits) = name.strip_suffix(".sst") {
                 numbered(digits, FileName::Table)
-            } else if let Some(digits) = [".sst.tmp", ".sst.old", ".ingest.old"]
-                .iter()
-                .find_map(|end| name.strip_suffix(end))
+            } else if let Some(digits) =
+                ASIDE_SUFFIXES.iter().find_map(|end| name.strip_suffix(end))
             {
                 numbered(digits, FileName::TableAside)
             } else if let Some(digits) = name.strip_suffix(".wal") {
@@ -225,6 +227,7 @@ mod tests {
             assert_eq!(parse(&log(number)).number(), Some(number));
             assert_eq!(decode_current(encode_current(number).as_bytes()), Ok(number));
         }
+
         assert_eq!(table(FileNumber(7)), "000007.sst");
         assert_eq!(log(FileNumber(6)), "000006.wal");
         assert_eq!(manifest(FileNumber(5)), "MANIFEST-000005");

@@ -85,10 +85,12 @@ const OTHERS: [(usize, &[u8], &str); 12] = [
 ];
 
 fn find(known: &[(usize, &[u8], &'static str)], head: &[u8]) -> Option<&'static str> {
-    let begins = |(at, magic, _): &&(usize, &[u8], _)| {
-        head.get(*at..).is_some_and(|it| it.starts_with(magic))
-    };
-    known.iter().find(begins).map(|(_, _, name)| *name)
+    for &(offset, magic, name) in known {
+        if head.get(offset..).is_some_and(|rest| rest.starts_with(magic)) {
+            return Some(name);
+        }
+    }
+    None
 }
 
 /// The database that a file with these first bytes belongs to.
@@ -100,7 +102,7 @@ pub fn database(head: &[u8]) -> Option<&'static str> {
 /// The type of a file with these first bytes, if it is neither a BeachDB file nor plain text.
 #[must_use]
 pub fn recognise(head: &[u8]) -> Option<&'static str> {
-    let zipped = find(&ZIPPED, head).filter(|_| head.starts_with(ZIP));
+    let zipped = if head.starts_with(ZIP) { find(&ZIPPED, head) } else { None };
     database(head).or(zipped).or_else(|| find(&OTHERS, head))
 }
 

@@ -153,7 +153,9 @@ pub(crate) fn assemble(
     mut add: impl FnMut(&mut Vec<u8>, &[u8]),
 ) {
     out.extend_from_slice(header);
-    payload.iter().for_each(|part| add(out, part));
+    for part in payload {
+        add(out, part);
+    }
     let size = payload.iter().map(|part| part.len()).sum();
     out.resize(out.len() + frame_size(size) - FRAME_HEADER_SIZE - size, TERMINATOR);
 }
@@ -174,6 +176,7 @@ pub fn encode_header(
     let payload_size: usize = payload.iter().map(|part| part.len()).sum();
     assert!(payload_size <= PAYLOAD_SIZE_MAX, "frame payload is too large: {payload_size} bytes");
     assert!(offset.is_multiple_of(FRAME_ALIGN as u64), "frame offset {offset:#x} is not aligned");
+
     let mix = mix(id, offset);
     let mut header = [0; FRAME_HEADER_SIZE];
     header[0..2].copy_from_slice(&MAGIC);
@@ -232,28 +235,27 @@ impl Head {
     /// Whether `bytes`, which begin with this header, contain the whole frame, intact.
     #[must_use]
     pub fn is_whole(&self, bytes: &[u8]) -> bool {
-        matches!(decode_payload(self, bytes), Some((payload, end))
-            if is_terminated(end) && crc32(&[payload]) ^ self.mix == self.payload_crc)
+        let Some((payload, end)) = decode_payload(self, bytes) else { return false };
+        is_terminated(end) && crc32(&[payload]) ^ self.mix == self.payload_crc
     }
 }
 
 fn parse(bytes: &[u8], mix: u32) -> Result<Head, HeadError> {
     let mut cursor = ByteReader::new(bytes);
-    let mut fields = || {
-        let magic = cursor.array()?;
-        let (kind, reserved, payload_size) = (cursor.u8()?, cursor.u8()?, cursor.u32()?);
-        let synced_upto = cursor.u64()?;
-        Some((magic, kind, reserved, payload_size, synced_upto, cursor.u32()?, cursor.u32()?))
-    };
-    let Some((magic, kind, reserved, payload_size, synced_upto, payload_crc, stored)) = fields()
-    else {
-        return Err(HeadError::TooShort);
-    };
+    let magic = cursor.array().ok_or(HeadError::TooShort)?;
+    let kind = cursor.u8().ok_or(HeadError::TooShort)?;
+    let reserved = cursor.u8().ok_or(HeadError::TooShort)?;
+    let payload_size = cursor.u32().ok_or(HeadError::TooShort)?;
+    let synced_upto = cursor.u64().ok_or(HeadError::TooShort)?;
+    let payload_crc = cursor.u32().ok_or(HeadError::TooShort)?;
+    let stored = cursor.u32().ok_or(HeadError::TooShort)?;
+
     let computed = crc32(&[&bytes[..CHECKED_SIZE]]) ^ mix;
     // Rule 5: checksums cover headers.
     if stored != computed {
         return Err(HeadError::Checksum { stored, computed });
     }
+
     if magic != MAGIC || reserved != 0 {
         return Err(HeadError::Invalid("frame header is not valid in format version 1".to_owned()));
     }
@@ -282,40 +284,49 @@ fn decode_body<'a>(head: &Head, bytes: &'a [u8]) -> Decoded<'a> {
     let Some((payload, end)) = decode_payload(head, bytes) else {
         return Decoded::Torn { size: Some(head.size()) };
     };
+
     let computed = crc32(&[payload]) ^ head.mix;
     // Rule 5: a frame that does not verify is never replayed.
     if computed != head.payload_crc {
-        let flipped = (is_terminated(end) && payload.len() <= MEND_SIZE_MAX)
-            .then(|| find_flipped_bit(head.payload_crc, computed, payload.len()))
-            .flatten();
-        return Decoded::Damaged {
-            detail: format!(
-                "{} frame's payload checksum is {:08x}, expected {computed:08x}",
-                head.kind, head.payload_crc
-            ),
-            flipped: match flipped {
-                Some(FlippedBit::Data { byte, bit }) => Some((FRAME_HEADER_SIZE + byte, bit)),
-                // The stored checksum cannot have the flipped bit, since the header's checksum matches.
-                Some(FlippedBit::Checksum { .. }) | None => None,
-            },
-        };
+        let detail = format!(
+            "{} frame's payload checksum is {:08x}, expected {computed:08x}",
+            head.kind, head.payload_crc
+        );
+        let flipped =
+            if is_terminated(end) { flipped_bit_in_payload(head, computed) } else { None };
+        return Decoded::Damaged { detail, flipped };
     }
+
     if !is_terminated(end) {
         let detail =
             format!("{} frame ends with {}, expected only b7 padding bytes", head.kind, hex(end));
         return Decoded::Damaged { detail, flipped: flipped_bit_in_terminator(head, end) };
     }
-    let (kind, synced_upto) = (head.kind, head.synced_upto);
-    Decoded::Frame { kind, synced_upto, payload, size: head.size() }
+
+    Decoded::Frame { kind: head.kind, synced_upto: head.synced_upto, payload, size: head.size() }
+}
+
+/// The flipped bit that explains why the payload's checksum is `computed`, if the payload is small.
+fn flipped_bit_in_payload(head: &Head, computed: u32) -> Option<(usize, u8)> {
+    if head.payload_size > MEND_SIZE_MAX {
+        return None;
+    }
+    match find_flipped_bit(head.payload_crc, computed, head.payload_size)? {
+        FlippedBit::Data { byte, bit } => Some((FRAME_HEADER_SIZE + byte, bit)),
+        // The stored checksum cannot have the flipped bit, since the header's checksum matches.
+        FlippedBit::Checksum { .. } => None,
+    }
 }
 
 /// The flipped bit in the terminator, if there is exactly one.
 fn flipped_bit_in_terminator(head: &Head, end: &[u8]) -> Option<(usize, u8)> {
     let mut wrong = (0..end.len()).filter(|&index| end[index] != TERMINATOR);
-    let (index, None) = (wrong.next()?, wrong.next()) else { return None };
+    let index = wrong.next()?;
     let difference = end[index] ^ TERMINATOR;
-    (difference.count_ones() == 1)
-        .then(|| (FRAME_HEADER_SIZE + head.payload_size + index, difference.trailing_zeros() as u8))
+    if wrong.next().is_some() || difference.count_ones() != 1 {
+        return None;
+    }
+    Some((FRAME_HEADER_SIZE + head.payload_size + index, difference.trailing_zeros() as u8))
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -122,7 +122,8 @@ impl Header {
     pub fn decode(bytes: &[u8], kind: FileKind) -> Result<Header, HeaderError> {
         let bytes: &[u8; HEADER_SIZE] = bytes.first_chunk().ok_or(HeaderError::TooShort)?;
         let words = bytes.as_chunks::<8>().0;
-        let (magic, version) = (words[0], u16::from_le_bytes([bytes[8], bytes[9]]));
+        let magic = words[0];
+        let version = u16::from_le_bytes([bytes[8], bytes[9]]);
         verify_checksum(bytes, magic, kind)?;
         if magic != kind.magic() {
             return Err(HeaderError::NotOurs(magic));
@@ -136,9 +137,16 @@ impl Header {
         if bytes[10..16].iter().chain(&bytes[48..CHECKED_SIZE]).any(|&byte| byte != 0) {
             return Err(HeaderError::Damaged("reserved bytes are not zero".to_owned()));
         }
-        let [id, store, number, created_ms] = [2, 3, 4, 5].map(|at| u64::from_le_bytes(words[at]));
-        let (id, store, number) = (FileId(id), StoreId(store), FileNumber(number));
-        Ok(Header { kind, version, id, store, number, created_ms })
+
+        let word = |index: usize| u64::from_le_bytes(words[index]);
+        Ok(Header {
+            kind,
+            version,
+            id: FileId(word(2)),
+            store: StoreId(word(3)),
+            number: FileNumber(word(4)),
+            created_ms: word(5),
+        })
     }
 }
 
@@ -237,6 +245,7 @@ mod tests {
         for cut in 0..HEADER_SIZE {
             assert_eq!(decode(&bytes[..cut]), Err(HeaderError::TooShort));
         }
+
         let elf = *b"\x7fELF\x02\x01\x01\x00";
         let mut foreign = bytes;
         foreign[..8].copy_from_slice(&elf);
@@ -245,6 +254,7 @@ mod tests {
             Header::decode(&bytes, FileKind::Manifest),
             Err(HeaderError::NotOurs(*b"BEACHWAL"))
         );
+
         assert_eq!(decode(&resealed(|bytes| bytes[8] = 5)), Err(HeaderError::Newer(5)));
         for damaged in [
             resealed(|bytes| bytes[8] = 0),
@@ -254,6 +264,7 @@ mod tests {
         ] {
             assert!(matches!(decode(&damaged), Err(HeaderError::Damaged(_))));
         }
+
         assert_eq!(FileKind::sniff(&bytes), Some(FileKind::Wal));
         assert_eq!(FileKind::sniff(&foreign), None);
     }

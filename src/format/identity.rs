@@ -42,6 +42,7 @@ pub(crate) fn size_mismatch(size: u64, meta: &TableMeta) -> Option<String> {
 /// Checks the file id of an SSTable. The store id is not compared, because a checkpoint links the
 /// SSTable into another store.
 pub(crate) fn table_id_mismatch(footer: &Footer, meta: &TableMeta) -> Option<String> {
-    let (id, expected) = (footer.id, meta.id);
+    let id = footer.id;
+    let expected = meta.id;
     (id != expected).then(|| format!("its file id is {id}, the manifest records {expected}"))
 }

@@ -84,7 +84,9 @@ impl Serialize for Trailer {
 /// Compares two internal keys.
 #[must_use]
 pub fn compare(a: (&[u8], Trailer), b: (&[u8], Trailer)) -> Ordering {
-    a.0.cmp(b.0).then(b.1.cmp(&a.1))
+    let (a_user_key, a_trailer) = a;
+    let (b_user_key, b_trailer) = b;
+    a_user_key.cmp(b_user_key).then(b_trailer.cmp(&a_trailer))
 }
 
 /// Returns the shortest user key that is greater than `last` and less than `next`. Returns `None`
@@ -141,10 +143,16 @@ pub(crate) fn head(user: &[u8], skip: usize) -> u64 {
     }
     // Fewer than eight bytes follow the prefix. If the whole key has at least eight, load its last
     // eight bytes and shift out those that belong to the prefix.
-    if let (Some(bytes), false) = (user.last_chunk(), rest.is_empty()) {
+    if !rest.is_empty()
+        && let Some(bytes) = user.last_chunk()
+    {
         return u64::from_be_bytes(*bytes) << (64 - 8 * rest.len());
     }
-    rest.iter().enumerate().fold(0, |head, (i, &byte)| head | u64::from(byte) << (56 - 8 * i))
+    let mut head = 0;
+    for (index, &byte) in rest.iter().enumerate() {
+        head |= u64::from(byte) << (56 - 8 * index);
+    }
+    head
 }
 
 /// Returns the size of the common prefix of two keys. All keys between these two share that prefix.

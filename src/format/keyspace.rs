@@ -296,16 +296,23 @@ impl KeyBounds {
     /// The whole store, across all keyspaces. Keys are read in their stored form.
     #[must_use]
     pub fn everything() -> KeyBounds {
-        let (from, to) = (Bound::Unbounded, Bound::Unbounded);
-        KeyBounds { from, to, keyspace: Keyspace::DEFAULT, is_plain: true, origin: Origin::ANY }
+        KeyBounds {
+            from: Bound::Unbounded,
+            to: Bound::Unbounded,
+            keyspace: Keyspace::DEFAULT,
+            is_plain: true,
+            origin: Origin::ANY,
+        }
     }
 
     /// The keys in a range, limited to the keyspace of the range's first bound. `..` is the whole
     /// default keyspace.
     pub fn range<K: Key, R: RangeBounds<K>>(range: R) -> KeyBounds {
         let owned = |bound: Bound<&K>| bound.map(|key| key.stored().into_owned());
-        let (from, to) = (owned(range.start_bound()), owned(range.end_bound()));
+        let from = owned(range.start_bound());
+        let to = owned(range.end_bound());
         let keyspace = edge(&from).or(edge(&to)).map(|(key, _)| Keyspace::split(key).0);
+
         let origin = |bound: Bound<&K>| match bound {
             Bound::Included(key) | Bound::Excluded(key) => key.origin(),
             Bound::Unbounded => Origin::ANY,
@@ -324,7 +331,8 @@ impl KeyBounds {
 
     /// The keys that begin with `prefix`.
     pub fn prefix(prefix: impl Key) -> KeyBounds {
-        let (origin, prefix) = (prefix.origin(), prefix.stored());
+        let origin = prefix.origin();
+        let prefix = prefix.stored();
         let to = after_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
         let from = Bound::Included(prefix.to_vec());
         KeyBounds { origin, ..KeyBounds::within(Keyspace::split(&prefix).0, from, to) }
@@ -373,15 +381,19 @@ impl KeyBounds {
     /// be slightly wider, because an excluded start key becomes included.
     #[must_use]
     pub fn outer(self) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
-        let key = |bound, after: bool| match bound {
-            Bound::Included(mut key) if after => {
-                Vec::push(&mut key, 0);
-                Some(key)
-            }
+        let from = match self.from {
             Bound::Included(key) | Bound::Excluded(key) => Some(key),
             Bound::Unbounded => None,
         };
-        (key(self.from, false), key(self.to, true))
+        let to = match self.to {
+            Bound::Included(mut key) => {
+                key.push(0);
+                Some(key)
+            }
+            Bound::Excluded(key) => Some(key),
+            Bound::Unbounded => None,
+        };
+        (from, to)
     }
 
     /// Converts a stored key into a seek target for an iterator over this range. Fails unless the

@@ -139,8 +139,12 @@ impl RangeTombstones {
     /// tombstone must be newer than the existing ones, and every write must have been reported with
     /// [`RangeTombstones::wrote`].
     pub fn insert(&mut self, tombstone: &RangeTombstone, readers: Option<&[SeqNo]>) {
-        let before = readers.map(|all| |newer| all.iter().copied().rfind(|reader| *reader < newer));
-        self.cover(tombstone, before.as_ref().map(|it| it as ReaderBefore<'_>), false);
+        let Some(readers) = readers else {
+            self.cover(tombstone, None, false);
+            return;
+        };
+        let reader_before = |newer: SeqNo| readers.iter().copied().rfind(|reader| *reader < newer);
+        self.cover(tombstone, Some(&reader_before), false);
     }
 
     /// Adds every tombstone in `newer`, like [`RangeTombstones::insert`].
@@ -158,14 +162,16 @@ impl RangeTombstones {
     /// been written after it.
     fn cover(
         &mut self,
-        it: &RangeTombstone,
+        tombstone: &RangeTombstone,
         readers: Option<ReaderBefore<'_>>,
         has_newer_writes: bool,
     ) {
-        let RangeTombstone { from, to, seqno } = it;
+        let RangeTombstone { from, to, seqno } = tombstone;
         if is_past_end(to, from) {
             return;
         }
+
+        // Take out the spans inside the range, after splitting those that cross its ends.
         self.split_at(from);
         if !to.is_empty() {
             self.split_at(to);
@@ -173,14 +179,21 @@ impl RangeTombstones {
         let end = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(to.clone()) };
         let inside = self.spans.extract_if((Bound::Included(from.clone()), end), |_, _| true);
         let mut inside = inside.collect::<Vec<_>>().into_iter().peekable();
+
+        // Put them back with the new delete, and fill each gap between them with a new span.
         let mut at = from.clone();
         loop {
             let (next, mut deletes) = match inside.next_if(|(start, _)| *start == at) {
                 Some((_, span)) => (span.to, span.deletes),
-                None => (inside.peek().map_or(to.clone(), |(start, _)| start.clone()), Vec::new()),
+                None => {
+                    let gap_end = inside.peek().map_or(to, |(start, _)| start);
+                    (gap_end.clone(), Vec::new())
+                }
             };
             deletes.insert(deletes.partition_point(|it| it > seqno), *seqno);
-            readers.into_iter().for_each(|readers| drop_unneeded_deletes(&mut deletes, readers));
+            if let Some(readers) = readers {
+                drop_unneeded_deletes(&mut deletes, readers);
+            }
             let has_newer_writes = AtomicBool::new(has_newer_writes);
             self.push(at, Span { to: next.clone(), deletes, has_newer_writes });
             if next == *to {
@@ -188,6 +201,7 @@ impl RangeTombstones {
             }
             at = next;
         }
+
         self.merge_spans_at(from, readers);
     }
 
@@ -215,12 +229,20 @@ impl RangeTombstones {
         let (Some((start, second)), Some((_, first))) = (before.next(), before.next()) else {
             return;
         };
-        let (&[a], &[b]) = (&*first.deletes, &*second.deletes) else { return };
-        let (older, newer) = if a < b { (&*first, b) } else { (&*second, a) };
-        let is_observable = readers(newer).is_some_and(|reader| a.min(b) <= reader);
-        if first.to != *start || is_observable || older.has_newer_writes.load(Ordering::Relaxed) {
+        let &[first_delete] = &*first.deletes else { return };
+        let &[second_delete] = &*second.deletes else { return };
+
+        let older_span = if first_delete < second_delete { &*first } else { &*second };
+        let older = first_delete.min(second_delete);
+        let newer = first_delete.max(second_delete);
+        let is_observable = readers(newer).is_some_and(|reader| older <= reader);
+        if first.to != *start
+            || is_observable
+            || older_span.has_newer_writes.load(Ordering::Relaxed)
+        {
             return;
         }
+
         first.deletes = vec![newer];
         first.to = std::mem::take(&mut second.to);
         *first.has_newer_writes.get_mut() |= *second.has_newer_writes.get_mut();
@@ -345,8 +367,13 @@ fn drop_unneeded_deletes(deletes: &mut Vec<SeqNo>, readers: ReaderBefore<'_>) {
         deletes.drain(1..1 + unneeded);
         return;
     }
+
     let mut newer = None;
-    deletes.retain(|delete| newer.replace(*delete).is_none_or(|newer| is_needed(*delete, newer)));
+    deletes.retain(|&delete| {
+        let keep = newer.is_none_or(|newer| is_needed(delete, newer));
+        newer = Some(delete);
+        keep
+    });
 }
 
 // These earlier names keep existing programs compiling.
@@ -434,6 +461,7 @@ mod tests {
                         }
                     }
                 }
+
                 for reader in readers.iter().copied().chain([SeqNo(seqno)]) {
                     for (key, version) in versions.iter().filter(|(_, it)| *it <= reader) {
                         let covers = |it: &&RangeTombstone| {
@@ -450,11 +478,14 @@ mod tests {
                     }
                 }
             }
+
             // Without a list of readers, tombstones may be added in any order and read at any
             // sequence number.
             all.sort_by_key(|it| it.from.clone());
             let mut complete = RangeTombstones::default();
-            all.iter().for_each(|it| complete.insert(it, None));
+            for tombstone in &all {
+                complete.insert(tombstone, None);
+            }
             for (key, upto) in (0..13).flat_map(|key| (0..60).map(move |upto| (key, SeqNo(upto)))) {
                 let covering = all.iter().filter(|it| it.seqno <= upto && it.touches(&[key], &[key]));
                 let found = complete.over(&[key], upto).map(|found| found.seqno);

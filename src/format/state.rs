@@ -66,6 +66,7 @@ impl State {
             self.edits = lineage.edits.saturating_add(1);
             self.lineage = Some(*lineage);
         }
+
         self.advance_numbers(edit)?;
         self.apply_logs(edit)?;
         if !edit.tables_removed.is_empty() || !edit.tables_added.is_empty() {
@@ -94,7 +95,9 @@ impl State {
         };
         for (number, log) in &self.logs {
             edit.logs_added.push(log.meta);
-            edit.logs_ended.extend(log.end.map(|end| (*number, end)));
+            if let Some(end) = log.end {
+                edit.logs_ended.push((*number, end));
+            }
         }
         for (level, tables) in self.tables() {
             edit.tables_added.push((level, tables.clone()));
@@ -155,6 +158,7 @@ impl State {
                 .ok_or(format!("the edit ends WAL {number}, which is not live"))?;
             log.end = Some(*end);
         }
+
         for number in &edit.logs_dropped {
             self.logs
                 .remove(number)
@@ -164,6 +168,7 @@ impl State {
         if let Some(number) = edit.logs_dropped_upto {
             self.logs_dropped_upto = self.logs_dropped_upto.max(number);
         }
+
         if edit.log_synced.is_some() {
             self.log_synced = edit.log_synced;
         }

@@ -45,9 +45,10 @@ impl std::fmt::Display for Period {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [from, to] = [self.from_ms, self.to_ms].map(utc);
         let [from, to] = [&from, &to].map(|time| &time[..time.len() - ".000Z".len()]);
-        match self.to_ms.saturating_sub(self.from_ms) < MARK_MS {
-            true => write!(f, "{from}Z"),
-            false => write!(f, "{from}Z..{to}Z"),
+        if self.to_ms.saturating_sub(self.from_ms) < MARK_MS {
+            write!(f, "{from}Z")
+        } else {
+            write!(f, "{from}Z..{to}Z")
         }
     }
 }
@@ -97,7 +98,10 @@ impl Timeline {
     pub fn period_over(&self, first: SeqNo, last: SeqNo) -> Option<Period> {
         let found = &self.0[self.overlapping(first, last)];
         let is_known = found.first()?.first <= first && last <= found.last()?.last;
-        found.iter().map(|it| it.period).reduce(Period::with).filter(|_| is_known)
+        if !is_known {
+            return None;
+        }
+        found.iter().map(|it| it.period).reduce(Period::with)
     }
 
     /// Returns a lower and an upper bound for the last sequence number written by `time_ms`. Every
@@ -133,7 +137,9 @@ impl Timeline {
     /// Adds runs to the timeline. If it grows too large, neighbouring runs are merged. Older runs
     /// lose more precision than newer runs.
     pub fn add(&mut self, runs: &[TimedRun]) {
-        runs.iter().for_each(|it| self.set(*it));
+        for run in runs {
+            self.set(*run);
+        }
         if self.0.len() >= 2 * RUNS_KEPT {
             self.thin(RUNS_KEPT);
         }
@@ -142,7 +148,9 @@ impl Timeline {
     /// Discards the times of operations after `last`.
     pub fn end_at(&mut self, last: SeqNo) {
         self.0.retain(|it| it.first <= last);
-        self.0.last_mut().into_iter().for_each(|it| it.last = it.last.min(last));
+        if let Some(run) = self.0.last_mut() {
+            run.last = run.last.min(last);
+        }
     }
 
     /// Merges neighbouring runs until at most `count` are left. The duration of a merged run is
@@ -157,7 +165,8 @@ impl Timeline {
                 let is_short = (period.to_ms - period.from_ms) as f64 <= part * age_ms as f64;
                 let joins = is_short && kept.last.plus(1) == next.first;
                 if joins {
-                    (kept.last, kept.period) = (next.last, period);
+                    kept.last = next.last;
+                    kept.period = period;
                 }
                 joins
             });
@@ -175,28 +184,36 @@ impl Timeline {
 
     /// Appends four varints for each run, each as a delta from an earlier value.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        let (mut seqno, mut time_ms) = (0, 0_u64);
+        let mut seqno = 0;
+        let mut time_ms = 0_u64;
         for TimedRun { first, last, period: Period { from_ms, to_ms } } in &self.0 {
             let later_ms = from_ms.wrapping_sub(time_ms);
             for number in [first.0 - seqno, last.0 - first.0, later_ms, to_ms - from_ms] {
                 put_varint(out, number);
             }
-            (seqno, time_ms) = (last.0, *from_ms);
+            seqno = last.0;
+            time_ms = *from_ms;
         }
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Timeline> {
         let numbers = numbers(bytes)?;
-        let (runs, []) = numbers.as_chunks() else { return None };
-        let (mut seqno, mut from_ms) = (0_u64, 0_u64);
-        let run = |&[gap, more, later_ms, length_ms]: &[u64; 4]| {
-            let first = seqno.checked_add(gap).filter(|_| gap > 0)?;
+        let (runs, []) = numbers.as_chunks::<4>() else { return None };
+
+        let mut decoded = Vec::with_capacity(runs.len());
+        let mut seqno = 0_u64;
+        let mut from_ms = 0_u64;
+        for &[gap, more, later_ms, length_ms] in runs {
+            if gap == 0 {
+                return None;
+            }
+            let first = seqno.checked_add(gap)?;
             seqno = first.checked_add(more).filter(|last| *last <= SeqNo::MAX.0)?;
             from_ms = from_ms.wrapping_add(later_ms);
             let period = Period { from_ms, to_ms: from_ms.checked_add(length_ms)? };
-            Some(TimedRun { first: SeqNo(first), last: SeqNo(seqno), period })
-        };
-        runs.iter().map(run).collect::<Option<_>>().map(Timeline)
+            decoded.push(TimedRun { first: SeqNo(first), last: SeqNo(seqno), period });
+        }
+        Some(Timeline(decoded))
     }
 }
 
@@ -215,19 +232,24 @@ mod tests {
             count in 1..40_usize,
             moment in 0..200_usize,
         ) {
-            let (mut line, mut writes, mut first, mut time_ms) = (Timeline::default(), Vec::new(), 1, 1 << 40);
+            let mut line = Timeline::default();
+            let mut writes = Vec::new();
+            let mut first = 1;
+            let mut time_ms = 1 << 40;
             for (operations, later_ms) in steps {
                 time_ms = u64::saturating_add_signed(time_ms, later_ms);
                 line.mark(SeqNo(first), time_ms);
                 writes.extend([(SeqNo(first), time_ms), (SeqNo(first + operations), time_ms + 999)]);
                 first += operations + 1;
             }
+
             line.end_at(SeqNo(first - 1));
             line.thin(count);
             prop_assert!(line.stretches().len() <= count && line.period_of(SeqNo(first)).is_none());
             let mut bytes = Vec::new();
             line.encode(&mut bytes);
             prop_assert_eq!(Timeline::decode(&bytes), Some(line.clone()));
+
             let moment = writes[moment % writes.len()].1;
             let (certainly, possibly) = line.last_at(moment);
             for (seqno, time_ms) in writes {
@@ -248,9 +270,12 @@ mod tests {
         ) {
             let mut sum = Timeline::default();
             for numbers in all {
-                let (mut bytes, mut again) = (Vec::new(), Vec::new());
-                numbers.iter().for_each(|number| put_varint(&mut bytes, *number));
+                let mut bytes = Vec::new();
+                for number in numbers {
+                    put_varint(&mut bytes, number);
+                }
                 let Some(line) = Timeline::decode(&bytes) else { continue };
+                let mut again = Vec::new();
                 line.encode(&mut again);
                 prop_assert_eq!(again, bytes);
                 sum.add(line.stretches());
@@ -266,8 +291,12 @@ mod tests {
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_time_is_known_to_a_few_hundredths_of_its_age() {
-        let (mut line, seconds) = (Timeline::default(), 10 * 86_400);
-        (1..=seconds).for_each(|second| line.mark(SeqNo(second), second * 1000));
+        let seconds = 10 * 86_400;
+        let mut line = Timeline::default();
+        for second in 1..=seconds {
+            line.mark(SeqNo(second), second * 1000);
+        }
+
         assert!(line.stretches().len() < 2 * RUNS_KEPT);
         for age in [1, 60, 3600, 86_400, seconds - 1] {
             let Period { from_ms, to_ms } = line.period_of(SeqNo(seconds - age)).unwrap();

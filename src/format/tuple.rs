@@ -59,7 +59,9 @@ impl KeyWriter {
         self.bytes.push(code);
         for part in bytes.split_inclusive(|byte| *byte == END) {
             self.bytes.extend_from_slice(part);
-            self.bytes.extend(part.ends_with(&[END]).then_some(ESCAPE));
+            if part.ends_with(&[END]) {
+                self.bytes.push(ESCAPE);
+            }
         }
         self.bytes.push(END);
     }
@@ -67,9 +69,13 @@ impl KeyWriter {
     /// Writes a tuple whose elements `write` adds. Only a tuple inside another one has delimiters.
     pub(crate) fn tuple(&mut self, write: impl FnOnce(&mut KeyWriter)) {
         let is_nested = std::mem::replace(&mut self.is_in_tuple, true);
-        self.bytes.extend(is_nested.then_some(NESTED));
+        if is_nested {
+            self.bytes.push(NESTED);
+        }
         write(self);
-        self.bytes.extend(is_nested.then_some(END));
+        if is_nested {
+            self.bytes.push(END);
+        }
         self.is_in_tuple = is_nested;
     }
 }
@@ -88,7 +94,8 @@ impl<'k> KeyReader<'k> {
         read: impl FnOnce(&mut KeyReader<'k>) -> Option<T>,
     ) -> Option<T> {
         let mut reader = KeyReader { rest: key, is_in_tuple: false };
-        read(&mut reader).filter(|_| reader.rest.is_empty())
+        let value = read(&mut reader)?;
+        reader.rest.is_empty().then_some(value)
     }
 
     /// Returns whether the integer is negative, and its magnitude.
@@ -102,6 +109,7 @@ impl<'k> KeyReader<'k> {
         if size > 16 || is_long != (size > SHORT_SIZE_MAX) {
             return None;
         }
+
         let flip = if code < ZERO { 0xff } else { 0 };
         let digits = self.rest.split_off(..usize::from(size))?;
         // A leading zero would give one number two encodings.

@@ -31,6 +31,7 @@ fn a_batch_has_these_bytes() {
     .concat()
     .replace(' ', "");
     assert_eq!(hex::encode(sample().as_bytes()), golden);
+
     let batch = sample();
     let ops: Vec<Op<'_>> = Decoder::new(batch.as_bytes()).unwrap().map(|op| op.unwrap()).collect();
     assert_eq!(ops[0], Op::Put { key: b"apple", value: b"red" });
@@ -68,6 +69,7 @@ fn every_malformed_batch_is_rejected_for_its_own_reason() {
         ("01 01000000 00 8100 61", "inside a key"),
         ("01 ffffffff 00 01 61", "truncated: 4294967294 more operations"),
     ];
+
     for (bytes, reason) in cases {
         let bytes = hex::decode(bytes.replace(' ', "")).unwrap();
         let error = validate(&bytes).unwrap_err();
@@ -130,6 +132,7 @@ proptest! {
                 None => batch.delete(key),
             };
         }
+
         // The stored form of a few keys differs from the user key.
         let stored = ops.iter().map(|(key, value)| (key.stored().into_owned(), value.clone()));
         prop_assert_eq!(batch.ops().map(owned).collect::<Vec<_>>(), stored.collect::<Vec<_>>());

@@ -49,8 +49,7 @@ impl Builder {
     /// the size, and approximates the memory used.
     #[must_use]
     pub fn raw_size(&self) -> u64 {
-        let (keys, values) = (self.keys.len() as u64, self.values.len() as u64);
-        content_size(self.key_ends.len(), 0, keys, values)
+        content_size(self.key_ends.len(), 0, self.keys.len() as u64, self.values.len() as u64)
     }
 
     /// The first user key, or `None` if there are no entries.
@@ -100,6 +99,7 @@ impl Builder {
         if size > size_max && !self.is_empty() {
             return false;
         }
+
         self.prefix_size = prefix_size;
         self.keys.extend_from_slice(user);
         self.key_ends.push(self.keys.len());
@@ -125,9 +125,10 @@ impl Builder {
 
     /// Returns the content of a block with a single entry, up to the start of the value.
     pub(crate) fn head_of(user: &[u8], trailer: Trailer, value_size: usize) -> Vec<u8> {
-        let (mut builder, mut head) = (Builder::new(), Vec::new());
+        let mut builder = Builder::new();
         builder.add(user, trailer, &[]);
         builder.value_ends[0] = value_size;
+        let mut head = Vec::new();
         builder.put_head(&mut head, is_wide(0, value_size as u64));
         head
     }
@@ -138,6 +139,7 @@ impl Builder {
         out.extend_from_slice(&[if wide { FLAG_WIDE } else { 0 }, 0]);
         out.extend_from_slice(&(self.prefix_size as u16).to_le_bytes());
         out.extend_from_slice(&self.keys[..self.prefix_size]);
+
         out.extend_from_slice(&self.trailers);
         for (index, end) in self.key_ends.iter().enumerate() {
             put_end(out, wide, end - (index + 1) * self.prefix_size);
@@ -145,6 +147,7 @@ impl Builder {
         for &end in &self.value_ends {
             put_end(out, wide, end);
         }
+
         let mut key_start = 0;
         for &end in &self.key_ends {
             out.extend_from_slice(&self.keys[key_start + self.prefix_size..end]);
@@ -192,7 +195,8 @@ fn is_wide(suffix_bytes: u64, value_bytes: u64) -> bool {
 }
 
 fn content_size(count: usize, prefix_size: usize, key_bytes: u64, value_bytes: u64) -> u64 {
-    let (count, prefix_size) = (count as u64, prefix_size as u64);
+    let count = count as u64;
+    let prefix_size = prefix_size as u64;
     let suffix_bytes = key_bytes - count * prefix_size;
     let end_size = if is_wide(suffix_bytes, value_bytes) { 4 } else { 2 };
     HEADER_SIZE as u64 + prefix_size + count * (8 + 2 * end_size) + suffix_bytes + value_bytes

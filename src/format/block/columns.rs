@@ -48,10 +48,12 @@ pub(super) fn arrange(content: &mut [u8]) -> bool {
             columns[column * count + row] = byte;
         }
     }
+
     let size = |end: u32, before: u32| (end.wrapping_sub(before), end);
-    match wide {
-        true => replace::<4>(&mut content[ends], size),
-        false => replace::<2>(&mut content[ends], size),
+    if wide {
+        replace::<4>(&mut content[ends], size);
+    } else {
+        replace::<2>(&mut content[ends], size);
     }
     true
 }
@@ -59,12 +61,16 @@ pub(super) fn arrange(content: &mut [u8]) -> bool {
 /// Undoes [`arrange`].
 pub(super) fn restore(content: &mut [u8]) -> bool {
     let Some(Columns { count, trailers, ends, wide }) = Columns::of(content) else { return false };
+
     // Most blocks have few entries, and need no allocation.
-    let (mut few, mut many) = ([0; ROWS_ON_STACK], Vec::new());
-    let rows = few.get_mut(..count).unwrap_or_else(|| {
+    let mut few = [0; ROWS_ON_STACK];
+    let mut many = Vec::new();
+    let rows = if count <= ROWS_ON_STACK {
+        &mut few[..count]
+    } else {
         many.resize(count, 0);
-        &mut many
-    });
+        &mut many[..]
+    };
     for (shift, column) in content[trailers.clone()].chunks_exact(count).enumerate() {
         for (row, &byte) in rows.iter_mut().zip(column) {
             *row |= u64::from(byte) << (8 * shift);
@@ -73,10 +79,12 @@ pub(super) fn restore(content: &mut [u8]) -> bool {
     for (bytes, row) in content[trailers].chunks_exact_mut(ROW).zip(rows) {
         bytes.copy_from_slice(&row.to_le_bytes());
     }
+
     let end = |size: u32, before: u32| (size.wrapping_add(before), size.wrapping_add(before));
-    match wide {
-        true => replace::<4>(&mut content[ends], end),
-        false => replace::<2>(&mut content[ends], end),
+    if wide {
+        replace::<4>(&mut content[ends], end);
+    } else {
+        replace::<2>(&mut content[ends], end);
     }
     true
 }
@@ -105,7 +113,8 @@ pub fn origin(content: &[u8], at: u64) -> u64 {
     let Some(Columns { count, trailers, .. }) = Columns::of(content) else { return at };
     match usize::try_from(at) {
         Ok(at) if trailers.contains(&at) => {
-            let (column, row) = ((at - trailers.start) / count, (at - trailers.start) % count);
+            let column = (at - trailers.start) / count;
+            let row = (at - trailers.start) % count;
             (trailers.start + row * ROW + column) as u64
         }
         _ => at,
@@ -123,12 +132,14 @@ mod tests {
     #[test]
     fn rearranged_columns_round_trip() {
         for value_size in [0, 3, 5_000] {
-            let (mut builder, mut content) = (Builder::new(), Vec::new());
+            let mut builder = Builder::new();
             for entry in 0..40u64 {
                 let trailer = Trailer((entry * 0x0102_0304_0506) << 8 | 1);
                 builder.add(format!("key{entry:03}").as_bytes(), trailer, &vec![7; value_size]);
             }
+            let mut content = Vec::new();
             builder.finish(&mut content);
+
             let mut arranged = content.clone();
             assert!(arrange(&mut arranged) && arranged != content);
             let Columns { ends, .. } = Columns::of(&content).unwrap();

@@ -44,8 +44,9 @@ impl Block {
     /// reused for a larger block.
     pub(crate) fn with_spare_capacity(content: Vec<u8>) -> Result<Block, String> {
         let mut header = ByteReader::new(&content);
-        let fields = (|| Some((header.u32()?, header.u8()?, header.u8()?, header.u16()?)))();
-        let Some((count, flags, reserved, prefix_size)) = fields else {
+        let (Some(count), Some(flags), Some(reserved), Some(prefix_size)) =
+            (header.u32(), header.u8(), header.u8(), header.u16())
+        else {
             return Err(format!("the content has {} bytes, less than its header", content.len()));
         };
         if content.len() > CONTENT_SIZE_MAX as usize {
@@ -57,6 +58,7 @@ impl Block {
         if flags & !FLAG_WIDE != 0 || reserved != 0 {
             return Err(format!("unknown flags {flags:#04x} {reserved:#04x}"));
         }
+
         let wide = flags & FLAG_WIDE != 0;
         let end_size = if wide { 4 } else { 2 };
         let fixed = HEADER_SIZE as u64
@@ -65,13 +67,16 @@ impl Block {
         if fixed > content.len() as u64 {
             return Err(format!("{count} entries do not fit into {} bytes", content.len()));
         }
+
         // `fixed` is at most the content size, which is limited, so no sum below overflows.
         let suffixes = fixed as u32;
         let mut block = Block { content, count, suffixes, values: suffixes, prefix_size, wide };
-        let (key_ends, value_ends) = (block.key_ends(), block.value_ends());
+        let key_ends = block.key_ends();
+        let value_ends = block.value_ends();
         let key_size_max = KEY_SIZE_MAX.saturating_sub(prefix_size.into());
         let keys_size = block.check_ends("key", key_ends, suffixes as usize, key_size_max)?;
         block.values += keys_size as u32;
+
         let values = block.values as usize;
         let values_size =
             block.check_ends("value", value_ends, values, CONTENT_SIZE_MAX as usize)?;
@@ -88,13 +93,16 @@ impl Block {
     pub fn size_of_first(contents: &[u8]) -> Option<usize> {
         let Columns { ends, wide, .. } = Columns::of(contents)?;
         let end_size = if wide { 4 } else { 2 };
-        let (value_ends, keys) = (ends.start + ends.len() / 2, ends.end);
-        let last = |end: usize| {
+        // Reads the last end offset of the array that ends at `end`.
+        let last_before = |end: usize| {
             let mut number = [0; 4];
             number[..end_size].copy_from_slice(contents.get(end.checked_sub(end_size)?..end)?);
             Some(u32::from_le_bytes(number) as usize)
         };
-        let size = last(value_ends)?.checked_add(last(keys)?)?.checked_add(keys)?;
+
+        let keys_size = last_before(ends.start + ends.len() / 2)?;
+        let values_size = last_before(ends.end)?;
+        let size = keys_size.checked_add(values_size)?.checked_add(ends.end)?;
         (size <= contents.len()).then_some(size)
     }
 
@@ -389,7 +397,8 @@ impl Block {
 #[inline]
 fn compare_bytes(a: &[u8], b: &[u8]) -> Ordering {
     if let (Some(x), Some(y)) = (a.first_chunk::<8>(), b.first_chunk::<8>()) {
-        let (x, y) = (u64::from_be_bytes(*x), u64::from_be_bytes(*y));
+        let x = u64::from_be_bytes(*x);
+        let y = u64::from_be_bytes(*y);
         if x != y {
             return x.cmp(&y);
         }

@@ -10,13 +10,15 @@ use crate::types::FileId;
 const ID: FileId = FileId(0xfeed_5eed_0123_4567);
 
 fn content(entries: &[(&[u8], u64, &[u8])]) -> Vec<u8> {
-    let (mut builder, mut content) = (Builder::new(), Vec::new());
+    let mut builder = Builder::new();
     for (user, trailer, value) in entries {
         let size = builder.size_with(user, value.len());
         builder.add(user, Trailer(*trailer), value);
         assert_eq!(builder.size(), size);
     }
+
     let size = builder.size();
+    let mut content = Vec::new();
     builder.finish(&mut content);
     assert_eq!(content.len() as u64, size);
     content
@@ -35,7 +37,8 @@ fn four() -> Vec<u8> {
 /// Reads every entry and searches for every key; panics if anything lies out of bounds.
 fn read_all(block: &Block) {
     for index in 0..block.count() {
-        let _ = (block.value(index), block.compare(index, b"app", Trailer(7)));
+        let _ = block.value(index);
+        let _ = block.compare(index, b"app", Trailer(7));
         let user = block.user_key(index);
         assert!(block.key_is(index, &user));
         assert!(block.lower_bound(&user, block.trailer(index)) <= block.count());
@@ -52,6 +55,7 @@ fn a_search_finds_the_first_entry_not_less() {
         (block.prefix(), block.suffix(2), block.value(3)),
         (&b"ap"[..], &b"ply"[..], &b"get"[..])
     );
+
     let cases: [(&[u8], u64, usize); 13] = [
         (b"", u64::MAX, 0),
         (b"a", 0, 0),
@@ -70,6 +74,7 @@ fn a_search_finds_the_first_entry_not_less() {
     for (user, trailer, expected) in cases {
         assert_eq!(block.lower_bound(user, Trailer(trailer)), expected, "{user:?} {trailer:#x}");
     }
+
     assert_eq!(block.compare(0, b"apple", Trailer(0x301)), Ordering::Equal);
     assert!(!block.key_is(0, b"appl") && !block.key_is(0, b"apples") && !block.key_is(0, b"a"));
 }
@@ -85,7 +90,9 @@ fn wide_offsets_begin_where_narrow_ones_end() {
         let block = Block::new(bytes).unwrap();
         assert_eq!((block.value(0), block.value(1)), (&[][..], &value[..]));
     }
-    let (a, b) = (vec![1; 40_000], vec![2; 40_000]);
+
+    let a = vec![1; 40_000];
+    let b = vec![2; 40_000];
     let bytes = content(&[(&a, 0x201, b"x"), (&b, 0x101, b"y")]);
     assert_eq!(bytes[4], 1);
     let block = Block::new(bytes).unwrap();
@@ -112,6 +119,7 @@ fn every_structural_error_has_a_reason() {
         (|bytes| bytes.push(0), "1 bytes after the last value"),
         (|bytes| bytes.truncate(bytes.len() - 1), "the last value ends"),
     ];
+
     for (change, reason) in cases {
         let mut bytes = four();
         change(&mut bytes);
@@ -149,6 +157,7 @@ proptest! {
         if let Ok(block) = Block::new(bytes) {
             read_all(&block);
         }
+
         let mut bytes = four();
         bytes[10 + cut % 60] ^= 1 << (cut % 8);
         if let Ok(block) = Block::new(bytes) {
@@ -225,6 +234,7 @@ fn a_sealed_block_opens_only_if_intact_and_at_its_own_offset() {
         Sealer::new(ID, Compression::Lz4).seal(&mut bytes, BlockKind::Data, content, 4096);
         let open = |bytes: &[u8]| unseal(BlockKind::Data, bytes.to_vec(), ID, 4096);
         assert_eq!(open(&bytes), Ok(content.to_vec()));
+
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -234,6 +244,7 @@ fn a_sealed_block_opens_only_if_intact_and_at_its_own_offset() {
         for cut in 0..bytes.len() {
             assert!(open(&bytes[..cut]).is_err(), "cut at {cut}");
         }
+
         assert!(unseal(BlockKind::Data, bytes.clone(), FileId(ID.0 + 1), 4096).is_err());
         assert!(unseal(BlockKind::Data, bytes.clone(), ID, 8192).is_err());
         let reason = unseal(BlockKind::Filter, bytes, ID, 4096).unwrap_err();
@@ -253,6 +264,7 @@ fn hostile_sizes_are_refused() {
         bytes.extend_from_slice(&crc.to_le_bytes());
         bytes
     };
+
     let cases = [
         (sealed(b"abcd", 1, 1, 0, u32::MAX), "4 stored bytes cannot hold 4294967295"),
         (sealed(b"abcd", 1, 1, 0, 4 * 256 + 1), "4 stored bytes cannot hold 1025"),
@@ -272,6 +284,7 @@ fn hostile_sizes_are_refused() {
         (sealed(b"\x40abcd", 1, 1, 0, 3), "could not be decompressed"),
         (sealed(b"", 1, 1, 0, 1), "0 stored bytes cannot hold 1"),
     ];
+
     for (bytes, reason) in cases {
         let found = unseal(BlockKind::Data, bytes, ID, 0).unwrap_err();
         assert!(found.contains(reason), "{found:?}, expected {reason:?}");

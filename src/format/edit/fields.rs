@@ -40,6 +40,7 @@ pub(super) fn encode(edit: &Edit) -> Vec<u8> {
     put_numbers(out, TIME, &[edit.time_ms]);
     put_filled(out, REASON, |out| out.push(edit.reason as u8));
     put_numbers(out, JOB, &[edit.job]);
+
     if let Some(store) = &edit.store {
         put_filled(out, STORE, |out| {
             out.extend_from_slice(&store.id.0.to_le_bytes());
@@ -53,6 +54,7 @@ pub(super) fn encode(edit: &Edit) -> Vec<u8> {
     if let Some(seqno) = edit.last_seqno {
         put_numbers(out, LAST_SEQNO, &[seqno.0]);
     }
+
     encode_logs(out, edit);
     for (level, table) in &edit.tables_added {
         put_filled(out, TABLE_ADDED, |out| {
@@ -66,6 +68,7 @@ pub(super) fn encode(edit: &Edit) -> Vec<u8> {
             put_varint(out, number.0);
         });
     }
+
     if let Some(Lineage { previous, edits, rollovers }) = edit.lineage {
         put_numbers(out, LINEAGE, &[previous.0, edits, rollovers]);
     }
@@ -134,8 +137,11 @@ fn decode_numbers(edit: &mut Edit, tag: u8, cursor: &mut ByteReader<'_>) -> Opti
         NEXT_FILE => edit.next_file = Some(number(cursor)?),
         LAST_SEQNO => edit.last_seqno = Some(seqno(cursor)?),
         LOG_ADDED => {
-            let (number, id, size) = (number(cursor)?, FileId(cursor.u64()?), cursor.varint()?);
-            edit.logs_added.push(LogMeta { number, id, size });
+            edit.logs_added.push(LogMeta {
+                number: number(cursor)?,
+                id: FileId(cursor.u64()?),
+                size: cursor.varint()?,
+            });
         }
         LOG_GROWN => edit.logs_grown.push((number(cursor)?, cursor.varint()?)),
         LOG_ENDED => edit.logs_ended.push((number(cursor)?, cursor.varint()?)),
@@ -192,9 +198,14 @@ fn level(cursor: &mut ByteReader<'_>) -> Option<Level> {
 }
 
 fn counters_as_array(counters: &Counters) -> [u64; 6] {
-    let Counters { flushes, compactions, flushed_bytes, .. } = *counters;
-    let Counters { compacted_bytes_in, compacted_bytes_out, user_bytes, .. } = *counters;
-    [flushes, compactions, flushed_bytes, compacted_bytes_in, compacted_bytes_out, user_bytes]
+    [
+        counters.flushes,
+        counters.compactions,
+        counters.flushed_bytes,
+        counters.compacted_bytes_in,
+        counters.compacted_bytes_out,
+        counters.user_bytes,
+    ]
 }
 
 fn read_counters(cursor: &mut ByteReader<'_>) -> Option<Counters> {

@@ -37,11 +37,14 @@ impl DroppedLog {
     /// Returns the dropped WALs listed in an encoded edit, or `None` if the list is missing or
     /// malformed.
     pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<DroppedLog>> {
-        let (mut content, mut logs) = (field(edit, DROPPED_LOGS)?, Vec::new());
+        let mut content = field(edit, DROPPED_LOGS)?;
+        let mut logs = Vec::new();
         while !content.is_empty() {
-            let (number, id) = (FileNumber(content.varint()?), FileId(content.u64()?));
-            let end = Some(content.varint()?).filter(|end| *end > 0);
-            logs.push(DroppedLog { number, id, end, dropped_at: SeqNo(content.varint()?) });
+            let number = FileNumber(content.varint()?);
+            let id = FileId(content.u64()?);
+            let end = content.varint()?;
+            let dropped_at = SeqNo(content.varint()?);
+            logs.push(DroppedLog { number, id, end: (end > 0).then_some(end), dropped_at });
         }
         Some(logs)
     }
@@ -67,8 +70,11 @@ impl IngestId {
     /// Returns the ingest id in an encoded edit, or `None` if the id is missing or malformed.
     pub(crate) fn decode(edit: &[u8]) -> Option<IngestId> {
         let mut content = field(edit, LAST_INGEST)?;
-        let (log, seqno) = (FileNumber(content.varint()?), SeqNo(content.varint()?));
-        Some(IngestId { log, seqno, checksum: content.varint()?.try_into().ok()? })
+        Some(IngestId {
+            log: FileNumber(content.varint()?),
+            seqno: SeqNo(content.varint()?),
+            checksum: content.varint()?.try_into().ok()?,
+        })
     }
 }
 
@@ -91,9 +97,10 @@ impl PastTree {
     pub(crate) fn encode_all(trees: &[PastTree], edit: &mut Vec<u8>) {
         put_filled(edit, PAST_TREES, |out| {
             for tree in trees {
-                [tree.edit, tree.time_ms, tree.tables, tree.upto.0]
-                    .into_iter()
-                    .for_each(|it| put_varint(out, it));
+                put_varint(out, tree.edit);
+                put_varint(out, tree.time_ms);
+                put_varint(out, tree.tables);
+                put_varint(out, tree.upto.0);
             }
         });
     }
@@ -101,10 +108,15 @@ impl PastTree {
     /// Returns the past SSTable sets listed in an encoded edit, or `None` if the list is missing or
     /// malformed.
     pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<PastTree>> {
-        let (mut content, mut trees) = (field(edit, PAST_TREES)?, Vec::new());
+        let mut content = field(edit, PAST_TREES)?;
+        let mut trees = Vec::new();
         while !content.is_empty() {
-            let (edit, time_ms, tables) = (content.varint()?, content.varint()?, content.varint()?);
-            trees.push(PastTree { edit, time_ms, tables, upto: SeqNo(content.varint()?) });
+            trees.push(PastTree {
+                edit: content.varint()?,
+                time_ms: content.varint()?,
+                tables: content.varint()?,
+                upto: SeqNo(content.varint()?),
+            });
         }
         Some(trees)
     }

@@ -66,6 +66,7 @@ fn an_edit_has_these_bytes() {
         tables_removed: vec![(Level(2), FileNumber(7))],
         ..Edit::default()
     };
+
     let golden = [
         "01 02 ac02",                       // time 300
         "02 01 09",                         // reason rotate
@@ -124,6 +125,7 @@ fn every_wrong_field_is_refused_for_its_own_reason() {
         put_field(&mut bytes, tag, content);
         assert_eq!(Edit::decode(&bytes), Err(reason.to_owned()));
     }
+
     assert_eq!(Edit::decode(&[]), Err("field 1 is missing".to_owned()));
     assert_eq!(Edit::decode(&[1, 1, 0, 2, 1, 77]), Err("unknown reason 77".to_owned()));
     assert_eq!(Edit::decode(&[1, 1, 0, 2, 1, 1]), Err("field 3 is missing".to_owned()));

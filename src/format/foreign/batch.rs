@@ -8,8 +8,13 @@ use crate::format::coding::ByteReader;
 use crate::format::key::Trailer;
 
 /// Maps RocksDB's operation types that carry a column family to the equivalent types without one.
-pub(super) const WITH_FAMILY: [(u8, u8); 8] =
+const WITH_FAMILY: [(u8, u8); 8] =
     [(4, 0), (5, 1), (6, 2), (8, 7), (14, 15), (16, 17), (23, 22), (25, 24)];
+
+/// Returns the equivalent type without a column family, if RocksDB's type `byte` carries one.
+pub(super) fn without_family(byte: u8) -> Option<u8> {
+    WITH_FAMILY.iter().find(|(with_family, _)| *with_family == byte).map(|(_, plain)| *plain)
+}
 
 const SEQNO_END: u64 = 1 << 56;
 
@@ -80,8 +85,11 @@ impl<'a> ForeignBatch<'a> {
         record: &'a [u8],
     ) -> Result<ForeignBatch<'a>, ForeignDecodeError> {
         let mut reader = ByteReader::new(record);
-        let (first, count) = reader.u64().zip(reader.u32()).ok_or(Malformed)?;
-        first.checked_add(count.into()).filter(|end| *end <= SEQNO_END).ok_or(Malformed)?;
+        let first = reader.u64().ok_or(Malformed)?;
+        let count = reader.u32().ok_or(Malformed)?;
+        if first.checked_add(count.into()).is_none_or(|end| end > SEQNO_END) {
+            return Err(Malformed);
+        }
         let batch = ForeignBatch {
             first,
             count,
@@ -92,7 +100,10 @@ impl<'a> ForeignBatch<'a> {
             has_ops: false,
             boundary_count: 0,
         };
-        let (mut trial, mut found) = (batch.clone(), 0);
+
+        // Decode a copy to its end, so that the caller's iteration cannot fail.
+        let mut trial = batch.clone();
+        let mut found = 0;
         while let Some(item) = trial.item()? {
             found += u64::from(matches!(item, BatchItem::Op(_)));
         }
@@ -123,26 +134,29 @@ impl<'a> ForeignBatch<'a> {
         let reader = &mut self.reader;
         let byte = loop {
             let Some(byte) = reader.u8() else { return Ok(None) };
-            let is_noop = (self.dialect, byte) == (RocksDb, 13);
+            let is_noop = self.dialect == RocksDb && byte == 13;
             if is_noop && self.has_ops || matches!(byte, 10..=12 | 21) {
-                (self.has_ops, self.boundary_count) = (false, self.boundary_count + 1);
+                self.has_ops = false;
+                self.boundary_count += 1;
             }
             if !is_noop {
                 break byte;
             }
         };
+
         Ok(Some(match (self.dialect, byte) {
             (RocksDb | Pebble, 3) => BatchItem::Note(sized(reader)?),
             (RocksDb, 9 | 18 | 19) => {
                 self.is_prepared = true;
                 BatchItem::Begin { is_early: byte != 9 }
             }
-            (RocksDb, 10) if std::mem::take(&mut self.is_prepared) => {
+            (RocksDb, 10) if self.is_prepared => {
+                self.is_prepared = false;
                 BatchItem::Prepared(sized(reader)?)
             }
             (RocksDb, 10) => return Err(Malformed),
             (RocksDb, 11 | 21) => {
-                let time = (byte == 21).then(|| sized(reader)).transpose()?;
+                let time = if byte == 21 { Some(sized(reader)?) } else { None };
                 BatchItem::Commit(sized(reader)?, time)
             }
             (RocksDb, 12) => BatchItem::Rollback(sized(reader)?),
@@ -153,11 +167,11 @@ impl<'a> ForeignBatch<'a> {
     fn op(&mut self, byte: u8) -> Result<ForeignOp<'a>, ForeignDecodeError> {
         self.has_ops = true;
         let ForeignBatch { dialect, reader, is_prepared, .. } = self;
-        let (family, byte) = match WITH_FAMILY.iter().find(|it| (*dialect, byte) == (RocksDb, it.0))
-        {
-            Some((_, plain)) => (family(reader)?, *plain),
-            None => (0, byte),
+        let (family, byte) = match without_family(byte) {
+            Some(plain) if *dialect == RocksDb => (family(reader)?, plain),
+            _ => (0, byte),
         };
+
         let kind = match (*dialect, byte, dialect.kind(byte)) {
             (LevelDb, 2.., _) => {
                 Err(Unknown(format!("a RocksDB or Pebble operation (type {byte})")))
@@ -171,12 +185,15 @@ impl<'a> ForeignBatch<'a> {
             (_, _, Err(Malformed)) => Err(Unknown(format!("an operation of type {byte}"))),
             (_, _, kind) => kind,
         }?;
+
         let key = sized(reader)?;
         let value = if matches!(byte, 0 | 7 | 20) { &[] } else { sized(reader)? };
         // The value of Pebble's type 23 is only the size of the deleted entry.
         let value = if kind == ForeignKind::Deletion { &[] } else { value };
         let trailer = Trailer(self.next << 8 | u64::from(byte));
-        self.next += u64::from(!*is_prepared);
+        if !*is_prepared {
+            self.next += 1;
+        }
         Ok(ForeignOp { family, key, trailer, kind, value, is_prepared: *is_prepared })
     }
 }

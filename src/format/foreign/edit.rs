@@ -81,7 +81,8 @@ impl ForeignEdit {
         record: &[u8],
         catalog: &mut BlobCatalog,
     ) -> Result<ForeignEdit, ForeignDecodeError> {
-        let (mut edit, reader) = (ForeignEdit::default(), &mut ByteReader::new(record));
+        let mut edit = ForeignEdit::default();
+        let reader = &mut ByteReader::new(record);
         while !reader.is_empty() {
             edit.read(dialect, number(reader)?, reader, catalog)?;
         }
@@ -100,7 +101,11 @@ impl ForeignEdit {
             (_, 2) => self.log = Some(number(reader)?),
             (_, 3) => self.next_file = Some(number(reader)?),
             (_, 4) => self.last_seqno = Some(number(reader)?),
-            (_, 5) => self.other_tags.push(level(reader).and_then(|_| sized(reader)).and(Ok(tag))?),
+            (_, 5) => {
+                level(reader)?;
+                sized(reader)?;
+                self.other_tags.push(tag);
+            }
             (_, 6) => self.tables_removed.push((level(reader)?, number(reader)?)),
             (_, 7) | (RocksDb | Pebble, 100 | 102 | 103) | (Pebble, 104) => {
                 self.table(dialect, tag, reader, catalog)?;
@@ -112,21 +117,34 @@ impl ForeignEdit {
             (Pebble, 10) => {
                 // An excised range: two keys and two numbers. The edit lists the affected SSTables
                 // separately.
-                sized(reader).and_then(|_| sized(reader))?;
-                number(reader).and_then(|_| number(reader))?;
+                sized(reader)?;
+                sized(reader)?;
+                number(reader)?;
+                number(reader)?;
                 self.other_tags.push(tag);
             }
             (Pebble, 105 | 106) => return Err(Unknown(VIRTUAL.into())),
-            (Pebble, 107) => self.other_tags.push(catalog.read_added(reader).and(Ok(tag))?),
-            (Pebble, 108) => self.other_tags.push(catalog.read_removed(reader).and(Ok(tag))?),
+            (Pebble, 107) => {
+                catalog.read_added(reader)?;
+                self.other_tags.push(tag);
+            }
+            (Pebble, 108) => {
+                catalog.read_removed(reader)?;
+                self.other_tags.push(tag);
+            }
             (Pebble, 11) => {
-                self.other_tags.push(level(reader).and_then(|_| number(reader)).and(Ok(tag))?)
+                level(reader)?;
+                number(reader)?;
+                self.other_tags.push(tag);
             }
             (RocksDb, 10) => self.log_to_keep = Some(number(reader)?),
             (RocksDb, 200) => self.family = family(reader)?,
             (RocksDb, 201) => self.family_added = Some(name(reader)?),
             (RocksDb, 202) => self.is_family_dropped = true,
-            (RocksDb, 203) => self.other_tags.push(number(reader).and(Ok(tag))?),
+            (RocksDb, 203) => {
+                number(reader)?;
+                self.other_tags.push(tag);
+            }
             (RocksDb, 300) => self.group_rest = Some(number(reader)?),
             (RocksDb, 400 | 8194) => self.blobs_added.push(blobs(reader, 2)?),
             (RocksDb, 401 | 8195) => self.garbage.push(blobs(reader, 0)?),
@@ -137,7 +155,8 @@ impl ForeignEdit {
                 self.read(dialect, tag - 3, &mut ByteReader::new(sized(reader)?), catalog)?
             }
             (RocksDb, _) if tag & SKIPPABLE_TAG != 0 => {
-                self.other_tags.push(sized(reader).and(Ok(tag))?)
+                sized(reader)?;
+                self.other_tags.push(tag);
             }
             _ => return Err(Unknown(format!("an edit with tag {tag}"))),
         }
@@ -151,27 +170,33 @@ impl ForeignEdit {
         reader: &mut ByteReader<'_>,
         catalog: &mut BlobCatalog,
     ) -> Result<(), ForeignDecodeError> {
-        let place = (level(reader)?, number(reader)?);
+        let table_level = level(reader)?;
+        let file_number = number(reader)?;
         let path = if tag == 102 { number(reader)? } else { 0 };
-        let (size, has_range_keys) = (number(reader)?, tag == 104);
+        let size = number(reader)?;
+
+        let has_range_keys = tag == 104;
         let has_four_keys = has_range_keys && reader.u8().ok_or(Malformed)? & 1 == 1;
         let mut key = || split_key(sized(reader)?).ok_or(Malformed);
-        let (first, last) = (key()?, key()?);
-        let (keys, is_end_excluded) =
-            ((first.0.to_vec(), last.0.to_vec()), last.1.0 | 0xff == u64::MAX);
+        let (first, _) = key()?;
+        let (last, last_trailer) = key()?;
         if has_four_keys {
-            key().and_then(|_| key())?;
+            key()?;
+            key()?;
         }
+
         let seqnos = if tag == 7 { None } else { Some((number(reader)?, number(reader)?)) };
         let mut table = NamedTable {
             size,
-            keys,
-            is_end_excluded,
+            keys: (first.to_vec(), last.to_vec()),
+            is_end_excluded: last_trailer.0 | 0xff == u64::MAX,
             seqnos,
             path,
             has_range_keys,
             ..NamedTable::default()
         };
+
+        // The newer tags have custom fields, which end with field 1.
         while tag >= 103
             && let field @ (0 | 2..) = number(reader)?
         {
@@ -184,12 +209,12 @@ impl ForeignEdit {
                 (RocksDb, 16) => table.lacks_times = content()?.u8() == Some(0),
                 (RocksDb, 65) => table.path = number(&mut content()?)?,
                 (Pebble, 66..=68 | 71) => return Err(Unknown(VIRTUAL.into())),
-                (Pebble, 69) => catalog.read_references(place.1, 1, reader)?,
-                (Pebble, 70) => catalog.read_references(place.1, 2, reader)?,
+                (Pebble, 69) => catalog.read_references(file_number, 1, reader)?,
+                (Pebble, 70) => catalog.read_references(file_number, 2, reader)?,
                 _ => skip(field, reader)?,
             }
         }
-        self.tables_added.push((place, table));
+        self.tables_added.push(((table_level, file_number), table));
         Ok(())
     }
 }
@@ -218,16 +243,20 @@ fn blobs(
     reader: &mut ByteReader<'_>,
     skipped: usize,
 ) -> Result<(u64, BlobAmount), ForeignDecodeError> {
-    let found = (number(reader)?, BlobAmount { count: number(reader)?, size: number(reader)? });
-    (0..skipped).try_for_each(|_| sized(reader).map(drop))?;
+    let file_number = number(reader)?;
+    let amount = BlobAmount { count: number(reader)?, size: number(reader)? };
+    for _ in 0..skipped {
+        sized(reader)?;
+    }
     while let field @ 1.. = number(reader)? {
         skip(field, reader)?;
     }
-    Ok(found)
+    Ok((file_number, amount))
 }
 
 fn tracked_log(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), ForeignDecodeError> {
-    let (log, mut synced) = (number(reader)?, None);
+    let log = number(reader)?;
+    let mut synced = None;
     loop {
         match number(reader)? {
             1 => return Ok((log, synced)),
@@ -265,9 +294,14 @@ impl ForeignFamily {
         self.comparator = edit.comparator.or(self.comparator.take());
         self.log = self.log.max(edit.log);
         // An edit may add and remove the same table: removals come first.
-        edit.tables_removed.iter().for_each(|place| drop(self.tables.remove(place)));
+        for place in &edit.tables_removed {
+            self.tables.remove(place);
+        }
         self.tables.extend(edit.tables_added);
-        self.blobs.extend(edit.blobs_added.iter().map(|it| (it.0, (it.1, BlobAmount::default()))));
+
+        for (number, amount) in edit.blobs_added {
+            self.blobs.insert(number, (amount, BlobAmount::default()));
+        }
         for (number, more) in edit.garbage {
             let Some((all, garbage)) = self.blobs.get_mut(&number) else { continue };
             garbage.count = garbage.count.saturating_add(more.count);
@@ -332,7 +366,9 @@ impl ForeignState {
         let is_last = edit.group_rest.is_none_or(|rest| rest == 0);
         self.group.push(edit);
         if is_last {
-            std::mem::take(&mut self.group).into_iter().try_for_each(|edit| self.add(edit))?;
+            for edit in std::mem::take(&mut self.group) {
+                self.add(edit)?;
+            }
         }
         if fits { Ok(()) } else { Err(Malformed) }
     }
@@ -349,7 +385,8 @@ impl ForeignState {
 
     /// The numbers of all live blob files.
     pub(crate) fn live_blobs(&self) -> impl Iterator<Item = u64> {
-        let of_families = self.families.values().flat_map(|family| family.blobs().map(|it| it.0));
+        let of_families =
+            self.families.values().flat_map(|family| family.blobs().map(|(number, ..)| number));
         of_families.chain(self.pebble_blobs.live_files())
     }
 
@@ -372,21 +409,26 @@ impl ForeignState {
         self.log_to_keep = self.log_to_keep.max(edit.log_to_keep);
         self.next_file = edit.next_file.or(self.next_file);
         self.last_seqno = self.last_seqno.max(edit.last_seqno);
-        for (log, synced) in edit.logs_tracked.iter().filter(|it| it.0 >= self.tracked_from) {
+
+        for (log, synced) in edit.logs_tracked.iter().filter(|(log, _)| *log >= self.tracked_from) {
             let known = self.tracked_logs.entry(*log).or_default();
             *known = (*known).max(*synced);
         }
         if let Some(from) = edit.logs_tracked_from.filter(|from| *from > self.tracked_from) {
-            (self.tracked_logs, self.tracked_from) = (self.tracked_logs.split_off(&from), from);
+            self.tracked_logs = self.tracked_logs.split_off(&from);
+            self.tracked_from = from;
         }
-        let (number, is_known) = (edit.family, self.families.contains_key(&edit.family));
+
+        let number = edit.family;
+        let is_known = self.families.contains_key(&number);
         match (edit.family_added.take(), edit.is_family_dropped) {
             (None, false) => {}
             (Some(name), false) if !is_known => {
                 self.families.insert(number, ForeignFamily { name, ..ForeignFamily::default() });
             }
             (None, true) if number > 0 => {
-                return self.families.remove(&number).map(drop).ok_or(Malformed);
+                self.families.remove(&number).ok_or(Malformed)?;
+                return Ok(());
             }
             _ => return Err(Malformed),
         }

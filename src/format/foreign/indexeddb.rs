@@ -69,8 +69,12 @@ impl<'a> RowKey<'a> {
             [_, .., 0] => None,
             shortest => integer(shortest),
         };
-        let (database, store, index) = (id(sizes >> 5)?, id(sizes >> 2 & 7)?, id(sizes & 3)?);
-        Some(RowKey { prefix: RowPrefix { database, store, index }, suffix })
+        let prefix = RowPrefix {
+            database: id(sizes >> 5)?,
+            store: id(sizes >> 2 & 7)?,
+            index: id(sizes & 3)?,
+        };
+        Some(RowKey { prefix, suffix })
     }
 
     /// Whether the prefix is that of a record. The suffix may still be invalid.
@@ -91,7 +95,8 @@ impl<'a> RowKey<'a> {
             (1.., 1.., ATTACHMENTS) => RecordKey::parse(self.suffix).map(RowKind::Attachments),
             (1.., 1.., FIRST_INDEX..) => {
                 let mut reader = ByteReader::new(self.suffix);
-                let (index_key, _unused) = (RecordKey::read(&mut reader, 0)?, reader.varint()?);
+                let index_key = RecordKey::read(&mut reader, 0)?;
+                let _unused = reader.varint()?;
                 let record_key = RecordKey::parse(&self.suffix[reader.position()..])?;
                 Some(RowKind::IndexEntry(index_key, record_key))
             }

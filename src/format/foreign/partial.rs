@@ -67,7 +67,8 @@ impl<'a> PartialBlock<'a> {
 pub(crate) fn block_content(block: &[u8]) -> Vec<u8> {
     let candidates = prefix::candidates(block).chain([(ForeignCompression::None, block)]);
     let entry_bytes = |content: &Vec<u8>| {
-        let (mut entries, mut size) = (PartialBlock::new(content, false), 0);
+        let mut entries = PartialBlock::new(content, false);
+        let mut size = 0;
         while entries.advance().is_some() {
             size = content.len() - entries.rest.len();
         }
@@ -107,21 +108,21 @@ fn has_first_compressed_entry(decompress: impl Fn(usize) -> Vec<u8>) -> bool {
 
 /// Whether `content` begins with an entry that has an internal key or the name of a property.
 fn has_first_entry(mut content: &[u8]) -> bool {
-    let rest = &mut content;
-    let sizes = take_size(rest, 0)
-        .and_then(|_| take_size(rest, KEY_SIZE_MAX).zip(take_size(rest, SIZE_MAX)));
-    let Some((key_size, _)) = sizes else { return false };
+    let Some(_shared) = take_size(&mut content, 0) else { return false };
+    let Some(key_size) = take_size(&mut content, KEY_SIZE_MAX) else { return false };
+    let Some(_value_size) = take_size(&mut content, SIZE_MAX) else { return false };
+
+    let begins_with_key = |bytes: &[u8]| {
+        let Some(key) = bytes.get(..key_size) else { return false };
+        internal_key(key).is_some() || META_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+    };
     // If values are stored apart from their keys, the first value's offset precedes the key.
-    [Some(content), content.strip_prefix(&[0])].into_iter().flatten().any(|rest| {
-        rest.get(..key_size).is_some_and(|key| {
-            internal_key(key).is_some() || META_PREFIXES.iter().any(|it| key.starts_with(it))
-        })
-    })
+    begins_with_key(content) || content.strip_prefix(&[0]).is_some_and(begins_with_key)
 }
 
 /// Splits a key that any of the engines may have written. No store reaches sequence number 2⁴⁸.
 fn internal_key(key: &[u8]) -> Option<(&[u8], Trailer, ForeignKind)> {
-    let (user, trailer) = split_key(key).filter(|it| it.1.0 >> 56 == 0)?;
+    let (user, trailer) = split_key(key).filter(|(_, trailer)| trailer.0 >> 56 == 0)?;
     // Pebble adds 64 to the kind of a shadowed entry.
     let trailer = Trailer(trailer.0 & !64);
     Some((user, trailer, kind(trailer.0 as u8)?))
@@ -134,31 +135,34 @@ fn kind(byte: u8) -> Option<ForeignKind> {
 /// Returns the operations at the start of a batch, up to the first that cannot be decoded.
 pub(crate) fn batch_ops(batch: &[u8]) -> impl Iterator<Item = PartialEntry<'_>> {
     let mut reader = ByteReader::new(batch);
-    let (first, count) =
-        reader.u64().filter(|it| it >> 56 == 0).zip(reader.u32()).unwrap_or((0, 0));
+    let seqnos = match (reader.u64(), reader.u32()) {
+        (Some(first), Some(count)) if first >> 56 == 0 => first..first + u64::from(count),
+        _ => 0..0,
+    };
     let mut rest = &batch[reader.position()..];
-    (first..first + u64::from(count)).map_while(move |seqno| take_op(&mut rest, seqno))
+    seqnos.map_while(move |seqno| take_op(&mut rest, seqno))
 }
 
 fn take_op<'a>(rest: &mut &'a [u8], seqno: u64) -> Option<PartialEntry<'a>> {
     // RocksDB begins a transaction's batch with a marker that has no data.
-    let mut byte =
-        *std::iter::from_fn(|| rest.split_off_first()).find(|it| !matches!(it, 9 | 13))?;
-    if let Some((_, plain)) = super::batch::WITH_FAMILY.iter().find(|it| it.0 == byte) {
-        take_size(rest, usize::MAX)?;
-        byte = *plain;
+    let mut byte = *rest.split_off_first()?;
+    while matches!(byte, 9 | 13) {
+        byte = *rest.split_off_first()?;
     }
-    let (kind, key_size) = (kind(byte)?, take_size(rest, KEY_SIZE_MAX)?);
+    if let Some(plain) = super::batch::without_family(byte) {
+        take_size(rest, usize::MAX)?;
+        byte = plain;
+    }
+
+    let kind = kind(byte)?;
+    let key_size = take_size(rest, KEY_SIZE_MAX)?;
     let key = rest.split_off(..key_size)?;
     let value_size = if kind == ForeignKind::Deletion { 0 } else { take_size(rest, SIZE_MAX)? };
     // A run of zeros would otherwise decode as deletions of the empty key.
-    (byte != 0 || key_size > 0).then(|| PartialEntry {
-        key,
-        seqno,
-        kind,
-        value: take_up_to(rest, value_size),
-        value_size,
-    })
+    if byte == 0 && key_size == 0 {
+        return None;
+    }
+    Some(PartialEntry { key, seqno, kind, value: take_up_to(rest, value_size), value_size })
 }
 
 /// Removes a varint of at most `size_max` from the start of `rest`.

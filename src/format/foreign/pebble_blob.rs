@@ -16,7 +16,9 @@ pub(crate) fn blob_footer(end: &[u8]) -> Option<(ForeignHandle, ChecksumKind)> {
     let format = PEBBLE_BLOB_MAGIC.iter().position(|magic| end.ends_with(magic))?;
     let footer = &end[end.len().checked_sub(BLOB_FOOTER_SIZES[format])?..];
     let mut reader = ByteReader::new(footer);
-    reader.u32().filter(|sum| *sum == masked(crc32c::crc32c(&footer[4..])))?;
+    if reader.u32()? != masked(crc32c::crc32c(&footer[4..])) {
+        return None;
+    }
     let index = ForeignHandle { offset: reader.u64()?, size: reader.u64()? };
     Some((index, ChecksumKind::from_repr(reader.u8()?)?))
 }
@@ -35,9 +37,15 @@ impl BlobHandle {
     /// Decodes a reference with its first byte, which distinguishes it from RocksDB's references.
     pub(crate) fn decode(bytes: &[u8]) -> Option<BlobHandle> {
         let mut reader = ByteReader::new(bytes);
-        reader.u8().filter(|first| first >> 6 == 1)?;
-        let [reference, size, block, value] = [(); 4].map(|()| reader.varint());
-        Some(BlobHandle { reference: reference?, size: size?, block: block?, value: value? })
+        if reader.u8()? >> 6 != 1 {
+            return None;
+        }
+        Some(BlobHandle {
+            reference: reader.varint()?,
+            size: reader.varint()?,
+            block: reader.varint()?,
+            value: reader.varint()?,
+        })
     }
 }
 
@@ -56,13 +64,19 @@ type Decoded<T> = Result<T, content::ForeignDecodeError>;
 impl BlobCatalog {
     /// Reads a new blob file: its id, number, size, size of values and time of creation.
     pub(super) fn read_added(&mut self, reader: &mut ByteReader<'_>) -> Decoded<()> {
-        self.files.insert(content::number(reader)?, content::number(reader)?);
-        (0..3).try_for_each(|_| content::number(reader).map(drop))
+        let id = content::number(reader)?;
+        let number = content::number(reader)?;
+        self.files.insert(id, number);
+        for _ in 0..3 {
+            content::number(reader)?;
+        }
+        Ok(())
     }
 
     /// Reads a removed blob file. The same edit may already have added its replacement.
     pub(super) fn read_removed(&mut self, reader: &mut ByteReader<'_>) -> Decoded<()> {
-        let (id, number) = (content::number(reader)?, content::number(reader)?);
+        let id = content::number(reader)?;
+        let number = content::number(reader)?;
         if self.files.get(&id) == Some(&number) {
             self.files.remove(&id);
         }
@@ -76,12 +90,16 @@ impl BlobCatalog {
         size_count: usize,
         reader: &mut ByteReader<'_>,
     ) -> Decoded<()> {
-        let (_depth, count) = (content::number(reader)?, content::number(reader)?);
-        let read = |_| {
-            let id = content::number(reader)?;
-            (0..size_count).try_for_each(|_| content::number(reader).map(drop)).map(|()| id)
-        };
-        self.references.insert(table, (0..count).map(read).collect::<Decoded<_>>()?);
+        let _depth = content::number(reader)?;
+        let count = content::number(reader)?;
+        let mut ids = Vec::new();
+        for _ in 0..count {
+            ids.push(content::number(reader)?);
+            for _ in 0..size_count {
+                content::number(reader)?;
+            }
+        }
+        self.references.insert(table, ids);
         Ok(())
     }
 

@@ -112,17 +112,20 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
         return RecordPiece::Cut(HEADER_SIZE);
     };
     let log = reader.u32();
+
     // Pebble's end marker has no checksum, and stores the WAL's number plus one.
     if let (0, 0, 5, Some(next)) = (stored, size, kind, log) {
-        let (role, log) = (PieceRole::End, Some(next.wrapping_sub(1)));
-        return RecordPiece::Intact { role, header: NUMBERED_SIZE, log, data: &[] };
+        let log = Some(next.wrapping_sub(1));
+        return RecordPiece::Intact { role: PieceRole::End, header: NUMBERED_SIZE, log, data: &[] };
     }
+
     for &header in headers(kind) {
         let end = header + usize::from(size);
         let Some(summed) = bytes.get(6..end) else { return RecordPiece::Cut(end) };
         if masked(crc32c::crc32c(summed)) != stored {
             continue;
         }
+
         let role = match (kind, header) {
             (1..=8, _) | (_, SYNCED_SIZE) => {
                 PieceRole::Part { is_first: matches!(kind % 4, 1 | 2), is_last: kind % 4 < 2 }
@@ -133,7 +136,7 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
             (130 | 131, _) => PieceRole::Previous,
             _ => PieceRole::Unknown(kind),
         };
-        let log = log.filter(|_| header > HEADER_SIZE);
+        let log = if header > HEADER_SIZE { log } else { None };
         return RecordPiece::Intact { role, header, log, data: &bytes[header..end] };
     }
     RecordPiece::Invalid
@@ -144,7 +147,9 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
 #[must_use]
 pub fn claimed_size(bytes: &[u8], log: u32) -> Option<usize> {
     let mut reader = ByteReader::new(bytes);
-    let (_, size, _) = (reader.u32()?, reader.u16()?, reader.u8()?);
+    let _checksum = reader.u32()?;
+    let size = reader.u16()?;
+    let _kind = reader.u8()?;
     (reader.u32()? == log).then_some(size.into())
 }
 
@@ -164,8 +169,12 @@ pub(crate) fn claimed_header(bytes: &[u8]) -> Option<ClaimedHeader> {
     let [.., low, high, kind @ 1..=12] = *bytes.first_chunk::<HEADER_SIZE>()? else { return None };
     let size = *headers(kind).last()?;
     let fragment_size = size + usize::from(u16::from_le_bytes([low, high]));
-    let (is_first, is_last) = (matches!(kind % 4, 1 | 2), kind % 4 < 2);
-    Some(ClaimedHeader { size, fragment_size, is_first, is_last })
+    Some(ClaimedHeader {
+        size,
+        fragment_size,
+        is_first: matches!(kind % 4, 1 | 2),
+        is_last: kind % 4 < 2,
+    })
 }
 
 /// Repairs the fragment at the start of `bytes`, the rest of a block, if a single flipped bit made
@@ -175,22 +184,31 @@ pub(crate) fn claimed_header(bytes: &[u8]) -> Option<ClaimedHeader> {
 /// single flip is the fragment's size divided by 2²⁹, at worst 1 in 16,000.
 pub fn repair_bit_flip(bytes: &mut [u8]) -> Option<(usize, u8)> {
     let [sum @ .., low, high, kind] = *bytes.first_chunk::<HEADER_SIZE>()?;
+
     // The size and type determine which bytes the checksum covers, so try flipping each of their
     // bits.
     let mut flips: Vec<_> = (4..7).flat_map(|byte| (0..8).map(move |bit| (byte, bit))).collect();
-    flips.extend(headers(kind).iter().filter_map(|header| {
-        let summed = bytes.get(6..header + usize::from(u16::from_le_bytes([low, high])))?;
-        let (byte, bit) =
-            ForeignFormat::LEVELDB.checksum.flipped_bit(&[summed, &sum].concat(), 0, &mut 0)?;
-        Some((byte.checked_sub(summed.len()).unwrap_or(byte + 6), bit))
-    }));
-    flips.into_iter().find(|&(byte, bit)| {
+
+    // A flip anywhere else is located from the checksum.
+    let payload_size = usize::from(u16::from_le_bytes([low, high]));
+    for header in headers(kind) {
+        let Some(summed) = bytes.get(6..header + payload_size) else { continue };
+        let sealed = [summed, &sum].concat();
+        if let Some((byte, bit)) = ForeignFormat::LEVELDB.checksum.flipped_bit(&sealed, 0, &mut 0) {
+            // The checksum is last in `sealed`, but first in the fragment.
+            let byte = if byte < summed.len() { byte + 6 } else { byte - summed.len() };
+            flips.push((byte, bit));
+        }
+    }
+
+    for (byte, bit) in flips {
         bytes[byte] ^= 1 << bit;
-        let fits =
-            matches!(piece(bytes), RecordPiece::Intact { role, .. } if role != PieceRole::End);
-        bytes[byte] ^= u8::from(!fits) << bit;
-        fits
-    })
+        if matches!(piece(bytes), RecordPiece::Intact { role, .. } if role != PieceRole::End) {
+            return Some((byte, bit));
+        }
+        bytes[byte] ^= 1 << bit;
+    }
+    None
 }
 
 /// Decodes a [`PieceRole::Compression`] fragment and returns whether the records are compressed.

@@ -155,15 +155,22 @@ impl ForeignFooter {
             // The checksum precedes the version and the magic number, and covers all other bytes.
             let (before, rest) = bytes.split_at(bytes.len() - 16);
             let sum = masked(crc32c::crc32c_append(crc32c::crc32c(before), &rest[4..]));
-            ByteReader::new(rest).u32().filter(|stored| *stored == sum)?;
+            if ByteReader::new(rest).u32()? != sum {
+                return None;
+            }
         }
+
         if format.dialect == Dialect::Pebble || !format.has_footer_checksum() {
-            let (meta, index) = (ForeignHandle::read(reader)?, ForeignHandle::read(reader)?);
+            let meta = ForeignHandle::read(reader)?;
+            let index = ForeignHandle::read(reader)?;
             let is_apart = meta.end() <= index.offset || index.end() <= meta.offset;
             let footer = ForeignFooter { offset, format, meta, index: Some(index) };
             return (is_apart && meta.end().max(index.end()) <= offset).then_some(footer);
         }
-        let (magic, stored) = (reader.array()?, reader.u32()?);
+
+        // From RocksDB's format 6 on, the meta index directly precedes the footer.
+        let magic = reader.array()?;
+        let stored = reader.u32()?;
         format.checksum.context = reader.u32()?;
         let size = u64::from(reader.u32()?);
         let meta = ForeignHandle { offset: offset.checked_sub(size + TRAILER_SIZE)?, size };
@@ -177,17 +184,24 @@ impl ForeignFooter {
     #[must_use]
     pub fn repair_bit_flip(end: &[u8], size: u64) -> Option<(ForeignFooter, (usize, u8))> {
         let mut end = end.to_vec();
-        (0..end.len() * 8).map(|it| (it / 8, it as u8 % 8)).find_map(|(byte, bit)| {
-            end[byte] ^= 1 << bit;
-            let footer = ForeignFooter::decode(&end, size).ok();
-            end[byte] ^= 1 << bit;
-            footer.filter(|it| it.format.has_footer_checksum()).map(|it| (it, (byte, bit)))
-        })
+        for byte in 0..end.len() {
+            for bit in 0..8 {
+                end[byte] ^= 1 << bit;
+                if let Ok(footer) = ForeignFooter::decode(&end, size)
+                    && footer.format.has_footer_checksum()
+                {
+                    return Some((footer, (byte, bit)));
+                }
+                end[byte] ^= 1 << bit;
+            }
+        }
+        None
     }
 }
 
 fn magic(end: &[u8]) -> Option<Result<Dialect, &'static str>> {
-    MAGIC.iter().find(|it| end.ends_with(&it.0.to_le_bytes())).map(|it| it.1)
+    let (_, dialect) = MAGIC.iter().find(|(number, _)| end.ends_with(&number.to_le_bytes()))?;
+    Some(*dialect)
 }
 
 /// Whether these bytes end with the magic number of a foreign SSTable, even one in an unsupported

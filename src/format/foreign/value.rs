@@ -40,9 +40,12 @@ pub fn blob_reference(bytes: &[u8]) -> Result<BlobReference<'_>, ForeignDecodeEr
     let mut reader = ByteReader::new(bytes);
     let kind = reader.u8().filter(|kind| *kind <= 2).ok_or(Malformed)?;
     let mut number = || reader.varint().ok_or(Malformed);
-    let (expires, mut place) = ((kind != 1).then(&mut number).transpose()?, None);
+    let expires = if kind == 1 { None } else { Some(number()?) };
+    let mut place = None;
     if kind != 0 {
-        let (file, offset, size) = (number()?, number()?, number()?);
+        let file = number()?;
+        let offset = number()?;
+        let size = number()?;
         if file == 0 {
             return Err(Unknown("a blob stored inside an SSTable".into()));
         }
@@ -79,11 +82,14 @@ pub(crate) struct StoredColumn<'a> {
 /// # Errors
 /// If they are malformed or of a later version, or if a column is in a blob file.
 pub fn columns(bytes: &[u8]) -> Result<WideColumns, ForeignDecodeError> {
-    let owned = |it: StoredColumn<'_>| match it.is_blob {
-        true => Err(Unknown("a wide column in a blob file".into())),
-        false => Ok((it.name.to_vec(), it.value.to_vec())),
-    };
-    stored_columns(bytes)?.into_iter().map(owned).collect()
+    let mut columns = Vec::new();
+    for column in stored_columns(bytes)? {
+        if column.is_blob {
+            return Err(Unknown("a wide column in a blob file".into()));
+        }
+        columns.push((column.name.to_vec(), column.value.to_vec()));
+    }
+    Ok(columns)
 }
 
 /// Decodes wide columns, without following their references to blobs.
@@ -94,13 +100,22 @@ pub(crate) fn stored_columns(bytes: &[u8]) -> Result<Vec<StoredColumn<'_>>, Fore
         2 => separate_heads(&mut reader),
         version => return Err(Unknown(format!("wide columns of version {version}"))),
     };
-    let column =
-        |(name, size, is_blob)| Some(StoredColumn { name, value: reader.take(size)?, is_blob });
-    heads.and_then(|heads| heads.into_iter().map(column).collect()).ok_or(Malformed)
+
+    let mut columns = Vec::new();
+    for ColumnHead { name, value_size, is_blob } in heads.ok_or(Malformed)? {
+        let value = reader.take(value_size).ok_or(Malformed)?;
+        columns.push(StoredColumn { name, value, is_blob });
+    }
+    Ok(columns)
 }
 
-/// A column's name, the size of its value, and whether that is a reference to a blob.
-type ColumnHead<'a> = (&'a [u8], usize, bool);
+/// The description of a column, which is stored before all values.
+struct ColumnHead<'a> {
+    name: &'a [u8],
+    value_size: usize,
+    /// Whether the value is a reference to a blob.
+    is_blob: bool,
+}
 
 fn size(reader: &mut ByteReader<'_>) -> Option<usize> {
     usize::try_from(reader.varint()?).ok()
@@ -108,27 +123,39 @@ fn size(reader: &mut ByteReader<'_>) -> Option<usize> {
 
 /// Reads the heads of version 1: each name is followed by the size of its value.
 fn interleaved_heads<'a>(reader: &mut ByteReader<'a>) -> Option<Vec<ColumnHead<'a>>> {
-    (0..reader.varint()?).map(|_| Some((reader.sized(usize::MAX)?, size(reader)?, false))).collect()
+    let mut heads = Vec::new();
+    for _ in 0..reader.varint()? {
+        heads.push(ColumnHead {
+            name: reader.sized(usize::MAX)?,
+            value_size: size(reader)?,
+            is_blob: false,
+        });
+    }
+    Some(heads)
 }
 
 /// Reads the heads of version 2. The sizes of the last three of these sections come first: the
 /// columns' kinds, the sizes of their names, the sizes of their values, and their names.
 fn separate_heads<'a>(reader: &mut ByteReader<'a>) -> Option<Vec<ColumnHead<'a>>> {
-    let [kinds, name_sizes, value_sizes, names] = [(); 4].map(|()| size(reader));
-    let [kinds, name_sizes, value_sizes, names] =
-        [kinds?, name_sizes?, value_sizes?, names?].map(|size| reader.take(size));
-    let [mut name_sizes, mut value_sizes, mut names] =
-        [name_sizes?, value_sizes?, names?].map(ByteReader::new);
-    let head = |kind: &u8| {
-        let kind = Dialect::RocksDb
-            .kind(*kind)
-            .ok()
-            .filter(|it| matches!(it, ForeignKind::Value | ForeignKind::Blob))?;
-        Some((
-            names.take(size(&mut name_sizes)?)?,
-            size(&mut value_sizes)?,
-            kind == ForeignKind::Blob,
-        ))
-    };
-    kinds?.iter().map(head).collect()
+    let column_count = size(reader)?;
+    let name_sizes_length = size(reader)?;
+    let value_sizes_length = size(reader)?;
+    let names_length = size(reader)?;
+
+    let kinds = reader.take(column_count)?;
+    let mut name_sizes = ByteReader::new(reader.take(name_sizes_length)?);
+    let mut value_sizes = ByteReader::new(reader.take(value_sizes_length)?);
+    let mut names = ByteReader::new(reader.take(names_length)?);
+
+    let mut heads = Vec::new();
+    for &kind in kinds {
+        let is_blob = match Dialect::RocksDb.kind(kind) {
+            Ok(ForeignKind::Value) => false,
+            Ok(ForeignKind::Blob) => true,
+            _ => return None,
+        };
+        let name = names.take(size(&mut name_sizes)?)?;
+        heads.push(ColumnHead { name, value_size: size(&mut value_sizes)?, is_blob });
+    }
+    Some(heads)
 }

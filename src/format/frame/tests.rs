@@ -77,6 +77,7 @@ fn every_flipped_bit_of_a_frame_is_located() {
             }
         }
     }
+
     let large = frame(&vec![5; MEND_SIZE_MAX + 1]);
     for bit in [FRAME_HEADER_SIZE * 8, 20_000, (FRAME_HEADER_SIZE + MEND_SIZE_MAX) * 8] {
         let bytes = flipped(&large, bit);
@@ -206,6 +207,7 @@ fn hostile_headers_are_refused() {
             other => panic!("{other:?}"),
         }
     }
+
     let largest = sealed(MAGIC, 1, 0, 1 << 30);
     assert_eq!(decode(&largest, ID, OFFSET), Decoded::Torn { size: Some(frame_size(1 << 30)) });
     assert!(matches!(decode(&sealed(MAGIC, 6, 0, 0), ID, OFFSET), Decoded::Frame { .. }));
@@ -216,12 +218,14 @@ fn hostile_headers_are_refused() {
 fn payloads_round_trip() {
     let mark = MarkPayload { manifest: FileNumber(5), manifest_synced: 300 };
     let close = ClosePayload { log_end: 900, manifest: FileNumber(5), manifest_synced: u64::MAX };
-    let (end, gap) = (EndPayload { log_end: 70 }, GapPayload { offset: 1, size: 2 });
+    let end = EndPayload { log_end: 70 };
+    let gap = GapPayload { offset: 1, size: 2 };
     assert_eq!(MarkPayload::decode(&mark.encode()), Ok(mark));
     assert_eq!(ClosePayload::decode(&close.encode()), Ok(close));
     assert_eq!(EndPayload::decode(&end.encode()), Ok(end));
     assert_eq!(GapPayload::decode(&gap.encode()), Ok(gap));
     assert_eq!(hex::encode(mark.encode()), "05000000000000002c01000000000000");
+
     for size in 0..40 {
         let bytes = vec![1; size];
         assert_eq!(MarkPayload::decode(&bytes).is_ok(), size == 16);
@@ -229,6 +233,7 @@ fn payloads_round_trip() {
         assert_eq!(ClosePayload::decode(&bytes).is_ok(), size == 24);
         assert_eq!(EndPayload::decode(&bytes).is_ok(), size == 8);
     }
+
     let batch = [&BatchPayload::encode_first(SeqNo(14))[..], b"batch"].concat();
     let expected = BatchPayload { first: SeqNo(14), batch: b"batch" };
     assert_eq!(BatchPayload::decode(&batch), Ok(expected));
@@ -244,7 +249,8 @@ proptest! {
         id: u64, place in 0..=u64::MAX / 8, synced: u64, kind in 1u8..=7,
         payload in prop::collection::vec(any::<u8>(), 0..2000), cut: prop::sample::Index,
     ) {
-        let (id, kind) = (FileId(id), FrameKind::from_repr(kind).unwrap());
+        let id = FileId(id);
+        let kind = FrameKind::from_repr(kind).unwrap();
         let offset = place * FRAME_ALIGN as u64;
         let cut = cut.index(payload.len() + 1);
         let mut out = b"before".to_vec();

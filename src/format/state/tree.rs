@@ -129,6 +129,7 @@ impl Tree {
                 _ => return Err(format!("SSTable {number} is not in {level}")),
             }
         }
+
         for (level, table) in &edit.tables_added {
             if self.by_number.contains_key(&table.number) {
                 return Err(format!("SSTable {} is added twice", table.number));
@@ -156,10 +157,10 @@ impl Tree {
 }
 
 fn check_level(level: Level) -> Result<(), String> {
-    match usize::from(level.0) < Level::COUNT {
-        true => Ok(()),
-        false => Err(format!("there is no level {level}")),
+    if usize::from(level.0) >= Level::COUNT {
+        return Err(format!("there is no level {level}"));
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -35,12 +35,12 @@ impl<'a> TaggedFields<'a> {
         let mut fields: Vec<(u8, &[u8])> = Vec::new();
         while !cursor.is_empty() {
             let position = cursor.position();
-            let field =
+            let (tag, content) =
                 cursor.field().ok_or_else(|| format!("malformed field at byte {position}"))?;
-            if fields.iter().any(|(tag, _)| *tag == field.0) {
-                return Err(format!("field {} occurs twice", field.0));
+            if fields.iter().any(|(earlier, _)| *earlier == tag) {
+                return Err(format!("field {tag} occurs twice"));
             }
-            fields.push(field);
+            fields.push((tag, content));
         }
         Ok(TaggedFields(fields))
     }

@@ -114,6 +114,7 @@ impl Footer {
         let Some((footer, reserved, crc)) = Footer::read(bytes) else {
             return Err("footer: too short".to_owned());
         };
+
         let computed = coding::crc32(&[&bytes[..CHECKED_SIZE]]) ^ coding::mix(footer.id, offset);
         if !Footer::has_magic(bytes) {
             let magic = bytes[FOOTER_SIZE - MAGIC.len()..].escape_ascii();
@@ -124,6 +125,7 @@ impl Footer {
                 "footer: checksum mismatch (stored {crc:08x}, computed {computed:08x})"
             ));
         }
+
         if footer.version == 0 {
             return Err("footer: invalid format version 0".to_owned());
         }
@@ -139,9 +141,13 @@ impl Footer {
         let mut cursor = ByteReader::new(bytes);
         let id = FileId(cursor.u64()?);
         let mut handle = || Handle::decode(cursor.take(Handle::SIZE)?);
-        let (filter, properties, index) = (handle()?, handle()?, handle()?);
+        let filter = handle()?;
+        let properties = handle()?;
+        let index = handle()?;
         let version = cursor.u16()?;
-        Some((Footer { id, filter, properties, index, version }, cursor.array()?, cursor.u32()?))
+        let reserved = cursor.array()?;
+        let checksum = cursor.u32()?;
+        Some((Footer { id, filter, properties, index, version }, reserved, checksum))
     }
 
     /// Whether the footer is valid apart from its magic number. If so, a wrong magic number means
@@ -164,18 +170,21 @@ impl Footer {
         if self.version > 1 && root.is_none() {
             return Err("there is no root block".to_owned());
         }
-        check_places(self.filter, self.properties, self.index, (root, file_size))?;
-        match self.version == 1 && root.is_some() {
-            true => Err("the index block does not end where the next part begins".to_owned()),
-            false => Ok(()),
+        check_places(self.filter, self.properties, self.index, root, file_size)?;
+        if self.version == 1 && root.is_some() {
+            return Err("the index block does not end where the next part begins".to_owned());
         }
+        Ok(())
     }
 
     /// The location of the root block in a file of `file_size` bytes. `None` in format version 1,
     /// which has no root block.
     #[must_use]
     pub fn root(&self, file_size: u64) -> Option<Handle> {
-        root_between(self.index, file_size).filter(|_| self.version > 1)
+        if self.version <= 1 {
+            return None;
+        }
+        root_between(self.index, file_size)
     }
 }
 
@@ -193,7 +202,8 @@ pub(super) fn check_places(
     filter: Handle,
     properties: Handle,
     index: Handle,
-    (root, file_size): (Option<Handle>, u64),
+    root: Option<Handle>,
+    file_size: u64,
 ) -> Result<(), String> {
     let footer_offset = file_size.checked_sub(FOOTER_SIZE as u64);
     let index_end = root.map(|root| root.offset).or(footer_offset);

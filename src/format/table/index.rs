@@ -30,14 +30,21 @@ impl BlockPlace {
     /// Computes the index value for this data block.
     #[must_use]
     pub fn of(handle: Handle, block: &Block) -> BlockPlace {
-        let expiry_of = |entry| expiry(block.trailer(entry), block.value(entry));
-        let latest = |latest: u64, entry| expiry_of(entry).map(|expires_ms| latest.max(expires_ms));
-        BlockPlace { handle, expires_ms: (0..block.count()).try_fold(0, latest) }
+        let mut latest_ms = 0;
+        for entry in 0..block.count() {
+            let Some(expires_ms) = expiry(block.trailer(entry), block.value(entry)) else {
+                return BlockPlace { handle, expires_ms: None };
+            };
+            latest_ms = latest_ms.max(expires_ms);
+        }
+        BlockPlace { handle, expires_ms: Some(latest_ms) }
     }
 
     fn encode(self, out: &mut Vec<u8>) {
         self.handle.encode(out);
-        out.extend(self.expires_ms.into_iter().flat_map(u64::to_le_bytes));
+        if let Some(expires_ms) = self.expires_ms {
+            out.extend_from_slice(&expires_ms.to_le_bytes());
+        }
     }
 
     /// Decodes a value in the index.
@@ -131,7 +138,7 @@ impl IndexBuilder {
     fn add_entry(&mut self, user: &[u8], trailer: Trailer, place: BlockPlace) {
         let has_leaves = self.form == IndexForm::Leaves;
         let mut value = Vec::with_capacity(Handle::SIZE + 8);
-        let expires_ms = place.expires_ms.filter(|_| has_leaves);
+        let expires_ms = if has_leaves { place.expires_ms } else { None };
         BlockPlace { expires_ms, ..place }.encode(&mut value);
         self.entries.add(user, trailer, &value);
         if has_leaves && self.entries.size() >= LEAF_SIZE && self.entries.count() >= LEAF_ENTRIES {
@@ -163,7 +170,8 @@ impl IndexBuilder {
 /// # Errors
 /// If a leaf is malformed.
 pub fn leaves(content: &[u8]) -> Result<Vec<(usize, Block)>, String> {
-    let (mut leaves, mut at) = (Vec::new(), 0);
+    let mut leaves = Vec::new();
+    let mut at = 0;
     while at < content.len() || leaves.is_empty() {
         let rest = &content[at..];
         let size = Block::size_of_first(rest).unwrap_or(rest.len());
@@ -220,7 +228,8 @@ mod tests {
     /// does. The byte `c` represents all bytes between `b` and `0xff`.
     #[test]
     fn a_separator_is_the_shortest_there_is() {
-        let (keys, others) = (keys(b"ab\xff", 4), keys(b"abc\xff", 3));
+        let others = keys(b"abc\xff", 3);
+        let keys = keys(b"ab\xff", 4);
         for (at, last) in keys.iter().enumerate() {
             for next in &keys[at..] {
                 let found = key::separator(last, next);
@@ -252,6 +261,7 @@ mod tests {
             builder.finish(&mut content);
             let index = Block::new(content).unwrap();
             index.verify_order().unwrap();
+
             for (position, (_, user)) in blocks.into_iter().enumerate() {
                 assert_eq!(index.user_key(position), names[position].as_bytes());
                 let place = (&index, position);
@@ -284,6 +294,7 @@ mod tests {
             }
             let mut content = Vec::new();
             builder.finish(&mut content);
+
             let leaves = leaves(&content).unwrap();
             assert!((5..1_000 / LEAF_ENTRIES + 2).contains(&leaves.len()), "{}", leaves.len());
             let values = leaves.iter().flat_map(|(_, leaf)| {

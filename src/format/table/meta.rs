@@ -130,8 +130,8 @@ impl TableMeta {
     /// # Errors
     /// If fields contradict each other. The message describes the contradiction.
     pub fn check(&self) -> Result<(), String> {
-        check_bounds((&self.smallest, &self.largest), (self.min_seqno, self.max_seqno))?;
-        check_places(self.filter, self.properties, self.index, (self.root(), self.size))
+        check_bounds(&self.smallest, &self.largest, self.min_seqno, self.max_seqno)?;
+        check_places(self.filter, self.properties, self.index, self.root(), self.size)
     }
 
     /// The root block, or `None` in an SSTable of version 1.

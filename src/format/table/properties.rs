@@ -166,9 +166,12 @@ impl Properties {
                 _ => None,
             },
         };
+
         check_bounds(
-            (&properties.smallest, &properties.largest),
-            (properties.min_seqno, properties.max_seqno),
+            &properties.smallest,
+            &properties.largest,
+            properties.min_seqno,
+            properties.max_seqno,
         )?;
         Ok(properties)
     }
@@ -176,14 +179,16 @@ impl Properties {
 
 /// Checks that neither pair of bounds is reversed.
 pub(super) fn check_bounds(
-    keys: (&InternalKey, &InternalKey),
-    seqnos: (SeqNo, SeqNo),
+    smallest: &InternalKey,
+    largest: &InternalKey,
+    min_seqno: SeqNo,
+    max_seqno: SeqNo,
 ) -> Result<(), String> {
-    if key::compare(keys.0.as_pair(), keys.1.as_pair()) == Ordering::Greater {
-        return Err(format!("smallest key {} is after the largest {}", keys.0, keys.1));
+    if key::compare(smallest.as_pair(), largest.as_pair()) == Ordering::Greater {
+        return Err(format!("smallest key {smallest} is after the largest {largest}"));
     }
-    if seqnos.0 > seqnos.1 || seqnos.1 > SeqNo::MAX {
-        return Err(format!("invalid sequence number range: {} to {}", seqnos.0, seqnos.1));
+    if min_seqno > max_seqno || max_seqno > SeqNo::MAX {
+        return Err(format!("invalid sequence number range: {min_seqno} to {max_seqno}"));
     }
     Ok(())
 }

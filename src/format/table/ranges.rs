@@ -49,7 +49,10 @@ fn read(bytes: &[u8]) -> Option<TableRanges> {
         let from = cursor.sized(KEY_SIZE_MAX)?.to_vec();
         let to = cursor.sized(KEY_SIZE_MAX + 1)?.to_vec();
         let seqno = SeqNo(cursor.varint()?);
-        ((to.is_empty() || from < to) && seqno <= SeqNo::MAX).then_some(())?;
+        let is_valid = (to.is_empty() || from < to) && seqno <= SeqNo::MAX;
+        if !is_valid {
+            return None;
+        }
         tombstones.push(RangeTombstone { from, to, seqno });
     }
     Some(TableRanges { tombstones: tombstones.into(), applied_upto })

@@ -50,8 +50,12 @@ impl LeafPlace {
     #[must_use]
     pub fn decode(value: &[u8]) -> Option<LeafPlace> {
         let mut cursor = ByteReader::new(value);
-        let (size, checksum, blocks) = (cursor.u32()?, cursor.u32()?, cursor.u32()?);
-        Some(LeafPlace { size, checksum, blocks, expires_ms: decode_expiry(value.get(12..)?)? })
+        Some(LeafPlace {
+            size: cursor.u32()?,
+            checksum: cursor.u32()?,
+            blocks: cursor.u32()?,
+            expires_ms: decode_expiry(value.get(12..)?)?,
+        })
     }
 }
 
@@ -74,21 +78,28 @@ impl Root {
             let offset = filter_offset + partition_offset(number);
             out.extend_from_slice(&(crc32(&[piece]) ^ mix(id, offset)).to_le_bytes());
         }
+
         let mut entries = Builder::new();
         for (start, leaf) in leaves(index)? {
-            let mut expires_ms = Some(0);
+            let mut expires_ms = Some(0_u64);
             for entry in 0..leaf.count() {
                 let place = BlockPlace::decode(leaf.value(entry));
                 let place =
                     place.ok_or_else(|| format!("entry {entry} is not a valid block handle"))?;
-                expires_ms = expires_ms.zip(place.expires_ms).map(|(a, b)| a.max(b));
+                expires_ms = match (expires_ms, place.expires_ms) {
+                    (Some(latest_ms), Some(block_ms)) => Some(latest_ms.max(block_ms)),
+                    _ => None,
+                };
             }
+
             let checksum = crc32(&[leaf.content()]) ^ mix(id, index_offset + start as u64);
             let mut value = Vec::with_capacity(20);
             for number in [leaf.size() as u32, checksum, leaf.count() as u32] {
                 value.extend_from_slice(&number.to_le_bytes());
             }
-            value.extend(expires_ms.into_iter().flat_map(u64::to_le_bytes));
+            if let Some(expires_ms) = expires_ms {
+                value.extend_from_slice(&expires_ms.to_le_bytes());
+            }
             let last = leaf.count() - 1;
             entries.add(&leaf.user_key(last), leaf.trailer(last), &value);
         }
@@ -102,11 +113,14 @@ impl Root {
     /// If the content is malformed.
     pub fn decode(content: &[u8]) -> Result<Root, String> {
         let mut cursor = ByteReader::new(content);
-        let header = (|| Some((cursor.u8()?, cursor.array::<3>()?, cursor.u32()?)))();
-        let (probes, reserved, lines) = header.ok_or("too short for the Bloom filter's header")?;
+        let too_short = "too short for the Bloom filter's header";
+        let probes = cursor.u8().ok_or(too_short)?;
+        let reserved = cursor.array::<3>().ok_or(too_short)?;
+        let lines = cursor.u32().ok_or(too_short)?;
         if reserved != [0; 3] {
             return Err("reserved bytes of the header are not zero".to_owned());
         }
+
         let count = (lines as usize).div_ceil(PIECE_LINES);
         let sums = cursor.take(4 * count).ok_or("too short for the Bloom filter's checksums")?;
         let sums = sums.chunks_exact(4).map(|sum| ByteReader::new(sum).u32().unwrap_or_default());
@@ -146,7 +160,7 @@ mod tests {
         let hashes: Vec<u64> =
             (0..10_000u32).map(|n| bloom_filter::hash(&n.to_le_bytes())).collect();
         let filter = bloom_filter::build(&hashes, 10);
-        let (mut builder, mut index) = (IndexBuilder::default(), Vec::new());
+        let mut builder = IndexBuilder::default();
         for number in 0..1_000u64 {
             let user = format!("key{number:05}").into_bytes();
             let handle = Handle { offset: 100 * number, size: 100 };
@@ -154,11 +168,14 @@ mod tests {
             let last = InternalKey { user: user.clone(), trailer: Trailer(0x301) };
             builder.add(&user, last, BlockPlace { handle, expires_ms });
         }
+        let mut index = Vec::new();
         builder.finish(&mut index);
+
         let id = FileId(99);
         let content = Root::build(id, (100_000, &filter), (200_000, &index)).unwrap();
         let root = Root::decode(&content).unwrap();
         assert_eq!((root.filter.probes, root.filter.checksums.len()), (6, 4));
+
         let place = Handle { offset: 100_000, size: 0 };
         for (number, sum) in root.filter.checksums.iter().enumerate() {
             let Handle { offset, size } = root.filter.place(place, number);
@@ -166,6 +183,7 @@ mod tests {
             let piece = &filter[start..start + size as usize];
             assert_eq!(crc32(&[piece]) ^ mix(id, offset), *sum);
         }
+
         let places = (0..root.leaves.count()).map(|at| LeafPlace::decode(root.leaves.value(at)));
         let places: Vec<LeafPlace> = places.map(Option::unwrap).collect();
         let mut start = 0;
@@ -177,6 +195,7 @@ mod tests {
         assert_eq!((start, places.iter().map(|it| it.blocks).sum::<u32>()), (index.len(), 1_000));
         assert!(places[0].expires_ms.is_some_and(|latest| latest > 50));
         assert_eq!(places.last().unwrap().expires_ms, None);
+
         for cut in 0..content.len() {
             assert!(Root::decode(&content[..cut]).is_err());
         }

@@ -70,6 +70,7 @@ fn table_meta_round_trips() {
     assert_eq!(TableMeta::decode(&bytes), Ok(meta.clone()));
     assert_eq!(meta.check(), Ok(()));
     assert_eq!((meta.entries, meta.tombstones, meta.raw_bytes), (1, 2, 9));
+
     let contradictions: [fn(&mut TableMeta); 4] = [
         |meta| std::mem::swap(&mut meta.smallest, &mut meta.largest),
         |meta| meta.min_seqno = SeqNo(meta.max_seqno.0 + 1),
@@ -99,6 +100,7 @@ fn unknown_fields_are_stepped_over_and_known_ones_checked() {
     for cut in 0..bytes.len() {
         assert!(TableMeta::decode(&bytes[..cut]).is_err(), "cut at {cut}");
     }
+
     let field = |bytes: &[u8]| {
         let mut out = Vec::new();
         coding::put_field(&mut out, 1, bytes);

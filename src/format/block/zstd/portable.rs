@@ -38,9 +38,11 @@ pub(crate) fn decompress(
     dictionary: Option<&Dictionary>,
     content: &mut [u8],
 ) -> Result<usize, String> {
-    let decoded = match dictionary.filter(|_| content.len() <= SHARED_BLOCK_SIZE_MAX) {
-        Some(dictionary) => dictionary.decoder.lock().decode_all(frame, content),
-        None => {
+    let decoded = match dictionary {
+        Some(dictionary) if content.len() <= SHARED_BLOCK_SIZE_MAX => {
+            dictionary.decoder.lock().decode_all(frame, content)
+        }
+        _ => {
             let decoder = dictionary.and_then(|dictionary| decoder_with(&dictionary.bytes));
             decoder.unwrap_or_default().decode_all(frame, content)
         }

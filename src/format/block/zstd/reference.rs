@@ -89,6 +89,7 @@ impl Encoder {
         self.count += 1;
         content.clone_into(&mut self.arranged);
         assert!(columns::arrange(&mut self.arranged), "the content must be a data block");
+
         let start = out.len();
         let is_carrier = self.count == 1 || self.count == self.sample_count || self.is_at_end;
         let codec = match &self.dictionary {
@@ -100,14 +101,19 @@ impl Encoder {
             Some(_) => Codec::ZstdDictionary,
             None => Codec::Zstd,
         };
+
         let frame_start = out.len();
         out.resize(frame_start + zstd_safe::compress_bound(content.len()), 0);
         let frame = &mut out[frame_start..];
         let size = match &self.dictionary {
-            Some((_, it)) => self.context.compress_using_cdict(frame, &self.arranged, it),
+            Some((_, prepared)) => {
+                self.context.compress_using_cdict(frame, &self.arranged, prepared)
+            }
             None => self.context.compress(frame, &self.arranged, LEVEL),
         };
         let size = size.expect("compression into a buffer of the maximum size cannot fail");
+
+        // A block that carries the dictionary is kept even if it saves nothing.
         let sizes = content.len().div_ceil(RATIO_MAX)..=content.len() - content.len() / 8;
         let is_used = match codec {
             Codec::ZstdCarrier => frame_start + size - start >= *sizes.start(),
@@ -124,12 +130,14 @@ fn train(sample: &[&[u8]]) -> Option<Vec<u8>> {
     if capacity < DICTIONARY_SIZE_MIN {
         return None;
     }
+
     let mut arranged = Vec::new();
     for content in sample {
         let start = arranged.len();
         arranged.extend_from_slice(content);
         columns::arrange(&mut arranged[start..]);
     }
+
     let mut dictionary = vec![0; capacity];
     let size = zstd_safe::train_from_buffer(&mut dictionary[..], &arranged, &sizes).ok()?;
     dictionary.truncate(size);

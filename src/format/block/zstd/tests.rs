@@ -5,12 +5,13 @@ use crate::format::block::{Builder, Codec, columns};
 use crate::format::key::Trailer;
 
 fn block(number: u64, entries: u64) -> Vec<u8> {
-    let (mut builder, mut content) = (Builder::new(), Vec::new());
+    let mut builder = Builder::new();
     for entry in 0..entries {
         let value = format!(r#"{{"customer":{},"status":"shipped"}}"#, (entry + number) * 7919);
         let key = format!("order:{number:03}:{entry:04}");
         builder.add(key.as_bytes(), Trailer(entry << 8 | 1), value.as_bytes());
     }
+    let mut content = Vec::new();
     builder.finish(&mut content);
     content
 }
@@ -32,12 +33,14 @@ fn the_portable_decoder_reads_what_the_reference_library_writes() {
     for (count, expected_carriers) in [(1, &[][..]), (20, &[0, 9])] {
         let blocks: Vec<_> =
             (0..count).map(|n| block(n, if n == 19 { 4000 } else { 70 })).collect();
-        let (mut dictionary, mut carriers) = (None, Vec::new());
+        let mut dictionary = None;
+        let mut carriers = Vec::new();
         for (index, (codec, stored)) in compress(&blocks).into_iter().enumerate() {
             let mut frame = &stored[..];
             if codec == Codec::ZstdCarrier {
                 let (bytes, rest) = split_carrier(&stored).unwrap();
-                (dictionary, frame) = (portable::Dictionary::new(bytes), rest);
+                dictionary = portable::Dictionary::new(bytes);
+                frame = rest;
                 assert!(dictionary.as_ref().unwrap().memory_size() > bytes.len() as u64);
                 carriers.push(index);
             }
@@ -55,7 +58,8 @@ fn the_portable_decoder_reads_what_the_reference_library_writes() {
 fn no_flipped_bit_makes_a_decoder_panic() {
     let blocks: Vec<_> = (0..10).map(|number| block(number, 70)).collect();
     let (_, intact) = compress(&blocks).swap_remove(0);
-    let (mut content, mut errors) = (blocks[0].clone(), [0; 2]);
+    let mut content = blocks[0].clone();
+    let mut errors = [0; 2];
     for bit in (0..8 * intact.len()).step_by(crate::support::by_tier(5, 1)) {
         let mut stored = intact.clone();
         stored[bit / 8] ^= 1 << (bit % 8);

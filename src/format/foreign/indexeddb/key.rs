@@ -22,7 +22,8 @@ impl<'a> RecordKey<'a> {
     /// Parses a key that fills all of `bytes`.
     pub(crate) fn parse(bytes: &'a [u8]) -> Option<RecordKey<'a>> {
         let mut reader = ByteReader::new(bytes);
-        RecordKey::read(&mut reader, 0).filter(|_| reader.is_empty())
+        let key = RecordKey::read(&mut reader, 0)?;
+        reader.is_empty().then_some(key)
     }
 
     pub(super) fn read(reader: &mut ByteReader<'a>, depth: usize) -> Option<RecordKey<'a>> {
@@ -56,7 +57,11 @@ impl<'a> RecordKey<'a> {
             RecordKey::String(bytes) | RecordKey::Binary(bytes) => {
                 out.extend(bytes.iter().flat_map(|byte| [1, *byte]));
             }
-            RecordKey::Array(elements) => elements.iter().for_each(|it| it.put_sortable(out)),
+            RecordKey::Array(elements) => {
+                for element in elements {
+                    element.put_sortable(out);
+                }
+            }
         }
         out.push(0);
     }
@@ -68,8 +73,10 @@ impl<'a> RowKey<'a> {
     /// In bytewise order, sort keys list the records by database, object store and key. A sort key
     /// ends with the row's suffix and the offset of that suffix.
     pub(crate) fn sort_key(self) -> Option<Vec<u8>> {
-        let ids = self.is_record().then_some([self.prefix.database, self.prefix.store])?;
-        let mut out = ids.map(u64::to_be_bytes).concat();
+        if !self.is_record() {
+            return None;
+        }
+        let mut out = [self.prefix.database, self.prefix.store].map(u64::to_be_bytes).concat();
         if let Some(key) = RecordKey::parse(self.suffix) {
             key.put_sortable(&mut out);
         }

@@ -94,7 +94,9 @@ impl<'a> ScopeTask<'a> {
 /// Returns the tag of a task's only field, and the two byte strings in that field.
 fn operation(task: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (tag, message) = ByteReader::new(task).field()?;
-    let (mut reader, mut first, mut second) = (ByteReader::new(message), &[][..], &[][..]);
+    let mut reader = ByteReader::new(message);
+    let mut first: &[u8] = &[];
+    let mut second: &[u8] = &[];
     while !reader.is_empty() {
         match reader.field()? {
             (FIELD_1, bytes) => first = bytes,

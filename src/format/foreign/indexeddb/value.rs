@@ -62,12 +62,15 @@ pub(crate) struct Attachment {
 impl Attachment {
     /// Parses the list of a record's attachments.
     pub(crate) fn parse_list(value: &[u8]) -> Option<Vec<Attachment>> {
-        let (mut reader, mut all) = (ByteReader::new(value), Vec::new());
+        let mut reader = ByteReader::new(value);
+        let mut all = Vec::new();
         while let Some(kind) = reader.u8() {
             match kind {
                 0 | 1 => all.push(Attachment::read(&mut reader, kind == 1)?),
                 // A value numbers its file system handles separately from its blobs.
-                2 => _ = reader.sized(usize::MAX)?,
+                2 => {
+                    reader.sized(usize::MAX)?;
+                }
                 _ => return None,
             }
         }
@@ -75,8 +78,12 @@ impl Attachment {
     }
 
     fn read(reader: &mut ByteReader<'_>, is_file: bool) -> Option<Attachment> {
-        let (number, mime_type) = (reader.varint()?, string(sized_string(reader)?));
-        let (size, mut file_name, mut last_modified_ms) = (reader.varint()?, None, None);
+        let number = reader.varint()?;
+        let mime_type = string(sized_string(reader)?);
+        let size = reader.varint()?;
+
+        let mut file_name = None;
+        let mut last_modified_ms = None;
         if is_file {
             file_name = Some(string(sized_string(reader)?));
             let micros = reader.varint()? as i64;

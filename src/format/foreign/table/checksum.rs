@@ -86,38 +86,55 @@ impl BlockChecksum {
     /// budget of bytes to hash: the search runs only if the budget covers it, and its cost is
     /// subtracted.
     pub fn flipped_bit(self, sealed: &[u8], offset: u64, effort: &mut u64) -> Option<(usize, u8)> {
-        let (block, sum) =
-            sealed.split_last_chunk().filter(|_| sealed.len() <= REPAIRABLE_SIZE_MAX)?;
+        if sealed.len() > REPAIRABLE_SIZE_MAX {
+            return None;
+        }
+        let (block, sum) = sealed.split_last_chunk()?;
         let stored = u32::from_le_bytes(*sum);
         let in_sum = flipped_bit_by(CRC32C_POLYNOMIAL, stored ^ self.of(block, offset), 0);
         if in_sum.is_some() || stored == 0 || self.kind == ChecksumKind::None {
             return Some(in_sum?.position(block.len()));
         }
+
         if self.kind == ChecksumKind::Crc32c {
             // The check above compared the masked CRCs, which reveals only a flip in the stored
             // checksum. To find a flip in the block, compare the unmasked CRCs.
             let stored = unmasked(stored.wrapping_sub(self.context_modifier(offset)));
-            let syndrome = Some(stored ^ crc32c::crc32c(block)).filter(|it| it.count_ones() > 1)?;
+            let syndrome = stored ^ crc32c::crc32c(block);
+            if syndrome.count_ones() <= 1 {
+                return None;
+            }
             return Some(flipped_bit_by(CRC32C_POLYNOMIAL, syndrome, block.len())?.position(0));
         }
+
         *effort = effort.checked_sub(8 * (block.len() as u64).pow(2))?;
         let mut block = block.to_vec();
-        (0..block.len() * 8).map(|it| (it / 8, it as u8 % 8)).find(|&(byte, bit)| {
-            block[byte] ^= 1 << bit;
-            let fits = self.of(&block, offset) == stored;
-            block[byte] ^= 1 << bit;
-            fits
-        })
+        for byte in 0..block.len() {
+            for bit in 0..8 {
+                block[byte] ^= 1 << bit;
+                if self.of(&block, offset) == stored {
+                    return Some((byte, bit));
+                }
+                block[byte] ^= 1 << bit;
+            }
+        }
+        None
     }
 
     /// Returns each possible size of an intact block at the start of `bytes`. A size is possible if
     /// a matching checksum follows that many bytes. Takes one pass over `bytes`.
     pub fn block_sizes(self, bytes: &[u8], offset: u64) -> impl Iterator<Item = usize> {
-        let (mut crc, mut summed) = (0, 0);
-        let mut hashes = (Xxh32::new(0), Xxh64::new(0), Xxh3Default::new());
+        // The state of each algorithm covers the first `summed` bytes.
+        let mut summed = 0;
+        let mut crc = 0;
+        let mut state32 = Xxh32::new(0);
+        let mut state64 = Xxh64::new(0);
+        let mut state3 = Xxh3Default::new();
+
         possible_sizes(bytes, self.kind == ChecksumKind::None).filter(move |&size| {
             let end = size + usize::from(self.kind != ChecksumKind::Xxh3);
-            let more = &bytes[std::mem::replace(&mut summed, end)..end];
+            let more = &bytes[summed..end];
+            summed = end;
             let sum = match self.kind {
                 ChecksumKind::None => 0,
                 ChecksumKind::Crc32c => {
@@ -125,20 +142,20 @@ impl BlockChecksum {
                     masked(crc)
                 }
                 ChecksumKind::Xxh32 => {
-                    hashes.0.update(more);
-                    hashes.0.digest()
+                    state32.update(more);
+                    state32.digest()
                 }
                 ChecksumKind::Xxh64 => {
-                    hashes.1.update(more);
-                    hashes.1.digest() as u32
+                    state64.update(more);
+                    state64.digest() as u32
                 }
                 ChecksumKind::Xxh3 => {
-                    hashes.2.update(more);
-                    with_last(hashes.2.digest(), bytes[size])
+                    state3.update(more);
+                    with_last(state3.digest(), bytes[size])
                 }
             };
-            bytes[size + 1..size + 5]
-                == sum.wrapping_add(self.context_modifier(offset)).to_le_bytes()
+            let expected = sum.wrapping_add(self.context_modifier(offset));
+            bytes[size + 1..size + 5] == expected.to_le_bytes()
         })
     }
 }

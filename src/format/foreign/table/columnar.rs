@@ -53,21 +53,23 @@ impl<'a> Columns<'a> {
     /// Reads the header after a preamble. Returns `None` unless the columns have these types.
     fn read(bytes: &'a [u8], preamble_size: usize, types: &[u8]) -> Option<Columns<'a>> {
         let mut reader = ByteReader::new(bytes.get(preamble_size..)?);
-        let (version, count) = (reader.u8()?, u16::from_le_bytes(reader.array()?));
+        let version = reader.u8()?;
+        let count = reader.u16()?;
         // A column of equal values takes no space, but distinct rows need a byte each.
         let row_count = usize::try_from(reader.u32()?).ok().filter(|it| *it <= bytes.len())?;
         if version != VERSION || usize::from(count) != types.len() {
             return None;
         }
-        let offset = |kind: &u8| {
-            reader.u8().filter(|found| found == kind)?;
-            usize::try_from(reader.u32()?).ok().filter(|offset| *offset <= bytes.len())
-        };
-        Some(Columns {
-            bytes,
-            row_count,
-            offsets: types.iter().map(offset).collect::<Option<_>>()?,
-        })
+
+        let mut offsets = Vec::with_capacity(types.len());
+        for &kind in types {
+            if reader.u8()? != kind {
+                return None;
+            }
+            let offset = usize::try_from(reader.u32()?).ok().filter(|it| *it <= bytes.len())?;
+            offsets.push(offset);
+        }
+        Some(Columns { bytes, row_count, offsets })
     }
 
     fn integers(&self, column: usize, count: usize) -> Option<Integers<'a>> {
@@ -107,7 +109,10 @@ impl<'a> Integers<'a> {
         }
         let mut reader = ByteReader::new(block.get(start..)?);
         let encoding = reader.u8()?;
-        let width = Some(usize::from(encoding & 0x7f)).filter(|it| [0, 1, 2, 4, 8].contains(it))?;
+        let width = usize::from(encoding & 0x7f);
+        if ![0, 1, 2, 4, 8].contains(&width) {
+            return None;
+        }
         let base = if encoding & 0x80 == 0 { 0 } else { reader.u64()? };
         let first = (start + reader.position()).next_multiple_of(width.max(1));
         let bytes = block.get(first..)?.get(..count.checked_mul(width)?)?;
@@ -189,13 +194,20 @@ struct RowBlock {
 impl RowBlock {
     fn add(&mut self, key: &[u8], value: &[&[u8]]) -> Option<()> {
         let value_size: usize = value.iter().map(|it| it.len()).sum();
-        self.size = Some(self.size + key.len() + value_size).filter(|it| *it <= SIZE_MAX)?;
+        let size = self.size + key.len() + value_size;
+        if size > SIZE_MAX {
+            return None;
+        }
+        self.size = size;
+
         let shared = key.iter().zip(&self.key).take_while(|(a, b)| a == b).count();
         for number in [shared, key.len() - shared, value_size] {
             put_varint(&mut self.bytes, number as u64);
         }
         self.bytes.extend_from_slice(&key[shared..]);
-        value.iter().for_each(|part| self.bytes.extend_from_slice(part));
+        for part in value {
+            self.bytes.extend_from_slice(part);
+        }
         key.clone_into(&mut self.key);
         Some(())
     }
@@ -217,25 +229,31 @@ pub(crate) fn data_rows(block: &[u8]) -> Option<Vec<u8>> {
         .or_else(|| {
             header(KeySchema::Cockroach, 5, &[SORTED_STRINGS, INTEGERS, INTEGERS, STRINGS])
         })?;
-    let (count, mut rows) = (columns.row_count, RowBlock::default());
+    let count = columns.row_count;
+    let mut rows = RowBlock::default();
     if count == 0 {
         return Some(rows.finish());
     }
-    let (mut prefixes, suffixes) =
-        (SortedStrings::read(&columns, 0)?, columns.strings(first - 1, count)?);
+
+    // `first` is the first column after those of the key.
+    let mut prefixes = SortedStrings::read(&columns, 0)?;
+    let suffixes = columns.strings(first - 1, count)?;
     let times = match schema {
         KeySchema::Default => None,
         KeySchema::Cockroach => Some((columns.integers(1, count)?, columns.integers(2, count)?)),
     };
-    let (trailers, values) = (columns.integers(first, count)?, columns.strings(first + 2, count)?);
-    let (external, mut key) = (columns.bits(first + 3)?, Vec::new());
+    let trailers = columns.integers(first, count)?;
+    let values = columns.strings(first + 2, count)?;
+    let external = columns.bits(first + 3)?;
+
+    let mut key = Vec::new();
     for row in 0..count {
         key.clear();
         prefixes.append(row, &mut key)?;
         match times {
             None => key.extend_from_slice(suffixes.get(row)?),
             Some((wall, logical)) => {
-                append_version(&mut key, (wall.get(row)?, logical.get(row)?), suffixes.get(row)?)?;
+                append_version(&mut key, wall.get(row)?, logical.get(row)?, suffixes.get(row)?)?;
             }
         }
         key.extend(trailers.get(row)?.to_le_bytes());
@@ -246,7 +264,7 @@ pub(crate) fn data_rows(block: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Appends the end of a key of CockroachDB: a zero, and the version with its size if there is one.
-fn append_version(key: &mut Vec<u8>, (wall, logical): (u64, u64), other: &[u8]) -> Option<()> {
+fn append_version(key: &mut Vec<u8>, wall: u64, logical: u64, other: &[u8]) -> Option<()> {
     key.push(0);
     let start = key.len();
     match (wall, logical) {
@@ -264,19 +282,27 @@ fn append_version(key: &mut Vec<u8>, (wall, logical): (u64, u64), other: &[u8]) 
 
 /// Converts the meta index or the properties.
 pub(crate) fn named_rows(block: &[u8]) -> Option<Vec<u8>> {
-    let (columns, mut rows) = (Columns::read(block, 0, &[STRINGS; 2])?, RowBlock::default());
+    let columns = Columns::read(block, 0, &[STRINGS; 2])?;
     let count = columns.row_count;
-    let (names, values) = (columns.strings(0, count)?, columns.strings(1, count)?);
-    (0..count).try_for_each(|row| rows.add(names.get(row)?, &[values.get(row)?]))?;
+    let names = columns.strings(0, count)?;
+    let values = columns.strings(1, count)?;
+
+    let mut rows = RowBlock::default();
+    for row in 0..count {
+        rows.add(names.get(row)?, &[values.get(row)?])?;
+    }
     Some(rows.finish())
 }
 
 /// Converts an index block. The keys of the result are user keys.
 pub(crate) fn index_rows(block: &[u8]) -> Option<Vec<u8>> {
     let columns = Columns::read(block, 0, &[STRINGS, INTEGERS, INTEGERS, STRINGS])?;
-    let (count, mut rows) = (columns.row_count, RowBlock::default());
+    let count = columns.row_count;
     let separators = columns.strings(0, count)?;
-    let (offsets, sizes) = (columns.integers(1, count)?, columns.integers(2, count)?);
+    let offsets = columns.integers(1, count)?;
+    let sizes = columns.integers(2, count)?;
+
+    let mut rows = RowBlock::default();
     for row in 0..count {
         let mut handle = Vec::new();
         put_varint(&mut handle, offsets.get(row)?);
@@ -291,10 +317,14 @@ pub(crate) fn range_deletion_rows(block: &[u8]) -> Option<Vec<u8>> {
     let columns = Columns::read(block, 4, &[STRINGS, INTEGERS, INTEGERS, STRINGS, STRINGS])?;
     let count =
         usize::try_from(ByteReader::new(block).u32()?).ok().filter(|it| *it <= block.len())?;
-    let (boundaries, first_rows) = (columns.strings(0, count)?, columns.integers(1, count)?);
-    let (trailers, mut rows) = (columns.integers(2, columns.row_count)?, RowBlock::default());
+    let boundaries = columns.strings(0, count)?;
+    let first_rows = columns.integers(1, count)?;
+    let trailers = columns.integers(2, columns.row_count)?;
+
+    let mut rows = RowBlock::default();
     for end in 1..count {
-        let (from, to) = (first_rows.index(end - 1)?, first_rows.index(end)?);
+        let from = first_rows.index(end - 1)?;
+        let to = first_rows.index(end)?;
         if from > to || to > columns.row_count {
             return None;
         }
@@ -324,14 +354,23 @@ pub(crate) fn blob_block(
     value_id: u64,
 ) -> Option<(Range<u64>, usize)> {
     let columns = Columns::read(index, 4, &[INTEGERS; 2])?;
-    let (mut block, mut row) = (usize::try_from(block_id).ok()?, value_id);
+    let mut block = usize::try_from(block_id).ok()?;
+    let mut row = value_id;
+
     // A rewritten file maps the blocks of the original file to its own.
     if let count @ 1.. = usize::try_from(ByteReader::new(index).u32()?).ok()? {
-        let mapping = columns.integers(0, count)?.get(block).filter(|_| block < count)?;
-        (block, row) = (mapping as u32 as usize, row.checked_add(mapping >> 32)?);
+        if block >= count {
+            return None;
+        }
+        let mapping = columns.integers(0, count)?.get(block)?;
+        block = mapping as u32 as usize;
+        row = row.checked_add(mapping >> 32)?;
     }
-    let offsets =
-        columns.integers(1, columns.row_count + 1).filter(|_| block < columns.row_count)?;
+
+    if block >= columns.row_count {
+        return None;
+    }
+    let offsets = columns.integers(1, columns.row_count + 1)?;
     Some((offsets.get(block)?..offsets.get(block + 1)?, usize::try_from(row).ok()?))
 }
 

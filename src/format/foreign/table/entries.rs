@@ -48,7 +48,7 @@ impl ForeignEntries {
     /// restart array.
     #[must_use]
     pub fn new(bytes: Vec<u8>) -> Option<ForeignEntries> {
-        let (restarts, values) = layout(&bytes)?;
+        let Layout { restarts, values } = layout(&bytes)?;
         Some(ForeignEntries {
             left: 0..values.unwrap_or(restarts.start),
             values_end: restarts.start,
@@ -73,7 +73,9 @@ impl ForeignEntries {
     pub fn may_be(bytes: &[u8]) -> bool {
         // The first restart point must be 0. Pebble uses its highest bit as a flag, so check only
         // the low three bytes.
-        layout(bytes).is_some_and(|(it, _)| it.start > 0 && bytes[it].starts_with(&[0; 3]))
+        layout(bytes).is_some_and(|Layout { restarts, .. }| {
+            restarts.start > 0 && bytes[restarts].starts_with(&[0; 3])
+        })
     }
 
     /// Returns the block's buffer for reuse.
@@ -104,6 +106,8 @@ impl ForeignEntries {
             Some([a, b, c]) if a | b | c < 0x80 => reader.array()?.map(usize::from),
             _ => [number(&mut reader)?, number(&mut reader)?, number(&mut reader)?],
         };
+
+        // A separate value follows the previous one, unless a restart point gives its offset.
         let mut value = self.value.end;
         if let Some(restarts) = &mut self.restarts
             && ByteReader::new(&self.bytes[restarts.clone()]).u32() == Some(self.left.start as u32)
@@ -116,6 +120,7 @@ impl ForeignEntries {
             value = self.left.start + reader.position();
             reader.take(size)?;
         }
+
         self.value = value..value.checked_add(size).filter(|end| *end <= self.values_end)?;
         self.left.start += reader.position();
         Some((&self.key, self.value()))
@@ -132,8 +137,10 @@ impl ForeignEntries {
             let mut reader = ByteReader::new(value);
             return Some((key, ForeignHandle::read(&mut reader)?, &value[reader.position()..]));
         }
+
         let reader = &mut ByteReader::new(&self.bytes[self.left.clone()]);
-        let (shared, rest) = (number(reader)?, number(reader)?);
+        let shared = number(reader)?;
+        let rest = number(reader)?;
         next_key(&mut self.key, shared, reader.take(rest)?)?;
         self.handle = if shared == 0 {
             ForeignHandle::read(reader)?
@@ -171,22 +178,34 @@ impl ForeignEntries {
     }
 }
 
-/// Returns the byte range of a block's restart array, and the offset of its values if they are
-/// stored separately.
-fn layout(bytes: &[u8]) -> Option<(Range<usize>, Option<usize>)> {
+/// The regions of a block that follow its entries.
+struct Layout {
+    /// The byte range of the restart array.
+    restarts: Range<usize>,
+    /// The offset of the values, if they are stored separately.
+    values: Option<usize>,
+}
+
+fn layout(bytes: &[u8]) -> Option<Layout> {
     let (mut rest, last) = bytes.split_last_chunk()?;
-    let last = Some(u32::from_le_bytes(*last)).filter(|it| it & RESERVED == 0)?;
+    let last = u32::from_le_bytes(*last);
+    if last & RESERVED != 0 {
+        return None;
+    }
+
     let mut values = None;
     if last & VALUES_APART != 0 {
         let (before, offset) = rest.split_last_chunk()?;
-        (rest, values) = (before, Some(u32::from_le_bytes(*offset) as usize));
+        rest = before;
+        values = Some(u32::from_le_bytes(*offset) as usize);
     }
     if last & HAS_HASH != 0 {
         let (before, buckets) = rest.split_last_chunk()?;
         rest = &before[..before.len().checked_sub(u16::from_le_bytes(*buckets).into())?];
     }
+
     let start = rest.len().checked_sub((last % VALUES_APART) as usize * 4)?;
-    values.is_none_or(|it| it <= start).then_some((start..rest.len(), values))
+    values.is_none_or(|it| it <= start).then_some(Layout { restarts: start..rest.len(), values })
 }
 
 #[inline]
@@ -196,7 +215,10 @@ fn number(reader: &mut ByteReader<'_>) -> Option<usize> {
 
 #[inline]
 fn next_key(key: &mut Vec<u8>, shared: usize, rest: &[u8]) -> Option<()> {
-    key.truncate(Some(shared).filter(|it| *it <= key.len())?);
+    if shared > key.len() {
+        return None;
+    }
+    key.truncate(shared);
     key.extend_from_slice(rest);
     Some(())
 }

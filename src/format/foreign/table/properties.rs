@@ -45,10 +45,15 @@ impl ForeignProperties {
     pub fn decode(block: Vec<u8>) -> Option<ForeignProperties> {
         let block =
             if columnar::is_columnar(&block) { columnar::named_rows(&block)? } else { block };
-        let (mut entries, mut all, mut size) = (ForeignEntries::new(block)?, BTreeMap::new(), 0);
+        let mut entries = ForeignEntries::new(block)?;
+        let mut all = BTreeMap::new();
+        let mut size = 0;
         while !entries.is_done() {
             let (name, value) = entries.advance()?;
-            size = Some(size + name.len() + 100).filter(|it| *it <= NAME_BYTES_MAX)?;
+            size += name.len() + 100;
+            if size > NAME_BYTES_MAX {
+                return None;
+            }
             all.insert(name.escape_ascii().to_string(), value.to_vec());
         }
         Some(ForeignProperties(all))
@@ -59,8 +64,12 @@ impl ForeignProperties {
     #[must_use]
     pub fn global_seqno_range(block: Vec<u8>) -> Option<Range<usize>> {
         let mut entries = ForeignEntries::new(block)?;
-        while entries.advance()?.0 != GLOBAL_SEQNO.as_bytes() {}
-        Some(entries.value_place()).filter(|it| it.len() == 8)
+        loop {
+            let (name, value) = entries.advance()?;
+            if name == GLOBAL_SEQNO.as_bytes() {
+                return (value.len() == 8).then(|| entries.value_place());
+            }
+        }
     }
 
     /// A property, if it is known to be a number.
@@ -70,9 +79,10 @@ impl ForeignProperties {
         if FIXED.contains(&name) {
             return reader.clone().u64().or_else(|| reader.u32().map(u64::from));
         }
-        let is_counted = (name.starts_with("rocksdb.") || name.starts_with("pebble."))
+        let is_varint = (name.starts_with("rocksdb.") || name.starts_with("pebble."))
             && VARINT_NAME_PARTS.iter().any(|part| name.contains(part));
-        reader.varint().filter(|_| is_counted && reader.is_empty())
+        let number = reader.varint()?;
+        (is_varint && reader.is_empty()).then_some(number)
     }
 
     /// Returns a string property, or `None` if it is missing, empty or `nullptr`.

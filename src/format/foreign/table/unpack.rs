@@ -96,28 +96,32 @@ impl Unpacker {
         let compression = ForeignCompression::of(sealed, format.dialect)?;
         let (size, packed) =
             sized(format, compression, &sealed[..sealed.len() - 5]).ok_or(Malformed)?;
-        let unpacked = match compression {
-            ForeignCompression::None => {
-                packed.clone_into(content);
-                Some(())
-            }
+
+        match compression {
+            ForeignCompression::None => packed.clone_into(content),
             // A MinLZ block that does not start with a zero is in Snappy's format.
             ForeignCompression::Snappy
                 if sealed[packed.len()] == MINLZ && packed.starts_with(&[0]) =>
             {
-                minlz::minlz::decompress(packed).ok().map(|it| *content = it)
+                *content = minlz::minlz::decompress(packed).map_err(|_| Malformed)?;
             }
-            ForeignCompression::Snappy => snappy(packed, content),
+            ForeignCompression::Snappy => snappy(packed, content).ok_or(Malformed)?,
             ForeignCompression::Zlib => {
                 let unpacked = inflate::decompress_to_vec_zlib_with_limit(packed, SIZE_MAX);
-                unpacked.ok().map(|it| *content = it)
+                *content = unpacked.map_err(|_| Malformed)?;
             }
-            ForeignCompression::Deflate => self.deflate(packed).map(|it| *content = it),
-            ForeignCompression::Lz4 => size.and_then(|size| self.lz4(packed, size, content)),
-            ForeignCompression::Zstd => self.zstd(packed, content),
-        };
-        let is_whole = unpacked.is_some() && size.is_none_or(|it| it == content.len());
-        if is_whole { Ok(compression) } else { Err(Malformed) }
+            ForeignCompression::Deflate => *content = self.deflate(packed).ok_or(Malformed)?,
+            ForeignCompression::Lz4 => {
+                let size = size.ok_or(Malformed)?;
+                self.lz4(packed, size, content).ok_or(Malformed)?;
+            }
+            ForeignCompression::Zstd => self.zstd(packed, content).ok_or(Malformed)?,
+        }
+
+        if size.is_some_and(|size| size != content.len()) {
+            return Err(Malformed);
+        }
+        Ok(compression)
     }
 
     fn deflate(&self, packed: &[u8]) -> Option<Vec<u8>> {
@@ -134,7 +138,10 @@ impl Unpacker {
 
     fn lz4(&self, packed: &[u8], size: usize, content: &mut Vec<u8>) -> Option<()> {
         // One compressed byte expands to at most 255 bytes.
-        content.resize(Some(size).filter(|it| *it <= packed.len().saturating_mul(255))?, 0);
+        if size > packed.len().saturating_mul(255) {
+            return None;
+        }
+        content.resize(size, 0);
         let written = match &self.dictionary[..] {
             [] => lz4_flex::block::decompress_into(packed, content),
             past => lz4_flex::block::decompress_into_with_dict(packed, content, past),
@@ -156,8 +163,12 @@ impl Unpacker {
             self.dictionary_id = Some(dictionary.id);
             decoder.add_dict(dictionary).ok()?;
         }
+
         decoder.init(&mut packed).ok()?;
-        self.dictionary_id.map_or(Ok(()), |id| decoder.force_dict(id)).ok()?;
+        if let Some(id) = self.dictionary_id {
+            decoder.force_dict(id).ok()?;
+        }
+
         content.clear();
         while !decoder.is_finished() && content.len() <= SIZE_MAX {
             decoder.decode_blocks(&mut packed, BlockDecodingStrategy::UptoBlocks(1)).ok()?;
@@ -193,6 +204,7 @@ fn sized(
 pub(crate) fn snappy(packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
     // Three compressed bytes expand to at most 64 bytes.
     let size_max = packed.len().saturating_mul(22).min(SIZE_MAX);
-    content.resize(snap::raw::decompress_len(packed).ok().filter(|size| *size <= size_max)?, 0);
+    let size = snap::raw::decompress_len(packed).ok().filter(|size| *size <= size_max)?;
+    content.resize(size, 0);
     snap::raw::Decoder::new().decompress(packed, content).ok().map(drop)
 }

@@ -67,6 +67,7 @@ fn an_edit_that_contradicts_the_tree_is_refused() {
         tables_removed: vec![(Level(level), FileNumber(number))],
         ..Edit::default()
     };
+
     for (edit, reason) in [
         (removing(0, 2), "SSTable 000002 is not in L0"),
         (removing(7, 2), "there is no level L7"),
@@ -149,6 +150,7 @@ fn the_time_for_an_edit_does_not_grow_with_the_tree() {
         };
         (0..7).map(run).min().unwrap_or_default()
     };
+
     // Generates `count` SSTables in a scattered key order, neither ascending nor descending.
     let scattered = |count: u64| {
         (0..count).map(move |n| (n * 7919) % count).map(|n| (6, table(n + 1, 10 * n, 10 * n + 9)))
@@ -167,9 +169,11 @@ fn the_time_for_an_edit_does_not_grow_with_the_tree() {
             }
         })
     };
+
     for (what, time) in [("at once", &at_once as &dyn Fn(u64) -> u64), ("one by one", &one_by_one)]
     {
-        let (few, many) = (time(1_000), time(16_000));
+        let few = time(1_000);
+        let many = time(16_000);
         println!("{what}: {few} ns for 1,000 tables, {many} ns for 16,000");
         assert!(many < few * 80, "{what}: {few} ns for 1,000 tables, {many} ns for 16,000");
     }

@@ -13,7 +13,7 @@ fn block(preamble: &[u8], row_count: u32, columns: &[(u8, Vec<u8>)]) -> Vec<u8> 
         bytes.extend((offset as u32).to_le_bytes());
         offset += column.len();
     }
-    bytes.extend(columns.iter().flat_map(|it| &it.1).chain(&[0]));
+    bytes.extend(columns.iter().flat_map(|(_, column)| column).chain(&[0]));
     bytes
 }
 

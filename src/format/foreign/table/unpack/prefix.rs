@@ -47,17 +47,6 @@ pub(crate) fn decompress(
     size_max: usize,
 ) -> Vec<u8> {
     let mut output = Output { bytes: Vec::new(), size_max };
-    let inflated = |result: Result<Vec<u8>, inflate::DecompressError>| {
-        result.unwrap_or_else(|mut error| {
-            if error.status == inflate::TINFLStatus::HasMoreOutput {
-                return error.output;
-            }
-            // The library pads its output with zeros.
-            let size = error.output.iter().rposition(|it| *it != 0).map_or(0, |last| last + 1);
-            error.output.truncate(size);
-            error.output
-        })
-    };
     match compression {
         ForeignCompression::Zlib => {
             return inflated(inflate::decompress_to_vec_zlib_with_limit(packed, size_max));
@@ -71,6 +60,20 @@ pub(crate) fn decompress(
         ForeignCompression::Zstd => zstd(packed, &mut output),
     };
     output.bytes
+}
+
+/// Returns the bytes that were inflated, even if an error followed them.
+fn inflated(result: Result<Vec<u8>, inflate::DecompressError>) -> Vec<u8> {
+    let mut error = match result {
+        Ok(bytes) => return bytes,
+        Err(error) => error,
+    };
+    if error.status != inflate::TINFLStatus::HasMoreOutput {
+        // The library pads its output with zeros.
+        let size = error.output.iter().rposition(|it| *it != 0).map_or(0, |last| last + 1);
+        error.output.truncate(size);
+    }
+    error.output
 }
 
 /// Decompressed bytes. Each method returns `None` if decompression cannot continue.
@@ -92,7 +95,10 @@ impl Output {
 
     /// Repeats `size` bytes from `distance` bytes before the end. The two ranges may overlap.
     fn repeat(&mut self, distance: usize, size: usize) -> Option<()> {
-        let start = self.bytes.len().checked_sub(distance).filter(|_| distance > 0)?;
+        if distance == 0 {
+            return None;
+        }
+        let start = self.bytes.len().checked_sub(distance)?;
         let end = self.bytes.len() + size.min(self.room());
         while self.bytes.len() < end {
             let size = (end - self.bytes.len()).min(self.bytes.len() - start);
@@ -129,10 +135,12 @@ fn little_endian(bytes: &[u8]) -> usize {
 fn lz4(packed: &[u8], output: &mut Output) -> Option<()> {
     let reader = &mut ByteReader::new(packed);
     let length = |reader: &mut ByteReader<'_>, nibble: u8| {
-        let (mut length, mut has_more) = (usize::from(nibble), nibble == 15);
+        let mut length = usize::from(nibble);
+        let mut has_more = nibble == 15;
         while has_more {
             let byte = reader.u8()?;
-            (length, has_more) = (length.checked_add(byte.into())?, byte == 255);
+            length = length.checked_add(byte.into())?;
+            has_more = byte == 255;
         }
         Some(length)
     };
@@ -141,7 +149,10 @@ fn lz4(packed: &[u8], output: &mut Output) -> Option<()> {
         let size = length(reader, token >> 4)?;
         output.literal(&packed[reader.position()..], size)?;
         reader.take(size)?;
-        output.repeat(reader.u16()?.into(), length(reader, token & 15)?.checked_add(4)?)?;
+
+        let distance = usize::from(reader.u16()?);
+        let size = length(reader, token & 15)?.checked_add(4)?;
+        output.repeat(distance, size)?;
     }
 }
 
