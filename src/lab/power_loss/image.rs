@@ -49,6 +49,11 @@ impl CrashState {
         CrashState { cut, lost, tears }
     }
 
+    /// The number of calls before the first lost one.
+    fn intact_count(&self) -> usize {
+        self.lost.first().copied().unwrap_or(self.cut)
+    }
+
     fn tear(&self, call: usize) -> Option<&Tear> {
         self.tears.iter().find(|tear| tear.call == call)
     }
@@ -121,6 +126,7 @@ impl Image {
             Effect::Sync { .. } | Effect::Writeback { .. } | Effect::NoSpace | Effect::Print(_) => {
             }
         }
+
         if let Some(node) = call.effect.sync_target() {
             self.touch(node, call);
         }
@@ -137,10 +143,9 @@ impl Image {
     fn apply_part(&mut self, node: NodeId, call: &Call, part: Range<u64>) {
         self.change_file(node, |file| match &call.effect {
             Effect::Write { offset, bytes, .. } => {
-                file.write_at(
-                    &bytes[(part.start - offset) as usize..(part.end - offset) as usize],
-                    part.start,
-                );
+                let start = (part.start - offset) as usize;
+                let end = (part.end - offset) as usize;
+                file.write_at(&bytes[start..end], part.start);
             }
             _ => file.write_at(&vec![0; (part.end - part.start) as usize], part.start),
         });
@@ -148,9 +153,12 @@ impl Image {
 
     /// Lists the nodes that can be reached from the root.
     fn disk_state(&self) -> DiskState {
-        let (mut entries, mut hash) = (Vec::new(), Xxh3::new());
+        let mut entries = Vec::new();
+        let mut hash = Xxh3::new();
+        let mut unlisted = vec![(PathBuf::new(), ROOT)];
         // A directory has only one name at a time, but guard against a cycle anyway.
-        let (mut unlisted, mut seen) = (vec![(PathBuf::new(), ROOT)], BTreeSet::from([ROOT]));
+        let mut seen = BTreeSet::from([ROOT]);
+
         while let Some((parent, directory)) = unlisted.pop() {
             let NodeKind::Directory(names) = &self.0[directory].kind else { continue };
             for (name, &node) in names {
@@ -159,7 +167,9 @@ impl Image {
                     NodeKind::File(content) => EntryKind::File(content.clone()),
                     NodeKind::Symlink(target) => EntryKind::Symlink(target.clone()),
                     NodeKind::Directory(_) => {
-                        unlisted.extend(seen.insert(node).then(|| (path.clone(), node)));
+                        if seen.insert(node) {
+                            unlisted.push((path.clone(), node));
+                        }
                         EntryKind::Directory
                     }
                 };
@@ -174,6 +184,7 @@ impl Image {
                 entries.push(entry);
             }
         }
+
         let root = self.0[ROOT].attributes;
         Attributes { modified_ns: 0, ..root }.hash(&mut hash);
         DiskState { entries, root, hash: hash.digest128() }
@@ -187,10 +198,12 @@ impl DiskEntry {
             hash.update(&[0]);
         };
         add_path(hash, &self.path);
+
         // A file that was created and removed again does not make a new state.
         let is_directory = matches!(self.kind, EntryKind::Directory);
         let modified_ns = if is_directory { 0 } else { self.attributes.modified_ns };
         Attributes { modified_ns, ..self.attributes }.hash(hash);
+
         match &self.kind {
             EntryKind::File(content) => {
                 hash.update(b"f");
@@ -218,7 +231,9 @@ impl Record {
     /// Replays all calls. The result must equal the real directory, or the record is incomplete.
     pub(crate) fn final_state(&self) -> DiskState {
         let mut image = Image::starting(self);
-        self.calls.iter().for_each(|call| image.apply(call));
+        for call in &self.calls {
+            image.apply(call);
+        }
         image.disk_state()
     }
 }
@@ -237,16 +252,19 @@ impl<'r> ImageBuilder<'r> {
         let mut image = Image::starting(record);
         let mut snapshots = vec![image.clone()];
         for calls in record.calls.chunks_exact(interval) {
-            calls.iter().for_each(|call| image.apply(call));
+            for call in calls {
+                image.apply(call);
+            }
             snapshots.push(image.clone());
         }
         ImageBuilder { record, snapshots, interval }
     }
 
     pub(super) fn build(&self, state: &CrashState, rules: &Rules) -> DiskState {
-        let snapshot = state.lost.first().copied().unwrap_or(state.cut) / self.interval;
+        let snapshot = state.intact_count() / self.interval;
         let mut image = self.snapshots[snapshot].clone();
         let mut carried = self.carried_parts(state, rules);
+
         // The sizes on the disk. Until the end, a file of `image` may also hold bytes beyond its size.
         let mut sizes = BTreeMap::new();
         for index in snapshot * self.interval..state.cut {
@@ -254,12 +272,12 @@ impl<'r> ImageBuilder<'r> {
             let is_kept = state.lost.binary_search(&index).is_err();
             if let Effect::Write { node, .. } | Effect::Resize { node, .. } = call.effect {
                 let size = sizes.entry(node).or_insert_with(|| image.0[node].size());
-                match call.effect {
-                    Effect::Resize { size: new_size, .. } if is_kept => *size = new_size,
-                    _ if is_kept && rules.sets_size(index, state.cut) => {
-                        *size = rules.written[index].end.max(*size)
+                if is_kept {
+                    if let Effect::Resize { size: new_size, .. } = call.effect {
+                        *size = new_size;
+                    } else if rules.sets_size(index, state.cut) {
+                        *size = rules.written[index].end.max(*size);
                     }
-                    _ => {}
                 }
                 if let Some(tear) = state.tear(index) {
                     *size = tear.size.unwrap_or(0).max(*size);
@@ -273,6 +291,7 @@ impl<'r> ImageBuilder<'r> {
                 image.apply(call);
             }
         }
+
         for (node, size) in sizes {
             image.change_file(node, |file| file.set_size(size));
         }
@@ -285,27 +304,29 @@ impl<'r> ImageBuilder<'r> {
         let block_size = rules.model.block_size();
         let blocks = |range: &Range<u64>| range.start / block_size..range.end.div_ceil(block_size);
         let target = |index: &usize| self.record.calls[*index].effect.sync_target();
-        let mut written: BTreeMap<NodeId, BTreeSet<u64>> =
+
+        // The blocks that later calls have written, for each node that has a lost call.
+        let mut written_blocks: BTreeMap<NodeId, BTreeSet<u64>> =
             state.lost.iter().filter_map(target).map(|node| (node, BTreeSet::new())).collect();
         let mut carried = Vec::new();
-        for index in (state.lost.first().copied().unwrap_or(state.cut)..state.cut).rev() {
+        for index in (state.intact_count()..state.cut).rev() {
+            let Some(node) = target(&index) else { continue };
+            let Some(written) = written_blocks.get_mut(&node) else { continue };
             let range = &rules.written[index];
-            let Some(written) = target(&index).and_then(|node| written.get_mut(&node)) else {
-                continue;
-            };
-            if state.lost.binary_search(&index).is_err() {
+
+            let is_kept = state.lost.binary_search(&index).is_err();
+            if is_kept {
                 if matches!(self.record.calls[index].effect, Effect::Write { .. }) {
                     written.extend(blocks(range));
                 }
             } else if !range.is_empty() {
-                written
-                    .extend(state.tear(index).iter().flat_map(|tear| &tear.kept).flat_map(blocks));
+                if let Some(tear) = state.tear(index) {
+                    written.extend(tear.kept.iter().flat_map(blocks));
+                }
                 let within = |block: u64| (block * block_size).clamp(range.start, range.end);
-                carried.extend(
-                    written
-                        .range(blocks(range))
-                        .map(|block| (index, within(*block)..within(block + 1))),
-                );
+                for &block in written.range(blocks(range)) {
+                    carried.push((index, within(block)..within(block + 1)));
+                }
             }
         }
         carried

@@ -110,9 +110,8 @@ struct NodeProgress {
     /// The changes that a sync of this node would make durable.
     unsynced: Vec<usize>,
     size: u64,
-    /// The truncations that no later truncation has undercut, each as its size and its call. Both
-    /// numbers ascend.
-    truncations: Vec<(u64, usize)>,
+    /// The truncations that no later truncation has undercut. Their sizes and their calls ascend.
+    truncations: Vec<Truncation>,
     created_by: Option<usize>,
     /// The last [`Effect::Resize`] of the file.
     resized_by: Option<usize>,
@@ -120,6 +119,13 @@ struct NodeProgress {
     attributes_set_by: Option<usize>,
     /// The last call that gave the node a name.
     named_by: Option<usize>,
+}
+
+/// A call that made a file shorter.
+struct Truncation {
+    call: usize,
+    /// The new size of the file.
+    size: u64,
 }
 
 impl NodeProgress {
@@ -131,16 +137,17 @@ impl NodeProgress {
         if size >= old_size {
             return 0..0;
         }
-        self.truncations.retain(|(earlier, _)| *earlier < size);
-        self.truncations.push((size, index));
+
+        self.truncations.retain(|earlier| earlier.size < size);
+        self.truncations.push(Truncation { call: index, size });
         size..size.next_multiple_of(PAGE_SIZE).min(old_size)
     }
 
     /// Returns the last truncation that freed a block before the offset `end`.
     fn freed_by(&self, end: u64) -> Option<usize> {
         let count =
-            self.truncations.partition_point(|(size, _)| size.next_multiple_of(PAGE_SIZE) < end);
-        self.truncations[..count].last().map(|(_, index)| *index)
+            self.truncations.partition_point(|it| it.size.next_multiple_of(PAGE_SIZE) < end);
+        self.truncations[..count].last().map(|truncation| truncation.call)
     }
 }
 
@@ -192,12 +199,17 @@ impl<'r> RulesBuilder<'r> {
                 self.add_to_journal(index);
             }
             Effect::Names(changes) => {
-                changes.iter().for_each(|change| self.change_name(index, change));
+                for change in changes {
+                    self.change_name(index, change);
+                }
                 self.add_to_journal(index);
             }
             Effect::SetAttributes { node, .. } => {
                 let progress = &mut self.nodes[*node];
-                self.rules.needs[index].extend(progress.attributes_set_by.replace(index));
+                if let Some(previous) = progress.attributes_set_by {
+                    self.rules.needs[index].push(previous);
+                }
+                progress.attributes_set_by = Some(index);
                 progress.unsynced.push(index);
                 self.add_to_journal(index);
             }
@@ -227,19 +239,21 @@ impl<'r> RulesBuilder<'r> {
         if is_ext4 {
             // The new size of an append goes through the journal. An overwrite bypasses the journal,
             // but it cannot appear in blocks that a truncation has freed.
-            needs.extend(if is_append {
-                self.journal.last().copied()
-            } else {
-                file.freed_by(range.end)
-            });
+            let needed =
+                if is_append { self.journal.last().copied() } else { file.freed_by(range.end) };
+            needs.extend(needed);
         }
+
         file.size = file.size.max(range.end);
         self.rules.is_append[index] = is_append;
         self.rules.written[index] = range;
+
         if is_durable {
             // A synchronous write also flushes the metadata that is needed to read it back.
             needs.extend(file.resized_by);
-            needs.extend(file.created_by.filter(|_| is_ext4));
+            if is_ext4 {
+                needs.extend(file.created_by);
+            }
             self.make_durable(vec![index], index + 1);
         } else {
             file.unsynced.push(index);
@@ -248,8 +262,13 @@ impl<'r> RulesBuilder<'r> {
 
     fn change_name(&mut self, index: usize, change: &'r NameChange) {
         let previous = self.names.insert((change.directory, change.name.as_os_str()), index);
-        self.rules.needs[index].extend(previous.filter(|previous| *previous != index));
+        if let Some(previous) = previous
+            && previous != index
+        {
+            self.rules.needs[index].push(previous);
+        }
         self.nodes[change.directory].unsynced.push(index);
+
         let Some(node) = change.node else { return };
         self.nodes[node].named_by = Some(index);
         if self.record.calls[index].to.is_none() {
@@ -281,6 +300,8 @@ impl<'r> RulesBuilder<'r> {
                 return self.make_durable(changes, cut);
             }
         };
+
+        // Take the node's own changes that the sync covers.
         let is_fsync = matches!(scope, SyncScope::Node(_));
         let mut unsynced = std::mem::take(&mut self.nodes[node].unsynced);
         let is_covered = |index: &mut usize| match (scope, &self.record.calls[*index].effect) {
@@ -293,6 +314,7 @@ impl<'r> RulesBuilder<'r> {
         };
         let mut changes: Vec<usize> = unsynced.extract_if(.., is_covered).collect();
         self.nodes[node].unsynced = unsynced;
+
         // Each journal entry needs the one before it, so one entry stands for all earlier entries.
         if matches!(self.record.nodes[node].kind, NodeKind::Directory(_)) {
             let count = self.journal.partition_point(|index| *index < began);
@@ -301,8 +323,17 @@ impl<'r> RulesBuilder<'r> {
             // ext4 commits the transaction that last changed the inode. The periodic commit may have
             // ended that transaction, so later entries are not certain to be included.
             let NodeProgress { created_by, named_by, .. } = self.nodes[node];
-            let entries = created_by.into_iter().chain(named_by.filter(|_| is_fsync));
-            changes.extend(entries.filter(|index| *index < began));
+            if let Some(created_by) = created_by
+                && created_by < began
+            {
+                changes.push(created_by);
+            }
+            if is_fsync
+                && let Some(named_by) = named_by
+                && named_by < began
+            {
+                changes.push(named_by);
+            }
         }
         self.make_durable(changes, cut);
     }

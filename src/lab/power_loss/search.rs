@@ -171,10 +171,12 @@ impl<'s, C: Checker> Search<'s, C> {
         if let Some(complaint) = self.complaint(&CrashState::intact(end))? {
             return Err(Stop::NoVerdict(NoVerdict::RejectsLastState(complaint)));
         }
+
         if self.printed_sizes[end] > 0 {
             let all_lost = CrashState { cut: end, lost: (0..end).collect(), tears: Vec::new() };
             self.report.is_check_blind = !self.fails(&all_lost)?;
         }
+
         self.is_preparing = false;
         self.report.unchecked_ext4 = self.search_model(DiskModel::Ext4)?;
         self.report.unchecked_posix = self.search_model(DiskModel::Posix)?;
@@ -211,10 +213,12 @@ impl<'s, C: Checker> Search<'s, C> {
         if self.is_explained(candidate) {
             return Ok(());
         }
+
         let state = candidate.state(self.record, &self.rules);
         if !self.fails(&state)? {
             return Ok(());
         }
+
         let explained = self.explain(&state);
         if let Err(Stop::OutOfTime) = explained {
             let kind =
@@ -226,18 +230,21 @@ impl<'s, C: Checker> Search<'s, C> {
 
     /// Whether a cause that was already reported would make this state fail.
     fn is_explained(&self, candidate: &Candidate) -> bool {
+        if self.gaps.iter().any(|gap| gap.contains(&candidate.cut)) {
+            return true;
+        }
+
         let is_unordered = |call: usize| {
             self.unordered.contains(&self.record.calls[call].effect.sync_target())
                 && self.record.group(call).len() > 1
         };
-        self.gaps.iter().any(|gap| gap.contains(&candidate.cut))
-            || match &candidate.loss {
-                Loss::Torn(tear) => {
-                    self.torn.contains(&self.signatures[tear.call]) || is_unordered(tear.call)
-                }
-                Loss::Change(call) => is_unordered(*call),
-                Loss::Everything | Loss::Nothing | Loss::Node(_) => false,
+        match &candidate.loss {
+            Loss::Torn(tear) => {
+                self.torn.contains(&self.signatures[tear.call]) || is_unordered(tear.call)
             }
+            Loss::Change(call) => is_unordered(*call),
+            Loss::Everything | Loss::Nothing | Loss::Node(_) => false,
+        }
     }
 
     /// Finds and reports the cause of a failing state.
@@ -245,6 +252,7 @@ impl<'s, C: Checker> Search<'s, C> {
         if self.fails(&CrashState::intact(state.cut))? {
             return self.explain_gap(state.cut);
         }
+
         let record = self.record;
         let losing = |from: usize, cut: usize| state.narrowed(from, record.whole_cut(cut));
         // Find the last change that must be lost for the state to fail.
@@ -253,16 +261,20 @@ impl<'s, C: Checker> Search<'s, C> {
         if self.fails(&losing(from, lost + 1))? {
             return self.explain_last_call(&losing(from, lost + 1));
         }
+
         // Find the first call after which that loss does harm.
-        let cut = record.whole_cut(self.bisect(state.cut, lost + 1, |cut| losing(from, cut))?);
+        let harmful_cut = self.bisect(state.cut, lost + 1, |cut| losing(from, cut))?;
+        let cut = record.whole_cut(harmful_cut);
         if self.fails(&CrashState::intact(cut))? {
             return self.explain_gap(cut);
         }
+
         // At this earlier cut, a later loss may be the real cause.
         let fewer = losing(from + 1, cut);
         if self.fails(&fewer)? {
             return self.explain(&fewer);
         }
+
         let harm = record.group(cut - 1).start;
         let places = self.advise(lost, harm);
         self.add_cause(CauseKind::MissingSync { lost, harm }, places, &losing(from, cut))
@@ -279,17 +291,21 @@ impl<'s, C: Checker> Search<'s, C> {
                 return self.explain_gap(cut);
             }
         }
+
         let kept: Vec<usize> = group.filter(|index| !state.lost.contains(index)).collect();
         let without = |count: usize| {
-            let lost = state.lost.iter().chain(&kept[..count]).copied();
-            CrashState { lost: Vec::from_iter(BTreeSet::from_iter(lost)), ..state.clone() }
+            let lost: BTreeSet<usize> = state.lost.iter().chain(&kept[..count]).copied().collect();
+            CrashState { lost: lost.into_iter().collect(), ..state.clone() }
         };
         if self.fails(&without(kept.len()))? {
             self.torn.insert(self.signatures[lost]);
             let kind = CauseKind::TornWrite { call: lost, is_append: self.rules.is_append[lost] };
             return self.add_cause(kind, self.count_like(lost), state);
         }
-        let kept = kept[self.bisect(0, kept.len(), without)?];
+
+        // The state passes if the whole group is lost. Find a kept store that makes it fail.
+        let position = self.bisect(0, kept.len(), without)?;
+        let kept = kept[position];
         self.unordered.insert(self.record.calls[lost].effect.sync_target());
         self.add_cause(CauseKind::UnorderedStores { lost, kept }, 1, state)
     }
@@ -299,9 +315,13 @@ impl<'s, C: Checker> Search<'s, C> {
         if self.gaps.iter().any(|gap| gap.contains(&cut)) {
             return Ok(());
         }
-        let (first, last) = (self.gap_edge(cut, 0)?, self.gap_edge(cut, self.record.calls.len())?);
+
+        let first = self.gap_edge(cut, 0)?;
+        let last = self.gap_edge(cut, self.record.calls.len())?;
         self.gaps.push(first..last + 1);
-        let (after, signatures) = (first - 1, &self.signatures);
+
+        let after = first - 1;
+        let signatures = &self.signatures;
         let is_like = |cause: &Cause| match cause.kind {
             CauseKind::Gap { after: known, .. } => signatures[known] == signatures[after],
             _ => false,
@@ -310,11 +330,8 @@ impl<'s, C: Checker> Search<'s, C> {
             return Ok(());
         }
         let kind = CauseKind::Gap { after, before: last };
-        self.add_cause(
-            kind,
-            self.count_like(after),
-            &CrashState::intact(self.record.whole_cut(first)),
-        )
+        let state = CrashState::intact(self.record.whole_cut(first));
+        self.add_cause(kind, self.count_like(after), &state)
     }
 
     /// Goes from the failing cut `from` towards the passing cut `limit`, and returns the last failing
@@ -325,7 +342,8 @@ impl<'s, C: Checker> Search<'s, C> {
     fn gap_edge(&mut self, mut from: usize, limit: usize) -> Step<usize, C> {
         let record = self.record;
         let intact = |cut: usize| CrashState::intact(record.whole_cut(cut));
-        let (mut next, mut counts) = (from, HashMap::<_, usize>::new());
+        let mut next = from;
+        let mut counts = HashMap::<_, usize>::new();
         loop {
             next = if limit < from { next - 1 } else { next + 1 };
             if next != limit {
@@ -352,7 +370,11 @@ impl<'s, C: Checker> Search<'s, C> {
     ) -> Step<usize, C> {
         while failing.abs_diff(passing) > 1 {
             let middle = failing.midpoint(passing);
-            *(if self.fails(&state(middle))? { &mut failing } else { &mut passing }) = middle;
+            if self.fails(&state(middle))? {
+                failing = middle;
+            } else {
+                passing = middle;
+            }
         }
         Ok(failing)
     }
@@ -360,12 +382,15 @@ impl<'s, C: Checker> Search<'s, C> {
     /// Adds a sync between each call like `lost` and the next call like `harm`, wherever one is
     /// missing. Returns the number of added syncs.
     fn advise(&mut self, lost: usize, harm: usize) -> usize {
-        let (before, mut next_harm) = (self.advised.len(), None::<usize>);
+        let before = self.advised.len();
+        let mut next_harm: Option<usize> = None;
         for (index, call) in self.record.calls.iter().enumerate().rev() {
             if self.signatures[index] == self.signatures[lost]
-                && let Some(next) = next_harm.filter(|next| self.rules.is_pending(index, next + 1))
+                && let Some(next) = next_harm
+                && self.rules.is_pending(index, next + 1)
+                && let Some(node) = call.effect.sync_target()
             {
-                self.advised.extend(call.effect.sync_target().map(|node| (next, node)));
+                self.advised.insert((next, node));
             }
             if self.signatures[index] == self.signatures[harm] && !call.joins_previous {
                 next_harm = Some(index);
@@ -387,6 +412,7 @@ impl<'s, C: Checker> Search<'s, C> {
         {
             return Err(Stop::NoVerdict(NoVerdict::Unstable(complaint)));
         }
+
         // A gap does not depend on the model, although the search may meet it only in the second.
         let model =
             if matches!(kind, CauseKind::Gap { .. }) { DiskModel::Ext4 } else { self.rules.model };
@@ -408,6 +434,7 @@ impl<'s, C: Checker> Search<'s, C> {
         if !self.is_preparing && self.checker.is_late() {
             return Err(Stop::OutOfTime);
         }
+
         let answer = self.checker.check(&disk, printed).map_err(Stop::Checker)?;
         self.answers.insert((disk.hash, printed.len()), answer.clone());
         Ok(answer)

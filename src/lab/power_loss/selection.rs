@@ -15,7 +15,7 @@ use std::slice::from_ref;
 
 use super::image::{CrashState, Tear};
 use super::model::{AdvisedSyncs, DiskModel, Rules};
-use super::record::{Call, Effect, NodeId, Record};
+use super::record::{Effect, NodeId, Record};
 
 /// The most signatures whose pending changes are lost separately at one cut. The most recent ones
 /// are chosen. Without a limit, a program that writes thousands of differently named files would
@@ -26,20 +26,24 @@ const PENDING_SIGNATURES_MAX: usize = 32;
 pub(super) type Signature = usize;
 
 pub(super) fn signatures(record: &Record) -> Vec<Signature> {
-    let (with_header, mut numbers) = (files_with_header(record), HashMap::new());
-    let number = |call: &Call| {
+    let with_header = files_with_header(record);
+    let mut numbers = HashMap::new();
+    let mut signatures = Vec::with_capacity(record.calls.len());
+    for call in &record.calls {
         let has_header = call.effect.sync_target().is_some_and(|node| with_header.contains(&node));
         let next = numbers.len();
-        *numbers.entry(record.signature(call, has_header)).or_insert(next)
-    };
-    record.calls.iter().map(number).collect()
+        let number = numbers.entry(record.signature(call, has_header)).or_insert(next);
+        signatures.push(*number);
+    }
+    signatures
 }
 
 /// Returns the files in which the program goes back to overwrite the start. In any other file, such
 /// as a log, the first write is like the later ones.
 fn files_with_header(record: &Record) -> BTreeSet<NodeId> {
     let is_append = Rules::new(record, DiskModel::Posix, &AdvisedSyncs::new()).is_append;
-    let (mut written, mut with_header) = (BTreeSet::new(), BTreeSet::new());
+    let mut written = BTreeSet::new();
+    let mut with_header = BTreeSet::new();
     for (call, is_append) in record.calls.iter().zip(is_append) {
         let Effect::Write { node, offset, .. } = call.effect else { continue };
         let is_first = written.insert(node);
@@ -138,20 +142,22 @@ impl Selection {
     /// Counts `count` more states that are alike. `losses` receives the position among them of each
     /// selected state, and returns the losses to check there.
     fn offer(&mut self, likeness: Likeness, count: usize, losses: impl Fn(usize) -> Vec<Loss>) {
-        let before =
-            take_numbers(self.seen.entry((likeness.clone(), self.around)).or_default(), count);
-        let powers =
-            std::iter::successors(Some((before + 1).next_power_of_two()), |it| Some(it * 2));
-        for power in powers.take_while(|power| *power <= before + count) {
+        let seen = self.seen.entry((likeness.clone(), self.around)).or_default();
+        let before = take_numbers(seen, count);
+
+        // The states are numbered from 1, and each one whose number is a power of two is selected.
+        let mut power = (before + 1).next_power_of_two();
+        while power <= before + count {
             let repetition = power.ilog2();
-            let variation =
-                take_numbers(self.variations.entry((likeness.clone(), repetition)).or_default(), 1);
+            let variations = self.variations.entry((likeness.clone(), repetition)).or_default();
+            let variation = take_numbers(variations, 1);
             for loss in losses(power - before - 1) {
                 let turns = self.turns.entry((discriminant(&likeness), repetition, variation));
-                let rank =
-                    Rank { repetition, variation, turn: take_numbers(turns.or_default(), 1) };
+                let turn = take_numbers(turns.or_default(), 1);
+                let rank = Rank { repetition, variation, turn };
                 self.candidates.push((rank, Candidate { cut: self.cut, loss }));
             }
+            power *= 2;
         }
     }
 
@@ -164,18 +170,19 @@ impl Selection {
         changes: &BTreeSet<usize>,
     ) {
         let Some(&newest) = changes.last() else { return };
+
         // The newest change comes first, because a short run most often loses that one.
         let lose =
             |position| Vec::from_iter(changes.iter().nth_back(position).copied().map(Loss::Change));
         self.offer(Likeness::Change(signature), changes.len(), lose);
+
         let node = record.calls[newest].effect.sync_target();
         self.offer(Likeness::Node(signature), 1, |_| Vec::from_iter(node.map(Loss::Node)));
+
         let earlier = changes.range(..self.cut - 1);
-        let tear = |position| {
-            earlier
-                .clone()
-                .nth_back(position)
-                .map_or(Vec::new(), |it| tears(record, rules, *it, false))
+        let tear = |position| match earlier.clone().nth_back(position) {
+            Some(call) => tears(record, rules, *call, false),
+            None => Vec::new(),
         };
         let count = changes.len() - usize::from(newest + 1 == self.cut);
         self.offer(Likeness::TornEarlier(signature), count, tear);
@@ -214,6 +221,7 @@ pub(super) fn select(record: &Record, signatures: &[Signature], rules: &Rules) -
         if next.is_some_and(|next| is_sync || next.joins_previous) {
             continue;
         }
+
         selection.cut = cut;
         selection.around = [Some(signatures[last]), signatures.get(cut).copied()];
         if next.is_none() || matches!(call.effect, Effect::Print(_)) {
@@ -226,6 +234,7 @@ pub(super) fn select(record: &Record, signatures: &[Signature], rules: &Rules) -
         }
         selection.offer(Likeness::Torn(signatures[last]), 1, |_| tears(record, rules, last, true));
     }
+
     selection.candidates.sort_by_key(|(rank, _)| *rank);
     selection.candidates.into_iter().map(|(_, candidate)| candidate).collect()
 }
@@ -243,18 +252,26 @@ fn tears(record: &Record, rules: &Rules, call: usize, is_last: bool) -> Vec<Loss
         _ if is_last && start < end => return vec![tear(from_ref(&(start..end)), None)],
         _ => return Vec::new(),
     }
-    let mut tears = Vec::from_iter(is_append.then(|| tear(&[], full_size)));
+
+    let mut tears = Vec::new();
+    if is_append {
+        // The new size reaches the disk without any of the data.
+        tears.push(tear(&[], full_size));
+    }
+
     let block_size = rules.model.block_size();
     let first = start / block_size + 1;
     let last = (end - 1) / block_size;
     if first > last {
         return tears;
     }
+
     let middle = first.midpoint(last);
     let blocks =
         if is_last { BTreeSet::from([first, middle, last]) } else { BTreeSet::from([middle]) };
     for boundary in blocks.into_iter().map(|block| block * block_size) {
-        let [head, tail] = [start..boundary, boundary..end];
+        let head = start..boundary;
+        let tail = boundary..end;
         tears.push(tear(from_ref(&head), is_append.then_some(boundary)));
         if is_last {
             tears.push(tear(from_ref(&tail), full_size));
@@ -263,8 +280,10 @@ fn tears(record: &Record, rules: &Rules, call: usize, is_last: bool) -> Vec<Loss
             tears.push(tear(from_ref(&head), full_size));
         }
     }
+
     if first < last {
-        tears.push(tear(&[start..middle * block_size, (middle + 1) * block_size..end], full_size));
+        let without_middle = [start..middle * block_size, (middle + 1) * block_size..end];
+        tears.push(tear(&without_middle, full_size));
     }
     tears
 }

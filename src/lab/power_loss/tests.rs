@@ -279,11 +279,17 @@ fn differently_named_files_have_a_linear_number_of_selected_states() {
 }
 
 fn random_record(seed: u64) -> Record {
-    let (mut rng, mut builder) = (SeededRng::new(seed, 0), RecordBuilder::new(START));
+    let mut rng = SeededRng::new(seed, 0);
+    let mut builder = RecordBuilder::new(START);
+    let paths = ["a", "empty", "b", "d/c"];
+
     for count in 0..30_u64 {
-        let [path, to] = [(); 2].map(|()| rng.one_of(&["a", "empty", "b", "d/c"]));
-        let (offset, size) = (rng.below(10_000), 1 + rng.below(5000));
+        let path = rng.one_of(&paths);
+        let to = rng.one_of(&paths);
+        let offset = rng.below(10_000);
+        let size = 1 + rng.below(5000);
         let began = count.saturating_sub(rng.below(3));
+
         let line = match rng.below(15) {
             _ if !builder.exists(path) => format!("create {path}"),
             0..=2 => format!("write {path} {offset} {size}"),
@@ -312,12 +318,13 @@ fn selected_states_lose_no_durable_change_and_nothing_that_a_surviving_change_ne
             let rules = rules_of(&record, model);
             for candidate in selected(&record, &rules) {
                 let CrashState { cut, lost, tears } = candidate.state(&record, &rules);
-                let is_allowed = |index: usize| match lost.contains(&index) {
-                    true => {
-                        cut < rules.durable_from(index)
-                            || tears.iter().any(|it| it.call == index && index + 1 == cut)
+                let is_allowed = |index: usize| {
+                    if !lost.contains(&index) {
+                        return rules.needs[index].iter().all(|needed| !lost.contains(needed));
                     }
-                    false => rules.needs[index].iter().all(|needed| !lost.contains(needed)),
+                    let is_torn_while_running =
+                        index + 1 == cut && tears.iter().any(|tear| tear.call == index);
+                    cut < rules.durable_from(index) || is_torn_while_running
                 };
                 assert!((0..cut).all(is_allowed), "seed {seed}, {model:?}: {candidate:?}");
             }
@@ -330,9 +337,10 @@ fn a_change_is_durable_on_ext4_whenever_it_is_under_posix() {
     for seed in 0..by_tier(100, 2000) {
         let record = random_record(seed);
         let [ext4, posix] = MODELS.map(|model| rules_of(&record, model));
-        for index in
-            (0..record.calls.len()).filter(|it| record.calls[*it].effect.sync_target().is_some())
-        {
+        for (index, call) in record.calls.iter().enumerate() {
+            if call.effect.sync_target().is_none() {
+                continue;
+            }
             let is_no_later = ext4.durable_from(index) <= posix.durable_from(index);
             assert!(is_no_later, "seed {seed}, call {index}");
         }

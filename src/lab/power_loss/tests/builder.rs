@@ -15,7 +15,9 @@ pub(super) const OLD: u8 = 255;
 /// Builds a record. See [`RecordBuilder::new`] for `start`. Semicolons separate the script's calls.
 pub(super) fn record(start: &str, script: &str) -> Record {
     let mut builder = RecordBuilder::new(start);
-    script.split("; ").for_each(|line| builder.add(line));
+    for line in script.split("; ") {
+        builder.add(line);
+    }
     builder.record
 }
 
@@ -43,6 +45,7 @@ impl RecordBuilder {
         let paths = BTreeMap::from([(".".to_owned(), ROOT)]);
         let mut builder = RecordBuilder { record: Record::default(), paths };
         builder.add_node(NodeKind::Directory(BTreeMap::new()));
+
         let mut entries = BTreeMap::new();
         for word in start.split(' ') {
             let (name, kind) = match word.split_once(':') {
@@ -72,12 +75,14 @@ impl RecordBuilder {
     /// - `writeback PATH`, for a `sync_file_range` that waits;
     /// - `print TEXT`.
     pub(super) fn add(&mut self, line: &str) {
-        let (words, index) = (line.split(' ').collect::<Vec<_>>(), self.record.calls.len());
+        let words: Vec<&str> = line.split(' ').collect();
+        let index = self.record.calls.len();
         let path = words.get(1).copied().unwrap_or_default();
         let node = self.paths.get(path).copied();
         let node = || node.expect("the path exists");
         let number = |at: usize| words[at].parse::<u64>().expect("a number");
         let began = |at: usize| if at < words.len() { number(at) as usize } else { index };
+
         let (verb, effect) = match words[0] {
             "create" => {
                 let created = self.add_node(NodeKind::File(FileContent::default()));
@@ -91,10 +96,8 @@ impl RecordBuilder {
             "write" | "dsync" | "store" => {
                 let bytes = vec![(index % 250) as u8 + 1; number(3) as usize];
                 let is_durable = words[0] == "dsync";
-                (
-                    if words[0] == "store" { "store" } else { "write" },
-                    Effect::Write { node: node(), offset: number(2), bytes, is_durable },
-                )
+                let verb = if words[0] == "store" { "store" } else { "write" };
+                (verb, Effect::Write { node: node(), offset: number(2), bytes, is_durable })
             }
             "truncate" => ("truncate", Effect::Resize { node: node(), size: number(2) }),
             "fsync" => ("fsync", Effect::Sync { scope: SyncScope::Node(node()), began: began(2) }),
@@ -112,13 +115,9 @@ impl RecordBuilder {
             }
             "exchange" => {
                 let other = self.paths[words[2]];
-                (
-                    "rename",
-                    Effect::Names(vec![
-                        self.set_name(path, Some(other)),
-                        self.set_name(words[2], Some(node())),
-                    ]),
-                )
+                let first = self.set_name(path, Some(other));
+                let second = self.set_name(words[2], Some(node()));
+                ("rename", Effect::Names(vec![first, second]))
             }
             "sync" => ("sync", Effect::Sync { scope: SyncScope::Everything, began: began(1) }),
             "msync" => {
@@ -133,6 +132,7 @@ impl RecordBuilder {
             }
             _ => panic!("unknown call: {line}"),
         };
+
         let path = if matches!(verb, "print" | "sync") { "" } else { path };
         let joins_previous =
             verb == "store" && self.record.calls.last().is_some_and(|it| it.verb == "store");

@@ -147,9 +147,15 @@ fn a_check_that_ignores_the_output_is_reported_as_blind() {
 
 #[test]
 fn a_check_that_changes_its_answer_gives_no_verdict() {
-    let (record, mut has_failed) = (record("data:10", "truncate data 0; write data 0 10"), false);
+    let record = record("data:10", "truncate data 0; write data 0 10");
+    let mut has_failed = false;
     let result = search_within(u64::MAX, &record, |data, _| {
-        !data.is_empty() || std::mem::replace(&mut has_failed, true)
+        // The check rejects an empty file only the first time.
+        if data.is_empty() && !has_failed {
+            has_failed = true;
+            return false;
+        }
+        true
     });
     assert_eq!(result.err(), Some(NoVerdict::Unstable(COMPLAINT.to_owned())));
 }
@@ -177,20 +183,19 @@ fn a_search_that_runs_out_of_time_counts_the_unchecked_states() {
 /// The time ends at each check in turn. Once a state has failed, it is reported in every case.
 #[test]
 fn no_check_begins_after_the_time_even_while_a_failure_is_explained() {
-    let record = record(
-        "data:10",
-        &format!(
-            "truncate data 0; {}; write data 0 10",
-            repeated(6, |n| format!("create {}", "x".repeat(n + 1)))
-        ),
-    );
+    let creates = repeated(6, |n| format!("create {}", "x".repeat(n + 1)));
+    let record = record("data:10", &format!("truncate data 0; {creates}; write data 0 10"));
+
     let mut kinds = Vec::new();
     for checked_max in 3..12 {
         let report =
             search_within(checked_max, &record, |data, _| !data.is_empty()).expect("a verdict");
         assert!(report.checked <= checked_max, "{report:?}");
-        kinds.extend(report.causes.first().map(|cause| cause.kind));
+        if let Some(cause) = report.causes.first() {
+            kinds.push(cause.kind);
+        }
     }
+
     kinds.dedup();
     assert_eq!(
         kinds,

@@ -97,6 +97,7 @@ impl LoopDisk {
                 && version() == before
         };
         assert!((0..20).any(is_copied), "the image could not be copied");
+
         assert!(succeeds(Command::new("umount").arg(self.top())));
         fs::rename(copy, self.image()).unwrap();
         assert!(self.mount(), "the kernel could not recover the image");
@@ -122,6 +123,7 @@ fn random_script(seed: u64) -> String {
             super::file(&builder.record.final_state(), path).map_or(0, |bytes| bytes.len() as u64);
         let offset = if rng.below(2) == 0 { size } else { rng.below(size + 2000) };
         let length = if rng.below(2) == 0 { 1 + rng.below(100) } else { 1 + rng.below(4500) };
+
         let line = match rng.below(20) {
             _ if !builder.exists(path) => format!("create {path}"),
             0..=5 if write_count < 3 => format!("write {path} {offset} {length}"),
@@ -137,7 +139,10 @@ fn random_script(seed: u64) -> String {
             18 => format!("hidden-writeback {path}"),
             _ => "hidden-commit".to_owned(),
         };
-        write_count += usize::from(line.starts_with("write ") || line.starts_with("dsync "));
+
+        if line.starts_with("write ") || line.starts_with("dsync ") {
+            write_count += 1;
+        }
         if !line.starts_with("hidden") {
             builder.add(&line);
         }
@@ -152,6 +157,7 @@ fn run(script: &str, dir: &Path) -> Record {
     fs::write(dir.join("a"), [OLD; 6000]).unwrap();
     fs::write(dir.join("b"), [OLD; 10]).unwrap();
     syncfs(File::open(dir).unwrap()).unwrap();
+
     let mut builder = RecordBuilder::new(START);
     // Closing a truncated file starts its writeback, which would hide some states.
     let mut open_files = Vec::new();
@@ -169,10 +175,11 @@ fn run(script: &str, dir: &Path) -> Record {
             open_files.push(file.try_clone().unwrap());
             file
         };
+
         if !line.starts_with("hidden") {
             builder.add(line);
         }
-        match (words[0], builder.record.calls.last().map(|call| &call.effect)) {
+        let done = match (words[0], builder.record.calls.last().map(|call| &call.effect)) {
             ("write", Some(Effect::Write { offset, bytes, .. })) => {
                 open(0).write_all_at(bytes, *offset)
             }
@@ -195,8 +202,8 @@ fn run(script: &str, dir: &Path) -> Record {
             ("fdatasync", _) => open(0).sync_data(),
             ("writeback" | "hidden-writeback", _) => write_back(&open(0)),
             _ => panic!("unknown call: {line}"),
-        }
-        .unwrap();
+        };
+        done.unwrap();
     }
     builder.record
 }
@@ -236,40 +243,58 @@ impl States<'_> {
         if index == state.cut {
             return is_wanted(state);
         }
+
         let has_needs = self.rules.needs[index].iter().all(|needed| !state.lost.contains(needed));
         if has_needs && self.any(index + 1, state, is_wanted) {
             return true;
         }
-        let mut tears = self.tears(index, state, has_needs).into_iter().map(Some).chain([None]);
-        self.rules.is_pending(index, state.cut)
-            && tears.any(|tear| {
-                let mut next = state.clone();
-                next.lost.push(index);
-                next.tears.extend(tear);
-                self.any(index + 1, &next, is_wanted)
-            })
+        if !self.rules.is_pending(index, state.cut) {
+            return false;
+        }
+
+        // The call is lost, either in part or wholly.
+        let tears = self.tears(index, state, has_needs);
+        for tear in tears.into_iter().map(Some).chain([None]) {
+            let mut next = state.clone();
+            next.lost.push(index);
+            next.tears.extend(tear);
+            if self.any(index + 1, &next, is_wanted) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns every combination of a call's pages with a size. If the changes that the call needs
     /// are lost, it has no size, and only pages that no lost truncation has freed.
     fn tears(&self, call: usize, state: &CrashState, has_needs: bool) -> Vec<Tear> {
         let written = &self.rules.written[call];
+        if written.is_empty() {
+            return Vec::new();
+        }
+
         let target = self.record.calls[call].effect.sync_target();
-        let lost_sizes =
-            state.lost.iter().filter_map(|index| match self.record.calls[*index].effect {
-                Effect::Resize { node, size } if Some(node) == target && !has_needs => Some(size),
-                _ => None,
-            });
-        let end = lost_sizes.fold(written.end, u64::min);
+        let mut end = written.end;
+        if !has_needs {
+            for index in &state.lost {
+                if let Effect::Resize { node, size } = self.record.calls[*index].effect
+                    && Some(node) == target
+                {
+                    end = end.min(size);
+                }
+            }
+        }
         let pages: Vec<u64> = (written.start / PAGE_SIZE..end.div_ceil(PAGE_SIZE)).collect();
+
         let mut sizes = vec![None];
         if self.rules.is_append[call] && has_needs {
             sizes.extend(
                 (PAGE_SIZE..written.end).step_by(PAGE_SIZE as usize).chain([written.end]).map(Some),
             );
         }
+
         let mut tears = Vec::new();
-        for subset in (0..1 << pages.len()).filter(|_| !written.is_empty()) {
+        for subset in 0..1 << pages.len() {
             let chosen = pages.iter().enumerate().filter(|(bit, _)| subset >> bit & 1 == 1);
             let kept: Vec<_> =
                 chosen.map(|(_, page)| page * PAGE_SIZE..(page + 1) * PAGE_SIZE).collect();
@@ -291,13 +316,17 @@ fn assert_model_allows_recoveries(disk: &LoopDisk, model: DiskModel, count: u64)
         disk.cut_power();
         let recovered = real_files(&dir);
         fs::remove_dir_all(&dir).unwrap();
+
         let rules = rules_of(&record, model);
         let images = ImageBuilder::new(&record);
         let is_recovered =
             |state: &CrashState| model_files(images.build(state, &rules)) == recovered;
         let intact = CrashState::intact(record.calls.len());
-        loss_count += u64::from(!is_recovered(&intact));
-        if !(States { record: &record, rules: &rules }).any(0, &intact, &is_recovered) {
+        if !is_recovered(&intact) {
+            loss_count += 1;
+        }
+        let states = States { record: &record, rules: &rules };
+        if !states.any(0, &intact, &is_recovered) {
             let runs = |bytes: &[u8]| {
                 Vec::from_iter(bytes.chunk_by(u8::eq).map(|run| (run[0], run.len())))
             };
@@ -307,6 +336,7 @@ fn assert_model_allows_recoveries(disk: &LoopDisk, model: DiskModel, count: u64)
             unexplained.push(format!("{script}\n    left {files:?}"));
         }
     }
+
     assert!(unexplained.is_empty(), "the model lacks these states:\n{}", unexplained.join("\n"));
     assert!(loss_count > count / 4, "only {loss_count} power cuts lost anything");
 }
