@@ -78,7 +78,8 @@ impl<S> KeyspaceHandle<S> {
     /// ```
     /// # fn main() -> beachdb::Result<()> {
     /// let db = beachdb::Db::in_memory()?;
-    /// let (open, done) = (db.open_keyspace("open")?, db.open_keyspace("done")?);
+    /// let open = db.open_keyspace("open")?;
+    /// let done = db.open_keyspace("done")?;
     /// open.put("task 1", "build a castle")?;
     /// db.transaction(|tx| -> beachdb::Result<()> {
     ///     if let Some((key, task)) = open.within(tx).pop_first()? {

@@ -79,7 +79,8 @@ impl<K: TypedKey, V: TypedValue, S: Readable> TypedKeyspace<K, V, S> {
     /// Returns the value of `key`, or `None` if the key is absent.
     pub fn get(&self, key: impl EncodeKey<K>) -> Result<Option<V>> {
         let key = key.to_key_bytes();
-        self.raw.get(&key)?.map(|value| decode_value(&key, &value)).transpose()
+        let Some(value) = self.raw.get(&key)? else { return Ok(None) };
+        decode_value(&key, &value).map(Some)
     }
 
     /// Returns whether `key` has a value.
@@ -142,10 +143,14 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
         keys: impl IntoIterator<Item = Q>,
     ) -> Result<Vec<Option<V>>> {
         let keys: Vec<_> = keys.into_iter().map(|key| key.to_key_bytes()).collect();
-        let decode = |(key, value): (&Vec<u8>, Option<Value>)| {
-            value.map(|value| decode_value(key, &value)).transpose()
-        };
-        keys.iter().zip(self.raw.multi_get(&keys)?).map(decode).collect()
+        let mut values = Vec::with_capacity(keys.len());
+        for (key, stored) in keys.iter().zip(self.raw.multi_get(&keys)?) {
+            match stored {
+                Some(stored) => values.push(Some(decode_value(key, &stored)?)),
+                None => values.push(None),
+            }
+        }
+        Ok(values)
     }
 
     /// Returns the attributes for a value with a TTL of `lifetime`.
@@ -180,8 +185,10 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
 
     /// Stores a key-value pair without blocking; see [`Db::put_async`].
     pub fn put_async(&self, key: impl EncodeKey<K>, value: &V) -> WriteFuture {
-        let put = |value| self.raw.put_async(key.to_key_bytes(), value);
-        encode_value(value).map_or_else(WriteFuture::failed, put)
+        match encode_value(value) {
+            Ok(value) => self.raw.put_async(key.to_key_bytes(), value),
+            Err(error) => WriteFuture::failed(error),
+        }
     }
 
     /// Deletes a key, whether or not it exists.
@@ -223,13 +230,14 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
         // Comparing bytes would not do: equal values, such as two hash maps, can differ in bytes.
         self.raw.db().transaction(|tx| {
             let mut keyspace = self.within(tx);
-            let is_old = keyspace.get(&key)?.as_ref() == old;
+            if keyspace.get(&key)?.as_ref() != old {
+                return Ok(false);
+            }
             match new {
-                Some(new) if is_old => keyspace.put(&key, new)?,
-                None if is_old => keyspace.delete(&key),
-                _ => &mut keyspace,
+                Some(new) => keyspace.put(&key, new)?,
+                None => keyspace.delete(&key),
             };
-            Ok(is_old)
+            Ok(true)
         })
     }
 
@@ -322,12 +330,16 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
     /// Removes and returns the pair with the smallest key. A pair that cannot be decoded is not
     /// removed.
     pub fn pop_first(&mut self) -> Result<Option<(K, V)>> {
-        Ok(self.first()?.inspect(|(key, _)| _ = self.delete(key)))
+        let Some((key, value)) = self.first()? else { return Ok(None) };
+        self.delete(&key);
+        Ok(Some((key, value)))
     }
 
     /// Like `pop_first`, for the greatest key.
     pub fn pop_last(&mut self) -> Result<Option<(K, V)>> {
-        Ok(self.last()?.inspect(|(key, _)| _ = self.delete(key)))
+        let Some((key, value)) = self.last()? else { return Ok(None) };
+        self.delete(&key);
+        Ok(Some((key, value)))
     }
 
     /// Adds `by` to an integer value, and returns the sum; see [`Db::increment`]. If the sum does
@@ -339,13 +351,16 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
         let key = key.to_key_bytes();
         let before = self.raw.source.inner_mark();
         let sum = self.raw.increment(&key, by)?;
-        V::try_from(sum).map_err(|_| {
-            self.raw.source.undo_to(before);
-            let (key, name) = (key.escape_ascii(), type_name::<V>());
-            Error::Codec(format!(
-                "cannot increment the key \"{key}\": {sum} does not fit into {name}"
-            ))
-        })
+        if let Ok(sum) = V::try_from(sum) {
+            return Ok(sum);
+        }
+
+        self.raw.source.undo_to(before);
+        let key = key.escape_ascii();
+        let name = type_name::<V>();
+        Err(Error::Codec(format!(
+            "cannot increment the key \"{key}\": {sum} does not fit into {name}"
+        )))
     }
 }
 
@@ -421,14 +436,16 @@ fn encode_value<V: TypedValue>(value: &V) -> Result<Vec<u8>> {
 
 fn decode_key<K: TypedKey>(key: &[u8]) -> Result<K> {
     K::from_key_bytes(key).ok_or_else(|| {
-        let (key, name) = (key.escape_ascii(), type_name::<K>());
+        let key = key.escape_ascii();
+        let name = type_name::<K>();
         Error::Codec(format!("cannot decode the key \"{key}\" as {name}"))
     })
 }
 
 fn decode_value<V: TypedValue>(key: &[u8], value: &[u8]) -> Result<V> {
     V::decode(value).map_err(|error| {
-        let (key, name) = (key.escape_ascii(), type_name::<V>());
+        let key = key.escape_ascii();
+        let name = type_name::<V>();
         Error::Codec(format!("cannot decode the value of the key \"{key}\" as {name}: {error}"))
     })
 }

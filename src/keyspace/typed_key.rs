@@ -131,7 +131,10 @@ macro_rules! impl_integers {
         impl TypedKey for $unsigned {
             fn decode_key(reader: &mut KeyReader<'_>) -> Option<Self> {
                 let (is_negative, magnitude) = reader.integer()?;
-                Self::try_from(magnitude).ok().filter(|_| !is_negative)
+                if is_negative {
+                    return None;
+                }
+                Self::try_from(magnitude).ok()
             }
         }
 
@@ -144,10 +147,11 @@ macro_rules! impl_integers {
         impl TypedKey for $signed {
             fn decode_key(reader: &mut KeyReader<'_>) -> Option<Self> {
                 let (is_negative, magnitude) = reader.integer()?;
-                let (zero, magnitude): (Self, $unsigned) = (0, magnitude.try_into().ok()?);
-                match is_negative {
-                    true => zero.checked_sub_unsigned(magnitude),
-                    false => zero.checked_add_unsigned(magnitude),
+                let magnitude = <$unsigned>::try_from(magnitude).ok()?;
+                if is_negative {
+                    Self::checked_sub_unsigned(0, magnitude)
+                } else {
+                    Self::checked_add_unsigned(0, magnitude)
                 }
             }
         }
@@ -164,7 +168,11 @@ impl EncodeKey<bool> for bool {
 
 impl TypedKey for bool {
     fn decode_key(reader: &mut KeyReader<'_>) -> Option<bool> {
-        u8::decode_key(reader).filter(|number| *number <= 1).map(|number| number == 1)
+        match u8::decode_key(reader)? {
+            0 => Some(false),
+            1 => Some(true),
+            _ => None,
+        }
     }
 }
 

@@ -205,11 +205,15 @@ impl KeyspaceHandle<&mut Transaction> {
 
     /// Removes and returns the pair with the smallest key.
     pub fn pop_first(&mut self) -> Result<Option<(HandleKey, Value)>> {
-        Ok(self.first()?.inspect(|(key, _)| _ = self.delete(key)))
+        let Some((key, value)) = self.first()? else { return Ok(None) };
+        self.delete(&key);
+        Ok(Some((key, value)))
     }
 
     /// Removes and returns the pair with the greatest key.
     pub fn pop_last(&mut self) -> Result<Option<(HandleKey, Value)>> {
-        Ok(self.last()?.inspect(|(key, _)| _ = self.delete(key)))
+        let Some((key, value)) = self.last()? else { return Ok(None) };
+        self.delete(&key);
+        Ok(Some((key, value)))
     }
 }
