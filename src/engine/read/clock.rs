@@ -114,6 +114,7 @@ impl StoreClock {
         // If the stored time is unreadable, compactions treat nothing as expired.
         let in_tables = read_written_time(&tables, SeqNo::MAX).unwrap_or_default();
         self.in_tables_ms.store(in_tables, Ordering::Release);
+
         match read_written_time(superversion, seqno) {
             Err(error @ Error::Moved { .. }) => return Err(error),
             Err(_) => self.is_unread.store(true, Ordering::Release),
@@ -150,8 +151,11 @@ impl StoreClock {
 
     /// Records that this memtable has been flushed to an SSTable.
     pub(crate) fn flushed(&self, memtable: &Arc<Memtable>) {
-        let time_ms = memtable.get(&TIME_KEY, SeqNo::MAX).and_then(|(_, value)| read_time(&value));
-        time_ms.into_iter().for_each(|time_ms| self.in_tables_ms.store(time_ms, Ordering::Release));
+        if let Some((_, value)) = memtable.get(&TIME_KEY, SeqNo::MAX)
+            && let Some(time_ms) = read_time(&value)
+        {
+            self.in_tables_ms.store(time_ms, Ordering::Release);
+        }
     }
 }
 
@@ -177,19 +181,15 @@ impl StoreReader {
     #[inline]
     pub(crate) fn now_ms(&self) -> u64 {
         let written = self.clock.written_ms.load(Ordering::Acquire);
-        match self.options.clock {
-            Clock::Written => written,
-            Clock::System => {
-                let floor_ms = written.max(self.clock.seen_ms.load(Ordering::Acquire));
-                let system_ms = self.files.runtime.now_ms();
-                match system_ms < floor_ms
-                    || self.clock.monotonic_offset_ms.load(Ordering::Acquire) > 0
-                {
-                    true => self.continue_from(floor_ms).max(system_ms),
-                    false => system_ms,
-                }
-            }
+        if self.options.clock == Clock::Written {
+            return written;
         }
+
+        let floor_ms = written.max(self.clock.seen_ms.load(Ordering::Acquire));
+        let system_ms = self.files.runtime.now_ms();
+        let was_set_back =
+            system_ms < floor_ms || self.clock.monotonic_offset_ms.load(Ordering::Acquire) > 0;
+        if was_set_back { self.continue_from(floor_ms).max(system_ms) } else { system_ms }
     }
 
     /// Returns the store's time after the system clock was set back. The store's time starts at
@@ -211,7 +211,8 @@ impl StoreReader {
     /// Adds the store's time to a batch, and its offset from the system clock if it is ahead.
     pub(crate) fn add_time_to_batch(&self, batch: &mut WriteBatch, now_ms: u64) {
         batch.set_time(now_ms);
-        if let ahead_ms @ 1.. = self.ahead_ms()
+        let ahead_ms = self.ahead_ms();
+        if ahead_ms > 0
             && let Some(started_ms) = self.files.runtime.machine_started_ms()
         {
             batch.put(
@@ -225,11 +226,12 @@ impl StoreReader {
     /// expired there. Returns `None` if the time already written to the store is late enough.
     pub(crate) fn unwritten_time(&self) -> Option<WriteBatch> {
         let written_ms = self.clock.written_ms.load(Ordering::Acquire);
-        (self.clock.expired_ms.load(Ordering::Acquire) > written_ms).then(|| {
-            let mut batch = WriteBatch::new();
-            self.add_time_to_batch(&mut batch, self.now_ms());
-            batch
-        })
+        if self.clock.expired_ms.load(Ordering::Acquire) <= written_ms {
+            return None;
+        }
+        let mut batch = WriteBatch::new();
+        self.add_time_to_batch(&mut batch, self.now_ms());
+        Some(batch)
     }
 
     /// Restores the written offset between the store's time and the system clock, unless the
@@ -239,6 +241,7 @@ impl StoreReader {
         if written_ms == 0 || self.options.clock == Clock::Written {
             return;
         }
+
         let superversion = self.superversion.load();
         // If the offset cannot be read, the time continues from the written time.
         let found =
@@ -246,11 +249,13 @@ impl StoreReader {
         let Ok(Some(found)) = found else { return };
         let numbers: Vec<_> = found.bytes().split(|byte| *byte == b' ').map(read_time).collect();
         let [Some(time_ms), Some(ahead_ms), Some(started_ms)] = numbers[..] else { return };
+
         let runtime = &self.files.runtime;
         let is_same_boot = |now: u64| now.abs_diff(started_ms) <= BOOT_TIME_SLACK_MS;
         if time_ms == written_ms && runtime.machine_started_ms().is_some_and(is_same_boot) {
             let now_ms = runtime.now_ms().saturating_add(ahead_ms);
             self.clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
+            // This call sets the offset from the monotonic clock.
             self.now_ms();
         }
     }
@@ -310,6 +315,7 @@ impl StoreReader {
                 let at = ReadPoint { seqno: self.visible_seqno(), now_ms: 0 };
                 return (superversion, at, None);
             }
+
             let (is_known, _held) = self.lock_time();
             // Read the time before the sequence number, so that the read sees every TTL renewal
             // made by that time.
@@ -327,7 +333,11 @@ impl StoreReader {
     /// that keeps the time consistent with the visible sequence number.
     pub(super) fn lock_time(&self) -> (bool, Option<MutexGuard<'_, ()>>) {
         let is_known = self.is_time_known();
-        (is_known, (self.options.clock == Clock::Written).then(|| self.clock.lock()))
+        let guard = match self.options.clock {
+            Clock::Written => Some(self.clock.lock()),
+            Clock::System => None,
+        };
+        (is_known, guard)
     }
 
     /// Whether a value with these attributes is still unexpired for a read that began at `now_ms`.
@@ -368,20 +378,21 @@ impl StoreReader {
         if is_durable || self.options.clock == Clock::Written {
             return;
         }
+
         clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
         clock.expired_ms.fetch_max(expires_ms, Ordering::AcqRel);
         // If this read is in a transaction, have the transaction commit the time with its own
         // writes.
         record_transaction_expiry(self, now_ms);
+
         // A read-only handle has no worker, so the expiry holds only for this handle.
         let Some(worker) = clock.worker.get() else { return };
         // Store `relied_ms` before loading `due_us`. The worker accesses them in the opposite
         // order, so it misses no expiry.
         clock.relied_ms.fetch_max(expires_ms, Ordering::SeqCst);
         if clock.due_us.load(Ordering::SeqCst) == 0 {
-            clock
-                .due_us
-                .store(self.files.runtime.monotonic_us() + PERSIST_DELAY_US, Ordering::SeqCst);
+            let due_us = self.files.runtime.monotonic_us() + PERSIST_DELAY_US;
+            clock.due_us.store(due_us, Ordering::SeqCst);
             worker.wake();
         }
     }

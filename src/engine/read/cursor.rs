@@ -84,30 +84,49 @@ const DELETED_STEPS_MAX: u32 = 4;
 const VERSION_STEPS_MAX: u32 = 8;
 
 impl RangeDeleteSkipper {
+    /// Returns `None` unless the superversion has range tombstones.
+    #[inline]
+    fn of(superversion: &Arc<SuperVersion>) -> Option<Box<Self>> {
+        if !superversion.has_ranges() {
+            return None;
+        }
+        Some(Box::new(RangeDeleteSkipper {
+            superversion: Arc::clone(superversion),
+            last: RangeTombstone::default(),
+            deleted: 0,
+        }))
+    }
+
     /// Whether a range tombstone that is visible at `seqno` deletes this version.
     fn deletes(&mut self, key: &[u8], version: Trailer, seqno: SeqNo) -> bool {
-        let RangeTombstone { seqno: newest, .. } = self.last;
-        if self.last.touches(key, key) && newest > version.seqno() {
+        if self.last.touches(key, key) && self.last.seqno > version.seqno() {
             self.deleted += 1;
             return true;
         }
-        let make = |it: Covered<'_>| RangeTombstone {
-            from: it.from.to_vec(),
-            to: it.to.to_vec(),
-            seqno: it.seqno,
+
+        let to_tombstone = |covered: Covered<'_>| RangeTombstone {
+            from: covered.from.to_vec(),
+            to: covered.to.to_vec(),
+            seqno: covered.seqno,
         };
-        let found = self.superversion.covering_tombstone(key, seqno, make);
-        let Some(found) = found.filter(|found| found.seqno > version.seqno()) else { return false };
-        (self.last, self.deleted) = (found, 1);
+        let Some(found) = self.superversion.covering_tombstone(key, seqno, to_tombstone) else {
+            return false;
+        };
+        if found.seqno <= version.seqno() {
+            return false;
+        }
+        self.last = found;
+        self.deleted = 1;
         true
     }
 
     /// Returns the last range tombstone if it is worth seeking to the end of its range.
     fn seek_target(&mut self) -> Option<&RangeTombstone> {
-        (self.deleted >= DELETED_STEPS_MAX).then(|| {
-            self.deleted = 0;
-            &self.last
-        })
+        if self.deleted < DELETED_STEPS_MAX {
+            return None;
+        }
+        self.deleted = 0;
+        Some(&self.last)
     }
 }
 
@@ -148,10 +167,7 @@ impl Cursor {
             prefix_size: 0,
             value: None,
             has_attributes: false,
-            ranges: superversion.has_ranges().then(|| {
-                let (superversion, last) = (Arc::clone(superversion), RangeTombstone::default());
-                Box::new(RangeDeleteSkipper { superversion, last, deleted: 0 })
-            }),
+            ranges: RangeDeleteSkipper::of(superversion),
             dead_keys: DeadKeySkipper::of(superversion, at),
             _pins: ReadPin::of(reader, superversion, at.seqno),
         }
@@ -329,20 +345,25 @@ impl Cursor {
     fn skip_dead(&mut self, newest: Trailer, has_expired: bool) -> Result<bool> {
         if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.seek_target()) {
             self.merge.skip(range)?;
-            self.dead_keys.iter_mut().for_each(|it| it.rely_on_range_delete(range.seqno));
+            if let Some(dead_keys) = &mut self.dead_keys {
+                dead_keys.rely_on_range_delete(range.seqno);
+            }
             Probe::SkippedDeletedRange.hit();
             return Ok(true);
         }
+
         let Some(dead_keys) = &mut self.dead_keys else { return Ok(false) };
         if !has_expired && newest.kind() != Some(ValueKind::Delete) {
             dead_keys.end();
             return Ok(false);
         }
-        match dead_keys.visit(&self.key, newest.seqno(), &mut self.merge)? {
-            Some(0) => Ok(true),
-            Some(latest_ms) => self.record_skipped_expiry(latest_ms).map(|()| true),
-            None => Ok(false),
+        let Some(latest_ms) = dead_keys.visit(&self.key, newest.seqno(), &mut self.merge)? else {
+            return Ok(false);
+        };
+        if latest_ms > 0 {
+            self.record_skipped_expiry(latest_ms)?;
         }
+        Ok(true)
     }
 
     /// Whether the merging iterator's current entry was written after the read point.
@@ -360,15 +381,17 @@ impl Cursor {
     fn find_visible(&mut self, mut skip_key: bool) -> Result<()> {
         let mut skipped = 0;
         while let Some((user, trailer)) = self.merge.key() {
+            // Skip the versions that are too new, and the older versions of a key that is done.
             let is_too_new = self.is_too_new(trailer);
-            if is_too_new || skip_key && user == self.key.as_slice() {
+            if is_too_new || (skip_key && user == self.key.as_slice()) {
                 if is_too_new && user != self.key.as_slice() {
                     if !self.bounds.ends_after(user) {
                         return Ok(());
                     }
                     self.key.clear();
                     self.key.extend_from_slice(user);
-                    (skip_key, skipped) = (false, 0);
+                    skip_key = false;
+                    skipped = 0;
                 }
                 skipped += 1;
                 if skipped % VERSION_STEPS_MAX > 0 {
@@ -384,12 +407,15 @@ impl Cursor {
                 self.merge.advance(&self.key, target)?;
                 continue;
             }
+
+            // This entry is the newest visible version of its key. Stop at the upper bound.
             let is_plain = user.first().is_some_and(|first| *first < self.plain_below);
             if !is_plain && !self.bounds.ends_after(user) {
                 return Ok(());
             }
             self.key.clear();
             self.key.extend_from_slice(user);
+
             let is_usual = trailer.kind() == Some(ValueKind::Put) && self.ranges.is_none();
             self.has_attributes = false;
             if is_usual || self.has_value(trailer)? {
@@ -397,12 +423,17 @@ impl Cursor {
                 self.state = CursorState::Forward;
                 return Ok(());
             }
+
+            // The key is deleted or has expired. Only in the second case are there attributes.
             skip_key = true;
             let has_expired = self.has_attributes;
-            match self.skip_dead(trailer, has_expired)? {
-                true => {}
-                false if has_expired => self.skip_expired()?,
-                false => self.merge.next()?,
+            if self.skip_dead(trailer, has_expired)? {
+                continue;
+            }
+            if has_expired {
+                self.skip_expired()?;
+            } else {
+                self.merge.next()?;
             }
         }
         Ok(())
@@ -422,14 +453,15 @@ impl Cursor {
     /// Treats skipped values that expired by `latest_ms` as if they had been read, so that they
     /// stay expired.
     fn record_skipped_expiry(&mut self, latest_ms: u64) -> Result<()> {
-        self.is_unexpired(Attributes::expiring(latest_ms)).map(drop)
+        self.is_unexpired(Attributes::expiring(latest_ms))?;
+        Ok(())
     }
 
     /// Whether a value with these attributes is unexpired at the read point.
     #[inline]
     fn is_unexpired(&mut self, attributes: Attributes) -> Result<bool> {
         let is_unexpired = self.reader.is_unexpired(attributes, self.read_point.now_ms)?;
-        if let (false, Some(dead_keys)) = (is_unexpired, &mut self.dead_keys) {
+        if !is_unexpired && let Some(dead_keys) = &mut self.dead_keys {
             dead_keys.rely_on_expiry(attributes.expires_ms.unwrap_or(0));
         }
         Ok(is_unexpired)
@@ -444,6 +476,7 @@ impl Cursor {
         {
             return Ok(false);
         }
+
         self.has_attributes = kind == ValueKind::PutWith;
         if !self.has_attributes {
             return Ok(!kind.is_tombstone());
@@ -468,14 +501,17 @@ impl Cursor {
             }
             self.key.clear();
             self.key.extend_from_slice(user);
+
             let newest = self.take_newest()?;
             if self.is_live(newest)? {
                 self.prefix_size = self.bounds.prefix_size(&self.key);
                 self.state = CursorState::Backward;
                 return Ok(());
             }
-            // Only an expired value is still there.
-            self.skip_dead(newest, self.value.is_some())?;
+
+            // A deleted key has no value here, so a value that is not live has expired.
+            let has_expired = self.value.is_some();
+            self.skip_dead(newest, has_expired)?;
         }
     }
 
@@ -499,23 +535,33 @@ impl Cursor {
             }
             skipped += 1;
             if skipped == VERSION_STEPS_MAX {
-                self.merge.seek(&self.key, Trailer::seek(self.read_point.seqno))?;
-                while self.merge.key().is_some_and(|it| *it.0 == self.key && self.is_too_new(it.1))
-                {
-                    self.merge.next()?;
-                }
-                let found = self.merge.key().filter(|(user, _)| *user == self.key.as_slice());
-                if let Some((_, trailer)) = found {
-                    (newest, self.value) = (trailer, self.value_if_put(trailer)?);
-                }
-                self.merge.seek_before(&self.key, Trailer::FIRST)?;
-                break;
+                return self.seek_newest(newest);
             }
             if !self.is_too_new(trailer) {
-                (newest, self.value) = (trailer, self.value_if_put(trailer)?);
+                self.value = self.value_if_put(trailer)?;
+                newest = trailer;
             }
             self.merge.prev()?;
         }
+        Ok(newest)
+    }
+
+    /// Finishes [`Cursor::take_newest`] with two seeks, for a key that has many versions. `newest`
+    /// is the newest visible version found so far.
+    fn seek_newest(&mut self, mut newest: Trailer) -> Result<Trailer> {
+        self.merge.seek(&self.key, Trailer::seek(self.read_point.seqno))?;
+        while let Some((user, trailer)) = self.merge.key()
+            && user == self.key.as_slice()
+        {
+            if !self.is_too_new(trailer) {
+                self.value = self.value_if_put(trailer)?;
+                newest = trailer;
+                break;
+            }
+            self.merge.next()?;
+        }
+
+        self.merge.seek_before(&self.key, Trailer::FIRST)?;
         Ok(newest)
     }
 

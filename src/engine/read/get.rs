@@ -1,5 +1,15 @@
 //! Point reads. A get searches the memtables, newest first, and then the SSTables. The first
 //! version found is the newest.
+//!
+//! Three thread-local read modes of `table::nonblocking` change what a get does in an SSTable,
+//! although no parameter here shows them. A caller selects a mode by wrapping the get in one of
+//! these functions:
+//! - `from_memory`: a get that would wait for the disk fails with [`Error::NotInMemory`], and the
+//!   missing part of the SSTable is reported to the caller.
+//! - `from_memory_if_cacheable`: the same, except that a block too large for the block cache is
+//!   read from disk.
+//! - `without_larger_blocks`: a get that would read a data block above a size limit from its file
+//!   fails with [`Error::NotInMemory`].
 
 use super::clock::ReadPoint;
 use super::reader::StoreReader;
@@ -39,7 +49,8 @@ impl PinnedValue {
     /// The value, borrowed.
     #[inline]
     pub(crate) fn bytes(&self) -> &[u8] {
-        Attributes::of(self.kind, self.stored()).1
+        let (_, bytes) = Attributes::of(self.kind, self.stored());
+        bytes
     }
 
     /// The value, pinned.
@@ -83,13 +94,19 @@ impl StoreReader {
         {
             return self.get_in(&start.superversion, key, start.at, observer);
         }
+
         let superversion = self.superversion.load();
-        let seqno = snapshot.map_or_else(|| self.seqno_of(&superversion), |at| at.seqno);
-        if self.has_plain_keys || snapshot.is_none() && superversion.memtable.ranges().is_some() {
+        let seqno = match snapshot {
+            Some(at) => at.seqno,
+            None => self.seqno_of(&superversion),
+        };
+        if self.has_plain_keys || (snapshot.is_none() && superversion.memtable.ranges().is_some()) {
             return self.get_slow_path(key, snapshot, observer);
         }
+
         let found = get(&superversion, key, seqno, observer);
-        if !matches!(&found, Ok(Some(found)) if found.kind == ValueKind::PutWith) {
+        let may_expire = matches!(&found, Ok(Some(found)) if found.kind == ValueKind::PutWith);
+        if !may_expire {
             return found;
         }
         self.unless_expired_at(key, found?, snapshot)
@@ -106,7 +123,8 @@ impl StoreReader {
     ) -> Result<Option<PinnedValue>> {
         self.check_process()?;
         let Some(key) = self.as_stored(key) else { return Ok(None) };
-        self.unless_expired(get(superversion, key, at.seqno, observer)?, at.now_ms)
+        let found = get(superversion, key, at.seqno, observer)?;
+        self.unless_expired(found, at.now_ms)
     }
 
     /// The slow path of `get`. It is used if the store predates keyspaces, or if a range tombstone
@@ -141,15 +159,18 @@ impl StoreReader {
         if let Some(at) = snapshot {
             return self.unless_expired(found, at.now_ms);
         }
+
         let had_value = found.is_some();
         let found = self.unless_expired(found, self.read_ms())?;
         if found.is_some() || !had_value {
             return Ok(found);
         }
+
         // The TTL may have been renewed between the lookup and the reading of the clock. Look the
         // key up again at a consistent sequence number and time.
         let (superversion, at, _pin) = self.current_read_point();
-        self.unless_expired(get(&superversion, key, at.seqno, &mut NoObserver)?, at.now_ms)
+        let found = get(&superversion, key, at.seqno, &mut NoObserver)?;
+        self.unless_expired(found, at.now_ms)
     }
 
     /// Returns `found` unless it has expired by `now_ms`.
@@ -172,12 +193,11 @@ impl StoreReader {
     /// prefixes and only the default keyspace; other keyspaces give `None`.
     #[inline]
     pub(super) fn as_stored<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
-        match self.has_plain_keys {
-            true => {
-                Some(Keyspace::split(key)).filter(|it| it.0 == Keyspace::DEFAULT).map(|it| it.1)
-            }
-            false => Some(key),
+        if !self.has_plain_keys {
+            return Some(key);
         }
+        let (keyspace, user_key) = Keyspace::split(key);
+        (keyspace == Keyspace::DEFAULT).then_some(user_key)
     }
 }
 
@@ -193,7 +213,7 @@ pub(crate) fn get(
     let found = find(superversion, key, seqno, observer);
     observer.end(superversion, key, seqno);
     let Some((trailer, location)) = found? else { return Ok(None) };
-    unless_deleted(superversion, key, seqno, (trailer, location))
+    unless_deleted(superversion, key, seqno, trailer, location)
 }
 
 /// Returns the value of the newest version of `key` that is visible at `seqno`, unless that version
@@ -203,7 +223,8 @@ pub(super) fn unless_deleted(
     superversion: &SuperVersion,
     key: &[u8],
     seqno: SeqNo,
-    (trailer, location): (Trailer, ValueLocation),
+    trailer: Trailer,
+    location: ValueLocation,
 ) -> Result<Option<PinnedValue>> {
     let kind = known_kind(trailer)?;
     let is_value = !kind.is_tombstone() && !superversion.deletes(key, trailer, seqno);
@@ -221,6 +242,8 @@ fn find(
     if let Some(found) = find_in_memtables(superversion, key, seqno, observer) {
         return Ok(Some(found));
     }
+
+    // The key is hashed at most once, for the Bloom filters of all SSTables.
     let mut hash = None;
     for file in superversion.version.candidates(key) {
         let is_too_new = file.meta.min_seqno > seqno;
@@ -228,6 +251,7 @@ fn find(
         if is_too_new {
             continue;
         }
+
         let hash = *hash.get_or_insert_with(|| bloom_filter::hash(key));
         let guard = file.table_guard()?;
         let Some(table) = guard.as_ref() else { continue };

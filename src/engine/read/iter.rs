@@ -5,7 +5,7 @@
 //! - It never yields a tombstone, and yields each key at most once unless a seek goes back.
 //! - After an error it yields nothing more.
 
-use std::ops::{Bound, RangeBounds};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::clock::ReadPoint;
@@ -97,10 +97,13 @@ impl Iter {
         self.from = Bound::Included(key.to_vec());
         self.front_ended = false;
         self.front_pending = true;
+
         let mut front = self.front.take().unwrap_or_else(|| self.cursor());
         let placed = front.seek(key);
         self.front = Some(front);
-        self.failed |= placed.is_err();
+        if placed.is_err() {
+            self.failed = true;
+        }
         placed
     }
 
@@ -115,8 +118,13 @@ impl Iter {
     /// # Errors
     /// As [`Db::get`](crate::Db::get).
     #[doc(alias("count", "len"))]
-    pub fn try_count(mut self) -> Result<usize> {
-        self.try_fold(0, |count, pair| pair.map(|_| count + 1))
+    pub fn try_count(self) -> Result<usize> {
+        let mut count = 0;
+        for pair in self {
+            pair?;
+            count += 1;
+        }
+        Ok(count)
     }
 
     fn cursor(&self) -> Cursor {
@@ -138,8 +146,14 @@ impl Iter {
             }
         };
         self.front_ended = !front.valid();
-        let taken = self.back_key.as_ref().is_some_and(|back| front.key() >= back.as_slice());
-        let Some(value) = front.value_pinned().filter(|_| !taken) else { return Ok(None) };
+
+        let has_met_back =
+            self.back_key.as_ref().is_some_and(|back| front.key() >= back.as_slice());
+        if has_met_back {
+            return Ok(None);
+        }
+
+        let Some(value) = front.value_pinned() else { return Ok(None) };
         let key = front.key().to_vec();
         // Only the back cursor needs this bound.
         if self.back.is_some() {
@@ -166,12 +180,19 @@ impl Iter {
                 self.back.insert(back)
             }
         };
+
         let key = back.key().to_vec();
-        self.back_pending =
-            !RangeBounds::<Vec<u8>>::contains(&(self.from.as_ref(), Bound::Unbounded), &key);
-        let Some(value) = back.value_pinned().filter(|_| !self.back_pending) else {
-            return Ok(None);
+        let has_met_front = match &self.from {
+            Bound::Included(from) => key < *from,
+            Bound::Excluded(from) => key <= *from,
+            Bound::Unbounded => false,
         };
+        self.back_pending = has_met_front;
+        if has_met_front {
+            return Ok(None);
+        }
+
+        let Some(value) = back.value_pinned() else { return Ok(None) };
         self.back_key = Some(key.clone());
         Ok(Some((key, value)))
     }
@@ -179,8 +200,10 @@ impl Iter {
     /// Sets `from` to just after the last key yielded from the front. Called when the back is first
     /// used.
     fn init_back_bound(&mut self) {
-        let front = self.front.as_ref().filter(|front| front.valid() && !self.front_pending);
-        if let Some(front) = front {
+        if let Some(front) = &self.front
+            && front.valid()
+            && !self.front_pending
+        {
             self.from = Bound::Excluded(front.key().to_vec());
         }
     }
@@ -190,7 +213,9 @@ impl Iter {
         taken: Result<Option<(Vec<u8>, Value)>>,
     ) -> Option<Result<(Vec<u8>, Value)>> {
         // Rule 16 in docs/internals/durability.md: after an error an iterator yields nothing more.
-        self.failed |= taken.is_err();
+        if taken.is_err() {
+            self.failed = true;
+        }
         taken.transpose()
     }
 }

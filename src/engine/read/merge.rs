@@ -96,6 +96,7 @@ impl RunIter {
             self.table = None;
             return Ok(());
         };
+
         // Take the iterator out first, so that an error leaves no position. Reuse it if the SSTable
         // is the same.
         let mut table = match self.table.take() {
@@ -136,33 +137,51 @@ impl RunIter {
     /// Skips the entries that a range tombstone deletes, one SSTable at a time. Does not skip
     /// within an SSTable that has entries newer than the tombstone.
     fn skip(&mut self, range: &RangeTombstone, forward: bool) -> Result<()> {
-        let RangeTombstone { from, to, seqno } = range;
+        if forward { self.skip_forward(range) } else { self.skip_backward(range) }
+    }
+
+    fn skip_forward(&mut self, range: &RangeTombstone) -> Result<()> {
+        let RangeTombstone { to, seqno, .. } = range;
         let tables = self.tables();
         let is_older = |index: usize| tables[index].meta.max_seqno < *seqno;
+        let ends_in_range = |index: usize| to.is_empty() || tables[index].meta.largest.user < *to;
+
+        // Pass the SSTables whose remaining entries are all deleted.
         let mut index = self.index;
-        if forward {
-            let ends = |index: usize| to.is_empty() || tables[index].meta.largest.user < *to;
-            while index < tables.len() && is_older(index) && ends(index) {
-                index += 1;
-            }
-            let is_within = index < tables.len() && is_older(index);
-            return match is_within && tables[index].meta.smallest.user < *to {
-                true => self.open(index, SeekTarget::From(to, Trailer::FIRST)),
-                false if index > self.index => self.open(index, SeekTarget::First),
-                false => Ok(()),
-            };
+        while index < tables.len() && is_older(index) && ends_in_range(index) {
+            index += 1;
         }
+
+        if index < tables.len() && is_older(index) && tables[index].meta.smallest.user < *to {
+            self.open(index, SeekTarget::From(to, Trailer::FIRST))
+        } else if index > self.index {
+            self.open(index, SeekTarget::First)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn skip_backward(&mut self, range: &RangeTombstone) -> Result<()> {
+        let RangeTombstone { from, seqno, .. } = range;
+        let tables = self.tables();
+        let is_older = |index: usize| tables[index].meta.max_seqno < *seqno;
+
+        // Pass the SSTables whose remaining entries are all deleted.
+        let mut index = self.index;
         while is_older(index) && tables[index].meta.smallest.user >= *from {
-            let Some(before) = index.checked_sub(1) else {
+            if index == 0 {
                 self.table = None;
                 return Ok(());
-            };
-            index = before;
+            }
+            index -= 1;
         }
-        match is_older(index) && tables[index].meta.largest.user >= *from {
-            true => self.open(index, SeekTarget::Before(from, Trailer::FIRST)),
-            false if index < self.index => self.open(index, SeekTarget::Last),
-            false => Ok(()),
+
+        if is_older(index) && tables[index].meta.largest.user >= *from {
+            self.open(index, SeekTarget::Before(from, Trailer::FIRST))
+        } else if index < self.index {
+            self.open(index, SeekTarget::Last)
+        } else {
+            Ok(())
         }
     }
 
@@ -220,10 +239,12 @@ impl SortedSource {
         match &mut self.iter {
             SourceIter::RunIter(run) => run.skip(range, forward),
             SourceIter::Memtable(memtable) if memtable.is_older(range) => {
-                match forward {
-                    true if to.is_empty() => memtable.leave(),
-                    true => memtable.seek(to, Trailer::FIRST),
-                    false => memtable.seek_before(from, Trailer::FIRST),
+                if !forward {
+                    memtable.seek_before(from, Trailer::FIRST);
+                } else if to.is_empty() {
+                    memtable.leave();
+                } else {
+                    memtable.seek(to, Trailer::FIRST);
                 }
                 Ok(())
             }
@@ -306,6 +327,7 @@ impl MergeIter {
                 iter: SourceIter::Memtable(memtable.iter()),
             })
             .collect();
+
         // The SSTables' common key prefix can be skipped only if no memtable is read, because a
         // memtable may receive keys with any prefix.
         let common_prefix_size =
@@ -381,27 +403,38 @@ impl MergeIter {
     pub(super) fn skip_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
         let Some(winner) = self.tournament.winner() else { return Ok(None) };
         // Checking once per block is enough.
-        let Some(first) = self.sources[winner].table().filter(|it| it.begins_block()) else {
+        let Some(current) = self.sources[winner].table().filter(|table| table.begins_block())
+        else {
             return Ok(None);
         };
-        let Some((mut end, mut latest_ms)) = first.expired_until(now_ms)? else { return Ok(None) };
-        let here = first.key().0.to_vec();
+        let Some((mut end, mut latest_ms)) = current.expired_until(now_ms)? else {
+            return Ok(None);
+        };
+        let here = current.key().0.to_vec();
+
+        // Lower `end` until the other SSTables also have only expired entries before it.
         for (index, source) in self.sources.iter_mut().enumerate() {
-            let table = source.table().filter(|it| it.valid() && *it.key().0 < *end);
-            if let Some(table) = table.filter(|_| index != winner) {
-                let expired = table.expired_until(now_ms)?;
-                let (until, ms) = expired.unwrap_or_else(|| (table.key().0.to_vec(), 0));
-                (end, latest_ms) = (end.min(until), latest_ms.max(ms));
+            let Some(table) = source.table() else { continue };
+            if index == winner || !is_before(table, &end) {
+                continue;
+            }
+            match table.expired_until(now_ms)? {
+                Some((until, expires_ms)) => {
+                    end = end.min(until);
+                    latest_ms = latest_ms.max(expires_ms);
+                }
+                None => end = table.key().0.to_vec(),
             }
         }
         if end <= here {
             return Ok(None);
         }
-        self.move_all(|_, it| {
-            match it.table().is_some_and(|it| it.valid() && *it.key().0 < *end) {
-                true => it.seek(SeekTarget::From(&end, Trailer::FIRST)),
-                false => Ok(()),
+
+        self.move_all(|_, source| {
+            if source.table().is_some_and(|table| is_before(table, &end)) {
+                source.seek(SeekTarget::From(&end, Trailer::FIRST))?;
             }
+            Ok(())
         })?;
         Ok(Some(latest_ms))
     }
@@ -435,17 +468,18 @@ impl MergeIter {
     /// iterator has reached. Newer memtables do not move, since they may hold live keys in that
     /// range.
     pub(super) fn skip_dead(&mut self, depth: usize, run: &Range<Vec<u8>>) -> Result<()> {
-        let target = match self.forward {
-            true => SeekTarget::From(&run.end, Trailer::FIRST),
-            false => SeekTarget::Before(&run.start, Trailer::FIRST),
+        let target = if self.forward {
+            SeekTarget::From(&run.end, Trailer::FIRST)
+        } else {
+            SeekTarget::Before(&run.start, Trailer::FIRST)
         };
         let is_inside =
             |(key, _): (&[u8], Trailer)| run.start.as_slice() <= key && key < run.end.as_slice();
         self.move_all(|_, source| {
-            match source.depth >= depth && source.key().is_some_and(is_inside) {
-                true => source.seek(target),
-                false => Ok(()),
+            if source.depth >= depth && source.key().is_some_and(is_inside) {
+                source.seek(target)?;
             }
+            Ok(())
         })
     }
 
@@ -455,22 +489,36 @@ impl MergeIter {
         // seeks that needed the disk.
         let mut pending = Vec::new();
         table::from_memory(|| {
-            let sources = self.sources.iter_mut().enumerate();
-            pending.extend(sources.filter_map(|(index, it)| it.seek(target).err().map(|_| index)));
+            for (index, source) in self.sources.iter_mut().enumerate() {
+                if source.seek(target).is_err() {
+                    pending.push(index);
+                }
+            }
         });
-        self.move_all(
-            |index, source| if pending.contains(&index) { source.seek(target) } else { Ok(()) },
-        )
+        self.move_all(|index, source| {
+            if pending.contains(&index) {
+                source.seek(target)?;
+            }
+            Ok(())
+        })
     }
 
+    /// Calls `step` with each source and its index, and then finds the current entry. After an
+    /// error the iterator has no position.
     fn move_all(&mut self, step: impl Fn(usize, &mut SortedSource) -> Result<()>) -> Result<()> {
         for (index, source) in self.sources.iter_mut().enumerate() {
-            step(index, source).inspect_err(|_| self.tournament = Tournament::new())?;
-            if let Some(table) = source.table().filter(|table| table.holds_huge()) {
+            if let Err(error) = step(index, source) {
+                self.tournament = Tournament::new();
+                return Err(error);
+            }
+            if let Some(table) = source.table()
+                && table.holds_huge()
+            {
                 table.release_value();
                 self.has_huge = true;
             }
         }
+
         self.tournament.begin(&self.sources, self.forward);
         if self.has_huge { self.load_only_current_value() } else { Ok(()) }
     }
@@ -494,10 +542,25 @@ impl MergeIter {
     #[cold]
     fn load_only_current_value(&mut self) -> Result<()> {
         self.has_huge = true;
-        let Some(first) = self.tournament.winner() else { return Ok(()) };
-        let others = self.sources.iter_mut().enumerate().filter(|(index, _)| *index != first);
-        others.filter_map(|(_, source)| source.table()).for_each(TableIter::release_value);
-        let taken = self.sources[first].table().map_or(Ok(()), TableIter::reload_value);
-        taken.inspect_err(|_| self.tournament = Tournament::new())
+        let Some(winner) = self.tournament.winner() else { return Ok(()) };
+        for (index, source) in self.sources.iter_mut().enumerate() {
+            if index != winner
+                && let Some(table) = source.table()
+            {
+                table.release_value();
+            }
+        }
+
+        let Some(table) = self.sources[winner].table() else { return Ok(()) };
+        let reloaded = table.reload_value();
+        if reloaded.is_err() {
+            self.tournament = Tournament::new();
+        }
+        reloaded
     }
+}
+
+/// Whether the iterator is on an entry whose user key is less than `end`.
+fn is_before(table: &TableIter, end: &[u8]) -> bool {
+    table.valid() && table.key().0 < end
 }

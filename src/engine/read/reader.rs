@@ -69,7 +69,10 @@ pub(crate) struct StoreReader {
 
 /// Pins a sequence number for a read.
 #[derive(Debug)]
-pub(crate) struct ReadPin<C: Deref<Target = StoreReader>>(C, SeqNo);
+pub(crate) struct ReadPin<C: Deref<Target = StoreReader>> {
+    reader: C,
+    seqno: SeqNo,
+}
 
 impl ReadPin<Arc<StoreReader>> {
     /// Pins the sequence numbers at which a read at `seqno` sees the memtables of a superversion, if
@@ -87,7 +90,7 @@ impl ReadPin<Arc<StoreReader>> {
         }
         let pin = |seqno| {
             reader.snapshots.pin_again(seqno);
-            ReadPin(Arc::clone(reader), seqno)
+            ReadPin { reader: Arc::clone(reader), seqno }
         };
         superversion.growing_seqnos().chain([seqno]).map(pin).collect()
     }
@@ -95,8 +98,8 @@ impl ReadPin<Arc<StoreReader>> {
 
 impl<C: Deref<Target = StoreReader>> Drop for ReadPin<C> {
     fn drop(&mut self) {
-        if self.0.has_pins() {
-            self.0.snapshots.unpin(self.1);
+        if self.reader.has_pins() {
+            self.reader.snapshots.unpin(self.seqno);
         }
     }
 }
@@ -111,13 +114,15 @@ impl StoreReader {
     /// Checks the origin of a key, and returns its stored form.
     #[inline]
     pub(crate) fn stored<'k>(&self, key: &'k impl Key) -> Result<Cow<'k, [u8]>> {
-        self.check_origin(key.origin()).map(|()| key.stored())
+        self.check_origin(key.origin())?;
+        Ok(key.stored())
     }
 
     /// Like `stored`, for a read of the latest state.
     #[inline]
     pub(crate) fn stored_for_direct_read<'k>(&self, key: &'k impl Key) -> Result<Cow<'k, [u8]>> {
-        self.check_origin(self.direct_origin(key.origin())).map(|()| key.stored())
+        self.check_origin(self.direct_origin(key.origin()))?;
+        Ok(key.stored())
     }
 
     /// Returns the origin to check for a read of the latest state. Inside a transaction, such a read
@@ -125,10 +130,10 @@ impl StoreReader {
     /// stays allowed for other keys, because programs rely on that.
     #[inline]
     pub(crate) fn direct_origin(&self, origin: Origin) -> Origin {
-        match origin == self.origin && transaction_scope::is_in_transaction_of(self) {
-            true => Origin::BYPASSES_TRANSACTION,
-            false => origin,
+        if origin == self.origin && transaction_scope::is_in_transaction_of(self) {
+            return Origin::BYPASSES_TRANSACTION;
         }
+        origin
     }
 
     /// Checks that this process may read within these bounds of this store.
@@ -168,7 +173,7 @@ impl StoreReader {
             return (seqno, None);
         }
         let seqno = self.snapshots.pin_seqno(|| self.visible_seqno());
-        (seqno, Some(ReadPin(self, seqno)))
+        (seqno, Some(ReadPin { reader: self, seqno }))
     }
 
     /// Whether reads pin their sequence numbers. They do not on a read-only handle, whose
@@ -192,10 +197,10 @@ impl StoreReader {
     /// with a thread that uses the two stores in the opposite order.
     pub(crate) fn check_may_wait(&self) -> Result<()> {
         self.check_process()?;
-        match transaction_scope::is_in_transaction() && self.lock.is_some() {
-            true => Err(write_in_transaction_error(transaction_scope::is_in_transaction_of(self))),
-            false => Ok(()),
+        if transaction_scope::is_in_transaction() && self.lock.is_some() {
+            return Err(write_in_transaction_error(transaction_scope::is_in_transaction_of(self)));
         }
+        Ok(())
     }
 
     /// Whether this is a forked child of the process that has the store open for writing. In the
@@ -233,10 +238,11 @@ impl StoreReader {
     }
 
     pub(crate) fn picker_inputs(&self, idle: bool) -> PickerInputs {
+        let (_, oldest_pinned) = self.snapshots.summary();
         PickerInputs {
             memtable_size: self.options.memtable_size,
             table_size: self.options.table_size,
-            oldest_snapshot: self.snapshots.summary().1.unwrap_or(SeqNo::MAX),
+            oldest_snapshot: oldest_pinned.unwrap_or(SeqNo::MAX),
             now_ms: self.horizon_ms(),
             idle,
         }
@@ -253,31 +259,33 @@ impl LockHolder for StoreReader {
         if lock.parent().and_then(absolute) != absolute(&self.files.dir) {
             return None;
         }
+
         let snapshots = self.snapshots.snapshot_seqnos();
         // Each snapshot holds one reference, and this call holds one more.
         let has_iterator = Arc::strong_count(&self) > snapshots.len() + 1;
-        let snapshots = match snapshots[..] {
-            [] => None,
-            [only] => Some(format!("the snapshot at sequence number {only}")),
-            [oldest, ..] => Some(format!(
+
+        let mut holders = Vec::new();
+        match snapshots[..] {
+            [] => {}
+            [only] => holders.push(format!("the snapshot at sequence number {only}")),
+            [oldest, ..] => holders.push(format!(
                 "{} snapshots, the oldest at sequence number {oldest}",
                 snapshots.len()
             )),
-        };
-        let iterator = has_iterator.then(|| "an iterator or a cursor".to_owned());
-        Some(Vec::from_iter(snapshots.into_iter().chain(iterator)).join(", and "))
+        }
+        if has_iterator {
+            holders.push("an iterator or a cursor".to_owned());
+        }
+        Some(holders.join(", and "))
     }
 }
 
 #[cold]
 fn write_in_transaction_error(is_same_store: bool) -> Error {
-    let detail = match is_same_store {
-        true => {
-            "cannot write directly to the store inside a transaction: write through the transaction instead"
-        }
-        false => {
-            "cannot write to this store inside a transaction of another store, because the two could deadlock: write after the transaction returns"
-        }
+    let detail = if is_same_store {
+        "cannot write directly to the store inside a transaction: write through the transaction instead"
+    } else {
+        "cannot write to this store inside a transaction of another store, because the two could deadlock: write after the transaction returns"
     };
     Error::InvalidArgument(detail.to_owned())
 }

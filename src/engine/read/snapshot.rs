@@ -134,19 +134,24 @@ impl Snapshot {
             superversion,
             _pins,
         };
+
         if reader.is_in_forked_child() {
             // Every read will be rejected. Avoid the locks below: a thread that did not survive the
             // fork may hold them.
             return of(ReadPoint { seqno: reader.visible_seqno(), now_ms: 0 }, None, Vec::new());
         }
+
         if let Some(TransactionStart { superversion, at }) = reader.transaction_start() {
             let pins = ReadPin::of(reader, &superversion, at.seqno);
             return of(reader.snapshots.pin(|| at), Some(superversion), pins);
         }
+
+        // On a read-only handle and with FIFO compaction, a pin does not keep the SSTables.
         if reader.lock.is_none() || reader.options.strategy.is_fifo() {
             let (superversion, at, _pin) = reader.current_read_point();
             return of(reader.snapshots.pin(|| at), Some(superversion), Vec::new());
         }
+
         let (is_known, _held) = reader.lock_time();
         // Read the time before the sequence number, so that the snapshot sees every TTL renewal
         // made by that time.
@@ -204,8 +209,11 @@ impl Snapshot {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Value>>> {
-        let (mut keys, mut group) = (keys.into_iter().fuse(), Vec::new());
-        let (mut values, mut pending) = (Vec::new(), VecDeque::new());
+        let mut keys = keys.into_iter().fuse();
+        let mut group = Vec::new();
+        let mut values = Vec::new();
+        let mut pending = VecDeque::new();
+
         loop {
             group.extend(keys.by_ref().take(STAGED_KEYS));
             if group.is_empty() {
@@ -219,6 +227,8 @@ impl Snapshot {
                 }
             }
         }
+
+        // Finish the gets whose disk reads were started.
         for (index, key) in pending {
             values[index] = self.get(key)?;
         }
@@ -234,7 +244,8 @@ impl Snapshot {
         for (stored, key) in stored.iter_mut().zip(keys) {
             *stored = self.reader.stored(key)?;
         }
-        Ok(self.get_staged_stored(&stored.each_ref().map(|key| &**key)[..keys.len()]))
+        let stored = stored.each_ref().map(|key| &**key);
+        Ok(self.get_staged_stored(&stored[..keys.len()]))
     }
 
     /// Like [`Snapshot::get_staged`], for keys in their stored form.
@@ -252,18 +263,18 @@ impl Snapshot {
         values: &mut Vec<Option<Value>>,
         pending: &mut VecDeque<(usize, K)>,
     ) -> Result<()> {
-        match table::from_memory(|| self.find(&self.reader.stored(&key)?)) {
+        let (found, missing) = table::from_memory(|| self.find(&self.reader.stored(&key)?));
+        if missing.iter().any(|it| it.part == TablePart::Root) {
             // The SSTable is not open yet, so no block read can be started. Do a blocking get
             // instead.
-            (_, missing) if missing.iter().any(|it| it.part == TablePart::Root) => {
-                values.push(self.get(key)?);
-            }
-            (Err(Error::NotInMemory), _) => {
-                pending.push_back((values.len(), key));
-                values.push(None);
-            }
-            (found, _) => values.push(found?.map(PinnedValue::into_value)),
+            values.push(self.get(key)?);
+        } else if matches!(found, Err(Error::NotInMemory)) {
+            pending.push_back((values.len(), key));
+            values.push(None);
+        } else {
+            values.push(found?.map(PinnedValue::into_value));
         }
+
         if pending.len() > READS_AHEAD
             && let Some((index, key)) = pending.pop_front()
         {

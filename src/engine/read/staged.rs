@@ -41,19 +41,27 @@ struct Candidate {
 /// The SSTables that the keys need, each with its reader if it is open. Many keys share an SSTable,
 /// and taking a reference to it for each of them would cost more than this short list.
 #[derive(Default)]
-struct OpenTables<'v>(Vec<(&'v Arc<TableFile>, Option<Arc<Table>>)>);
+struct OpenTables<'v>(Vec<NeededTable<'v>>);
+
+struct NeededTable<'v> {
+    file: &'v Arc<TableFile>,
+    /// `None` if the SSTable is closed.
+    reader: Option<Arc<Table>>,
+}
 
 impl<'v> OpenTables<'v> {
     /// Returns the index of an SSTable, and adds the SSTable if necessary.
     fn index_of(&mut self, file: &'v Arc<TableFile>) -> usize {
-        self.0.iter().position(|(known, _)| Arc::ptr_eq(known, file)).unwrap_or_else(|| {
-            self.0.push((file, TableGuard::into_inner(file.table_if_open())));
-            self.0.len() - 1
-        })
+        if let Some(index) = self.0.iter().position(|known| Arc::ptr_eq(known.file, file)) {
+            return index;
+        }
+        let reader = TableGuard::into_inner(file.table_if_open());
+        self.0.push(NeededTable { file, reader });
+        self.0.len() - 1
     }
 
     fn get(&self, index: usize) -> Option<&Table> {
-        self.0[index].1.as_deref()
+        self.0[index].reader.as_deref()
     }
 }
 
@@ -70,12 +78,19 @@ impl StoreReader {
         if is_invalid || self.has_plain_keys || self.is_in_forked_child() {
             return values;
         }
+
         find_all(superversion, keys, at.seqno, |number, version| {
-            let found = version.map_or(Ok(None), |version| {
-                unless_deleted(superversion, keys[number], at.seqno, version)
-            });
-            let found = found.and_then(|found| self.unless_expired(found, at.now_ms));
-            values[number] = found.ok().map(|found| found.map(PinnedValue::into_value));
+            let Some((trailer, location)) = version else {
+                values[number] = Some(None);
+                return;
+            };
+            // After an error the key stays unanswered, and the ordinary get reports the error.
+            if let Ok(found) =
+                unless_deleted(superversion, keys[number], at.seqno, trailer, location)
+                && let Ok(found) = self.unless_expired(found, at.now_ms)
+            {
+                values[number] = Some(found.map(PinnedValue::into_value));
+            }
         });
         values
     }
@@ -89,17 +104,25 @@ fn find_all(
     seqno: SeqNo,
     mut answer: impl FnMut(usize, NewestVersion),
 ) {
-    superversion.memtables().for_each(|memtable| memtable.prefetch(keys));
-    let (mut tables, mut candidates) = (OpenTables::default(), Vec::new());
+    for memtable in superversion.memtables() {
+        memtable.prefetch(keys);
+    }
+
+    // Search the memtables. For the other keys, prefetch the Bloom filters of their SSTables.
+    let mut tables = OpenTables::default();
+    let mut candidates = Vec::new();
     for (number, key) in keys.iter().enumerate() {
         if let Some(version) = find_in_memtables(superversion, key, seqno, &mut NoObserver) {
             answer(number, Some(version));
             continue;
         }
-        let (hash, count_before) = (bloom_filter::hash(key), candidates.len());
+        let hash = bloom_filter::hash(key);
+        let count_before = candidates.len();
         for file in superversion.version.candidates(key).filter(|it| it.meta.min_seqno <= seqno) {
             let table = tables.index_of(file);
-            tables.get(table).inspect(|table| table.prefetch_filter(hash));
+            if let Some(reader) = tables.get(table) {
+                reader.prefetch_filter(hash);
+            }
             candidates.reserve(keys.len() - number);
             candidates.push(Candidate { number, hash, table });
         }
@@ -107,6 +130,8 @@ fn find_all(
             answer(number, None);
         }
     }
+
+    // For each key, find the newest SSTable whose Bloom filter lets it pass.
     let mut lookups = Vec::with_capacity(keys.len());
     for of_key in candidates.chunk_by(|one, other| one.number == other.number) {
         for (filter_negatives, &Candidate { number, hash, table }) in (0..).zip(of_key) {
@@ -123,6 +148,8 @@ fn find_all(
             }
         }
     }
+
+    // Search the cached blocks of those SSTables.
     table::get_cached(&lookups, seqno, |number, trailer, entry| {
         Probe::StagedGet.hit();
         answer(number, Some((trailer, ValueLocation::Block(entry))));
@@ -139,20 +166,25 @@ mod tests {
     }
 
     fn flush_pairs(db: &Db, keys: &[&str], value: &str) -> Result<()> {
-        keys.iter().try_for_each(|key| db.put(key, value).map(drop))?;
+        for key in keys {
+            db.put(key, value)?;
+        }
         db.flush().map(drop)
     }
 
     #[test]
     fn a_cached_old_value_does_not_hide_a_newer_sstable_that_is_closed() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();
-        let (db, keys) = (open(&dir)?, ["a", "b"]);
+        let db = open(&dir)?;
+        let keys = ["a", "b"];
         flush_pairs(&db, &keys, "old")?;
         assert_eq!(db.get("a")?.as_deref(), Some(&b"old"[..]));
+
         flush_pairs(&db, &keys, "new")?;
         let superversion = db.reader.superversion.load_full();
         let newest = &superversion.version.levels[0][0];
         assert!(!newest.is_open());
+
         for value in db.multi_get(keys)? {
             assert_eq!(value.as_deref(), Some(&b"new"[..]));
         }
@@ -163,10 +195,17 @@ mod tests {
     #[test]
     fn multi_get_counts_the_same_reads_as_single_gets() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();
-        let (db, keys) = (open(&dir)?, ["a", "b", "c", "d", "e"]);
+        let db = open(&dir)?;
+        let keys = ["a", "b", "c", "d", "e"];
         flush_pairs(&db, &["a", "b", "d"], "old")?;
         flush_pairs(&db, &["a", "e"], "new")?;
-        let get_each = || keys.iter().try_for_each(|key| db.get(key).map(drop));
+
+        let get_each = || -> Result<()> {
+            for key in &keys {
+                db.get(key)?;
+            }
+            Ok(())
+        };
         let counts = || {
             let reads = db.stats().reads;
             [reads.filter_checked, reads.filter_negative, reads.cache_hits, reads.cache_misses]
@@ -174,10 +213,14 @@ mod tests {
         let since = |before: [u64; 4]| -> Vec<u64> {
             counts().iter().zip(before).map(|(now, before)| now - before).collect()
         };
+
+        // The first round fills the block cache.
         get_each()?;
         let before = counts();
         get_each()?;
-        let (by_gets, before) = (since(before), counts());
+        let by_gets = since(before);
+
+        let before = counts();
         db.multi_get(keys)?;
         assert_eq!(since(before), by_gets);
         Ok(())

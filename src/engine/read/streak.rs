@@ -58,16 +58,17 @@ impl DeadKeySkipper {
     /// Returns `None` unless the superversion has a memtable that tracks runs of dead keys.
     #[inline]
     pub(super) fn of(superversion: &Arc<SuperVersion>, at: ReadPoint) -> Option<Box<Self>> {
-        superversion.memtables().any(|memtable| memtable.dead_runs().is_some()).then(|| {
-            let generation = superversion.version.generation;
-            Box::new(DeadKeySkipper {
-                superversion: Arc::clone(superversion),
-                at,
-                relied_on: ReadHorizon { generation, ..ReadHorizon::default() },
-                streaks: None,
-                is_in_streak: false,
-            })
-        })
+        if !superversion.memtables().any(|memtable| memtable.dead_runs().is_some()) {
+            return None;
+        }
+        let generation = superversion.version.generation;
+        Some(Box::new(DeadKeySkipper {
+            superversion: Arc::clone(superversion),
+            at,
+            relied_on: ReadHorizon { generation, ..ReadHorizon::default() },
+            streaks: None,
+            is_in_streak: false,
+        }))
     }
 
     /// Records that the cursor has passed or skipped values that expired by `expires_ms`.
@@ -91,6 +92,7 @@ impl DeadKeySkipper {
     ) -> Result<Option<u64>> {
         self.is_in_streak = true;
         let streaks = self.streaks.get_or_insert_with(|| Streak::all(&self.superversion, self.at));
+
         let mut skipped = None;
         for streak in streaks {
             // A newer memtable hides what this one has for the key, or has skipped it.
@@ -100,8 +102,11 @@ impl DeadKeySkipper {
                 merge.skip_dead(streak.depth, &run.keys)?;
                 self.relied_on.now_ms = self.relied_on.now_ms.max(run.since.now_ms);
                 skipped = Some(run.since.now_ms);
-                if run.since.now_ms > 0 { Probe::SkippedExpiredRun } else { Probe::SkippedRun }
-                    .hit();
+                if run.since.now_ms > 0 {
+                    Probe::SkippedExpiredRun.hit();
+                } else {
+                    Probe::SkippedRun.hit();
+                }
             }
         }
         Ok(skipped)
@@ -111,8 +116,12 @@ impl DeadKeySkipper {
     /// another way.
     #[inline]
     pub(super) fn end(&mut self) {
-        if std::mem::take(&mut self.is_in_streak) {
-            self.streaks.iter_mut().flatten().for_each(|streak| streak.end(self.relied_on));
+        if !self.is_in_streak {
+            return;
+        }
+        self.is_in_streak = false;
+        for streak in self.streaks.iter_mut().flatten() {
+            streak.end(self.relied_on);
         }
     }
 }
@@ -124,18 +133,23 @@ impl Streak {
     fn all(superversion: &SuperVersion, at: ReadPoint) -> Vec<Streak> {
         let now_ms = if at.now_ms == UNKNOWN_MS { 0 } else { at.now_ms };
         let generation = superversion.version.generation;
-        let streak = |(depth, (memtable, seqno)): (usize, (&Arc<Memtable>, SeqNo))| {
+
+        let mut streaks = Vec::new();
+        for (depth, (memtable, seqno)) in superversion.memtables_at(at.seqno).enumerate() {
             let older_seqno = superversion.seqno_below(depth);
-            (memtable.dead_runs().is_some() && seqno >= older_seqno).then(|| Streak {
+            if memtable.dead_runs().is_none() || seqno < older_seqno {
+                continue;
+            }
+            streaks.push(Streak {
                 memtable: Arc::clone(memtable),
                 depth,
                 horizon: ReadHorizon { seqno, now_ms, generation },
                 older_seqno,
                 steps: 0,
                 keys: Range::default(),
-            })
-        };
-        superversion.memtables_at(at.seqno).enumerate().filter_map(streak).collect()
+            });
+        }
+        streaks
     }
 
     /// Adds a dead key. Returns a known run around it, if the cursor should skip one.
@@ -148,8 +162,11 @@ impl Streak {
         if self.steps == RECORDED_MAX {
             self.record(relied_on);
         }
-        let runs = self.memtable.dead_runs().filter(|_| self.steps.is_multiple_of(LOOKUP_INTERVAL));
-        let run = runs?.around(key, self.horizon, self.older_seqno)?;
+
+        if !self.steps.is_multiple_of(LOOKUP_INTERVAL) {
+            return None;
+        }
+        let run = self.memtable.dead_runs()?.around(key, self.horizon, self.older_seqno)?;
         self.include(&run.keys.start, &[&run.keys.end]);
         Some(run)
     }
@@ -171,7 +188,9 @@ impl Streak {
         }
         if end[0] >= self.keys.end.as_slice() {
             self.keys.end.clear();
-            end.iter().for_each(|part| self.keys.end.extend_from_slice(part));
+            for part in end {
+                self.keys.end.extend_from_slice(part);
+            }
         }
     }
 
@@ -179,11 +198,10 @@ impl Streak {
     fn record(&mut self, relied_on: ReadHorizon) {
         self.steps = 0;
         // A range tombstone in a newer memtable says nothing about this one, and may never commit.
-        let Some(runs) =
-            self.memtable.dead_runs().filter(|_| relied_on.seqno <= self.horizon.seqno)
-        else {
+        if relied_on.seqno > self.horizon.seqno {
             return;
-        };
+        }
+        let Some(runs) = self.memtable.dead_runs() else { return };
         let since = ReadHorizon { seqno: relied_on.seqno.max(self.older_seqno), ..relied_on };
         runs.record(&self.memtable, DeadRun { keys: self.keys.clone(), since }, self.older_seqno);
     }

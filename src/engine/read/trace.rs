@@ -169,6 +169,7 @@ impl StoreReader {
             wants_trace,
             trace: None,
         };
+
         let found = self.get(key, None, &mut tracer);
         tracer.steps.clear();
         SPARE.set(tracer.steps);
@@ -192,7 +193,8 @@ impl<W> Tracer<'_, W> {
         let has_read = self.steps.last().is_some_and(|(_, step)| step.bytes_read > 0);
         let ns = self.lap(has_read);
         if let Some((_, step)) = self.steps.last_mut() {
-            (step.outcome, step.ns) = (outcome, ns);
+            step.outcome = outcome;
+            step.ns = ns;
         }
     }
 
@@ -201,11 +203,15 @@ impl<W> Tracer<'_, W> {
         let is_over = self.steps.last().is_some_and(|(_, step)| {
             matches!(step.outcome, TraceOutcome::Found { .. } | TraceOutcome::Failed)
         });
+
+        // The steps in memtables come first. They have no file number.
         let mut steps = Vec::new();
         let mut taken = self.steps.drain(..).peekable();
         while let Some((_, step)) = taken.next_if(|(number, _)| number.is_none()) {
             steps.push(step);
         }
+
+        // Each SSTable of L0 gets one step, and so does each deeper level that is not empty.
         let top = superversion.version.levels[0].iter().map(std::slice::from_ref);
         let below = superversion.version.levels[1..].iter().map(AsRef::as_ref);
         let levels = std::iter::repeat_n(0, superversion.version.levels[0].len()).chain(1u8..);
@@ -216,13 +222,16 @@ impl<W> Tracer<'_, W> {
             let level = Level(level);
             let next = taken.peek().and_then(|(number, _)| *number);
             let searched = tables.iter().find(|table| Some(table.meta.number) == next);
-            match (searched.and_then(|table| Some((table, taken.next()?))), tables) {
-                (Some((table, (_, step))), _) => {
-                    steps.push(TraceStep { place: table_place(level, table), ..step });
-                }
-                (None, []) => {}
-                (None, [table]) => steps.push(skipped_step(table_place(level, table))),
-                (None, tables) => steps.push(skipped_step(TracePlace::Level(level, tables.len()))),
+            if let Some(table) = searched
+                && let Some((_, step)) = taken.next()
+            {
+                steps.push(TraceStep { place: table_place(level, table), ..step });
+                continue;
+            }
+            match tables {
+                [] => {}
+                [table] => steps.push(skipped_step(table_place(level, table))),
+                _ => steps.push(skipped_step(TracePlace::Level(level, tables.len()))),
             }
         }
         steps
@@ -239,9 +248,10 @@ fn table_place(level: Level, file: &TableFile) -> TracePlace {
 }
 
 fn found(trailer: Trailer, stored_size: usize) -> TraceOutcome {
-    let (seqno, kind) = (trailer.seqno(), trailer.kind());
-    let before = if kind == Some(ValueKind::PutWith) { ATTRIBUTES_SIZE } else { 0 };
-    TraceOutcome::Found { seqno, kind, value_size: stored_size.saturating_sub(before) as u64 }
+    let kind = trailer.kind();
+    let attributes_size = if kind == Some(ValueKind::PutWith) { ATTRIBUTES_SIZE } else { 0 };
+    let value_size = stored_size.saturating_sub(attributes_size) as u64;
+    TraceOutcome::Found { seqno: trailer.seqno(), kind, value_size }
 }
 
 impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
@@ -267,6 +277,8 @@ impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
         let root = file.meta.root().unwrap_or(file.meta.index);
         let size = FOOTER_SIZE as u64 + u64::from(root.size);
         let bytes_read = if was_opened { size } else { 0 };
+
+        // The place is a placeholder, which `all_steps` replaces.
         let step = skipped_step(TracePlace::Level(Level(0), 1));
         let step = TraceStep { outcome, bytes_read, was_opened, ..step };
         self.steps.push((Some(file.meta.number), step));
@@ -277,12 +289,15 @@ impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
         if !(self.wants_trace)(ns) {
             return;
         }
+
         let steps = self.all_steps(superversion);
         let newest = superversion.covering_tombstone(key, seqno, |covered| covered.seqno);
-        let deleted_by = newest.filter(|newest| match steps.last().map(|it| it.outcome) {
-            Some(TraceOutcome::Found { seqno: version, .. }) => *newest > version,
-            _ => false,
-        });
+        let deleted_by = match steps.last().map(|step| step.outcome) {
+            Some(TraceOutcome::Found { seqno: version, .. }) => {
+                newest.filter(|newest| *newest > version)
+            }
+            _ => None,
+        };
         self.trace = Some(Trace { seqno, steps, deleted_by, ns });
     }
 }
@@ -304,9 +319,11 @@ impl<W> TableObserver for Tracer<'_, W> {
     fn block(&mut self, leaf: &Leaf, position: usize, cached: bool) {
         let Some((_, step)) = self.steps.last_mut() else { return };
         let handle = leaf.handle(position);
-        let (offset, size) = (handle.offset, u64::from(handle.size));
-        step.block = Some(TraceBlock { position, offset, size, cached });
-        step.bytes_read += if cached { 0 } else { size };
+        let size = u64::from(handle.size);
+        step.block = Some(TraceBlock { position, offset: handle.offset, size, cached });
+        if !cached {
+            step.bytes_read += size;
+        }
     }
 
     fn found(&mut self, trailer: Trailer, entry: &BlockEntry) {
@@ -314,9 +331,11 @@ impl<W> TableObserver for Tracer<'_, W> {
     }
 
     fn absent(&mut self, false_positive: bool) {
-        self.end_table_step(match false_positive && self.has_filter {
-            true => TraceOutcome::FalsePositive,
-            false => TraceOutcome::Absent,
-        });
+        let outcome = if false_positive && self.has_filter {
+            TraceOutcome::FalsePositive
+        } else {
+            TraceOutcome::Absent
+        };
+        self.end_table_step(outcome);
     }
 }

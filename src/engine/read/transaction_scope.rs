@@ -73,8 +73,9 @@ impl StoreReader {
     pub(super) fn transaction_start(&self) -> Option<TransactionStart> {
         #[cold]
         fn start() -> Option<TransactionStart> {
-            let start = START.try_with(|slot| slot.borrow().clone()).ok()?;
-            start.inspect(|_| Probe::ReadCommitGroup.hit())
+            let Ok(Some(start)) = START.try_with(|slot| slot.borrow().clone()) else { return None };
+            Probe::ReadCommitGroup.hit();
+            Some(start)
         }
         if is_in_transaction_of(self) { start() } else { None }
     }

@@ -14,7 +14,10 @@ use crate::types::ValueKind;
 /// The bytes of a value. It keeps its whole memtable or block in memory; to keep a small value for
 /// long, copy it with `to_vec`.
 #[derive(Clone)]
-pub struct Value(ValueSource, ValueKind);
+pub struct Value {
+    source: ValueSource,
+    kind: ValueKind,
+}
 
 #[derive(Clone)]
 enum ValueSource {
@@ -24,17 +27,18 @@ enum ValueSource {
 
 impl Value {
     pub(crate) fn memtable(value: MemValue, kind: ValueKind) -> Value {
-        Value(ValueSource::Memtable(value), kind)
+        Value { source: ValueSource::Memtable(value), kind }
     }
 
     pub(crate) fn block(value: BlockValue, kind: ValueKind) -> Value {
-        Value(ValueSource::Block(value), kind)
+        Value { source: ValueSource::Block(value), kind }
     }
 
     /// The value's expiry time and tag.
     #[must_use]
     pub fn attributes(&self) -> Attributes {
-        Attributes::of(self.1, self.stored()).0
+        let (attributes, _) = Attributes::of(self.kind, self.stored());
+        attributes
     }
 
     /// Returns the value as text.
@@ -46,7 +50,7 @@ impl Value {
     }
 
     fn stored(&self) -> &[u8] {
-        match &self.0 {
+        match &self.source {
             ValueSource::Memtable(value) => value,
             ValueSource::Block(value) => value,
         }
@@ -57,7 +61,8 @@ impl Deref for Value {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        Attributes::of(self.1, self.stored()).1
+        let (_, bytes) = Attributes::of(self.kind, self.stored());
+        bytes
     }
 }
 

@@ -24,7 +24,11 @@ fn key(number: u64) -> Vec<u8> {
 fn write(db: &Db, numbers: impl IntoIterator<Item = u64>, is_put: bool) -> Result<()> {
     let mut batch = WriteBatch::new();
     for number in numbers {
-        let _ = if is_put { batch.put(key(number), "") } else { batch.delete(key(number)) };
+        if is_put {
+            batch.put(key(number), "");
+        } else {
+            batch.delete(key(number));
+        }
     }
     db.write(batch, Durability::Buffered).map(drop)
 }
@@ -41,6 +45,7 @@ fn draining_a_queue_takes_linear_steps() -> Result<()> {
         if is_flushed {
             db.flush()?;
         }
+
         STEPS.set(0);
         for taken in 0..count {
             let job = db.transact_with(Durability::Buffered, move |tx| {
@@ -53,10 +58,11 @@ fn draining_a_queue_takes_linear_steps() -> Result<()> {
         }
         Ok(STEPS.get())
     };
+
     for (is_stack, is_flushed) in [(false, false), (false, true), (true, false), (true, true)] {
         let count = by_tier(200, 4000);
-        let (few, many) =
-            (steps(count, is_stack, is_flushed)?, steps(10 * count, is_stack, is_flushed)?);
+        let few = steps(count, is_stack, is_flushed)?;
+        let many = steps(10 * count, is_stack, is_flushed)?;
         assert!(few > 0 && many < 14 * few, "{few} steps, then {many}");
     }
     Ok(())
@@ -94,6 +100,7 @@ fn a_drained_queue_is_cheap_to_poll_after_a_restart_and_when_read_only() -> Resu
         let on = |disk: &SimVfs| {
             Options::new().vfs(Arc::new(disk.clone())).runtime(Arc::new(InlineRuntime::new(1)))
         };
+
         let db = on(&disk).open("db")?;
         write(&db, 0..1000, true)?;
         db.flush()?;
@@ -102,14 +109,17 @@ fn a_drained_queue_is_cheap_to_poll_after_a_restart_and_when_read_only() -> Resu
         if is_flushed {
             db.flush()?;
         }
+
         refreshed.refresh()?;
         let killed = on(&disk.kill()).open("db")?;
         let read_only = on(&disk).open_read_only("db")?;
         let before_close =
             [&db, &killed, &read_only, &refreshed].map(|it| steps_of_poll(it, "job:"));
         db.close()?;
-        for steps in before_close.into_iter().chain([steps_of_poll(&on(&disk).open("db")?, "job:")])
-        {
+        let reopened = on(&disk).open("db")?;
+        let after_close = steps_of_poll(&reopened, "job:");
+
+        for steps in before_close.into_iter().chain([after_close]) {
             assert!(steps? < 50, "flushed: {is_flushed}");
         }
     }
@@ -122,9 +132,12 @@ fn thousands_of_queues_are_cheap_to_poll_in_turn() -> Result<()> {
     let queues: Vec<_> = (0..1500).map(|number| format!("{number:04}:")).collect();
     let mut batch = WriteBatch::new();
     for queue in &queues {
-        (0..34).for_each(|job| _ = batch.delete(format!("{queue}{job:02}")));
+        for job in 0..34 {
+            batch.delete(format!("{queue}{job:02}"));
+        }
     }
     db.write(batch, Durability::Buffered)?;
+
     for _ in 0..2 {
         STEPS.set(0);
         assert!(queues.iter().all(|queue| db.prefix(queue).next().is_none()));
@@ -138,12 +151,17 @@ fn expired_jobs_are_skipped_only_by_readers_that_find_them_expired() -> Result<(
     let options = Options::new().vfs(Arc::new(SimVfs::new())).clock(Clock::Written);
     let db = options.runtime(Arc::new(InlineRuntime::new(1))).open("db")?;
     let mut batch = WriteBatch::new();
-    (0..1000).for_each(|number| _ = batch.put_with(key(number), "", Attributes::expiring(5)));
+    for number in 0..1000 {
+        batch.put_with(key(number), "", Attributes::expiring(5));
+    }
     db.write(batch, Durability::Buffered)?;
-    let (early, snapshot) = (db.iter(), db.snapshot());
+
+    let early = db.iter();
+    let snapshot = db.snapshot();
     let mut time = WriteBatch::new();
     time.set_time(5);
     db.write(time, Durability::Buffered)?;
+
     assert!(steps_of_poll(&db, "job:")? < 50);
     assert_eq!((early.count(), snapshot.iter().rev().count()), (1000, 1000));
     Ok(())
@@ -160,12 +178,14 @@ fn an_ingest_into_a_recorded_run_is_found() -> Result<()> {
     db.flush()?;
     write(&db, 0..200, false)?;
     db.flush()?;
+
     let read_only = options().open_read_only("db")?;
     // Only the refreshes after the first are incremental.
     read_only.refresh()?;
     for handle in [&db, &read_only] {
         assert!(steps_of_poll(handle, "job:")? < 50);
     }
+
     let mut ingest = db.ingest_writer()?;
     ingest.put(key(100), "")?;
     ingest.commit()?;
@@ -194,10 +214,14 @@ fn a_bounded_scan_ignores_later_writes_beyond_its_bounds() -> Result<()> {
 #[test]
 fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
     for seed in 0..by_tier(10, 200) {
-        let (db, mut random) = (open()?, SplitMix64::new(seed));
-        let (mut model, mut kept) = (BTreeSet::new(), Vec::new());
+        let db = open()?;
+        let mut random = SplitMix64::new(seed);
+        let mut model = BTreeSet::new();
+        // Earlier states: a snapshot, an unused iterator, and the model at that time.
+        let mut kept = Vec::new();
         write(&db, 0..400, true)?;
         model.extend(0..400);
+
         for _ in 0..60 {
             let start = random.below(400);
             let many = start..start + random.below(150);
@@ -227,7 +251,9 @@ fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
                     let expected: Vec<_> = expected.into_iter().map(key).collect();
                     db.transact(move |tx| {
                         let mark = tx.mark();
-                        many.clone().for_each(|number| _ = tx.delete(key(number)));
+                        for number in many.clone() {
+                            tx.delete(key(number));
+                        }
                         tx.put(key(start / 2), "");
                         assert_eq!(keys(tx.prefix(""))?, expected, "seed {seed}");
                         assert!(
@@ -239,7 +265,11 @@ fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
                     })?;
                 }
             }
-            let earlier = kept.get(random.below(8) as usize).map(|it| (it.0.iter(), &it.2));
+
+            // Scan the current state, and sometimes an earlier one.
+            let earlier = kept
+                .get(random.below(8) as usize)
+                .map(|(snapshot, _, model)| (snapshot.iter(), model));
             for (pairs, model) in earlier.into_iter().chain([(db.iter(), &model)]) {
                 let mut expected: Vec<_> = model.iter().copied().map(key).collect();
                 let is_reversed = random.below(2) == 0;
@@ -250,6 +280,7 @@ fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
                 assert_eq!(found?, expected, "seed {seed}");
             }
         }
+
         for (_, pairs, model) in kept {
             assert!(keys(pairs)?.into_iter().eq(model.into_iter().map(key)), "seed {seed}");
         }
@@ -262,21 +293,32 @@ fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
 #[test]
 fn a_put_concurrent_with_a_scan_is_never_skipped() -> Result<()> {
     let dir = tempfile::tempdir().unwrap();
-    let (db, is_done) = (Db::open(dir.path())?, AtomicBool::new(false));
+    let db = Db::open(dir.path())?;
+    let is_done = AtomicBool::new(false);
     write(&db, 0..200, false)?;
+
+    let finds_every_put = || -> Result<bool> {
+        for round in 0..by_tier(1000, 20_000) {
+            let number = round * 37 % 200;
+            write(&db, [number], true)?;
+            if keys(db.iter())? != [key(number)] {
+                return Ok(false);
+            }
+            write(&db, [number], false)?;
+        }
+        Ok(true)
+    };
+
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {
-                db.iter().for_each(drop);
+                for _pair in db.iter() {}
             }
         });
-        let found = (0..by_tier(1000, 20_000)).try_fold(true, |so_far, round| {
-            let number = round * 37 % 200;
-            write(&db, [number], true)?;
-            let is_found = keys(db.iter())? == [key(number)];
-            write(&db, [number], false).map(|()| so_far && is_found)
-        });
+        // Stop the scanning thread before failing, or the scope would never end.
+        let is_found = finds_every_put();
         is_done.store(true, Ordering::Relaxed);
-        found.map(|is_found| assert!(is_found))
+        assert!(is_found?);
+        Ok(())
     })
 }
