@@ -66,6 +66,7 @@ impl<T> OnDemand<T> {
         if let Some(opened) = self.opened.load_full() {
             return Ok(opened);
         }
+
         let opened = Arc::new(open()?);
         self.used.store(true, Ordering::Relaxed);
         self.opened.store(Some(Arc::clone(&opened)));
@@ -108,20 +109,21 @@ impl<T: Closable> EvictionQueue<T> {
     pub(crate) fn add(&self, new: &Arc<T>, is_over_limit: impl Fn(usize) -> bool) {
         let mut open = self.0.lock();
         open.push_back(Arc::downgrade(new));
+
         // Remove the entries of dropped items. Doing so only when the length is a power of two
         // keeps the cost negligible.
         if open.len().is_power_of_two() {
             open.retain(|one| one.strong_count() > 0);
         }
+
         // Each item may need two visits, because the first only clears its `used` flag.
         let mut visits = 2 * open.len();
         while visits > 0 && open.len() > 1 && is_over_limit(open.len()) {
             visits -= 1;
             let Some(candidate) = open.pop_front() else { break };
-            let stays = candidate.upgrade().is_some_and(|candidate| {
-                Arc::ptr_eq(&candidate, new) || !candidate.on_demand().close_if_unused()
-            });
-            if stays {
+            let Some(item) = candidate.upgrade() else { continue };
+            let is_closed = !Arc::ptr_eq(&item, new) && item.on_demand().close_if_unused();
+            if !is_closed {
                 open.push_back(candidate);
             }
         }

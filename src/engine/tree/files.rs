@@ -178,8 +178,13 @@ impl FileManager {
     /// Limits a preallocation to a quarter of the free disk space. The flush that frees the WAL
     /// needs space too.
     pub(crate) fn within_free_space(&self, size: u64) -> u64 {
-        let free = (size > 0).then(|| self.vfs.space(&self.dir)).flatten();
-        free.map_or(size, |(free, _)| size.min(free / 4))
+        if size == 0 {
+            return 0;
+        }
+        match self.vfs.space(&self.dir) {
+            Some((free, _)) => size.min(free / 4),
+            None => size,
+        }
     }
 
     /// Creates an empty WAL, and syncs both the file and the directory. The manifest does not
@@ -193,25 +198,37 @@ impl FileManager {
         needed: u64,
         expected: u64,
     ) -> Result<(LogMeta, Arc<dyn File>)> {
-        let [needed, expected] =
-            [needed, expected].map(|room| (FIRST_FRAME + room + TAIL_ROOM).next_multiple_of(4096));
-        let size = self.log_size.max(needed);
+        let size_for = |room: u64| (FIRST_FRAME + room + TAIL_ROOM).next_multiple_of(4096);
+        let size = self.log_size.max(size_for(needed));
         let mut meta = LogMeta { number: self.new_number(), id: self.new_id(), size };
         let path = self.log_path(meta.number);
         let file = self.vfs.create(&path)?;
-        let made = (|| {
-            file.allocate(meta.size, fill)?;
-            if expected > meta.size && file.allocate(expected, fill).is_ok() {
-                meta.size = expected;
-            }
-            file.write_at(&self.header(FileKind::Wal, meta.number, meta.id).encode(), 0)?;
-            file.sync()?;
-            self.sync_dir()
-        })();
-        // On failure, remove the file, which nothing references yet. If the removal fails too, the
-        // next open removes the file.
-        made.inspect_err(|_| drop(self.vfs.remove(&path)))?;
+
+        if let Err(error) = self.initialize_log(&*file, &mut meta, fill, size_for(expected)) {
+            // Remove the file, which nothing references yet. If the removal fails too, the next
+            // open removes the file.
+            let _ = self.vfs.remove(&path);
+            return Err(error);
+        }
         Ok((meta, file))
+    }
+
+    /// Allocates a new WAL, writes its header, and makes it durable. Raises `meta.size` to
+    /// `preferred_size` if the disk has that much space.
+    fn initialize_log(
+        &self,
+        file: &dyn File,
+        meta: &mut LogMeta,
+        fill: Fill,
+        preferred_size: u64,
+    ) -> Result<()> {
+        file.allocate(meta.size, fill)?;
+        if preferred_size > meta.size && file.allocate(preferred_size, fill).is_ok() {
+            meta.size = preferred_size;
+        }
+        file.write_at(&self.header(FileKind::Wal, meta.number, meta.id).encode(), 0)?;
+        file.sync()?;
+        self.sync_dir()
     }
 
     /// Creates a manifest with only its header, not yet synced.
@@ -219,12 +236,17 @@ impl FileManager {
         &self,
         version: u16,
     ) -> Result<(FileNumber, FileId, Arc<dyn File>)> {
-        let (number, id) = (self.new_number(), self.new_id());
+        let number = self.new_number();
+        let id = self.new_id();
         let path = self.path(filename::manifest(number));
         let file = self.vfs.create(&path)?;
+
         let header = Header { version, ..self.header(FileKind::Manifest, number, id) }.encode();
-        // Remove the file on failure, as in `create_log`.
-        file.write_at(&header, 0).inspect_err(|_| drop(self.vfs.remove(&path)))?;
+        if let Err(error) = file.write_at(&header, 0) {
+            // Remove the file, as in `create_log`.
+            let _ = self.vfs.remove(&path);
+            return Err(error);
+        }
         Ok((number, id, file))
     }
 
@@ -236,9 +258,9 @@ impl FileManager {
     pub(crate) fn set_current(&self, number: FileNumber) -> Result<(), WriteFailure> {
         let temp = self.path(filename::CURRENT_TEMP);
         self.write_current_temp(number).map_err(WriteFailure::Refused)?;
-        let renamed = self.vfs.rename(&temp, &self.path(filename::CURRENT));
+        self.vfs.rename(&temp, &self.path(filename::CURRENT)).map_err(WriteFailure::Poison)?;
         // Rule 8: the rename is durable before anything relies on it.
-        renamed.and_then(|()| self.sync_dir()).map_err(WriteFailure::Poison)
+        self.sync_dir().map_err(WriteFailure::Poison)
     }
 
     fn write_current_temp(&self, number: FileNumber) -> Result<()> {
@@ -259,8 +281,11 @@ impl FileManager {
 /// # Errors
 /// If the file was removed, moved, replaced or overwritten while the store was open.
 pub(crate) fn check_not_replaced(file: &dyn File, before: Option<WrittenFrame>) -> Result<()> {
-    if file.is_in_place()? && before.map_or(Ok(true), |trace| trace.is_there(file))? {
-        return Ok(());
+    if file.is_in_place()? {
+        let Some(frame) = before else { return Ok(()) };
+        if frame.is_there(file)? {
+            return Ok(());
+        }
     }
     let gone = "the file was removed or replaced while the store was open";
     Err(Error::io("write", file.path(), io::Error::other(gone)))

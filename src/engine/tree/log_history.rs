@@ -28,11 +28,12 @@ impl LogHistory {
     /// before this edit, `encoded` also lists their dropped WALs and their last ingest.
     pub(crate) fn apply(&mut self, edit: &Edit, encoded: &[u8]) {
         self.flushed = edit.last_seqno.unwrap_or(self.flushed);
-        for DroppedLog { number, id, end, dropped_at } in
-            DroppedLog::decode_all(encoded).unwrap_or_default()
-        {
+
+        let dropped_earlier = DroppedLog::decode_all(encoded).unwrap_or_default();
+        for DroppedLog { number, id, end, dropped_at } in dropped_earlier {
             self.logs.insert(number, LogStatus { id, end, dropped_at: Some(dropped_at) });
         }
+
         for log in &edit.logs_added {
             self.logs.entry(log.number).or_insert(LogStatus {
                 id: log.id,
@@ -41,11 +42,16 @@ impl LogHistory {
             });
         }
         for (log, end) in &edit.logs_ended {
-            self.logs.entry(*log).and_modify(|it| it.end = Some(*end));
+            if let Some(status) = self.logs.get_mut(log) {
+                status.end = Some(*end);
+            }
         }
         for log in &edit.logs_dropped {
-            self.logs.entry(*log).and_modify(|it| it.dropped_at = Some(self.flushed));
+            if let Some(status) = self.logs.get_mut(log) {
+                status.dropped_at = Some(self.flushed);
+            }
         }
+
         self.last_ingest = IngestId::decode(encoded).or(self.last_ingest);
         if edit.reason == Reason::Ingest {
             self.last_ingest = Some(IngestId {
@@ -59,16 +65,21 @@ impl LogHistory {
     /// Appends the dropped WALs and the last ingest to `hints`, for a new manifest. The change feed
     /// needs them to resolve positions at or after `seqno` once the older manifests are removed.
     pub(crate) fn encode_hints(&self, seqno: SeqNo, hints: &mut Vec<u8>) {
-        let describe =
-            |(&number, &LogStatus { id, end, dropped_at }): (&FileNumber, &LogStatus)| {
-                Some(DroppedLog { number, id, end, dropped_at: dropped_at? })
-            };
         // Recovery drops an empty WAL before the older WALs are flushed. A position in that WAL is
         // therefore as recent as theirs, whatever its own `dropped_at` says.
         let needed =
             self.logs.iter().skip_while(|(_, log)| log.dropped_at.is_some_and(|at| at < seqno));
-        DroppedLog::encode_all(&needed.filter_map(describe).collect::<Vec<_>>(), hints);
-        if let Some(ingest) = self.last_ingest.filter(|it| it.seqno >= seqno) {
+        let mut dropped = Vec::new();
+        for (&number, log) in needed {
+            if let Some(dropped_at) = log.dropped_at {
+                dropped.push(DroppedLog { number, id: log.id, end: log.end, dropped_at });
+            }
+        }
+        DroppedLog::encode_all(&dropped, hints);
+
+        if let Some(ingest) = self.last_ingest
+            && ingest.seqno >= seqno
+        {
             ingest.encode(hints);
         }
     }

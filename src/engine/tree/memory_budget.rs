@@ -87,9 +87,13 @@ impl MemoryBudget {
         let active = superversion.memtable.allocated_bytes() + incoming;
         let bytes = waiting.fold(active.max(self.memtable_size), u64::saturating_add);
         let usual = self.memtable_size.saturating_mul(2).min(self.memory_size / 2);
-        self.memtable_bytes.store(bytes.max(usual), Ordering::Relaxed);
+        let reserved = bytes.max(usual);
+        self.memtable_bytes.store(reserved, Ordering::Relaxed);
+
         let may_lend = superversion.immutables.is_empty();
-        self.lend_unused(if may_lend { bytes.max(usual).min(self.memory_size) } else { 0 }, active);
+        let lendable = if may_lend { reserved.min(self.memory_size) } else { 0 };
+        self.lend_unused(lendable, active);
+
         if superversion.immutables.iter().any(|waiting| waiting.memtable.has_large_values()) {
             self.overhead_bytes.store(self.memory_size / 8, Ordering::Relaxed);
         }
@@ -183,8 +187,8 @@ impl MemoryBudget {
     pub(crate) fn reads(&self) -> ReadStats {
         let count = |counter| self.stats.get(counter);
         let cache = self.cache.counts();
-        let (negative, passed) =
-            (count(TableCounter::FilterNegative), count(TableCounter::FilterPassed));
+        let negative = count(TableCounter::FilterNegative);
+        let passed = count(TableCounter::FilterPassed);
         ReadStats {
             filter_checked: negative + passed,
             filter_negative: negative,

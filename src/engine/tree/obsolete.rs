@@ -18,7 +18,9 @@ impl TableCache {
     pub(crate) fn retire(&self, tables: &[Arc<TableFile>]) {
         let metas: Vec<&TableMeta> = tables.iter().rev().map(|table| &*table.meta).collect();
         let renamed = rename_obsolete(&*self.vfs, &self.dir, &metas);
-        tables.iter().rev().take(renamed).for_each(|table| table.mark_obsolete());
+        for table in tables.iter().rev().take(renamed) {
+            table.mark_obsolete();
+        }
     }
 
     /// Removes the files of obsolete SSTables. If that fails for a file, the next open removes it.
@@ -46,9 +48,10 @@ pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) 
             }
             unsynced.clear();
         }
-        let (name, obsolete_name) =
-            (filename::table(table.number), filename::table_obsolete(table.number));
-        if vfs.rename(&dir.join(name), &dir.join(obsolete_name)).is_err() {
+
+        let path = dir.join(filename::table(table.number));
+        let obsolete_path = dir.join(filename::table_obsolete(table.number));
+        if vfs.rename(&path, &obsolete_path).is_err() {
             return index;
         }
         unsynced.push(table);

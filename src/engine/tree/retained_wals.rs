@@ -48,9 +48,16 @@ pub(crate) struct RetainedWals {
     size_max: u64,
     /// Held while a manifest edit drops WALs, and until those WALs have been renamed.
     pub(crate) rename_lock: Mutex<()>,
-    /// Removed WALs that still take disk space, each with its number of remaining retries. When the
-    /// retries run out, the WAL is freed all at once.
-    removed: Mutex<Vec<(Arc<dyn File>, u32)>>,
+    /// Removed WALs that still take disk space, oldest first.
+    removed: Mutex<Vec<RemovedWal>>,
+}
+
+/// A WAL that has no name any more, and is kept open so that its space can be freed in chunks.
+#[derive(Debug)]
+struct RemovedWal {
+    file: Arc<dyn File>,
+    /// How many more times freeing a chunk may fail before the WAL is freed all at once.
+    tries_left: u32,
 }
 
 impl RetainedWals {
@@ -66,46 +73,74 @@ impl RetainedWals {
     pub(crate) fn keep(&self, files: &FileManager, logs: &[FileNumber], is_closing: bool) {
         let vfs = &*files.vfs;
         for log in logs {
+            let path = files.log_path(*log);
             // If this fails, the next open retries it.
-            match self.size_max {
-                0 => self.remove(files, &files.log_path(*log)),
-                _ => drop(vfs.rename(&files.log_path(*log), &files.path(filename::old_log(*log)))),
+            if self.size_max == 0 {
+                self.remove(files, &path);
+            } else {
+                let _ = vfs.rename(&path, &files.path(filename::old_log(*log)));
             }
         }
-        let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
-        let mut kept = 0;
-        let mut counted = 0;
-        let fits = |(index, path): &(usize, &PathBuf)| {
-            let is_latest = *index < logs.len();
-            // Do not trim the latest WALs, which are still open, or a WAL that will be removed
-            // anyway.
-            let size =
-                size_of(vfs, path, !is_latest && counted < self.size_max).unwrap_or(u64::MAX);
-            kept = size.saturating_add(kept);
-            if !(is_latest && is_closing) {
-                counted = size.saturating_add(counted);
-            }
-            (is_latest || counted <= self.size_max && *index < COUNT_MAX) && kept <= spare
-        };
+
+        let space_max = usable_space(files);
         let all = newest_first(vfs, &files.dir, is_old_log);
-        let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();
+        let count = self.count_fitting(vfs, &all, logs.len(), is_closing, space_max);
+
         // Remove the oldest first, so that the remaining WALs have no gap.
-        all[count..].iter().rev().for_each(|path| self.remove(files, path));
+        for path in all[count..].iter().rev() {
+            self.remove(files, path);
+        }
+
         // Also remove the retained ingest SSTables that are older than the newest removed WAL. A
         // change feed consumer reaches an ingest only by reading the WALs before it.
-        self.trim_ingested(
-            files,
-            0,
-            all.get(count).map(|path| number_of(path)).unwrap_or_default(),
-        );
+        let newest_removed = all.get(count).map(|path| number_of(path)).unwrap_or_default();
+        self.trim_ingested(files, 0, newest_removed);
+    }
+
+    /// Returns how many of the retained WALs in `paths`, newest first, fit into the limits. The
+    /// first `latest` of them are limited only by `space_max`, in bytes.
+    fn count_fitting(
+        &self,
+        vfs: &dyn Vfs,
+        paths: &[PathBuf],
+        latest: usize,
+        is_closing: bool,
+        space_max: u64,
+    ) -> usize {
+        if self.size_max == 0 {
+            return 0;
+        }
+
+        let mut total_size = 0;
+        // The part of `total_size` that counts towards `size_max`.
+        let mut counted_size = 0;
+        for (index, path) in paths.iter().enumerate() {
+            let is_latest = index < latest;
+            // Do not trim the latest WALs, which are still open, or a WAL that will be removed
+            // anyway.
+            let trims = !is_latest && counted_size < self.size_max;
+            let size = size_of(vfs, path, trims).unwrap_or(u64::MAX);
+            total_size = size.saturating_add(total_size);
+            if !(is_latest && is_closing) {
+                counted_size = size.saturating_add(counted_size);
+            }
+
+            let is_wanted = is_latest || (counted_size <= self.size_max && index < COUNT_MAX);
+            if !is_wanted || total_size > space_max {
+                return index;
+            }
+        }
+        paths.len()
     }
 
     /// Retains the SSTables of an ingest by creating hard links to them.
     pub(crate) fn keep_ingested(&self, files: &FileManager, tables: &[TableMeta]) {
-        for number in tables.iter().map(|table| table.number).filter(|_| self.size_max > 0) {
-            let _ = files
-                .vfs
-                .link(&files.table_path(number), &files.path(filename::table_kept(number)));
+        if self.size_max == 0 {
+            return;
+        }
+        for table in tables {
+            let link = files.path(filename::table_kept(table.number));
+            let _ = files.vfs.link(&files.table_path(table.number), &link);
         }
     }
 
@@ -113,43 +148,57 @@ impl RetainedWals {
     /// exceed the limits for retained WALs. `latest` is the number of newest SSTables that are
     /// exempt from the size and count limits.
     pub(crate) fn trim_ingested(&self, files: &FileManager, latest: usize, gone: FileNumber) {
-        let (vfs, mut kept) = (&*files.vfs, 0);
+        let vfs = &*files.vfs;
         let all = newest_first(vfs, &files.dir, filename::is_table_kept);
-        let spare =
-            || vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
-        let fits = |(index, path): &(usize, &PathBuf)| {
-            kept = size_of(vfs, path, false).unwrap_or(u64::MAX).saturating_add(kept);
-            let is_wanted = *index < latest || kept <= self.size_max && *index < COUNT_MAX;
-            is_wanted && kept <= spare() && number_of(path) > gone
-        };
-        let count = all.iter().enumerate().take_while(fits).count();
-        all[count..].iter().rev().for_each(|path| drop(vfs.remove(path)));
+
+        let mut count = 0;
+        let mut total_size = 0;
+        for path in &all {
+            let size = size_of(vfs, path, false).unwrap_or(u64::MAX);
+            total_size = size.saturating_add(total_size);
+            let is_wanted = count < latest || (total_size <= self.size_max && count < COUNT_MAX);
+            if !is_wanted || total_size > usable_space(files) || number_of(path) <= gone {
+                break;
+            }
+            count += 1;
+        }
+
+        for path in all[count..].iter().rev() {
+            let _ = vfs.remove(path);
+        }
     }
 
     fn remove(&self, files: &FileManager, path: &Path) {
         // If the live WAL has never been synced, no writer is waiting for fsyncs, so remove the
         // file at once. Data that is freed immediately may never have to be written to disk.
         if files.promises.log.lock().is_none() {
-            return drop(files.vfs.remove(path));
+            let _ = files.vfs.remove(path);
+            return;
         }
+
         // Keep the removed file open, so that `shrink` can free it in chunks. Closing the last
         // handle would block until the whole file is freed, which could stall a writer.
         if let Ok(Some(file)) = files.vfs.remove_open(path) {
             let mut logs = self.removed.lock();
-            logs.push((file, TRIES_MAX));
-            let whole = (logs.len() > REMOVED_LOGS_MAX).then(|| logs.remove(0));
-            drop(logs);
-            drop(whole);
+            logs.push(RemovedWal { file, tries_left: TRIES_MAX });
+            if logs.len() > REMOVED_LOGS_MAX {
+                let oldest = logs.remove(0);
+                // Closing the file blocks, so release the lock first.
+                drop(logs);
+                drop(oldest);
+            }
         }
     }
 
     /// Frees one chunk of a removed WAL.
     pub(crate) fn shrink(&self) -> Step {
         let mut logs = self.removed.lock();
-        let Some((file, tries)) = logs.last_mut() else { return Step::Idle };
-        let left = file.shrink_removed(CHUNK_SIZE);
-        *tries -= u32::from(left.is_err());
-        if matches!(left, Ok(0)) || *tries == 0 {
+        let Some(log) = logs.last_mut() else { return Step::Idle };
+        let left = log.file.shrink_removed(CHUNK_SIZE);
+        if left.is_err() {
+            log.tries_left -= 1;
+        }
+        if matches!(left, Ok(0)) || log.tries_left == 0 {
             let done = logs.pop();
             drop(logs);
             drop(done);
@@ -181,26 +230,47 @@ pub(crate) fn is_retryable_with_space(error: &Error) -> bool {
 /// were any.
 pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
     let all = newest_first(vfs, dir, |name| is_old_log(name) || filename::is_table_kept(name));
-    all.iter().rev().filter(|path| vfs.remove(path).is_ok()).count() > 0
+    let mut has_removed = false;
+    for path in all.iter().rev() {
+        if vfs.remove(path).is_ok() {
+            has_removed = true;
+        }
+    }
+    has_removed
+}
+
+/// Returns how many bytes the retained files may take, given the free disk space.
+fn usable_space(files: &FileManager) -> u64 {
+    files.vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR)
 }
 
 /// Returns the size of a retained file. If `trims` is set, first releases the preallocated space
 /// that was never used.
 fn size_of(vfs: &dyn Vfs, path: &Path, trims: bool) -> Result<u64> {
     let file = vfs.open(path, if trims { Access::ReadWrite } else { Access::Read })?;
-    let (size, mut chunk) = (file.size()?, vec![0; if trims { TRIM_SIZE as usize } else { 0 }]);
+    let size = file.size()?;
+    if trims {
+        trim_zeros(&*file, size)?;
+    }
+    file.size()
+}
+
+/// Releases the chunks at the end of a file of `size` bytes that hold only zeros.
+fn trim_zeros(file: &dyn File, size: u64) -> Result<()> {
+    let mut chunk = vec![0; TRIM_SIZE as usize];
     let mut used = size;
-    while trims && used > TRIM_SIZE {
+    while used > TRIM_SIZE {
         let read = file.read_at(&mut chunk, used - TRIM_SIZE)?;
         if read < chunk.len() || chunk.iter().fold(0, |all, byte| all | byte) != 0 {
             break;
         }
         used -= TRIM_SIZE;
     }
+
     if used < size {
         file.trim_unshared(used);
     }
-    file.size()
+    Ok(())
 }
 
 fn is_old_log(name: &str) -> bool {

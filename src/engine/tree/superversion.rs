@@ -58,11 +58,14 @@ impl SuperVersion {
         seqno: SeqNo,
         make: impl Fn(Covered<'_>) -> T,
     ) -> Option<T> {
-        let in_memory = self.memtables_at(seqno).find_map(|(memtable, seqno)| {
-            let ranges = memtable.ranges()?.read();
-            ranges.over(key, seqno).map(&make)
-        });
-        in_memory.or_else(|| self.version.ranges()?.over(key, seqno).map(make))
+        for (memtable, seqno) in self.memtables_at(seqno) {
+            let Some(ranges) = memtable.ranges() else { continue };
+            let ranges = ranges.read();
+            if let Some(covered) = ranges.over(key, seqno) {
+                return Some(make(covered));
+            }
+        }
+        self.version.ranges()?.over(key, seqno).map(make)
     }
 
     /// Whether a range tombstone that is visible at `seqno` deletes the given version of `key`.

@@ -123,28 +123,28 @@ impl TableOnDisk {
     /// Opens the SSTable's file by name.
     fn open(&self) -> Result<Arc<dyn File>> {
         let path = self.path();
-        let opened = self.table_cache.vfs.open(&path, Access::Read).or_else(|error| match error {
-            // The file may have been renamed as obsolete in the meantime.
-            error if error.is_not_found() => {
-                let obsolete_path =
-                    self.table_cache.dir.join(filename::table_obsolete(self.meta.number));
-                self.table_cache.vfs.open(&obsolete_path, Access::Read).map_err(|_| error)
-            }
-            error => Err(error),
-        });
-        match opened {
-            Err(error) if error.is_not_found() && self.table_cache.read_only => {
-                Err(Error::Moved { path })
-            }
-            Err(error) if error.is_not_found() => {
-                Err(Error::corruption(path, None, "the SSTable is missing"))
-            }
-            opened => opened,
+        let table_cache = &self.table_cache;
+        match table_cache.vfs.open(&path, Access::Read) {
+            Err(error) if error.is_not_found() => {}
+            opened => return opened,
+        }
+
+        // The file may have been renamed as obsolete in the meantime.
+        let obsolete_path = table_cache.dir.join(filename::table_obsolete(self.meta.number));
+        if let Ok(file) = table_cache.vfs.open(&obsolete_path, Access::Read) {
+            return Ok(file);
+        }
+
+        if table_cache.read_only {
+            Err(Error::Moved { path })
+        } else {
+            Err(Error::corruption(path, None, "the SSTable is missing"))
         }
     }
 
     fn checked(&self, file: Arc<dyn File>) -> Result<Arc<dyn File>> {
-        Table::check_file(&*file, &self.meta).map(|()| file)
+        Table::check_file(&*file, &self.meta)?;
+        Ok(file)
     }
 }
 
@@ -166,13 +166,16 @@ impl Closable for ClosableFile {
 
 impl ClosableFile {
     fn new(disk: &Arc<TableOnDisk>) -> Arc<ClosableFile> {
-        let (path, file) = (disk.path(), OnDemand::closed());
-        Arc::new(ClosableFile { disk: Arc::clone(disk), path, file })
+        Arc::new(ClosableFile {
+            disk: Arc::clone(disk),
+            path: disk.path(),
+            file: OnDemand::closed(),
+        })
     }
 
     fn with<T>(self: &Arc<Self>, work: impl FnOnce(&dyn File) -> Result<T>) -> Result<T> {
         let open = || {
-            let file = self.disk.open().and_then(|file| self.disk.checked(file))?;
+            let file = self.disk.checked(self.disk.open()?)?;
             // Gets and seeks read single blocks, and scans request readahead themselves.
             file.advise(Advice::Scattered);
             Ok(file)
@@ -197,12 +200,11 @@ impl File for Arc<ClosableFile> {
 
     fn read_at_once(&self, buffer: &mut [u8], offset: u64) -> usize {
         // Read nothing if the file is closed, because opening it would block on the disk.
-        let opened = self.file.get(|| Err(Error::NotInMemory), || ());
-        opened
-            .ok()
-            .as_deref()
-            .and_then(Option::as_ref)
-            .map_or(0, |it| it.read_at_once(buffer, offset))
+        let Ok(opened) = self.file.get(|| Err(Error::NotInMemory), || ()) else { return 0 };
+        match opened.as_ref() {
+            Some(file) => file.read_at_once(buffer, offset),
+            None => 0,
+        }
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()> {
@@ -258,15 +260,16 @@ impl TableFile {
         let meta = Arc::new(meta);
         let disk =
             TableOnDisk { meta: Arc::clone(&meta), table_cache, obsolete: AtomicBool::new(false) };
-        let pinned = match disk.table_cache.read_only {
-            true => match PinnedFile::open(&disk) {
+        let mut pinned = None;
+        if disk.table_cache.read_only {
+            match PinnedFile::open(&disk) {
+                Ok(file) => pinned = file,
                 Err(error @ Error::Moved { .. }) => return Err(error),
                 // The open may have failed because too many files are open. The file is opened
                 // again when the SSTable is read.
-                pinned => pinned.unwrap_or_default(),
-            },
-            false => None,
-        };
+                Err(_) => {}
+            }
+        }
         Ok(TableFile { meta, disk: Arc::new(disk), pinned, table: OnDemand::closed() })
     }
 
@@ -332,6 +335,7 @@ impl TableFile {
             }
             None => Arc::new(ClosableFile::new(&self.disk)),
         };
+
         let cache = Some(Arc::clone(&table_cache.budget.cache));
         let table = Table::open_in(file, TableMeta::clone(&self.meta), cache, table_cache.filters)?;
         Ok(table.with_stats(Arc::clone(&table_cache.budget.stats)))

@@ -78,6 +78,7 @@ impl Version {
             Some(table) => Ok(Arc::clone(table)),
             None => TableFile::new(meta.clone(), Arc::clone(table_cache)).map(Arc::new),
         };
+
         let mut version = Version {
             timeline: Arc::new(state.timeline.clone()),
             bottom_compression: BottomCompression::of(state),
@@ -97,8 +98,11 @@ impl Version {
     /// # Errors
     /// As [`TableFile::new`]. Never fails on a writable handle.
     pub(crate) fn apply(&self, edit: &Edit, table_cache: &Arc<TableCache>) -> Result<Version> {
-        let gone: HashSet<FileNumber> = edit.tables_removed.iter().map(|(_, it)| *it).collect();
         let mut levels = self.levels.clone();
+
+        // Take out the removed SSTables, but keep them at hand: a move adds them to another level.
+        let gone: HashSet<FileNumber> =
+            edit.tables_removed.iter().map(|(_, number)| *number).collect();
         let mut removed = HashMap::new();
         for level in levels_of(&edit.tables_removed) {
             let tables = levels[level].iter().cloned();
@@ -107,6 +111,8 @@ impl Version {
             removed.extend(out.into_iter().map(|table| (table.meta.number, table)));
             levels[level] = kept.into();
         }
+
+        // Insert each added SSTable at its place in the order of its level.
         for level in levels_of(&edit.tables_added) {
             let mut tables = levels[level].to_vec();
             let at = Level(level as u8);
@@ -122,9 +128,11 @@ impl Version {
             }
             levels[level] = tables.into();
         }
+
         let mut timeline = Arc::clone(&self.timeline);
-        if let new @ [_, ..] = edit.timeline.stretches() {
-            Arc::make_mut(&mut timeline).add(new);
+        let new_stretches = edit.timeline.stretches();
+        if !new_stretches.is_empty() {
+            Arc::make_mut(&mut timeline).add(new_stretches);
         }
         let version = Version {
             levels,
@@ -134,11 +142,15 @@ impl Version {
             last_seqno: edit.last_seqno.unwrap_or(self.last_seqno),
             ..Version::default()
         };
-        let has_none = |(_, table): &(Level, TableMeta)| table.ranges.tombstones.is_empty();
-        if gone.is_empty() && edit.tables_added.iter().all(has_none) {
+
+        let adds_ranges =
+            edit.tables_added.iter().any(|(_, table)| !table.ranges.tombstones.is_empty());
+        if gone.is_empty() && !adds_ranges {
             // Only SSTables without range tombstones were added, so the set of needed tombstones is
             // unchanged.
-            self.ranges.get().into_iter().for_each(|it| drop(version.ranges.set(it.clone())));
+            if let Some(ranges) = self.ranges.get() {
+                let _ = version.ranges.set(ranges.clone());
+            }
             version.ranges_size.store(self.ranges_size.load(Ordering::Relaxed), Ordering::Relaxed);
         }
         Ok(version)
@@ -177,8 +189,11 @@ impl Version {
         let mut needed: Vec<_> = all.filter(|it| self.is_needed(it)).collect();
         // Each SSTable's tombstones are already sorted, and inserting in key order is fastest.
         needed.sort_by(|one, other| one.from.cmp(&other.from));
+
         let mut ranges = RangeTombstones::default();
-        needed.into_iter().for_each(|tombstone| ranges.insert(tombstone, None));
+        for tombstone in needed {
+            ranges.insert(tombstone, None);
+        }
         self.ranges_size.store(2 * ranges.size_bytes(), Ordering::Relaxed);
         (!ranges.is_empty()).then(|| Arc::new(ranges))
     }
@@ -196,13 +211,15 @@ impl Version {
         };
         let touches =
             |table: &TableMeta| tombstone.touches(&table.smallest.user, &table.largest.user);
-        let mut top = self.levels[0].iter().map(|table| &table.meta);
-        top.any(|table| touches(table) && is_older(table))
-            || self.levels[1..].iter().any(|tables| {
-                let first = tables.partition_point(|it| it.meta.largest.user < tombstone.from);
-                let tables = tables[first..].iter().map(|table| &*table.meta);
-                tables.take_while(|table| touches(table)).any(is_older)
-            })
+
+        if self.levels[0].iter().any(|table| touches(&table.meta) && is_older(&table.meta)) {
+            return true;
+        }
+        self.levels[1..].iter().any(|tables| {
+            let first = tables.partition_point(|it| it.meta.largest.user < tombstone.from);
+            let tables = tables[first..].iter().map(|table| &*table.meta);
+            tables.take_while(|table| touches(table)).any(is_older)
+        })
     }
 
     /// Returns the SSTables as a small number of sorted runs, in no particular order. Each level
@@ -227,8 +244,10 @@ impl Version {
                     None => top.push(vec![Arc::clone(table)]),
                 }
             }
+
             let below = self.levels[1..].iter().filter(|tables| !tables.is_empty()).cloned();
             let runs: Vec<Tables> = below.chain(top.into_iter().map(Tables::from)).collect();
+
             let smallest = runs.iter().filter_map(|run| Some(&run.first()?.meta.smallest.user));
             let largest = runs.iter().filter_map(|run| Some(&run.last()?.meta.largest.user));
             let common_size = match (smallest.min(), largest.max()) {
@@ -262,9 +281,9 @@ fn levels_of<T>(named: &[(Level, T)]) -> BTreeSet<usize> {
 
 /// Returns the index at which the SSTable fits into a sorted run without overlap, if any.
 fn gap(run: &[Arc<TableFile>], table: &TableFile) -> Option<usize> {
-    let (smallest, largest) = (&table.meta.smallest.user, &table.meta.largest.user);
-    let index = run.partition_point(|other| other.meta.largest.user < *smallest);
-    run.get(index).is_none_or(|next| *largest < next.meta.smallest.user).then_some(index)
+    let index = run.partition_point(|other| other.meta.largest.user < table.meta.smallest.user);
+    let fits = run.get(index).is_none_or(|next| table.meta.largest.user < next.meta.smallest.user);
+    fits.then_some(index)
 }
 
 #[cfg(test)]
@@ -281,11 +300,13 @@ mod tests {
         let collected = || db.reader.superversion.load().version.ranges.get().cloned().flatten();
         db.put("a", "1")?;
         db.flush()?;
+
         // While this snapshot exists, nothing is compacted.
         let _before = db.snapshot();
         db.delete_prefix("a")?;
         db.flush()?;
         let first = collected().expect("one tombstone");
+
         db.put("b", "2")?;
         db.flush()?;
         assert!(collected().is_some_and(|now| Arc::ptr_eq(&now, &first)));
@@ -300,12 +321,15 @@ mod tests {
         let db = Db::open(dir.path())?;
         let _before = db.snapshot();
         let capacity = || db.stats().memory.block_cache_capacity;
-        let (mut batch, before) = (WriteBatch::new(), capacity());
+        let before = capacity();
+
+        let mut batch = WriteBatch::new();
         for n in 0..20_000 {
             batch.put(format!("{n:05}/name"), "").delete_prefix(format!("{n:05}/"));
         }
         db.write(batch, Durability::Buffered)?;
         db.flush()?;
+
         assert!(before - capacity() > 4_000_000, "{before} and {}", capacity());
         Ok(())
     }
