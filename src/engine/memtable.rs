@@ -101,37 +101,48 @@ impl Memtable {
     #[must_use]
     pub fn new() -> (Arc<Memtable>, MemtableWriter) {
         let (tree, writer) = BPlusTree::new();
-        let (counters, ranges) = (MemtableCounters::default(), OnceLock::new());
-        let (hash_index, dead_runs, times) = Default::default();
-        let memtable = Arc::new(Memtable { tree, hash_index, counters, ranges, dead_runs, times });
+        let memtable = Arc::new(Memtable {
+            tree,
+            hash_index: OnceLock::new(),
+            counters: MemtableCounters::default(),
+            ranges: OnceLock::new(),
+            dead_runs: OnceLock::new(),
+            times: Mutex::default(),
+        });
         memtable.counters.size.store(writer.used(), Ordering::Relaxed);
-        let unpublished = RangeTombstones::default();
-        (
-            memtable.clone(),
-            MemtableWriter { memtable, tree: writer, unpublished, hash_index_threshold: None },
-        )
+
+        let writer = MemtableWriter {
+            memtable: Arc::clone(&memtable),
+            tree: writer,
+            unpublished: RangeTombstones::default(),
+            hash_index_threshold: None,
+        };
+        (memtable, writer)
     }
 
     /// The newest version of a user key with a sequence number of at most `seqno`; it may be a
     /// tombstone.
     #[must_use]
     pub fn get(self: &Arc<Self>, user_key: &[u8], seqno: SeqNo) -> Option<(Trailer, MemValue)> {
-        let entry = match self.hash_index.get().map(|index| index.locate(user_key).get()) {
-            Some(HashLookup::Absent) => return None,
-            Some(HashLookup::Candidate(entry))
-                if entry.user() == user_key && entry.trailer().seqno() <= seqno =>
-            {
-                entry
+        if let Some(index) = self.hash_index.get() {
+            match index.locate(user_key).get() {
+                HashLookup::Absent => return None,
+                HashLookup::Candidate(entry)
+                    if entry.user() == user_key && entry.trailer().seqno() <= seqno =>
+                {
+                    return Some((entry.trailer(), MemValue::new(self, entry)));
+                }
+                HashLookup::Candidate(_) | HashLookup::Unknown => {}
             }
-            _ => {
-                let target = SearchKey { user: user_key, trailer: Trailer::seek(seqno) };
-                let place = self.tree.find(target, |_| ());
-                place
-                    .may_match()
-                    .then(|| place.entry())?
-                    .filter(|entry| entry.user() == user_key)?
-            }
-        };
+        }
+
+        // The hash index has no answer, so search the tree.
+        let target = SearchKey { user: user_key, trailer: Trailer::seek(seqno) };
+        let place = self.tree.find(target, |_| ());
+        if !place.may_match() {
+            return None;
+        }
+        let entry = place.entry().filter(|entry| entry.user() == user_key)?;
         Some((entry.trailer(), MemValue::new(self, entry)))
     }
 
@@ -140,7 +151,9 @@ impl Memtable {
     pub(crate) fn prefetch(&self, user_keys: &[&[u8]]) {
         let Some(index) = self.hash_index.get() else { return };
         let places: Vec<_> = user_keys.iter().map(|user| index.locate(user)).collect();
-        places.into_iter().for_each(|place| place.prefetch_entry());
+        for place in places {
+            place.prefetch_entry();
+        }
     }
 
     /// Returns the range tombstones, if there are any.
@@ -259,15 +272,20 @@ impl MemtableWriter {
             place.set(entry);
         }
         self.memtable.counters.size.store(self.tree.used(), Ordering::Relaxed);
+
+        // Range tombstones and dead runs must record that a key in their range was written.
         if let Some(ranges) = self.memtable.ranges() {
             ranges.read().wrote(user_key);
         }
         if !self.unpublished.is_empty() {
             self.unpublished.wrote(user_key);
         }
-        if let Some(runs) = self.memtable.dead_runs().filter(|_| !trailer.is_tombstone()) {
+        if let Some(runs) = self.memtable.dead_runs()
+            && !trailer.is_tombstone()
+        {
             runs.revive(user_key);
         }
+
         self.count(user_key, trailer, value);
     }
 
@@ -288,20 +306,23 @@ impl MemtableWriter {
     #[inline]
     pub(crate) fn expect_size(&mut self, size_max: u64) {
         let size = self.tree.used();
-        if size >= *self.hash_index_threshold.get_or_insert(size + size_max / 64) {
+        let threshold = *self.hash_index_threshold.get_or_insert(size + size_max / 64);
+        if size >= threshold {
             self.build_hash_index(size_max);
         }
     }
 
     #[cold]
     fn build_hash_index(&mut self, size_max: u64) {
-        let (index, mut entries) = (HashIndex::new(size_max), self.memtable.iter());
+        let index = HashIndex::new(size_max);
+        let mut entries = self.memtable.iter();
         // Backwards, so that the newest version of each key comes last.
         entries.last();
         while entries.valid() {
             index.locate(entries.key().0).set(entries.entry());
             entries.prev();
         }
+
         self.memtable.hash_index.get_or_init(|| index);
         self.hash_index_threshold = Some(u64::MAX);
         Probe::BuiltHashIndex.hit();
@@ -313,8 +334,9 @@ impl MemtableWriter {
         if trailer.kind() != Some(ValueKind::DeleteRange) {
             return self.insert(key, trailer, value);
         }
-        let (from, to, seqno) = (key.to_vec(), value.to_vec(), trailer.seqno());
-        self.unpublished.insert(&RangeTombstone { from, to, seqno }, Some(&[]));
+        let tombstone =
+            RangeTombstone { from: key.to_vec(), to: value.to_vec(), seqno: trailer.seqno() };
+        self.unpublished.insert(&tombstone, Some(&[]));
         self.count(key, trailer, value);
     }
 

@@ -66,7 +66,8 @@ impl<'t> Adopted<'t> {
 
     /// Returns whether `part` lies within this buffer.
     pub(super) fn contains(self, part: &[u8]) -> bool {
-        let (all, part) = (self.0.as_ptr_range(), part.as_ptr_range());
+        let all = self.0.as_ptr_range();
+        let part = part.as_ptr_range();
         all.start <= part.start && part.end <= all.end
     }
 }
@@ -85,10 +86,18 @@ unsafe impl Send for Bump {}
 impl Arena {
     /// Creates an empty arena and its only allocator.
     pub(super) fn new() -> (Arena, Bump) {
-        let (newest, allocated, has_large, adopted) = Default::default();
-        let arena = Arena { newest, allocated, has_large, adopted };
-        let (low, high) = (ptr::null_mut(), ptr::null_mut());
-        let bump = Bump { low, high, chunk_size: CHUNK_SIZE_MIN, used: 0 };
+        let arena = Arena {
+            newest: AtomicPtr::default(),
+            allocated: AtomicU64::new(0),
+            has_large: AtomicBool::new(false),
+            adopted: Mutex::default(),
+        };
+        let bump = Bump {
+            low: ptr::null_mut(),
+            high: ptr::null_mut(),
+            chunk_size: CHUNK_SIZE_MIN,
+            used: 0,
+        };
         (arena, bump)
     }
 
@@ -117,6 +126,7 @@ impl Arena {
             // SAFETY: `base` is the start of `size` fresh bytes.
             pages::populate(unsafe { std::slice::from_raw_parts_mut(base.cast(), size) });
         }
+
         let older = self.newest.load(Ordering::Relaxed);
         // SAFETY: `base` is the start of `size` fresh bytes, aligned for `Chunk` and more.
         let usable = unsafe {
@@ -244,6 +254,7 @@ mod tests {
             assert_eq!(line.addr().get() % 64, 0);
             lines.push((line, !round as u8));
         }
+
         let used: usize = allocations.iter().map(|(_, size, _)| size + 64).sum();
         assert_eq!(bump.used(), used as u64);
         assert!(arena.allocated() >= bump.used());

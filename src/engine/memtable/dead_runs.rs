@@ -124,12 +124,16 @@ impl DeadRuns {
         if older_seqno > runs.older_seqno {
             *runs = Runs { older_seqno, ..Runs::default() };
         }
-        let first = runs.by_start.range::<[u8], _>(up_to(&keys.start)).next_back();
-        let start =
-            first.filter(|(_, run)| run.end >= keys.start).map_or(&keys.start, |it| it.0).clone();
+
+        // Take out the known runs that overlap or touch the new one. They are joined with it.
+        let start = match runs.by_start.range::<[u8], _>(up_to(&keys.start)).next_back() {
+            Some((start, before)) if before.end >= keys.start => start.clone(),
+            _ => keys.start.clone(),
+        };
         let touched = runs.by_start.extract_if(start.clone()..=keys.end.clone(), |_, _| true);
         let touched: Vec<(Vec<u8>, RunEnd)> = touched.collect();
         runs.size -= touched.iter().map(|(start, run)| run.size(start)).sum::<usize>();
+
         // Check the gaps between the known runs for puts that the cursor did not see. The writer
         // already keeps the known runs up to date.
         let mut joined = RunEnd { end: start.clone(), since };
@@ -142,8 +146,11 @@ impl DeadRuns {
                 since: joined.since.max(next.since).max(ReadHorizon { seqno, ..since }),
             };
         }
+
         runs.insert(start, joined);
-        live.iter().for_each(|key| runs.split(key));
+        for key in &live {
+            runs.split(key);
+        }
     }
 }
 
@@ -160,10 +167,9 @@ impl Runs {
     }
 
     fn split(&mut self, key: &[u8]) {
-        let start = self.around(key).map(|(start, _)| start.clone());
-        let Some((start, run)) = start.and_then(|start| self.by_start.remove_entry(&start)) else {
-            return;
-        };
+        let Some((start, _)) = self.around(key) else { return };
+        let start = start.clone();
+        let Some(run) = self.by_start.remove(&start) else { return };
         self.size -= run.size(&start);
         self.insert(start, RunEnd { end: key.to_vec(), since: run.since });
         self.insert([key, &[0]].concat(), run);
@@ -206,6 +212,7 @@ fn find_live(
     let mut entries = memtable.iter();
     let mut key = Vec::new();
     let mut newest = SeqNo::ZERO;
+
     entries.seek(keys.start, Trailer::FIRST);
     while entries.valid() && entries.key().0 < keys.end.as_slice() {
         let (user, trailer) = entries.key();
@@ -216,6 +223,7 @@ fn find_live(
         if !trailer.is_tombstone() && expires_ms.is_none_or(|it| it > now_ms) {
             live.push(key.clone());
         }
+
         // Skip the older versions with one seek. Appending a zero byte gives the next possible key.
         key.push(0);
         entries.seek(&key, Trailer::FIRST);

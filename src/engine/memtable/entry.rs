@@ -54,19 +54,23 @@ impl<'t> MemEntry<'t> {
         value: &[u8],
         adopted: Option<Adopted<'t>>,
     ) -> Self {
-        let (Ok(key_size), Ok(mut value_size @ ..INDIRECT)) =
-            (u16::try_from(key.user.len()), u32::try_from(value.len()))
-        else {
+        let key_size = u16::try_from(key.user.len());
+        let value_size = u32::try_from(value.len());
+        let (Ok(key_size), Ok(mut value_size @ ..INDIRECT)) = (key_size, value_size) else {
             panic!(
                 "memtable entry is too large: key has {} bytes, value has {} bytes",
                 key.user.len(),
                 value.len()
             );
         };
-        let (mut value, address) = (value, value.as_ptr().expose_provenance().to_ne_bytes());
-        if value.len() >= HUGE_SIZE && adopted.is_some_and(|it| it.contains(value)) {
-            (value, value_size) = (&address, value_size | INDIRECT);
+
+        let address = value.as_ptr().expose_provenance().to_ne_bytes();
+        let mut value = value;
+        if value.len() >= HUGE_SIZE && adopted.is_some_and(|buffer| buffer.contains(value)) {
+            value = &address;
+            value_size |= INDIRECT;
         }
+
         let start = bump.bytes(arena, MemEntry::size(key.user.len(), value.len()));
         // SAFETY: the allocation has exactly the bytes that these consecutive writes fill.
         unsafe {

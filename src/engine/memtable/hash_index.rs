@@ -84,23 +84,22 @@ impl<'t> HashPosition<'t> {
 
     #[inline]
     pub(super) fn get(self) -> HashLookup<'t> {
-        match self.slot() {
-            (_, None) => HashLookup::Unknown,
-            (tags, Some(slot)) if tags[slot] == 0 => HashLookup::Absent,
-            // SAFETY: the slot was filled before its tag was published. It points to a fully
-            // written entry of the memtable that owns this index.
-            (_, Some(slot)) => HashLookup::Candidate(unsafe {
-                MemEntry::from_ptr(self.bucket.entries[slot].load(Acquire))
-            }),
+        let (tags, Some(slot)) = self.slot() else { return HashLookup::Unknown };
+        if tags[slot] == 0 {
+            return HashLookup::Absent;
         }
+        let start = self.bucket.entries[slot].load(Acquire);
+        // SAFETY: the slot was filled before its tag was published. It points to a fully
+        // written entry of the memtable that owns this index.
+        HashLookup::Candidate(unsafe { MemEntry::from_ptr(start) })
     }
 
     /// Prefetches the beginning of the entry.
     pub(super) fn prefetch_entry(self) {
         if let HashLookup::Candidate(entry) = self.get() {
-            (0..3).for_each(|line| {
-                prefetch(entry.as_ptr().wrapping_add(line * super::arena::LINE_SIZE))
-            });
+            for line in 0..3 {
+                prefetch(entry.as_ptr().wrapping_add(line * super::arena::LINE_SIZE));
+            }
         }
     }
 

@@ -18,7 +18,7 @@ use super::node::{Node, Permutation};
 use super::tree::{BPlusTree, PathStep};
 use super::{MemValue, Memtable};
 use crate::format::key::Trailer;
-use crate::format::range_tombstone::{Covered, RangeTombstone};
+use crate::format::range_tombstone::RangeTombstone;
 use crate::types::SeqNo;
 
 /// An iterator over a [`Memtable`], initially without a position. Pins the memtable.
@@ -123,11 +123,18 @@ impl MemtableIter {
     /// in its key range.
     #[must_use]
     pub fn is_older(&self, range: &RangeTombstone) -> bool {
-        let is_all = |it: Covered<'_>| {
-            it.is_final && (it.from, it.to, it.seqno) == (&range.from, &range.to, range.seqno)
-        };
-        let own = || self.memtable.ranges()?.read().over(&range.from, SeqNo::MAX).map(is_all);
-        self.memtable.max_seqno() < range.seqno || own().unwrap_or(false)
+        if self.memtable.max_seqno() < range.seqno {
+            return true;
+        }
+
+        // The tombstone may be one of this memtable's, with no later write in its range.
+        let Some(ranges) = self.memtable.ranges() else { return false };
+        let ranges = ranges.read();
+        let Some(newest) = ranges.over(&range.from, SeqNo::MAX) else { return false };
+        newest.is_final
+            && newest.from == range.from
+            && newest.to == range.to
+            && newest.seqno == range.seqno
     }
 
     /// Whether the iterator is on an entry.
@@ -196,6 +203,7 @@ impl MemtableIter {
             self.path.push(PathStep { inner, permutation, index });
             node = inner.child(permutation, index);
         }
+
         let permutation = node.keys().permutation();
         let index = match side {
             Side::First => 0,
@@ -206,8 +214,12 @@ impl MemtableIter {
 
     /// Enters a leaf, and prefetches entries that will be read soon.
     fn enter(&mut self, leaf: Node<'static>, permutation: Permutation, index: usize) {
-        leaf.keys().entries(permutation).for_each(MemEntry::prefetch);
-        if let Some(step) = self.path.last().filter(|step| step.index < step.permutation.count()) {
+        for entry in leaf.keys().entries(permutation) {
+            entry.prefetch();
+        }
+        if let Some(step) = self.path.last()
+            && step.index < step.permutation.count()
+        {
             // Looking up the next leaf prefetches it.
             step.inner.child(step.permutation, step.index + 1);
         }

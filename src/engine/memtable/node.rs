@@ -225,12 +225,17 @@ impl NodeKeys {
     pub(super) fn find(&self, permutation: Permutation, target: SearchKey<'_>) -> NodePosition {
         let skip = self.skip();
         let head = target.head(skip);
-        let (mut index, mut same) = (0, 0);
+
+        // Count the smaller and the equal heads. The order of the slots does not matter for that.
+        let mut index = 0;
+        let mut same = 0;
         for slot in &self.heads[..permutation.count()] {
             let other = slot.load(Relaxed);
             index += usize::from(other < head);
             same += usize::from(other == head);
         }
+
+        // Binary search among the entries whose head equals that of the target.
         let mut end = index + same;
         while index < end {
             let middle = index.midpoint(end);
@@ -290,7 +295,7 @@ impl InnerNode {
         // The separators on both sides of the gap each point to a child. The one in the higher slot
         // is newer and therefore correct. `left` and `right` are the slot number plus 1, or 0 if
         // there is no separator on that side. A node has at least one separator.
-        let place = if right > left { SLOT_COUNT + right } else { left } - 1;
+        let place = if right > left { SLOT_COUNT + right - 1 } else { left - 1 };
         let start = self.children[place].load(Relaxed);
         // SAFETY: as in `NodeKeys::entry`.
         let node = unsafe { Node::from_ptr(start) };
@@ -361,6 +366,7 @@ mod tests {
         let (node_arena, mut bump) = Arena::new();
         let mut leaf = || Node::leaf(&node_arena, &mut bump, 0, &[]);
         let leaves: Vec<_> = (0..64).map(|_| leaf()).collect();
+
         for seed in 0..200usize {
             let mut fresh = leaves.iter().copied();
             let mut next = || fresh.next().expect("enough leaves");
@@ -369,6 +375,7 @@ mod tests {
             let node = Node::inner(&node_arena, &mut bump, 0, &[entries[100]], &children);
             let inner = node.as_inner().expect("an inner node");
             let mut states = vec![(inner.keys().permutation(), children.clone())];
+
             for round in 1..SLOT_COUNT {
                 let n = (seed * 31 + round * round * 57) % 200;
                 if separators.contains(&n) {
@@ -378,12 +385,14 @@ mod tests {
                 let target = entries[n].key();
                 let index = inner.keys().find(permutation, target).index;
                 assert_eq!(index, separators.iter().filter(|s| **s <= n).count());
-                let (left, right) = (next(), next());
+                let left = next();
+                let right = next();
                 inner.insert(permutation, index, entries[n], left, right);
                 separators.insert(index, n);
                 children.splice(index..=index, [left, right]);
                 states.push((inner.keys().permutation(), children.clone()));
             }
+
             for (permutation, children) in &states {
                 for (index, child) in children.iter().enumerate() {
                     assert_eq!(inner.child(*permutation, index).as_ptr(), child.as_ptr());

@@ -42,6 +42,7 @@ fn owned(entry: Option<(&Key, &Vec<u8>)>) -> Option<(Key, Vec<u8>)> {
 fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     let mut iter = memtable.iter();
     assert!(!iter.valid());
+
     iter.first();
     for entry in model {
         assert_eq!(current(&iter), owned(Some(entry)));
@@ -50,6 +51,7 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     assert!(!iter.valid());
     iter.next();
     assert!(!iter.valid());
+
     iter.last();
     for entry in model.iter().rev() {
         assert_eq!(current(&iter), owned(Some(entry)));
@@ -65,6 +67,7 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     assert_eq!(memtable.tombstones(), deletes as u64);
     assert_eq!(memtable.raw_key_bytes(), keys as u64);
     assert_eq!(memtable.raw_value_bytes(), values as u64);
+
     // The remaining bytes belong to nodes, both those in the tree and those replaced by a split.
     let entries = keys + values + HEADER_SIZE * model.len();
     let nodes = memtable.size_bytes() as usize - entries;
@@ -80,18 +83,21 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
 fn check_at(model: &Model, memtable: &Arc<Memtable>, user: &[u8], trailer: Trailer) {
     let at = (user.to_vec(), Reverse(trailer));
     let mut iter = memtable.iter();
+
     iter.seek(user, trailer);
     assert_eq!(current(&iter), owned(model.range(&at..).next()));
     iter.prev();
     if model.range(&at..).next().is_some() {
         assert_eq!(current(&iter), owned(model.range(..&at).next_back()));
     }
+
     iter.seek_before(user, trailer);
     assert_eq!(current(&iter), owned(model.range(..&at).next_back()));
     iter.next();
     if model.range(..&at).next().is_some() {
         assert_eq!(current(&iter), owned(model.range(&at..).next()));
     }
+
     let seqno = trailer.seqno();
     let newest = (user.to_vec(), Reverse(Trailer::seek(seqno)));
     let expected = model.range(newest..).next().filter(|((found, _), _)| found == user);
@@ -134,14 +140,18 @@ proptest! {
             1 => { operations.sort(); operations.reverse() }
             _ => {}
         }
+
         let (memtable, mut writer) = Memtable::new();
         let mut model = Model::new();
         for (seqno, (user, delete, size)) in (1..).zip(&operations) {
             let kind = if *delete { ValueKind::Delete } else { ValueKind::Put };
             let trailer = Trailer::new(SeqNo(seqno), kind);
-            size_max.into_iter().for_each(|size_max| writer.expect_size(size_max));
+            if let Some(size_max) = size_max {
+                writer.expect_size(size_max);
+            }
             insert(&mut model, &mut writer, user, trailer, &vec![seqno as u8; *size]);
         }
+
         check_whole(&model, &memtable);
         for (user, seqno) in &questions {
             check_at(&model, &memtable, user, Trailer::seek(SeqNo(*seqno)));
@@ -195,6 +205,7 @@ fn every_insertion_order_gives_the_same_contents() {
         |n| vec![b'x'; n as usize / 10 + 1],
         |n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes().to_vec(),
     ];
+
     for order in orders.into_iter().skip(by_tier(5, 0)) {
         for encode in encodings {
             let (memtable, mut writer) = Memtable::new();
@@ -202,6 +213,7 @@ fn every_insertion_order_gives_the_same_contents() {
             for n in 0..count {
                 insert(&mut model, &mut writer, &encode(order(n)), put(n + 1), b"value");
             }
+
             check_whole(&model, &memtable);
             for n in (0..count + 5).step_by(11) {
                 let user = encode(n);
@@ -248,6 +260,7 @@ fn the_largest_and_smallest_entries_round_trip() {
     insert(&mut model, &mut writer, b"", put(50), b"of the empty key");
     insert(&mut model, &mut writer, b"big", put(51), &vec![1; 3 << 20]);
     insert(&mut model, &mut writer, b"big", put(52), &vec![2; 5 << 20]);
+
     check_whole(&model, &memtable);
     for (user, trailer) in model.keys() {
         check_at(&model, &memtable, user, trailer.0);
@@ -279,11 +292,13 @@ fn values_and_iterators_outlive_the_handle() {
     let mut iter = memtable.iter();
     iter.first();
     assert_eq!(Arc::strong_count(&memtable), 4);
+
     drop((memtable, writer));
     let copy = value.clone();
     drop(value);
     assert_eq!(*copy, 500u64.to_le_bytes());
     drop(copy);
+
     let mut count = 0;
     while iter.valid() {
         count += 1;
@@ -302,17 +317,20 @@ fn iterators_stay_valid_during_inserts() {
         for n in 0..3000u64 {
             writer.insert(&(n * 10).to_be_bytes(), put(1), b"");
         }
+
         let mut forward = memtable.iter();
         let mut backward = memtable.iter();
         forward.seek(&(start * 10).to_be_bytes(), Trailer::FIRST);
         backward.seek_before(&(start * 10).to_be_bytes(), Trailer::FIRST);
+
         let mut more = (0..9000u64).map(|n| n * 7919 % 30_000).filter(|n| n % 10 != 0);
-        let mut seen = (Vec::new(), Vec::new());
+        let mut ascending = Vec::new();
+        let mut descending = Vec::new();
         while forward.valid() || backward.valid() {
             for n in more.by_ref().take(3) {
                 writer.insert(&n.to_be_bytes(), put(2), b"");
             }
-            for (iter, seen) in [(&mut forward, &mut seen.0), (&mut backward, &mut seen.1)] {
+            for (iter, seen) in [(&mut forward, &mut ascending), (&mut backward, &mut descending)] {
                 if iter.valid() {
                     seen.push(u64::from_be_bytes(iter.key().0.try_into().unwrap()));
                 }
@@ -320,9 +338,10 @@ fn iterators_stay_valid_during_inserts() {
             forward.next();
             backward.prev();
         }
-        assert!(seen.0.is_sorted_by(|a, b| a < b) && seen.1.is_sorted_by(|a, b| a > b));
+
+        assert!(ascending.is_sorted_by(|a, b| a < b) && descending.is_sorted_by(|a, b| a > b));
         let old = |seen: Vec<u64>| seen.into_iter().filter(|n| n % 10 == 0).count() as u64;
-        assert_eq!((old(seen.0), old(seen.1)), (3000 - start, start));
+        assert_eq!((old(ascending), old(descending)), (3000 - start, start));
     }
 }
 
@@ -331,9 +350,11 @@ fn iterators_stay_valid_during_inserts() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_hash_index_answers_most_gets() {
-    let ((memtable, mut writer), mut model) = (Memtable::new(), Model::new());
+    let (memtable, mut writer) = Memtable::new();
+    let mut model = Model::new();
     let user =
         |n: u64| encode_key(n.wrapping_mul(0x9e37_79b9_7f4a_7c15))[..1 + n as usize % 16].to_vec();
+
     for first in (1..20_000).step_by(50) {
         let mut batch = batch::WriteBatch::new();
         for n in first..first + 50 {
@@ -344,6 +365,7 @@ fn the_hash_index_answers_most_gets() {
         assert!(first > 100 || memtable.hash_index.get().is_none());
         assert_eq!(writer.insert_batch(SeqNo(first), batch.as_bytes()), Ok(50));
     }
+
     check_whole(&model, &memtable);
     let index = memtable.hash_index.get().expect("it has grown");
     let is_answered = |n: &u64| {
@@ -368,36 +390,37 @@ fn concurrent_readers_see_every_published_entry() {
         |n| encode_key(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
         |n| encode_key((n % 8) << 40 | n),
     ];
+
     let rounds = if cfg!(debug_assertions) { 1 } else { 4 };
-    for (round, encode) in (0..rounds * 4).map(|round| (round, encodings[round % 4])) {
+    for round in 0..rounds * 4 {
+        let encode = encodings[round % 4];
         let count = by_tier(6000, 40_000u64);
         let (memtable, mut writer) = Memtable::new();
         let visible = AtomicU64::new(0);
         let done = AtomicBool::new(false);
         let reads = AtomicU64::new(0);
         let barrier = Barrier::new(4);
-        std::thread::scope(|scope| {
-            let readers = [0, 1, 2u64].map(|reader| {
-                let (memtable, visible, done, reads, barrier) =
-                    (&memtable, &visible, &done, &reads, &barrier);
-                scope.spawn(move || {
-                    barrier.wait();
-                    let mut random = reader + 1 + 10 * round as u64;
-                    while !done.load(Ordering::Acquire) {
-                        let seqno = SeqNo(visible.load(Ordering::Acquire));
-                        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(99);
-                        match reader {
-                            0 => {
-                                read_points(memtable, seqno, encode, random);
-                                read_latest(memtable, visible, encode);
-                            }
-                            1 => read_forwards(memtable, seqno),
-                            _ => read_backwards(memtable, seqno),
-                        }
-                        reads.fetch_add(u64::from(seqno.0 > 0), Ordering::Relaxed);
+
+        let read_until_done = |reader: u64| {
+            barrier.wait();
+            let mut random = reader + 1 + 10 * round as u64;
+            while !done.load(Ordering::Acquire) {
+                let seqno = SeqNo(visible.load(Ordering::Acquire));
+                random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(99);
+                match reader {
+                    0 => {
+                        read_points(&memtable, seqno, encode, random);
+                        read_latest(&memtable, &visible, encode);
                     }
-                })
-            });
+                    1 => read_forwards(&memtable, seqno),
+                    _ => read_backwards(&memtable, seqno),
+                }
+                reads.fetch_add(u64::from(seqno.0 > 0), Ordering::Relaxed);
+            }
+        };
+
+        std::thread::scope(|scope| {
+            let readers = [0, 1, 2].map(|reader| scope.spawn(move || read_until_done(reader)));
             barrier.wait();
             for n in 1..=count {
                 if round % 4 > 1 {
@@ -414,6 +437,7 @@ fn concurrent_readers_see_every_published_entry() {
             }
             done.store(true, Ordering::Release);
         });
+
         read_forwards(&memtable, SeqNo(count));
         read_backwards(&memtable, SeqNo(count));
     }
@@ -523,9 +547,11 @@ impl BPlusTree {
             assert!(before.replace(entry).is_none_or(|b| b.key().compare(key).is_lt()));
             assert!(keys.compare_prefix(permutation, key).is_eq());
         }
-        let is_guess =
-            depth == 1 || upper.is_none() && lower.is_some() && node.as_inner().is_none();
+
+        let is_last_leaf = upper.is_none() && lower.is_some() && node.as_inner().is_none();
+        let is_guess = depth == 1 || is_last_leaf;
         assert!(keys.skip() <= skip_between(lower, upper) || is_guess);
+
         let Some(inner) = node.as_inner() else {
             assert!(shape.leaves == 0 || shape.height == depth, "leaves are equally deep");
             shape.height = depth;
@@ -534,10 +560,11 @@ impl BPlusTree {
         };
         shape.inners += 1;
         for index in 0..=permutation.count() {
-            let lower = index.checked_sub(1).map(|i| keys.entry(permutation, i)).or(lower);
-            let upper = match index < permutation.count() {
-                true => Some(keys.entry(permutation, index)),
-                false => upper,
+            let lower = if index > 0 { Some(keys.entry(permutation, index - 1)) } else { lower };
+            let upper = if index < permutation.count() {
+                Some(keys.entry(permutation, index))
+            } else {
+                upper
             };
             self.add_shape(shape, inner.child(permutation, index), depth + 1, lower, upper);
         }

@@ -104,10 +104,12 @@ impl BPlusTree {
         let mut at_root = true;
         while let Some(inner) = node.as_inner() {
             let permutation = inner.keys().permutation();
-            let found = match std::mem::take(&mut at_root) {
-                true => inner.keys().find_any(permutation, target),
-                false => inner.keys().find(permutation, target),
+            let found = if at_root {
+                inner.keys().find_any(permutation, target)
+            } else {
+                inner.keys().find(permutation, target)
             };
+            at_root = false;
             // If the target equals a separator, the search also takes the left child. The separator
             // is then returned as `upper`.
             let index = found.index;
@@ -117,6 +119,8 @@ impl BPlusTree {
             visit(PathStep { inner, permutation, index });
             node = inner.child(permutation, index);
         }
+
+        // Only the last leaf has no upper bound. Its prefix is a guess, so it must be compared.
         let keys = node.keys();
         let permutation = keys.permutation();
         let found = match upper {
@@ -167,6 +171,7 @@ impl TreeWriter {
         if self.append(entry) {
             return entry;
         }
+
         let place = tree.find(key, |_| ());
         debug_assert!(place.entry().is_none_or(|next| next.key().compare(key).is_gt()));
         if place.permutation.count() < SLOT_COUNT && fits(&place, key) {
@@ -206,6 +211,7 @@ impl TreeWriter {
         if place.upper.is_none() {
             self.last = split.right.as_ptr();
         }
+
         while let Some(step) = path.pop() {
             let PathStep { inner, permutation, index } = step;
             if permutation.count() == SLOT_COUNT {
@@ -226,7 +232,8 @@ impl TreeWriter {
         separators: &[MemEntry<'t>],
         children: &[Node<'t>],
     ) {
-        let (first, last) = (separators[0], separators[separators.len() - 1]);
+        let first = separators[0];
+        let last = separators[separators.len() - 1];
         let root = self.inner(&tree.arena, Some(first), separators, Some(last), children);
         tree.root.store(root.as_ptr(), Release);
     }
@@ -246,24 +253,26 @@ impl TreeWriter {
         let mut entries: Vec<_> = place.leaf.keys().entries(place.permutation).collect();
         let count = entries.len();
         entries.insert(place.index, entry);
+
         if place.index == count {
-            let left = match fits(place, entry.key()) {
-                true => place.leaf,
-                false => self.leaf(arena, lower, &entries[..count], Some(entry)),
+            let left = if fits(place, entry.key()) {
+                place.leaf
+            } else {
+                self.leaf(arena, lower, &entries[..count], Some(entry))
             };
-            let first = entries[0];
-            let right = self.leaf_after(arena, first, &[entry], upper);
-            Split { separator: entry, left, right }
-        } else if place.index == 0 {
-            let left = self.leaf(arena, lower, &[entry], Some(entries[1]));
-            Split { separator: entries[1], left, right: place.leaf }
-        } else {
-            let (left, right) = entries.split_at(entries.len() / 2);
-            let separator = right[0];
-            let left = self.leaf(arena, lower, left, Some(separator));
-            let right = self.leaf_after(arena, right[right.len() - 1], right, upper);
-            Split { separator, left, right }
+            let right = self.leaf_after(arena, entries[0], &[entry], upper);
+            return Split { separator: entry, left, right };
         }
+        if place.index == 0 {
+            let left = self.leaf(arena, lower, &[entry], Some(entries[1]));
+            return Split { separator: entries[1], left, right: place.leaf };
+        }
+
+        let (left, right) = entries.split_at(entries.len() / 2);
+        let separator = right[0];
+        let left = self.leaf(arena, lower, left, Some(separator));
+        let right = self.leaf_after(arena, right[right.len() - 1], right, upper);
+        Split { separator, left, right }
     }
 
     /// Splits a full inner node after one of its children was split.
@@ -277,6 +286,7 @@ impl TreeWriter {
         let (lower, upper) = bounds(path);
         let index = step.index;
         let (separators, children) = gather(step, split);
+
         // Choose the split point so that ascending or descending inserts leave full nodes, as
         // `split_leaf` does.
         let middle = match index {
@@ -284,6 +294,7 @@ impl TreeWriter {
             SLOT_COUNT => SLOT_COUNT - 1,
             _ => separators.len() / 2,
         };
+
         let separator = separators[middle];
         let left =
             self.inner(arena, lower, &separators[..middle], Some(separator), &children[..=middle]);
