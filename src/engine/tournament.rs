@@ -143,7 +143,8 @@ impl Tournament {
 /// `tie` returns whether its first argument wins.
 #[inline(always)]
 fn play(seat: &mut Seat, other: &mut Seat, tie: impl FnOnce(Seat, Seat) -> bool) {
-    let (a, b) = (*seat, *other);
+    let a = *seat;
+    let b = *other;
     let wins = if a.head == b.head { tie(b, a) } else { b.head < a.head };
     // With random keys the outcome is unpredictable, so the swap is branchless.
     let exchange = u64::from(wins).wrapping_neg();
@@ -212,6 +213,7 @@ mod tests {
         let mut merged = Vec::new();
         let mut tournament = Tournament::new();
         tournament.begin(&sources, forward);
+
         while let Some(winner) = tournament.winner() {
             let others = (0..sources.len()).filter(|&i| i != winner && sources[i].key().is_some());
             let expected = others.min_by(|&a, &b| {
@@ -219,6 +221,7 @@ mod tests {
                 if forward { order } else { order.reverse() }
             });
             assert_eq!(tournament.runner_up(&sources), expected);
+
             let source = &mut sources[winner];
             merged.push((source.key().unwrap().to_vec(), winner));
             source.at = source.at.map(|at| at + 1);
@@ -229,10 +232,10 @@ mod tests {
     }
 
     fn sorted(lists: &[Vec<Vec<u8>>], forward: bool) -> Vec<(Vec<u8>, usize)> {
-        let with_source = |(i, list): (usize, &Vec<Vec<u8>>)| {
-            list.iter().map(move |key| (key.clone(), i)).collect::<Vec<_>>()
-        };
-        let mut all: Vec<_> = lists.iter().enumerate().flat_map(with_source).collect();
+        let mut all = Vec::new();
+        for (source, list) in lists.iter().enumerate() {
+            all.extend(list.iter().map(|key| (key.clone(), source)));
+        }
         // Stable: equal keys stay in the order of their lists.
         all.sort_by(|a, b| if forward { a.0.cmp(&b.0) } else { b.0.cmp(&a.0) });
         all
@@ -282,6 +285,7 @@ mod tests {
         };
         let mut tournament = Tournament::new();
         assert_eq!(tournament.winner(), None);
+
         for count in [3, 8, 1, 2, 0, 5] {
             let mut sources = lists(count);
             tournament.begin(&sources, true);

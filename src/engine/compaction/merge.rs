@@ -42,7 +42,7 @@ impl Source {
         let scan = tables.next().map(TableScan::new);
         let mut source = Source { tables, scan, user: Vec::new(), head: 0, skip, entries: 0 };
         source.next_block()?;
-        source.scan.iter_mut().for_each(TableScan::release_value);
+        source.release_value();
         Ok(source)
     }
 
@@ -65,9 +65,19 @@ impl Source {
         entry.map_or(&[], |(block, entry)| block.value(entry))
     }
 
+    /// Releases the current block from memory if it holds a huge value.
+    fn release_value(&mut self) {
+        if let Some(scan) = &mut self.scan {
+            scan.release_value();
+        }
+    }
+
     /// Reloads the current block if it was released from memory because it holds a huge value.
     pub(super) fn reload_value(&mut self) -> Result<()> {
-        self.scan.as_mut().map_or(Ok(()), TableScan::reload_value)
+        match &mut self.scan {
+            Some(scan) => scan.reload_value(),
+            None => Ok(()),
+        }
     }
 
     /// Whether the current entry is the first of a block.
@@ -98,13 +108,19 @@ impl Source {
                 self.load();
                 return Ok(());
             }
-            let (meta, found) = (scan.table().meta(), std::mem::take(&mut self.entries));
+
+            // The SSTable has ended. Check its number of entries, and go on to the next SSTable.
+            let meta = scan.table().meta();
+            let found = std::mem::take(&mut self.entries);
             if found != meta.entries {
                 let detail = format!("{found} entries, the manifest records {}", meta.entries);
                 return Err(Error::corruption(scan.table().path(), None, detail));
             }
-            let scan = self.scan.take();
-            self.scan = scan.zip(self.tables.next()).map(|(scan, table)| scan.reused_for(table));
+            if let Some(finished) = self.scan.take()
+                && let Some(table) = self.tables.next()
+            {
+                self.scan = Some(finished.reused_for(table));
+            }
         }
         Ok(())
     }
@@ -140,6 +156,7 @@ impl Merge {
             Some((smallest, largest)) => key::common_size(smallest, largest),
             None => 0,
         };
+
         let sources = runs.into_iter().map(|tables| Source::new(tables, skip));
         let mut merge =
             Merge { sources: sources.collect::<Result<_>>()?, tournament: Tournament::new() };
@@ -176,7 +193,7 @@ impl Merge {
         self.sources[index].next_block()?;
         self.tournament.replay(&self.sources);
         if self.first() != Some(index) {
-            self.sources[index].scan.iter_mut().for_each(TableScan::release_value);
+            self.sources[index].release_value();
         }
         Ok(())
     }

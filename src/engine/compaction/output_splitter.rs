@@ -59,7 +59,7 @@ impl<'a> OutputSplitter<'a> {
             [] => self.table_size,
             _ => self.table_size.saturating_add(self.table_size / 2),
         };
-        overlaps || written >= size_max || boundary && written >= self.table_size / 2
+        overlaps || written >= size_max || (boundary && written >= self.table_size / 2)
     }
 }
 
@@ -78,7 +78,9 @@ mod tests {
             .collect();
         let tables: Vec<&TableMeta> = tables.iter().collect();
         let mut splitter = OutputSplitter::new(&tables, table_size);
-        let (mut written, mut ends) = (0, Vec::new());
+
+        let mut written = 0;
+        let mut ends = Vec::new();
         for i in 0..1000 {
             if splitter.should_split_before(key(i).as_bytes(), written) {
                 ends.push(i);

@@ -126,14 +126,18 @@ impl<'a> OlderTables<'a> {
         if self.loose.iter().any(|table| begins(table) && !ends(table)) {
             return true;
         }
-        self.runs.iter_mut().any(|run| {
+
+        for run in &mut self.runs {
             while let Some((first, rest)) = run.split_first()
                 && ends(first)
             {
                 *run = rest;
             }
-            run.first().is_some_and(|table| begins(table))
-        })
+            if run.first().is_some_and(|table| begins(table)) {
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -156,21 +160,23 @@ pub(super) mod tests {
     /// tombstones that it drops.
     fn merge(versions: &[Trailer], snapshots: &[SeqNo], older: bool) -> (Vec<Trailer>, [usize; 2]) {
         let mut retention = RetentionPolicy::new(snapshots);
-        let (mut kept, mut dropped) = (Vec::new(), [0, 0]);
+        let mut kept = Vec::new();
+        let mut shadowed = 0;
+        let mut tombstones = 0;
         for &version in versions {
             match retention.decide(version) {
                 VersionVerdict::Keep(held) => kept.extend(held.into_iter().chain([version])),
                 VersionVerdict::Hold => {}
-                VersionVerdict::HoldInstead => dropped[1] += 1,
-                VersionVerdict::Shadowed => dropped[0] += 1,
+                VersionVerdict::HoldInstead => tombstones += 1,
+                VersionVerdict::Shadowed => shadowed += 1,
             }
         }
         match retention.end_key() {
             Some(held) if older => kept.push(held),
-            Some(_) => dropped[1] += 1,
+            Some(_) => tombstones += 1,
             None => {}
         }
-        (kept, dropped)
+        (kept, [shadowed, tombstones])
     }
 
     /// Builds versions with sequence numbers 2, 4, 6, …, newest first. Each bit of `kinds` selects
@@ -212,14 +218,19 @@ pub(super) mod tests {
             let with = |list: &[Trailer]| -> Vec<Trailer> {
                 list.iter().copied().chain(elsewhere).collect()
             };
-            let (before, after) = (with(versions), with(left));
+            let before = with(versions);
+            let after = with(left);
             readers().all(|reader| read(&before, reader) == read(&after, reader))
         };
+
         for older in [true, false] {
             let (kept, dropped) = merge(versions, snapshots, older);
             let context = || format!("{versions:?} at {snapshots:?}, older {older}: {kept:?}");
             assert_eq!(kept.len() + dropped[0] + dropped[1], versions.len(), "{}", context());
             assert!(kept.is_sorted_by(|a, b| a > b), "{}", context());
+
+            // Reads must stay the same whatever lies outside the compaction, and every kept version
+            // must be needed for that.
             let possible: &[Option<Trailer>] =
                 if older { &[None, Some(value), Some(tombstone)] } else { &[None] };
             let right = |list: &[Trailer]| possible.iter().all(|&elsewhere| same(list, elsewhere));
@@ -281,11 +292,12 @@ pub(super) mod tests {
         let run = [table("b", "b"), table("d", "ea"), table("h", "h")];
         let other = [table("eb", "f")];
         let loose = [table("m", "p"), table("n", "q"), table("b", "c")];
-        let (run_refs, other_refs): (Vec<_>, Vec<_>) =
-            (run.iter().collect(), other.iter().collect());
+        let run_refs: Vec<_> = run.iter().collect();
+        let other_refs: Vec<_> = other.iter().collect();
         let all: Vec<&TableMeta> = run.iter().chain(&other).chain(&loose).collect();
         let keys: Vec<String> =
             ('a'..='r').flat_map(|c| ["", "a", "b", "c"].map(|end| format!("{c}{end}"))).collect();
+
         for stride in 1..keys.len() {
             let mut older =
                 OlderTables::new(loose.iter().collect(), vec![run_refs.as_slice(), &other_refs]);

@@ -114,6 +114,7 @@ pub fn run(
         bytes_since_pause: 0,
         merged: Merged::default(),
     };
+
     runner.run(merge)?;
     runner.finish()
 }
@@ -186,22 +187,26 @@ impl Runner<'_> {
         }
         self.trailer = trailer;
         self.merged.entries_in += 1;
+
         if trailer.kind() == Some(ValueKind::DeleteRange) {
             return self.process_range_tombstone(trailer, source.value());
         }
-        let is_deleted =
-            |it: &RangeTombstones| it.hide_version(&self.user, trailer.seqno(), self.snapshots);
-        if self.ranges.is_some_and(is_deleted) {
+        if let Some(ranges) = self.ranges
+            && ranges.hide_version(&self.user, trailer.seqno(), self.snapshots)
+        {
             self.merged.dropped_shadowed += 1;
             return Ok(());
         }
+
         // An expired value must keep hiding older versions, so it becomes a tombstone (Rule 19 in
         // docs/internals/durability.md).
-        let trailer = match is_expired(trailer, source.value(), self.now_ms) {
-            true => Trailer::new(trailer.seqno(), ValueKind::Delete),
-            false => trailer,
+        let trailer = if is_expired(trailer, source.value(), self.now_ms) {
+            self.merged.expired += 1;
+            Trailer::new(trailer.seqno(), ValueKind::Delete)
+        } else {
+            trailer
         };
-        self.merged.expired += u64::from(trailer != self.trailer);
+
         match self.retention.decide(trailer) {
             VersionVerdict::Keep(held) => {
                 if let Some(tombstone) = held {
@@ -223,13 +228,15 @@ impl Runner<'_> {
 
     /// Keeps a range tombstone if an older snapshot exists or it still has something to delete.
     fn process_range_tombstone(&mut self, trailer: Trailer, to: &[u8]) -> Result<()> {
-        let (from, to, seqno) = (self.user.clone(), to.to_vec(), trailer.seqno());
-        let tombstone = RangeTombstone { from, to, seqno };
+        let seqno = trailer.seqno();
+        let tombstone = RangeTombstone { from: self.user.clone(), to: to.to_vec(), seqno };
         let has_older_snapshot = self.snapshots.first().is_some_and(|oldest| *oldest < seqno);
         if has_older_snapshot || (self.is_needed)(&tombstone) {
             // Drop the pending point tombstone of this key: the range tombstone also deletes every
             // version that it hides.
-            self.merged.dropped_tombstones += u64::from(self.retention.drop_held());
+            if self.retention.drop_held() {
+                self.merged.dropped_tombstones += 1;
+            }
             return self.write(trailer, &tombstone.to);
         }
         self.merged.dropped_tombstones += 1;
@@ -269,6 +276,8 @@ impl Runner<'_> {
         let Some(stored) = source.scan().and_then(|scan| scan.stored()) else { return Ok(false) };
         let block = stored.block;
         let last = block.count() - 1;
+
+        // No other input, range tombstone or split point may fall into the block's key range.
         let before_others = match merge.first_of_others() {
             Some(user) => block.compare(last, user, Trailer::FIRST).is_lt(),
             None => true,
@@ -284,12 +293,15 @@ impl Runner<'_> {
         if self.splitter.may_split_up_to(&last_user, written) {
             return Ok(false);
         }
+
         self.end_key()?;
         self.user.clear();
         self.user.extend_from_slice(&source.user);
         self.maybe_split_output()?;
         self.merged.entries_in += block.count() as u64;
-        self.merged.blocks_copied += u64::from(self.writer()?.add_block(&stored)?);
+        let is_verbatim = self.writer()?.add_block(&stored)?;
+        self.merged.blocks_copied += u64::from(is_verbatim);
+
         self.user = last_user;
         self.trailer = block.trailer(last);
         // More versions of the last key may follow, so pass this one to the retention policy.
@@ -336,7 +348,8 @@ impl Runner<'_> {
         if merged.entries_in == merged.entries_out + dropped {
             return Ok(merged);
         }
-        let (read, written) = (merged.entries_in, merged.entries_out);
+        let read = merged.entries_in;
+        let written = merged.entries_out;
         Err(Error::InvalidArgument(format!(
             "internal error: compaction entry counts do not match: read {read}, wrote {written}, dropped {dropped}"
         )))

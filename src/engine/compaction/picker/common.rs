@@ -47,6 +47,7 @@ pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
             inputs.push((Level(0), table.number));
         }
     }
+
     for level in 1..BOTTOM {
         for table in &shape.levels[level] {
             if table.tombstones == 0 && shape.is_clear(level + 1..Level::COUNT, &KeySpan::of(table))
@@ -55,9 +56,11 @@ pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
             }
         }
     }
-    let output = Level(BOTTOM as u8);
-    let cause = Cause::Runs;
-    (!inputs.is_empty()).then_some(Job { cause, action: Action::Move, inputs, output })
+
+    if inputs.is_empty() {
+        return None;
+    }
+    Some(Job { cause: Cause::Runs, action: Action::Move, inputs, output: Level(BOTTOM as u8) })
 }
 
 /// Returns whether an L0 SSTable is about as well compressed as the bottom level.
@@ -94,18 +97,22 @@ pub(super) fn l0_slice<'s, 'a>(
     }
 }
 
-/// Returns the compaction debt, as (bytes, limit), of `count` L0 runs that total `size` bytes.
-pub(super) fn runs_debt(count: usize, size: u64) -> (u64, u64) {
-    let one = (size / (count as u64).max(1)).max(1).saturating_mul(2);
-    (one.saturating_mul(count.saturating_sub(RUNS) as u64), one.saturating_mul(2 * RUNS as u64))
+/// Returns the compaction debt of `count` L0 runs that total `size` bytes.
+pub(super) fn runs_debt(count: usize, size: u64) -> Debt {
+    let average_size = (size / (count as u64).max(1)).max(1);
+    let debt_per_run = average_size.saturating_mul(2);
+    Debt {
+        bytes: debt_per_run.saturating_mul(count.saturating_sub(RUNS) as u64),
+        limit: debt_per_run.saturating_mul(2 * RUNS as u64),
+    }
 }
 
-/// Adds two compaction debts, each given as (bytes, limit). The result's limit is chosen so that
-/// its ratio of bytes to limit equals the higher of the two input ratios.
-pub(super) fn combine_debts(a: (u64, u64), b: (u64, u64)) -> Debt {
-    let weight = |(bytes, limit): (u64, u64)| bytes as f64 / (limit as f64).max(1.0);
-    let bytes = a.0.saturating_add(b.0);
-    let most = weight(a).max(weight(b));
-    let limit = if most > 0.0 { (bytes as f64 / most) as u64 } else { a.1 };
+/// Adds two compaction debts. The result's limit is chosen so that its ratio of bytes to limit
+/// equals the higher of the two input ratios.
+pub(super) fn combine_debts(a: Debt, b: Debt) -> Debt {
+    let ratio = |debt: Debt| debt.bytes as f64 / (debt.limit as f64).max(1.0);
+    let bytes = a.bytes.saturating_add(b.bytes);
+    let highest = ratio(a).max(ratio(b));
+    let limit = if highest > 0.0 { (bytes as f64 / highest) as u64 } else { a.limit };
     Debt { bytes, limit: limit.max(1) }
 }

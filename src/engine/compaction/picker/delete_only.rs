@@ -8,17 +8,17 @@ use crate::types::Level;
 
 /// Picks all SSTables that contain nothing visible to any reader.
 pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    let levels = (0..).map(Level).zip(&shape.levels);
-    let is_droppable = |table: &&&TableMeta| {
-        has_only_obsolete_tombstones(shape, limits, table) || is_deleted(shape, limits, table)
-    };
-    let of = |(level, tables): (Level, &Vec<&TableMeta>)| {
-        let droppable = tables.iter().filter(is_droppable).map(|table| (level, table.number));
-        droppable.collect::<Vec<_>>()
-    };
-    let inputs: Vec<_> = levels.flat_map(of).collect();
-    let (cause, action, output) = (Cause::Deleted, Action::Drop, Level(0));
-    (!inputs.is_empty()).then_some(Job { cause, action, inputs, output })
+    let mut inputs = Vec::new();
+    for (level, at) in shape.positions() {
+        let table = shape.levels[level][at];
+        if has_only_obsolete_tombstones(shape, limits, table) || is_deleted(shape, limits, table) {
+            inputs.push((Level(level as u8), table.number));
+        }
+    }
+    if inputs.is_empty() {
+        return None;
+    }
+    Some(Job { cause: Cause::Deleted, action: Action::Drop, inputs, output: Level(0) })
 }
 
 /// Returns whether range tombstones delete every entry of the SSTable.
@@ -27,7 +27,8 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
 /// that has range tombstones of its own does not qualify: it needs a merge, which keeps the
 /// tombstones that are still needed.
 fn is_deleted(shape: &TreeShape<'_>, limits: &PickerInputs, table: &TableMeta) -> bool {
-    let (smallest, largest) = (&table.smallest.user, &table.largest.user);
+    let smallest = &table.smallest.user;
+    let largest = &table.largest.user;
     table.ranges.tombstones.is_empty()
         && shape.ranges.is_some_and(|ranges| {
             ranges.hide_range(smallest, largest, table.max_seqno, limits.oldest_snapshot)
@@ -49,9 +50,10 @@ fn has_only_obsolete_tombstones(
 /// Returns how many of the SSTable's range tombstones have nothing left to delete.
 fn obsolete_tombstones(shape: &TreeShape<'_>, limits: &PickerInputs, table: &TableMeta) -> usize {
     let tombstones = table.ranges.tombstones.iter();
-    let obsolete = tombstones.filter(|it| {
-        let found = shape.ranges.and_then(|ranges| ranges.over(&it.from, it.seqno));
-        it.seqno <= limits.oldest_snapshot && found.is_none_or(|found| found.seqno != it.seqno)
+    let obsolete = tombstones.filter(|tombstone| {
+        let found = shape.ranges.and_then(|ranges| ranges.over(&tombstone.from, tombstone.seqno));
+        tombstone.seqno <= limits.oldest_snapshot
+            && found.is_none_or(|found| found.seqno != tombstone.seqno)
     });
     obsolete.count()
 }

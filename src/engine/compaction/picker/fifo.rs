@@ -24,6 +24,7 @@ pub(crate) fn pick(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
     if size <= size_max {
         return None;
     }
+
     let mut candidates: Vec<_> = shape.positions().collect();
     candidates.retain(|&(level, at)| !has_only_own_records(shape.levels[level][at]));
     candidates.sort_by_cached_key(|&(level, at)| {
@@ -60,24 +61,29 @@ fn deletes_ranges_elsewhere(shape: &TreeShape<'_>, table: &TableMeta) -> bool {
 /// Returns the job that drops an SSTable, unless an older SSTable must be dropped first.
 fn drop_job(shape: &TreeShape<'_>, level: usize, at: usize) -> Option<Job> {
     let table = shape.levels[level][at];
-    let is_older =
-        |&(other, index): &(usize, usize)| other > level || other == 0 && level == 0 && index > at;
-    let (mut own, users): (Vec<_>, Vec<_>) = (shape.positions().filter(is_older))
+    let is_older = |&(other, index): &(usize, usize)| {
+        other > level || (other == 0 && level == 0 && index > at)
+    };
+    let (mut own, users): (Vec<_>, Vec<_>) = shape
+        .positions()
+        .filter(is_older)
         .map(|(level, at)| (level, shape.levels[level][at]))
         .partition(|(_, older)| has_only_own_records(older));
+
     let copies_records = may_have_own_records(table) || own.len() > 1;
     let is_in_the_way = |older: &TableMeta| {
         KeySpan::of(older).overlaps(&KeySpan::of(table))
-            || copies_records && may_have_own_records(older)
+            || (copies_records && may_have_own_records(older))
     };
     if users.iter().any(|(_, older)| is_in_the_way(older)) {
         return None;
     }
+
     if !copies_records {
         own.clear();
     }
     let inputs = std::iter::once((level, table)).chain(own);
     let inputs: Vec<_> = inputs.map(|(level, table)| (Level(level as u8), table.number)).collect();
-    let output = inputs.last()?.0;
+    let &(output, _) = inputs.last()?;
     Some(Job { cause: Cause::Expired, action: Action::Drop, inputs, output })
 }

@@ -44,14 +44,18 @@ pub(crate) fn pick(
         let deleted = estimates.get(&table.number).map_or(0, |estimate| estimate.deleted);
         deleted + (older / u128::from(table.entries.max(1))) as u64
     };
-    let candidates =
-        shape.positions().filter(|&(level, at)| garbage_bytes(shape.levels[level][at]) > 0);
-    let mut slices = candidates.map(|(level, at)| Slice::to_bottom(shape, level, at));
-    let slice = slices.find(|slice| {
+
+    for (level, at) in shape.positions() {
+        if garbage_bytes(shape.levels[level][at]) == 0 {
+            continue;
+        }
+        let slice = Slice::to_bottom(shape, level, at);
         let freed: u64 = slice.above().chain(slice.below()).map(garbage_bytes).sum();
-        freed.saturating_mul(REWRITE_RATIO_MAX) >= slice.size()
-    });
-    Some(slice?.job(Cause::Deleted))
+        if freed.saturating_mul(REWRITE_RATIO_MAX) >= slice.size() {
+            return Some(slice.job(Cause::Deleted));
+        }
+    }
+    None
 }
 
 /// Picks a job that rewrites an SSTable of the bottom level with that level's compression. Such an
@@ -61,11 +65,11 @@ pub(super) fn pick_recompression(
     estimates: &GarbageEstimates,
     is_included: impl Fn(&TableMeta) -> bool,
 ) -> Option<Job> {
-    let is_due = |table: &&&TableMeta| {
+    let table = shape.levels[BOTTOM].iter().find(|table| {
         is_included(table)
             && estimates.get(&table.number).is_some_and(|it| it.has_other_compression)
-    };
-    Some(rewrite(shape.levels[BOTTOM].iter().find(is_due)?, Cause::Recompression))
+    })?;
+    Some(rewrite(table, Cause::Recompression))
 }
 
 /// Returns the number of shadowed versions that a compaction of this SSTable is known to drop.
@@ -74,9 +78,10 @@ pub(crate) fn shadowed_versions(
     limits: &PickerInputs,
     estimates: &GarbageEstimates,
 ) -> u64 {
-    let estimate =
-        estimates.get(&table.number).filter(|_| predates_snapshots(table, limits.oldest_snapshot));
-    estimate.map_or(0, |estimate| estimate.shadowed)
+    if !predates_snapshots(table, limits.oldest_snapshot) {
+        return 0;
+    }
+    estimates.get(&table.number).map_or(0, |estimate| estimate.shadowed)
 }
 
 /// Returns the SSTables whose garbage estimate is missing or out of date.
@@ -87,9 +92,11 @@ pub(crate) fn tables_to_scan(
 ) -> impl Iterator<Item = FileNumber> {
     let needs_scan = move |table: &&&TableMeta| {
         let estimate = estimates.get(&table.number);
-        estimate.is_none() && may_have_shadowed(table)
-            || newest_pending_range_tombstone(shape, limits, table)
-                .is_some_and(|newest| estimate.is_none_or(|estimate| estimate.ranges_upto < newest))
+        if estimate.is_none() && may_have_shadowed(table) {
+            return true;
+        }
+        newest_pending_range_tombstone(shape, limits, table)
+            .is_some_and(|newest| estimate.is_none_or(|estimate| estimate.ranges_upto < newest))
     };
     shape.levels.iter().flatten().filter(needs_scan).map(|table| table.number)
 }
@@ -118,7 +125,10 @@ pub(crate) fn newest_pending_range_tombstone(
     limits: &PickerInputs,
     table: &TableMeta,
 ) -> Option<SeqNo> {
-    let (smallest, largest) = (&table.smallest.user, &table.largest.user);
-    let newest = shape.ranges?.newest_within(smallest, largest, limits.oldest_snapshot);
+    let newest = shape.ranges?.newest_within(
+        &table.smallest.user,
+        &table.largest.user,
+        limits.oldest_snapshot,
+    );
     (newest > table.ranges.applied_upto.max(table.min_seqno)).then_some(newest)
 }

@@ -53,22 +53,25 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
         .or_else(|| tombstones::pick(shape, limits))
 }
 
-/// Returns two sizes in bytes: that of L0, and that of all levels between L0 and the bottom level.
-fn bytes_above(shape: &TreeShape<'_>) -> (u64, u64) {
-    (shape.bytes(0), (1..BOTTOM).map(|level| shape.bytes(level)).sum())
+/// Returns the total size of the slots: the levels between L0 and the bottom level.
+fn slot_bytes(shape: &TreeShape<'_>) -> u64 {
+    (1..BOTTOM).map(|level| shape.bytes(level)).sum()
 }
 
 /// Returns whether there is too much data above the bottom level. L0 is counted at its estimated
 /// compressed size. In an idle store it is counted uncompressed, so that reads search fewer runs.
 fn exceeds_space_target(shape: &TreeShape<'_>, limits: &PickerInputs) -> bool {
-    let (tables, (_, slots)) = (shape.levels[0].iter().copied(), bytes_above(shape));
-    let top = match limits.idle {
-        true => tables.map(|table| table.size.max(table.raw_bytes)).sum(),
-        false => compressed_size(shape, tables),
+    let tables = shape.levels[0].iter().copied();
+    let top = if limits.idle {
+        tables.map(|table| table.size.max(table.raw_bytes)).sum()
+    } else {
+        compressed_size(shape, tables)
     };
+    let slots = slot_bytes(shape);
+
     let is_tight = limits.idle && slots > limits.memtable_size.saturating_mul(RUNS as u64);
-    (top + slots).saturating_mul(if is_tight { IDLE_SPACE_RATIO } else { SPACE_RATIO })
-        > shape.bytes(BOTTOM)
+    let ratio = if is_tight { IDLE_SPACE_RATIO } else { SPACE_RATIO };
+    (top + slots).saturating_mul(ratio) > shape.bytes(BOTTOM)
 }
 
 /// Moves the sorted run of a slot (a level between L0 and the bottom level) down into empty levels,
@@ -89,8 +92,9 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
 /// Merges L0 into a slot (an intermediate level) or into the bottom level.
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let tables = &shape.levels[0];
-    let lags = limits.idle && exceeds_space_target(shape, limits) && bytes_above(shape).1 == 0;
-    if tables.is_empty() || !(tables.len() >= RUNS || lags) {
+    let lags = limits.idle && exceeds_space_target(shape, limits) && slot_bytes(shape) == 0;
+    let is_due = tables.len() >= RUNS || lags;
+    if tables.is_empty() || !is_due {
         return None;
     }
     // Take the oldest SSTables, so that nothing older remains in L0.
@@ -103,14 +107,14 @@ fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
 /// which would have to rewrite the overlapping part of L1.
 fn free_a_slot(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let waits = shape.first_run() == Some(1) && shape.levels[0].len() < RUNS_MAX;
-    waits.then(|| merge_slots(shape, limits)).flatten()
+    if waits { merge_slots(shape, limits) } else { None }
 }
 
 /// Returns how many slots (levels between L0 and the bottom level) the data needs if each slot is
 /// about four times as large as the slot above.
 fn slots_max(shape: &TreeShape<'_>, limits: &PickerInputs) -> usize {
     let one = (limits.memtable_size.saturating_mul(RUNS as u64) / 2).max(1);
-    let slots = bytes_above(shape).1 / one;
+    let slots = slot_bytes(shape) / one;
     // The logarithm to base four is half of that to base two.
     (2 + (slots.max(1).ilog2() / 2) as usize).clamp(SLOTS, BOTTOM - 2)
 }
@@ -125,18 +129,22 @@ fn merge_slots(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     if used <= slots_max(shape, limits) {
         return None;
     }
+
     let gain = |&(level, output): &(usize, usize)| {
-        let slices = (0..shape.levels[level].len())
-            .map(|at| Slice::of_run(shape, level, at..at + 1, output));
-        let (above, below) = slices.fold((0, 0), |(above, below), slice| {
-            (above + slice.bytes_above(), below + slice.bytes_below())
-        });
+        let mut above = 0;
+        let mut below = 0;
+        for at in 0..shape.levels[level].len() {
+            let slice = Slice::of_run(shape, level, at..at + 1, output);
+            above += slice.bytes_above();
+            below += slice.bytes_below();
+        }
         above as f64 / (below as f64).max(1.0)
     };
     let groups = (1..BOTTOM - 1)
         .filter(|&level| !shape.levels[level].is_empty())
         .flat_map(|level| (level + 1..BOTTOM).map(move |output| (level, output)));
     let (level, output) = groups.max_by(|a, b| gain(a).total_cmp(&gain(b)))?;
+
     let slice = best_slice(shape, limits, level..level + 1, output)?;
     Some(slice.job(Cause::LevelFull(Level(level as u8))))
 }
@@ -165,13 +173,14 @@ fn best_slice<'s, 'a>(
         let slice = Slice::of_run(shape, level, tables, output);
         if output == BOTTOM { slice.with_covered() } else { slice }
     };
+    let fits = |slice: &Slice<'_, '_>| slice.size() <= size_max;
+
+    // Start from the best single SSTable. A slice within the size limit beats any larger one.
     let (level, at, mut slice) = levels
         .flat_map(|level| (0..shape.levels[level].len()).map(move |at| (level, at)))
         .map(|(level, at)| (level, at, through(level, at..at + 1)))
-        .max_by(|a, b| {
-            let fits = |slice: &Slice<'_, '_>| slice.size() <= size_max;
-            fits(&a.2).cmp(&fits(&b.2)).then(a.2.gain().total_cmp(&b.2.gain()))
-        })?;
+        .max_by(|(_, _, a), (_, _, b)| fits(a).cmp(&fits(b)).then(a.gain().total_cmp(&b.gain())))?;
+
     // Widen the slice by neighbouring SSTables while its gain stays about the same. At each end, a
     // job rewrites a lower SSTable that it only partly overlaps, so wider jobs waste less.
     let gain_min = slice.gain() * 0.9;
@@ -179,15 +188,15 @@ fn best_slice<'s, 'a>(
     loop {
         let left = (tables.start > 0).then(|| tables.start - 1..tables.end);
         let right = (tables.end < shape.levels[level].len()).then(|| tables.start..tables.end + 1);
-        let wider =
-            [left, right].into_iter().flatten().map(|wider| (wider.clone(), through(level, wider)));
-        let Some(wider) = wider
-            .filter(|(_, slice)| slice.gain() >= gain_min && slice.size() <= size_max)
-            .max_by(|a, b| a.1.gain().total_cmp(&b.1.gain()))
-        else {
-            return Some(slice);
-        };
-        (tables, slice) = wider;
+        let best = [left, right]
+            .into_iter()
+            .flatten()
+            .map(|wider| (wider.clone(), through(level, wider)))
+            .filter(|(_, slice)| slice.gain() >= gain_min && fits(slice))
+            .max_by(|(_, a), (_, b)| a.gain().total_cmp(&b.gain()));
+        let Some((wider_tables, wider_slice)) = best else { return Some(slice) };
+        tables = wider_tables;
+        slice = wider_slice;
     }
 }
 
@@ -199,10 +208,11 @@ fn best_slice<'s, 'a>(
 /// throttled once the bytes above the bottom level are 1.5 times their target, and that limit is
 /// reached at twice the target.
 pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
-    let (top, slots) = bytes_above(shape);
+    let top = shape.bytes(0);
+    let slots = slot_bytes(shape);
     let share = (shape.bytes(BOTTOM) / SPACE_RATIO).max(limits.memtable_size.saturating_mul(8));
     let excess = (top + slots).saturating_sub(share);
     // Merging one byte into the bottom level rewrites about 2.5 bytes there.
-    let space = (excess.saturating_mul(7) / 2, share.saturating_mul(7) / 2);
+    let space = Debt { bytes: excess.saturating_mul(7) / 2, limit: share.saturating_mul(7) / 2 };
     combine_debts(runs_debt(shape.levels[0].len(), top), space)
 }

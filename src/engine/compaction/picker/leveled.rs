@@ -20,11 +20,15 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
         .or_else(|| tombstones::pick(shape, limits))
 }
 
-/// The target size of each level in bytes, and the shallowest level that should be in use.
-pub(super) fn targets(
-    shape: &TreeShape<'_>,
-    limits: &PickerInputs,
-) -> ([u64; Level::COUNT], usize) {
+/// The sizes that the levels should have.
+struct Targets {
+    /// The target size of each level, in bytes.
+    sizes: [u64; Level::COUNT],
+    /// The shallowest level that should be in use.
+    base_level: usize,
+}
+
+fn targets(shape: &TreeShape<'_>, limits: &PickerInputs) -> Targets {
     let base_size = limits.memtable_size.saturating_mul(BASE);
     let mut targets = [0; Level::COUNT];
     let mut base = BOTTOM;
@@ -35,7 +39,7 @@ pub(super) fn targets(
         base -= 1;
         targets[base] = size.max(limits.memtable_size);
     }
-    (targets, base)
+    Targets { sizes: targets, base_level: base }
 }
 
 /// Merges all of L0 into the shallowest level in use.
@@ -44,7 +48,7 @@ fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     if count < RUNS {
         return None;
     }
-    let base = targets(shape, limits).1;
+    let base = targets(shape, limits).base_level;
     let output = shape.first_run().map_or(base, |first| first.min(base));
     let slice = Slice::of_l0(shape, (0..count).collect(), output);
     Some(slice.job(Cause::Runs))
@@ -53,13 +57,15 @@ fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
 /// Merges one SSTable into the next level, from the level that exceeds its target the most. Picks
 /// the SSTable with the least overlap in the next level relative to its own size.
 fn merge_fullest_level(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    let targets = targets(shape, limits).0;
+    let targets = targets(shape, limits).sizes;
     let fullness = |level: usize| shape.bytes(level) as f64 / (targets[level] as f64).max(1.0);
     let over = (1..BOTTOM).filter(|&level| shape.bytes(level) > targets[level]);
     let level = over.max_by(|&a, &b| fullness(a).total_cmp(&fullness(b)))?;
+
     let slices =
         (0..shape.levels[level].len()).map(|at| Slice::of_run(shape, level, at..at + 1, level + 1));
     let slice = slices.max_by(|a, b| a.gain().total_cmp(&b.gain()))?;
+
     let mut job = slice.job(Cause::LevelFull(Level(level as u8)));
     let is_alone = slice.below().next().is_none();
     let has_tombstones = level + 1 == BOTTOM && slice.above().any(|table| table.tombstones > 0);
@@ -74,10 +80,10 @@ fn merge_fullest_level(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<J
 /// - the bytes by which levels exceed their targets, plus the data that those bytes will be merged
 ///   with. The limit for the excess is a quarter of the bottom level.
 pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
-    let targets = targets(shape, limits).0;
+    let targets = targets(shape, limits).sizes;
     let over = |level: usize| shape.bytes(level).saturating_sub(targets[level]);
     let over: u64 = (1..BOTTOM).map(over).sum();
     let share = (shape.bytes(BOTTOM) / 4).max(limits.memtable_size.saturating_mul(8));
-    let space = (over.saturating_mul(RATIO), share.saturating_mul(RATIO));
+    let space = Debt { bytes: over.saturating_mul(RATIO), limit: share.saturating_mul(RATIO) };
     combine_debts(runs_debt(shape.levels[0].len(), shape.bytes(0)), space)
 }

@@ -56,7 +56,10 @@ pub(crate) fn pick(
 /// SSTable usually spans all keys.
 fn pick_l0(shape: &TreeShape<'_>, limits: &PickerInputs, target: ManualTarget<'_>) -> Option<Job> {
     let taken = shape.l0_with_older_overlaps(|table| target.includes(table));
-    (!taken.is_empty()).then(|| l0_slice(shape, limits, taken).job(Cause::Manual))
+    if taken.is_empty() {
+        return None;
+    }
+    Some(l0_slice(shape, limits, taken).job(Cause::Manual))
 }
 
 /// Picks a job that merges SSTables of `level` into the bottom level, with everything that they
@@ -70,12 +73,20 @@ fn pick_level(
 ) -> Option<Job> {
     let tables = &shape.levels[level];
     let start = tables.iter().position(|table| target.includes(table))?;
-    let size = tables[start..].iter().take_while(|table| target.includes(table)).count();
-    let slices = (1..=size).map(|size| Slice::of_run(shape, level, start..start + size, BOTTOM));
+    let count_max = tables[start..].iter().take_while(|table| target.includes(table)).count();
+    let slice_of =
+        |count: usize| Slice::of_run(shape, level, start..start + count, BOTTOM).with_covered();
+
+    // The first SSTable is taken even if its slice exceeds the limit.
     let size_max = limits.table_size.saturating_mul(STEP_TABLES);
-    let mut slices = slices.map(Slice::with_covered).enumerate();
-    let fits = |(at, slice): &(usize, Slice<'_, '_>)| *at == 0 || slice.size() <= size_max;
-    let (_, slice) = slices.by_ref().take_while(fits).last()?;
+    let mut slice = slice_of(1);
+    for count in 2..=count_max {
+        let wider = slice_of(count);
+        if wider.size() > size_max {
+            break;
+        }
+        slice = wider;
+    }
     Some(slice.job(Cause::Manual))
 }
 
@@ -87,7 +98,7 @@ fn pick_bottom(
     estimates: &GarbageEstimates,
     target: ManualTarget<'_>,
 ) -> Option<Job> {
-    let has_garbage = |table: &&&TableMeta| {
+    let has_garbage = |table: &TableMeta| {
         let has_tombstones =
             point_tombstones(table) > 0 && predates_snapshots(table, limits.oldest_snapshot);
         let has_expired = table.expiry.first_ms <= limits.now_ms;
@@ -98,6 +109,6 @@ fn pick_bottom(
             || has_range_garbage(shape, limits, table);
         target.includes(table) && has_garbage
     };
-    let table = shape.levels[BOTTOM].iter().find(has_garbage)?;
+    let table = shape.levels[BOTTOM].iter().find(|table| has_garbage(table))?;
     Some(rewrite(table, Cause::Manual))
 }

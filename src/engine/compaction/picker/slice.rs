@@ -165,10 +165,10 @@ impl<'s, 'a> Slice<'s, 'a> {
             let mut range = 0..0;
             for index in self.shape.overlapping(level, &span) {
                 let wider = union(range.clone(), index..index + 1);
-                match self.covers(level, &wider, &span) {
-                    true => range = wider,
-                    false if range.is_empty() => {}
-                    false => break,
+                if self.covers(level, &wider, &span) {
+                    range = wider;
+                } else if !range.is_empty() {
+                    break;
                 }
             }
             self.ranges[level] = range;
@@ -251,9 +251,11 @@ impl<'s, 'a> Slice<'s, 'a> {
 }
 
 fn union(a: Range<usize>, b: Range<usize>) -> Range<usize> {
-    match (a.is_empty(), b.is_empty()) {
-        (true, _) => b,
-        (_, true) => a,
-        _ => a.start.min(b.start)..a.end.max(b.end),
+    if a.is_empty() {
+        return b;
     }
+    if b.is_empty() {
+        return a;
+    }
+    a.start.min(b.start)..a.end.max(b.end)
 }

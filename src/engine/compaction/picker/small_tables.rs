@@ -27,12 +27,16 @@ pub(crate) fn pick(
     growth: u64,
     is_wanted: impl Fn(&TableMeta) -> bool,
 ) -> Option<Job> {
-    let joined = |level: usize, start: usize| {
-        let tables = start..start + count(shape, limits, growth, level, start, &is_wanted);
-        let slice = (tables.len() > 1).then(|| Slice::of_run(shape, level, tables, level))?;
-        Some(slice.job(Cause::SmallTables))
-    };
-    (1..=BOTTOM).find_map(|level| (0..shape.levels[level].len()).find_map(|at| joined(level, at)))
+    for level in 1..=BOTTOM {
+        for start in 0..shape.levels[level].len() {
+            let count = count(shape, limits, growth, level, start, &is_wanted);
+            if count > 1 {
+                let slice = Slice::of_run(shape, level, start..start + count, level);
+                return Some(slice.job(Cause::SmallTables));
+            }
+        }
+    }
+    None
 }
 
 /// Returns how many SSTables to merge, starting at index `start` of the level.
@@ -45,7 +49,10 @@ fn count(
     is_wanted: impl Fn(&TableMeta) -> bool,
 ) -> usize {
     let tables = &shape.levels[level][start..];
-    let (mut count, mut size, mut largest) = (0, 0, 0);
+    let mut count = 0;
+    let mut size = 0;
+    let mut largest = 0;
+
     for (at, table) in (1..=TABLES_MAX).zip(tables) {
         size += table.size;
         largest = largest.max(table.size);
@@ -66,9 +73,8 @@ fn count(
 /// lower levels at a bounded cost.
 fn fits(shape: &TreeShape<'_>, limits: &PickerInputs, level: usize, tables: &[&TableMeta]) -> bool {
     let ends = tables.first().into_iter().chain(tables.last()).copied();
-    KeySpan::around(ends).is_none_or(|span| {
-        let overlap = |below: usize| bytes(&shape.levels[below][shape.overlapping(below, &span)]);
-        let most = limits.table_size.saturating_mul(OVERLAP_MAX);
-        (level + 1..=BOTTOM).all(|below| overlap(below) <= most)
-    })
+    let Some(span) = KeySpan::around(ends) else { return true };
+    let overlap = |below: usize| bytes(&shape.levels[below][shape.overlapping(below, &span)]);
+    let most = limits.table_size.saturating_mul(OVERLAP_MAX);
+    (level + 1..=BOTTOM).all(|below| overlap(below) <= most)
 }

@@ -32,8 +32,9 @@ fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job
     let runs = &shape.levels[0];
     let four = runs.windows(RUNS).find(|four| {
         let sizes = four.iter().map(|table| table.size.max(small));
-        let (min, max) = (sizes.clone().min(), sizes.max());
-        let similar = max.unwrap_or(0) <= min.unwrap_or(0).saturating_mul(SIZE_RATIO_MAX);
+        let min = sizes.clone().min().unwrap_or(0);
+        let max = sizes.max().unwrap_or(0);
+        let similar = max <= min.saturating_mul(SIZE_RATIO_MAX);
         similar && bytes(four) <= size_max
     })?;
     Some(Job {
@@ -49,5 +50,6 @@ fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job
 pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(SIZE_RATIO_MAX);
     let sizes = shape.levels[0].iter().map(|table| table.size).filter(|size| is_small(*size));
-    combine_debts(runs_debt(sizes.clone().count(), sizes.sum()), (0, 1))
+    let runs = runs_debt(sizes.clone().count(), sizes.sum());
+    combine_debts(runs, Debt { bytes: 0, limit: 1 })
 }

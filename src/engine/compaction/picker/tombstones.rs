@@ -16,8 +16,8 @@ pub(super) const REWRITE_RATIO_MAX: u64 = 4;
 /// Returns whether a third of the SSTable's entries are tombstones, or half have expired.
 fn is_dense(table: &TableMeta, now_ms: u64) -> bool {
     let tombstones = point_tombstones(table);
-    tombstones >= TOMBSTONES_MIN && tombstones >= table.entries / 3
-        || is_half_expired(table, now_ms)
+    let has_many_tombstones = tombstones >= TOMBSTONES_MIN && tombstones >= table.entries / 3;
+    has_many_tombstones || is_half_expired(table, now_ms)
 }
 
 fn is_half_expired(table: &TableMeta, now_ms: u64) -> bool {
@@ -57,10 +57,16 @@ fn merge_to_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
         entries <= dead.saturating_mul(REWRITE_RATIO_MAX)
             && slice.size() <= limits.table_size.saturating_mul(JOB_TABLES)
     };
-    let dense = (shape.positions())
-        .filter(|&(level, at)| level < BOTTOM && is_dense(shape.levels[level][at], now_ms));
-    let slice = dense.map(|(level, at)| Slice::to_bottom(shape, level, at)).find(worthwhile)?;
-    Some(slice.job(Cause::Tombstones))
+
+    for (level, at) in shape.positions() {
+        if level < BOTTOM && is_dense(shape.levels[level][at], now_ms) {
+            let slice = Slice::to_bottom(shape, level, at);
+            if worthwhile(&slice) {
+                return Some(slice.job(Cause::Tombstones));
+            }
+        }
+    }
+    None
 }
 
 fn rewrite_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
@@ -69,10 +75,10 @@ fn rewrite_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     if let Some(table) = tables().find(|table| is_half_expired(table, limits.now_ms)) {
         return Some(rewrite(table, Cause::Expired));
     }
-    let is_candidate = |table: &&&TableMeta| {
+    let table = tables().find(|table| {
         is_dense(table, limits.now_ms) && predates_snapshots(table, limits.oldest_snapshot)
-    };
-    Some(rewrite(tables().find(is_candidate)?, Cause::Tombstones))
+    })?;
+    Some(rewrite(table, Cause::Tombstones))
 }
 
 /// Returns a job that rewrites a single SSTable of the bottom level.

@@ -120,6 +120,7 @@ fn expected(inputs: &[Entry], snapshots: &[SeqNo], older: &[TableMeta]) -> Vec<E
     for entry in inputs {
         keys.entry(&entry.0).or_default().push(entry);
     }
+
     let mut left = Vec::new();
     for (user, mut versions) in keys {
         versions.sort_by_key(|version| version.1);
@@ -128,6 +129,8 @@ fn expected(inputs: &[Entry], snapshots: &[SeqNo], older: &[TableMeta]) -> Vec<E
             .filter_map(|reader| versions.iter().rev().map(|v| v.1).find(|&seqno| seqno <= reader))
             .collect();
         versions.retain(|version| seen.contains(&version.1));
+
+        // From the oldest version up, keep a tombstone only if it may hide a value.
         let covers = |t: &TableMeta| *t.smallest.user <= *user && *user <= *t.largest.user;
         let mut hides = older.iter().any(covers);
         versions.retain(|version| {
@@ -147,7 +150,7 @@ struct Case {
     older: Vec<Vec<Vec<u8>>>,
     below: Vec<Vec<u8>>,
     snapshots: Vec<u64>,
-    output: (usize, Compression),
+    output: WriterOptions,
     table_size: u64,
 }
 
@@ -155,8 +158,7 @@ struct Case {
 struct RunCase {
     /// Each write is a key and a value size, or `None` for a tombstone.
     writes: Vec<(Vec<u8>, Option<usize>)>,
-    /// The block size and the compression.
-    options: (usize, Compression),
+    options: WriterOptions,
     /// The number of keys per SSTable.
     split: usize,
 }
@@ -169,9 +171,10 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn block_format() -> impl Strategy<Value = (usize, Compression)> {
+fn block_format() -> impl Strategy<Value = WriterOptions> {
     let compression = prop::sample::select(vec![Compression::None, Compression::Lz4]);
     (prop::sample::select(vec![1, 60, 200, 4096]), compression)
+        .prop_map(|(block_size, compression)| options(block_size, compression))
 }
 
 fn run_case() -> impl Strategy<Value = RunCase> {
@@ -212,7 +215,9 @@ fn case() -> impl Strategy<Value = Case> {
 
 /// Assigns sequence numbers to the writes, oldest run first, and writes the runs as SSTables.
 fn write_runs(dir: &Dir, runs: &[RunCase]) -> (Vec<Vec<Arc<Table>>>, Vec<Entry>) {
-    let (mut seqno, mut all, mut tables) = (0, Vec::new(), Vec::new());
+    let mut seqno = 0;
+    let mut all = Vec::new();
+    let mut tables = Vec::new();
     for run in runs.iter().rev() {
         let mut keys: BTreeMap<&[u8], Vec<Entry>> = BTreeMap::new();
         for (user, size) in &run.writes {
@@ -225,9 +230,9 @@ fn write_runs(dir: &Dir, runs: &[RunCase]) -> (Vec<Vec<Arc<Table>>>, Vec<Entry>)
             });
             keys.entry(user).or_default().push((user.clone(), seqno, value));
         }
+
         let keys: Vec<Vec<Entry>> = keys.into_values().collect();
-        let options = options(run.options.0, run.options.1);
-        let write = |part: &[Vec<Entry>]| dir.write_open(&part.concat(), &options);
+        let write = |part: &[Vec<Entry>]| dir.write_open(&part.concat(), &run.options);
         tables.push(keys.chunks(run.split).map(write).collect());
         all.extend(keys.concat());
     }
@@ -243,11 +248,13 @@ fn check_tables(dir: &Dir, tables: &[TableMeta], entries: &[Entry]) {
         let properties = table.verify().unwrap();
         let (own, behind) = rest.split_at(meta.entries as usize);
         rest = behind;
+
         assert_eq!((&meta.smallest.user, &meta.largest.user), (&own[0].0, &own[own.len() - 1].0));
         assert!(behind.first().is_none_or(|next| next.0 > meta.largest.user));
         let seqnos = || own.iter().map(|entry| entry.1);
         let bounds = (SeqNo(seqnos().min().unwrap()), SeqNo(seqnos().max().unwrap()));
         assert_eq!((meta.min_seqno, meta.max_seqno), bounds);
+
         let tombstones = own.iter().filter(|entry| entry.2.is_none()).count() as u64;
         assert_eq!((meta.tombstones, properties.tombstones), (tombstones, tombstones));
         let keys: BTreeSet<&[u8]> = own.iter().map(|entry| entry.0.as_slice()).collect();
@@ -273,6 +280,7 @@ fn a_merge_keeps_exactly_the_versions_that_readers_need() {
         let dir = Dir::new();
         let (runs, inputs) = write_runs(&dir, &case.runs);
         let snapshots: Vec<SeqNo> = case.snapshots.iter().map(|&s| SeqNo(s)).collect();
+
         let plain = options(4096, Compression::None);
         let value = |key: &Vec<u8>| (key.clone(), 0, Some(Vec::new()));
         let table = |keys: &Vec<Vec<u8>>| {
@@ -283,6 +291,7 @@ fn a_merge_keeps_exactly_the_versions_that_readers_need() {
         let keys: BTreeSet<Vec<u8>> = case.below.iter().cloned().collect();
         let below: Vec<TableMeta> = keys.into_iter().map(|key| table(&vec![key])).collect();
         let below: Vec<&TableMeta> = below.iter().collect();
+
         let plan = MergePlan {
             now_ms: 0,
             runs,
@@ -294,7 +303,7 @@ fn a_merge_keeps_exactly_the_versions_that_readers_need() {
             below: &below,
             table_size: case.table_size,
         };
-        let merged = merge(&dir, plan, &options(case.output.0, case.output.1)).unwrap();
+        let merged = merge(&dir, plan, &case.output).unwrap();
 
         let expected = expected(&inputs, &snapshots, &older);
         let found = dir.read(&merged.tables);
@@ -306,6 +315,7 @@ fn a_merge_keeps_exactly_the_versions_that_readers_need() {
         prop_assert_eq!(dropped, (inputs.len() - expected.len()) as u64);
         let size: u64 = merged.tables.iter().map(|table| table.size).sum();
         prop_assert_eq!(merged.bytes_out, size);
+
         let more = [
             merged.blocks_copied,
             merged.blocks_in - merged.blocks_copied,
@@ -317,6 +327,7 @@ fn a_merge_keeps_exactly_the_versions_that_readers_need() {
         Ok(())
     });
     done.unwrap();
+
     let least = u64::from(cases);
     assert!(totals.get().iter().all(|&total| total > least), "{:?}", totals.get());
 }
@@ -342,13 +353,15 @@ fn sequential_entries(from: u64, count: u64) -> Vec<Entry> {
 #[test]
 fn blocks_without_overlap_are_copied() {
     for compression in [Compression::None, Compression::Lz4] {
-        let (dir, options) = (Dir::new(), options(4096, compression));
+        let dir = Dir::new();
+        let options = options(4096, compression);
         let stretches: Vec<Vec<Entry>> =
             (0..10).map(|i| sequential_entries(i * 1000, 1000)).collect();
         let half = |parity| stretches.iter().skip(parity).step_by(2).cloned().collect::<Vec<_>>();
         let tables: Vec<_> =
             [0, 1].map(|parity| dir.write_open(&half(parity).concat(), &options)).into();
         let blocks: usize = tables.iter().map(|table| table.block_count()).sum();
+
         let merged = merge(&dir, plan(tables), &options).unwrap();
         assert_eq!(dir.read(&merged.tables), stretches.concat());
         check_tables(&dir, &merged.tables, &stretches.concat());
@@ -363,23 +376,26 @@ fn blocks_without_overlap_are_copied() {
 /// written with compression. In that case the block is known to be incompressible.
 #[test]
 fn blocks_are_copied_only_if_their_compression_matches_the_output() {
-    let (dir, lz4) = (Dir::new(), options(4096, Compression::Lz4));
+    let dir = Dir::new();
+    let lz4 = options(4096, Compression::Lz4);
     let plain = options(4096, Compression::None);
     let copied = |from: &WriterOptions, to: &WriterOptions, entries: &[Entry]| {
         let merged = merge(&dir, plan(vec![dir.write_open(entries, from)]), to).unwrap();
         assert_eq!(dir.read(&merged.tables), entries);
         (merged.blocks_in, merged.blocks_copied)
     };
+
     let (all, none) = copied(&plain, &lz4, &sequential_entries(0, 1000));
     assert!(all > 20 && none == 0);
     assert_eq!(copied(&lz4, &plain, &sequential_entries(0, 1000)).1, 0);
     let (all, most) = copied(&lz4, &lz4, &sequential_entries(0, 1000));
     assert!(most + 1 >= all);
+
     // One block that compresses, then some that do not.
     let mut entries = sequential_entries(0, 1000);
-    for entry in &mut entries[100..] {
-        entry.2.as_mut().unwrap().truncate(50);
-        entry.0.extend_from_slice(&entry.1.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
+    for (user, seqno, value) in &mut entries[100..] {
+        value.as_mut().unwrap().truncate(50);
+        user.extend_from_slice(&seqno.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
     }
     let (all, most) = copied(&lz4, &lz4, &entries);
     assert!(most + 1 >= all, "{most} of {all}");
@@ -389,21 +405,25 @@ fn blocks_are_copied_only_if_their_compression_matches_the_output() {
 /// its keys. The merge drops the older version.
 #[test]
 fn a_block_with_something_to_drop_is_not_copied() {
-    let (dir, options) = (Dir::new(), options(4096, Compression::None));
+    let dir = Dir::new();
+    let options = options(4096, Compression::None);
     let entries = sequential_entries(0, 10);
     let with = |more: Entry| [entries.clone(), vec![more]].concat();
+
     let tombstone = (b"key00000005x".to_vec(), 50, None);
     let overwrite = (entries[5].0.clone(), 50, Some(Vec::new()));
     for (input, left) in [(with(tombstone), 10), (with(overwrite.clone()), 10)] {
         let merged = merge(&dir, plan(vec![dir.write_open(&input, &options)]), &options).unwrap();
         assert_eq!((merged.blocks_copied, merged.entries_out), (0, left));
     }
+
     // The newer version is in a separate block, and the older version is the first entry of its
     // block.
     let newer = dir.write_open(&[(entries[0].0.clone(), 50, Some(Vec::new()))], &options);
     let older = dir.write_open(&entries, &options);
     let merged = merge(&dir, plan(vec![newer, older]), &options).unwrap();
     assert_eq!((merged.entries_out, merged.dropped_shadowed), (10, 1));
+
     // The newer version is the last entry of a block, the older one the first of the next.
     let single = self::options(1, Compression::None);
     let input = with((entries[9].0.clone(), 50, Some(vec![b'v'; 200])));
@@ -415,10 +435,13 @@ fn a_block_with_something_to_drop_is_not_copied() {
 /// Sequence numbers decide which version is newer, whatever the order of the runs in the plan.
 #[test]
 fn sequence_numbers_decide_which_version_is_newer() {
-    let (dir, plain) = (Dir::new(), options(300, Compression::None));
+    let dir = Dir::new();
+    let plain = options(300, Compression::None);
     let old = sequential_entries(0, 100);
     let mut new = sequential_entries(0, 100);
-    new.iter_mut().for_each(|entry| entry.1 += 1_000);
+    for (_, seqno, _) in &mut new {
+        *seqno += 1_000;
+    }
     let tables = [&old, &new].map(|entries| dir.write_open(entries, &plain));
     let merged = merge(&dir, plan(tables.into()), &plain).unwrap();
     assert_eq!(dir.read(&merged.tables), new);
@@ -443,15 +466,18 @@ fn a_merge_that_leaves_nothing_writes_no_table() {
 /// 1.5 times the target size at the latest.
 #[test]
 fn outputs_end_where_tables_below_end() {
-    let (dir, plain) = (Dir::new(), options(1024, Compression::None));
+    let dir = Dir::new();
+    let plain = options(1024, Compression::None);
     let input = dir.write_open(&sequential_entries(0, 4000), &plain);
     let below: Vec<TableMeta> =
         [700, 800, 2100].map(|i| dir.write(&sequential_entries(i - 10, 10), &plain)).into();
     let below: Vec<&TableMeta> = below.iter().collect();
+
     let table_size = 100_000;
     let plan = MergePlan { below: &below, table_size, ..plan(vec![input]) };
     let merged = merge(&dir, plan, &plain).unwrap();
     check_tables(&dir, &merged.tables, &sequential_entries(0, 4000));
+
     let ends: Vec<&[u8]> = merged.tables.iter().map(|t| t.largest.user.as_slice()).collect();
     assert_eq!(ends[0], b"key00000699");
     // The boundary at key 800 comes before the second output is half full, and the boundary at key
@@ -477,7 +503,8 @@ fn outputs_end_before_their_index_is_large() {
     let merged = merge(&dir, MergePlan { table_size, ..plan(vec![input]) }, &lz4).unwrap();
     check_tables(&dir, &merged.tables, &entries);
     for table in &merged.tables {
-        let (index, size) = (u64::from(table.index.size), table.size);
+        let index = u64::from(table.index.size);
+        let size = table.size;
         assert!(index < table_size / 8, "an index of {index} bytes in a table of {size}");
     }
 }
@@ -489,11 +516,15 @@ fn any_failure_ends_the_merge() {
     let mut failures = BTreeMap::new();
     for kind in [OpKind::Read, OpKind::Write, OpKind::Sync, OpKind::Create] {
         for nth in 0.. {
-            let (dir, options) = (Dir::new(), options(4096, Compression::None));
+            let dir = Dir::new();
+            let options = options(4096, Compression::None);
             let mut newer = sequential_entries(0, 12_000);
-            newer.iter_mut().for_each(|entry| entry.1 += 12_000);
+            for (_, seqno, _) in &mut newer {
+                *seqno += 12_000;
+            }
             let tables = [newer, sequential_entries(5, 12_000)]
                 .map(|entries| dir.write_open(&entries, &options));
+
             dir.vfs.add(Fault {
                 op: kind,
                 path_contains: String::new(),
@@ -503,6 +534,7 @@ fn any_failure_ends_the_merge() {
             });
             let plan = MergePlan { table_size: 700_000, ..plan(tables.into()) };
             let result = merge(&dir, plan, &options);
+
             if dir.vfs.injected() == 0 {
                 result.unwrap();
                 break;
@@ -518,20 +550,24 @@ fn any_failure_ends_the_merge() {
 /// SSTable with fewer entries than the manifest records.
 #[test]
 fn inputs_that_contradict_the_plan_are_corruption() {
-    let (dir, plain) = (Dir::new(), options(300, Compression::None));
+    let dir = Dir::new();
+    let plain = options(300, Compression::None);
     let damage = |plan: MergePlan<'_>, expected: &str| match merge(&dir, plan, &plain) {
         Err(Error::Corruption(damage)) => {
             assert!(damage.detail.contains(expected), "{}", damage.detail);
         }
         other => panic!("{other:?}"),
     };
+
     let tables = || {
         [sequential_entries(0, 20), sequential_entries(15, 20)]
             .map(|entries| dir.write_open(&entries, &plain))
     };
     damage(MergePlan { runs: vec![tables().into()], ..plan(Vec::new()) }, "keys out of order");
+
     let twice = [(); 2].map(|()| dir.write_open(&sequential_entries(0, 20), &plain));
     damage(plan(twice.into()), "keys out of order");
+
     let mut meta = dir.write(&sequential_entries(0, 20), &plain);
     meta.entries += 1;
     damage(plan(vec![dir.open(&meta)]), "20 entries, the manifest records 21");
@@ -540,9 +576,11 @@ fn inputs_that_contradict_the_plan_are_corruption() {
 /// `pause` is called after every 256 KiB of input, and an error from it ends the merge.
 #[test]
 fn a_merge_pauses_and_can_be_stopped() {
-    let (dir, plain) = (Dir::new(), options(4096, Compression::None));
+    let dir = Dir::new();
+    let plain = options(4096, Compression::None);
     let table = dir.write_open(&sequential_entries(0, 12_000), &plain);
     let size = table.meta().size;
+
     let mut pauses = 0;
     let mut pause = |_: &Merged, _: &[u8]| {
         pauses += 1;
@@ -550,6 +588,7 @@ fn a_merge_pauses_and_can_be_stopped() {
     };
     run(plan(vec![Arc::clone(&table)]), &mut || dir.writer(&plain), &mut pause).unwrap();
     assert!(pauses >= 4 && pauses * PAUSE_SIZE <= size, "{pauses} pauses in {size} bytes");
+
     let stop = &mut |_: &Merged, _: &[u8]| Err(Error::ReadOnly);
     let stopped = run(plan(vec![table]), &mut || dir.writer(&plain), stop);
     assert!(matches!(stopped, Err(Error::ReadOnly)));

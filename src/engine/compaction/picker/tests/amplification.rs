@@ -1,6 +1,6 @@
 //! Simulates the cost of the compaction strategies. Run with `--nocapture` to see the results.
 
-use super::simulator::{Load, Simulator};
+use super::simulator::{CauseMetrics, Class, Load, Simulator};
 use crate::engine::compaction::Strategy;
 
 const M: f64 = 1e6;
@@ -8,9 +8,9 @@ const GB: f64 = 1e9;
 
 /// Shares of keys and writes that approximate a Zipf distribution with exponent 0.99: each class
 /// has a tenth of the keys of the previous one, and about as many writes.
-fn zipf() -> Vec<(f64, f64)> {
+fn zipf() -> Vec<Class> {
     let keys = [0.9, 0.09, 0.009, 0.0009, 0.0001];
-    keys.iter().map(|share| (*share, 0.2)).collect()
+    keys.iter().map(|share| Class { keys: *share, writes: 0.2 }).collect()
 }
 
 struct Row {
@@ -29,6 +29,7 @@ fn simulate(row: &Row) -> (Simulator, f64) {
     let before = simulator.metrics.amplification();
     let speed = simulator.metrics.user / 116.0 / simulator.metrics.seconds / 1e3;
     simulator.settle();
+
     let metrics = &simulator.metrics;
     println!(
         "{:34} {:5.2} {:5.2} {:5.2} {:6.2} {:6.2} {:4} {:4} {:4} {:4} {:5} {:5} {:6.0} {:6.0} {:6.0} {:?}",
@@ -49,9 +50,9 @@ fn simulate(row: &Row) -> (Simulator, f64) {
         speed,
         simulator.sizes().map(|size| size / 1_000_000),
     );
-    for (cause, (n, above, below, written)) in &metrics.causes {
+    for (cause, CauseMetrics { jobs, above, below, written }) in &metrics.causes {
         println!(
-            "      {cause:24} {n:5} jobs above/user {:5.2} below/user {:5.2} written/user {:5.2} gain {:5.2}",
+            "      {cause:24} {jobs:5} jobs above/user {:5.2} below/user {:5.2} written/user {:5.2} gain {:5.2}",
             above / metrics.user,
             below / metrics.user,
             written / metrics.user,
@@ -67,6 +68,7 @@ fn simulated_workloads_follow_the_rules_and_terminate() {
     println!(
         "name                                 WA  settled  raw space  peak  runs p95 max end  jobs moves MB/job max k/s"
     );
+
     for strategy in [Strategy::Hybrid] {
         println!("{strategy:?}");
         let row =
@@ -100,6 +102,7 @@ fn simulated_workloads_follow_the_rules_and_terminate() {
                 false,
             ),
         ];
+
         for row in &rows {
             simulate(row);
         }

@@ -37,29 +37,31 @@ pub(super) struct Tree {
     number: u64,
 }
 
-/// Builds the metadata that the pickers use: the bounds, counts and sizes of an SSTable.
-pub(super) fn meta(
-    number: u64,
-    keys: (&[u8], &[u8]),
-    seqnos: (u64, u64),
-    (entries, tombstones, size): (u64, u64, u64),
-) -> TableMeta {
-    let key = |user: &[u8], seqno| InternalKey {
-        user: user.to_vec(),
-        trailer: Trailer::new(SeqNo(seqno), ValueKind::Put),
+/// Builds the metadata that the pickers use: the bounds, counts and sizes of an SSTable with these
+/// sorted entries.
+fn meta(number: u64, entries: &[Entry]) -> TableMeta {
+    let seqnos = entries.iter().map(|entry| SeqNo(entry.seqno.0));
+    let min_seqno = seqnos.clone().min().expect("entries");
+    let max_seqno = seqnos.max().expect("entries");
+    let count = entries.len() as u64;
+    let tombstones = entries.iter().filter(|entry| entry.deletes).count() as u64;
+
+    let key = |user: u8, seqno| InternalKey {
+        user: vec![user],
+        trailer: Trailer::new(seqno, ValueKind::Put),
     };
     let nowhere = Handle { offset: 0, size: 0 };
     TableMeta {
         number: FileNumber(number),
         id: FileId(number),
-        size,
-        smallest: key(keys.0, seqnos.1),
-        largest: key(keys.1, seqnos.0),
-        min_seqno: SeqNo(seqnos.0),
-        max_seqno: SeqNo(seqnos.1),
-        entries,
-        tombstones,
-        raw_bytes: size,
+        size: count * UNIT,
+        smallest: key(entries[0].key, max_seqno),
+        largest: key(entries[entries.len() - 1].key, min_seqno),
+        min_seqno,
+        max_seqno,
+        entries: count * ENTRY_SCALE,
+        tombstones: tombstones * ENTRY_SCALE,
+        raw_bytes: count * UNIT,
         filter: nowhere,
         properties: nowhere,
         index: nowhere,
@@ -105,13 +107,7 @@ impl Tree {
     fn table(&mut self, mut entries: Vec<Entry>) -> Table {
         entries.sort_unstable();
         self.number += 1;
-        let seqnos = entries.iter().map(|entry| entry.seqno.0);
-        let seqnos = (seqnos.clone().min().expect("entries"), seqnos.max().expect("entries"));
-        let count = entries.len() as u64;
-        let tombstones = entries.iter().filter(|entry| entry.deletes).count() as u64;
-        let keys = ([entries[0].key], [entries[entries.len() - 1].key]);
-        let counts = (count * ENTRY_SCALE, tombstones * ENTRY_SCALE, count * UNIT);
-        Table { meta: meta(self.number, (&keys.0, &keys.1), seqnos, counts), entries }
+        Table { meta: meta(self.number, &entries), entries }
     }
 
     /// Runs a job as an open store would. Keeps the newest versions and those visible to the
@@ -123,6 +119,7 @@ impl Tree {
             let at = tables.iter().position(|table| table.meta.number == number);
             taken.push(tables.remove(at.expect("an input")));
         }
+
         let output = usize::from(job.output.0);
         let added = match job.action {
             Action::Drop => Vec::new(),
@@ -132,6 +129,7 @@ impl Tree {
                 self.split(merged(entries, snapshot, output == Level::COUNT - 1), output)
             }
         };
+
         self.levels[output].extend(added);
         match output {
             0 => self.levels[0].sort_by_key(|table| std::cmp::Reverse(table.meta.max_seqno)),
@@ -203,7 +201,11 @@ fn merged(mut entries: Vec<Entry>, snapshot: Option<SeqNo>, is_bottom: bool) -> 
     for versions in entries.chunk_by(|a, b| a.key == b.key) {
         let seen = snapshot.and_then(|at| versions.iter().find(|entry| entry.seqno.0 <= at.0));
         let mut stay: Vec<Entry> = vec![versions[0]];
-        stay.extend(seen.filter(|seen| **seen != versions[0]));
+        if let Some(&seen) = seen
+            && seen != versions[0]
+        {
+            stay.push(seen);
+        }
         while is_bottom && stay.last().is_some_and(|last| last.deletes) {
             stay.pop();
         }

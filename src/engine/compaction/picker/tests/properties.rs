@@ -7,7 +7,9 @@ use super::model::{Tree, UNIT};
 use super::rules;
 use crate::engine::compaction::picker::Pick;
 use crate::engine::compaction::picker::manual::ManualTarget;
-use crate::engine::compaction::{Action, Job, PickerInputs, Strategy as Keeps, TreeShape, picker};
+use crate::engine::compaction::{
+    Action, Job, PickerInputs, Strategy as CompactionStrategy, TreeShape, picker,
+};
 use crate::support::by_tier;
 use crate::types::{Level, SeqNo};
 
@@ -19,18 +21,18 @@ enum Event {
     /// A job is picked, and finished after the next flush.
     Pick,
     /// The store is reopened with another strategy.
-    Reopen(Keeps),
+    Reopen(CompactionStrategy),
     /// A range is compacted, one job at a time, up to the last write so far.
     Range(u8, u8),
     /// A snapshot is taken, or the last one is released.
     Snapshot(bool),
 }
 
-fn strategy() -> impl Strategy<Value = Keeps> {
+fn strategy() -> impl Strategy<Value = CompactionStrategy> {
     prop_oneof![
-        4 => Just(Keeps::Hybrid),
-        2 => Just(Keeps::Leveled),
-        1 => Just(Keeps::SizeTiered),
+        4 => Just(CompactionStrategy::Hybrid),
+        2 => Just(CompactionStrategy::Leveled),
+        1 => Just(CompactionStrategy::SizeTiered),
     ]
 }
 
@@ -66,9 +68,17 @@ fn potential(shape: &TreeShape<'_>) -> (u64, usize, usize) {
     ((0..Level::COUNT).map(of).sum(), shape.levels[0].len(), tables)
 }
 
+/// A manual compaction of the keys `from..to`, up to a sequence number.
+#[derive(Clone, Copy)]
+struct Target {
+    from: u8,
+    to: u8,
+    upto: SeqNo,
+}
+
 struct History {
     tree: Tree,
-    strategy: Keeps,
+    strategy: CompactionStrategy,
     snapshot: Option<SeqNo>,
     running: Option<Job>,
     idle: bool,
@@ -85,26 +95,26 @@ impl History {
         }
     }
 
-    fn next(&self, target: Option<(u8, u8, SeqNo)>) -> Option<Job> {
+    fn next(&self, target: Option<Target>) -> Option<Job> {
         self.tree.with_shape(|shape| {
-            let (limits, estimates) = (self.limits(), self.tree.garbage_estimates());
+            let limits = self.limits();
+            let estimates = self.tree.garbage_estimates();
             let next = match target {
                 None => picker::pick(self.strategy, shape, &limits)
                     .map(Pick::Job)
                     .or_else(|| picker::pick_optional(self.strategy, shape, &limits, &estimates)),
-                Some((from, to, upto)) => {
+                Some(Target { from, to, upto }) => {
                     let target = ManualTarget { from: Some(&[from]), to: Some(&[to]), upto };
                     picker::pick_range(shape, &limits, &estimates, target)
                 }
             };
-            let job = next.map(|next| match next {
+
+            let job = match next? {
                 Pick::Job(job) => job,
                 Pick::EstimateGarbage(tables) => panic!("{tables:?} are known"),
-            });
-            if let Some(job) = &job {
-                assert_eq!(rules::violation(shape, job), None, "{job:?}");
-            }
-            job
+            };
+            assert_eq!(rules::violation(shape, &job), None, "{job:?}");
+            Some(job)
         })
     }
 
@@ -119,10 +129,11 @@ impl History {
 
     fn check(&self) {
         self.tree.check_order();
-        let loses = matches!(self.strategy, Keeps::Fifo { .. });
+        let loses = matches!(self.strategy, CompactionStrategy::Fifo { .. });
         for at in self.snapshot.into_iter().chain([SeqNo::MAX]) {
             for key in 0..=u8::MAX {
-                let (found, written) = (self.tree.read(key, at), self.tree.written(key, at));
+                let found = self.tree.read(key, at);
+                let written = self.tree.written(key, at);
                 let right = found == written || (loses && found.is_none());
                 assert!(right, "{key} at {at}: {found:?}, not {written:?}");
             }
@@ -135,7 +146,7 @@ impl History {
         }
     }
 
-    fn settle(&mut self, target: Option<(u8, u8, SeqNo)>) {
+    fn settle(&mut self, target: Option<Target>) {
         self.finish();
         while let Some(job) = self.next(target) {
             self.perform(&job);
@@ -152,12 +163,12 @@ impl History {
                 self.finish();
                 self.running = self.next(None);
             }
-            Event::Reopen(keeps) => {
+            Event::Reopen(strategy) => {
                 self.finish();
-                self.strategy = *keeps;
+                self.strategy = *strategy;
             }
             Event::Range(from, to) => {
-                let target = (*from, *to, self.tree.last_seqno());
+                let target = Target { from: *from, to: *to, upto: self.tree.last_seqno() };
                 self.settle(Some(target));
                 self.assert_compact(target);
             }
@@ -172,15 +183,12 @@ impl History {
 
     /// Checks that all data in the range, up to the sequence number, is in the bottom level.
     /// Tombstones and shadowed versions may remain only if a snapshot may need them.
-    fn assert_compact(&self, (from, to, upto): (u8, u8, SeqNo)) {
+    fn assert_compact(&self, target: Target) {
+        let Target { from, to, upto } = target;
         let estimates = self.tree.garbage_estimates();
         self.tree.with_shape(|shape| {
-            for (level, table) in shape
-                .levels
-                .iter()
-                .enumerate()
-                .flat_map(|(level, tables)| tables.iter().map(move |table| (level, table)))
-            {
+            for (level, at) in shape.positions() {
+                let table = shape.levels[level][at];
                 let touches = table.largest.user[0] >= from && table.smallest.user[0] < to;
                 if touches && table.min_seqno <= upto {
                     assert_eq!(level, 6, "{} is not in the bottom", table.number);
@@ -208,11 +216,15 @@ proptest! {
     ) {
         let tree = Tree::default();
         let mut history = History { tree, strategy: first, snapshot: None, running: None, idle };
-        events.iter().for_each(|event| history.step(event));
+        for event in &events {
+            history.step(event);
+        }
+
         history.idle = true;
         history.settle(None);
         history.check();
-        let everything = (0, u8::MAX, history.tree.last_seqno());
+
+        let everything = Target { from: 0, to: u8::MAX, upto: history.tree.last_seqno() };
         history.settle(Some(everything));
         history.assert_compact(everything);
     }
@@ -225,16 +237,21 @@ proptest! {
         size_max in 1..40u64,
     ) {
         let tree = Tree::default();
-        let mut history =
-            History { tree, strategy: Keeps::Hybrid, snapshot: None, running: None, idle: true };
-        let wanted = |event: &&Event| !matches!(event, Event::Reopen(_) | Event::Snapshot(_));
-        events.iter().filter(wanted).for_each(|event| history.step(event));
+        let strategy = CompactionStrategy::Hybrid;
+        let mut history = History { tree, strategy, snapshot: None, running: None, idle: true };
+        for event in &events {
+            if !matches!(event, Event::Reopen(_) | Event::Snapshot(_)) {
+                history.step(event);
+            }
+        }
         history.finish();
-        history.strategy = Keeps::Fifo { size_max: size_max * UNIT };
+
+        history.strategy = CompactionStrategy::Fifo { size_max: size_max * UNIT };
         while let Some(job) = history.next(None) {
             prop_assert_eq!(job.action, Action::Drop);
             history.perform(&job);
         }
+
         let kept: u64 = history.tree.with_shape(|shape| {
             shape.levels.iter().flatten().map(|table| table.size).sum()
         });

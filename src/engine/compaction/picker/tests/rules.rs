@@ -8,8 +8,6 @@ use crate::types::{FileNumber, Level};
 /// Describes the first rule that the job violates in this tree, if any.
 pub(super) fn violation(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let output = usize::from(job.output.0);
-    let taken =
-        |level: usize, table: &TableMeta| job.inputs.contains(&(Level(level as u8), table.number));
     if job.inputs.is_empty() {
         return Some("it has no inputs".to_owned());
     }
@@ -22,33 +20,10 @@ pub(super) fn violation(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     if job.inputs.iter().any(|(level, _)| level.0 > job.output.0) {
         return Some("an input is deeper than the output".to_owned());
     }
-    // An entry may move through or into a level only if no older data remains there in its key
-    // span.
-    for level in 0..=output {
-        for (at, table) in shape.levels[level].iter().enumerate() {
-            if !taken(level, table) || (level == output && output > 0) {
-                continue;
-            }
-            let span = KeySpan::of(table);
-            if output > 0 && level == 0 {
-                for older in &shape.levels[0][at + 1..] {
-                    if !taken(0, older) && KeySpan::of(older).overlaps(&span) {
-                        return Some(format!("{} leaves {} behind", table.number, older.number));
-                    }
-                }
-            }
-            for deeper in level.max(1)..=output {
-                for older in &shape.levels[deeper] {
-                    if deeper != level
-                        && !taken(deeper, older)
-                        && KeySpan::of(older).overlaps(&span)
-                    {
-                        return Some(format!("{} jumps over {}", table.number, older.number));
-                    }
-                }
-            }
-        }
+    if let Some(problem) = check_older_data(shape, job, output) {
+        return Some(problem);
     }
+
     if output == 0 {
         return check_adjacent(shape, job);
     }
@@ -56,6 +31,42 @@ pub(super) fn violation(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
         Action::Merge => check_output_span(shape, job, output),
         _ => check_move(shape, job),
     }
+}
+
+fn is_input(job: &Job, level: usize, table: &TableMeta) -> bool {
+    job.inputs.contains(&(Level(level as u8), table.number))
+}
+
+/// Checks that an entry moves through or into a level only if no older data remains there in its
+/// key span.
+fn check_older_data(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<String> {
+    for level in 0..output {
+        for (at, table) in shape.levels[level].iter().enumerate() {
+            if !is_input(job, level, table) {
+                continue;
+            }
+            let span = KeySpan::of(table);
+            let stays_in_span = |level: usize, older: &TableMeta| {
+                !is_input(job, level, older) && KeySpan::of(older).overlaps(&span)
+            };
+
+            if level == 0 {
+                for older in &shape.levels[0][at + 1..] {
+                    if stays_in_span(0, older) {
+                        return Some(format!("{} leaves {} behind", table.number, older.number));
+                    }
+                }
+            }
+            for deeper in level + 1..=output {
+                for older in &shape.levels[deeper] {
+                    if stays_in_span(deeper, older) {
+                        return Some(format!("{} jumps over {}", table.number, older.number));
+                    }
+                }
+            }
+        }
+    }
+    None
 }
 
 /// Checks that all inputs exist and are listed once each, in order.
@@ -68,8 +79,10 @@ fn check_inputs(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     if places.iter().any(Option::is_none) {
         return Some("an input is not in the tree".to_owned());
     }
-    (!places.windows(2).all(|two| two[0] < two[1]))
-        .then(|| "the inputs are not in order".to_owned())
+    if !places.windows(2).all(|two| two[0] < two[1]) {
+        return Some("the inputs are not in order".to_owned());
+    }
+    None
 }
 
 /// Checks that a merge within L0 has at least two runs, and that they are adjacent in age.
@@ -85,15 +98,14 @@ fn check_adjacent(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
 /// because the output may cover all of that span. The inputs from that level are therefore
 /// adjacent.
 fn check_output_span(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<String> {
-    let is_input =
-        |level: usize, table: &TableMeta| job.inputs.contains(&(Level(level as u8), table.number));
     let inputs = (0..=output).flat_map(|level| {
         let tables = shape.levels[level].iter().copied();
-        tables.filter(move |table| is_input(level, table))
+        tables.filter(move |table| is_input(job, level, table))
     });
     let span = KeySpan::around(inputs)?;
     let mut left = shape.levels[output].iter();
-    let left = left.find(|table| !is_input(output, table) && KeySpan::of(table).overlaps(&span));
+    let left =
+        left.find(|table| !is_input(job, output, table) && KeySpan::of(table).overlaps(&span));
     left.map(|table| format!("{} stays amid the output", table.number))
 }
 
@@ -105,13 +117,13 @@ fn check_move(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     };
     let mut spans: Vec<KeySpan<'_>> = job.inputs.iter().filter_map(find).map(KeySpan::of).collect();
     spans.sort_by_key(|span| span.from);
-    if job
-        .inputs
-        .iter()
-        .any(|(level, _)| usize::from(level.0) >= usize::from(job.output.0).min(BOTTOM))
-    {
+
+    let output = usize::from(job.output.0).min(BOTTOM);
+    if job.inputs.iter().any(|(level, _)| usize::from(level.0) >= output) {
         return Some("a table moves nowhere".to_owned());
     }
-    (!spans.windows(2).all(|two| two[0].to < two[1].from))
-        .then(|| "moved tables overlap".to_owned())
+    if !spans.windows(2).all(|two| two[0].to < two[1].from) {
+        return Some("moved tables overlap".to_owned());
+    }
+    None
 }

@@ -4,6 +4,7 @@
 //! Keys are written at random and independently, some classes more often than others. The shares
 //! are expected values, so the simulation is deterministic.
 
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use super::rules;
@@ -26,8 +27,14 @@ const FLUSH: f64 = 46e6 / PAIR;
 /// Bytes of pairs that a merge reads per second.
 const MERGE_SPEED: f64 = 250e6;
 
-/// A class of keys that are written equally often: (share of all keys, share of all writes).
-pub(super) type Class = (f64, f64);
+/// A class of keys that are written equally often.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Class {
+    /// The share of all keys.
+    pub(super) keys: f64,
+    /// The share of all writes.
+    pub(super) writes: f64,
+}
 
 /// The write workload.
 #[derive(Clone, Debug)]
@@ -42,7 +49,7 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn uniform(keys: f64, speed: f64) -> Load {
-        Load { keys, classes: vec![(1.0, 1.0)], sequential: false, speed }
+        Load { keys, classes: vec![Class { keys: 1.0, writes: 1.0 }], sequential: false, speed }
     }
 }
 
@@ -65,10 +72,21 @@ pub(super) struct Metrics {
     pub(super) moves: u64,
     pub(super) job_max: f64,
     pub(super) job_sum: f64,
-    pub(super) causes: std::collections::BTreeMap<String, (u64, f64, f64, f64)>,
+    pub(super) causes: std::collections::BTreeMap<String, CauseMetrics>,
     pub(super) runs: Vec<usize>,
     pub(super) space_max: f64,
     pub(super) seconds: f64,
+}
+
+/// Counters of the merges that have the same cause and output level.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CauseMetrics {
+    pub(super) jobs: u64,
+    /// Bytes read from the levels above the output level.
+    pub(super) above: f64,
+    /// Bytes read from the output level.
+    pub(super) below: f64,
+    pub(super) written: f64,
 }
 
 impl Metrics {
@@ -123,8 +141,8 @@ impl Simulator {
     pub(super) fn filled(mut self) -> Simulator {
         let shares = vec![vec![1.0; CELLS]; self.load.classes.len()];
         self.seqno = self.load.keys as u64;
-        let seqnos = (SeqNo(1), SeqNo(self.seqno));
-        self.levels[Level::COUNT - 1] = self.split(0, &shares, seqnos, Level::COUNT - 1);
+        let seqnos = SeqNo(1)..=SeqNo(self.seqno);
+        self.levels[Level::COUNT - 1] = self.split(0, &shares, &seqnos, Level::COUNT - 1);
         self
     }
 
@@ -217,6 +235,7 @@ impl Simulator {
         for runs in &mut self.levels {
             runs.retain(|run| !job.inputs.iter().any(|(_, number)| *number == run.meta.number));
         }
+
         let output = usize::from(job.output.0);
         match job.action {
             Action::Drop => {}
@@ -225,40 +244,44 @@ impl Simulator {
                 self.levels[output].extend(inputs);
             }
             Action::Merge => {
-                let size: f64 = inputs.iter().map(|run| run.meta.size as f64).sum();
-                self.metrics.jobs += 1;
-                self.metrics.job_sum += size;
-                self.metrics.job_max = self.metrics.job_max.max(size);
-                let raw: f64 = inputs.iter().map(|run| run.meta.raw_bytes as f64).sum();
-                self.metrics.merged_raw += raw;
-                let below: f64 = job
-                    .inputs
-                    .iter()
-                    .zip(&inputs)
-                    .filter(|((level, _), _)| *level == job.output)
-                    .map(|(_, run)| run.meta.size as f64)
-                    .sum();
                 // Small SSTables are merged into a single SSTable. Pass level 0, where output is
                 // never split.
                 let is_one = job.cause == Cause::SmallTables;
                 let merged = self.merge(&inputs, if is_one { 0 } else { output });
-                let written = merged.iter().map(|run| run.meta.size as f64).sum::<f64>();
-                self.metrics.written += written;
-                let cause =
-                    self.metrics.causes.entry(format!("{}>{}", job.cause, job.output)).or_default();
-                cause.0 += 1;
-                cause.1 += size - below;
-                cause.2 += below;
-                cause.3 += written;
+                self.count_merge(job, &inputs, &merged);
                 self.levels[output].extend(merged);
             }
         }
-        match output {
-            0 => self.levels[0].sort_by_key(|run| std::cmp::Reverse(run.meta.max_seqno)),
-            _ => {
-                self.levels[output].sort_by(|a, b| a.meta.smallest.user.cmp(&b.meta.smallest.user))
+
+        if output == 0 {
+            self.levels[0].sort_by_key(|run| std::cmp::Reverse(run.meta.max_seqno));
+        } else {
+            self.levels[output].sort_by(|a, b| a.meta.smallest.user.cmp(&b.meta.smallest.user));
+        }
+    }
+
+    fn count_merge(&mut self, job: &Job, inputs: &[Rc<Run>], outputs: &[Rc<Run>]) {
+        let size: f64 = inputs.iter().map(|run| run.meta.size as f64).sum();
+        let raw: f64 = inputs.iter().map(|run| run.meta.raw_bytes as f64).sum();
+        let written: f64 = outputs.iter().map(|run| run.meta.size as f64).sum();
+        let mut below = 0.0;
+        for ((level, _), run) in job.inputs.iter().zip(inputs) {
+            if *level == job.output {
+                below += run.meta.size as f64;
             }
         }
+
+        self.metrics.jobs += 1;
+        self.metrics.job_sum += size;
+        self.metrics.job_max = self.metrics.job_max.max(size);
+        self.metrics.merged_raw += raw;
+        self.metrics.written += written;
+
+        let cause = self.metrics.causes.entry(format!("{}>{}", job.cause, job.output)).or_default();
+        cause.jobs += 1;
+        cause.above += size - below;
+        cause.below += below;
+        cause.written += written;
     }
 
     fn merge(&mut self, inputs: &[Rc<Run>], output: usize) -> Vec<Rc<Run>> {
@@ -274,7 +297,7 @@ impl Simulator {
         }
         let min = inputs.iter().map(|run| run.meta.min_seqno).min().unwrap_or_default();
         let max = inputs.iter().map(|run| run.meta.max_seqno).max().unwrap_or_default();
-        self.split(first, &shares, (min, max), output)
+        self.split(first, &shares, &(min..=max), output)
     }
 
     /// Splits the output into SSTables. Once an output has half its target size, it ends at the
@@ -284,7 +307,7 @@ impl Simulator {
         &mut self,
         first: usize,
         shares: &[Vec<f32>],
-        seqnos: (SeqNo, SeqNo),
+        seqnos: &RangeInclusive<SeqNo>,
         output: usize,
     ) -> Vec<Rc<Run>> {
         let size = self.limits.table_size as f64;
@@ -296,7 +319,12 @@ impl Simulator {
                 .collect(),
         };
         let mut below = below.into_iter().skip_while(|(end, _)| *end <= first).peekable();
-        let (mut out, mut start, mut had, mut under) = (Vec::new(), 0, 0.0, 0.0);
+
+        let mut out = Vec::new();
+        // The current output's first cell, its size, and the bytes of the bottom level under it.
+        let mut start = 0;
+        let mut had = 0.0;
+        let mut under = 0.0;
         for at in 0..shares[0].len() {
             had += self.bytes(shares, at..at + 1);
             let mut boundary = false;
@@ -304,9 +332,13 @@ impl Simulator {
                 boundary = true;
                 under += size;
             }
-            let full = match boundary {
-                true => had >= size / 2.0 || under >= 10.0 * size,
-                false => had >= if below.peek().is_some() { size * 1.5 } else { size },
+
+            let full = if boundary {
+                had >= size / 2.0 || under >= 10.0 * size
+            } else if below.peek().is_some() {
+                had >= size * 1.5
+            } else {
+                had >= size
             };
             if (full && output > 0) || at + 1 == shares[0].len() {
                 let part: Vec<Vec<f32>> =
@@ -314,7 +346,9 @@ impl Simulator {
                 if self.bytes(&part, 0..part[0].len()) > 0.0 {
                     out.push(self.run(first + start, part, seqnos));
                 }
-                (start, had, under) = (at + 1, 0.0, 0.0);
+                start = at + 1;
+                had = 0.0;
+                under = 0.0;
             }
         }
         out
@@ -322,7 +356,7 @@ impl Simulator {
 
     fn entries(&self, shares: &[Vec<f32>], cells: std::ops::Range<usize>) -> f64 {
         let of = |(all, class): (&Vec<f32>, &Class)| {
-            let keys = self.load.keys * class.0 / CELLS as f64;
+            let keys = self.load.keys * class.keys / CELLS as f64;
             all[cells.clone()].iter().map(|share| f64::from(*share) * keys).sum::<f64>()
         };
         shares.iter().zip(&self.load.classes).map(of).sum()
@@ -332,7 +366,12 @@ impl Simulator {
         self.entries(shares, cells) * PAIR * OVERHEAD * LZ4
     }
 
-    fn run(&mut self, first: usize, shares: Vec<Vec<f32>>, seqnos: (SeqNo, SeqNo)) -> Rc<Run> {
+    fn run(
+        &mut self,
+        first: usize,
+        shares: Vec<Vec<f32>>,
+        seqnos: &RangeInclusive<SeqNo>,
+    ) -> Rc<Run> {
         self.number += 1;
         let count = shares[0].len();
         let key = |cell: usize, low: u8, seqno| InternalKey {
@@ -341,14 +380,15 @@ impl Simulator {
         };
         let nowhere = Handle { offset: 0, size: 0 };
         let entries = self.entries(&shares, 0..count);
+
         let meta = TableMeta {
             number: FileNumber(self.number),
             id: FileId(self.number),
             size: self.bytes(&shares, 0..count) as u64,
-            smallest: key(first, 0, seqnos.1),
-            largest: key(first + count - 1, 255, seqnos.0),
-            min_seqno: seqnos.0,
-            max_seqno: seqnos.1,
+            smallest: key(first, 0, *seqnos.end()),
+            largest: key(first + count - 1, 255, *seqnos.start()),
+            min_seqno: *seqnos.start(),
+            max_seqno: *seqnos.end(),
             entries: (entries as u64).max(1),
             tombstones: 0,
             raw_bytes: (entries * PAIR) as u64,
@@ -362,31 +402,34 @@ impl Simulator {
     }
 
     fn flush(&mut self) {
-        let seqnos = (SeqNo(self.seqno + 1), SeqNo(self.seqno + FLUSH as u64));
-        self.seqno = seqnos.1.0;
-        let (first, shares) = match self.load.sequential {
-            true => {
-                let cells = (FLUSH / self.load.keys * CELLS as f64).round() as usize;
-                let first = self.place;
-                self.place += cells;
-                (first, vec![vec![1.0; cells]])
-            }
-            false => {
-                let share = |(keys, writes): &Class| {
-                    let share = 1.0 - (-FLUSH * writes / (self.load.keys * keys)).exp();
-                    vec![share as f32; CELLS]
-                };
-                (0, self.load.classes.iter().map(share).collect())
-            }
+        let seqnos = SeqNo(self.seqno + 1)..=SeqNo(self.seqno + FLUSH as u64);
+        self.seqno = seqnos.end().0;
+        let mut run = if self.load.sequential {
+            let cells = (FLUSH / self.load.keys * CELLS as f64).round() as usize;
+            let first = self.place;
+            self.place += cells;
+            self.run(first, vec![vec![1.0; cells]], &seqnos)
+        } else {
+            let share = |class: &Class| {
+                let share = 1.0 - (-FLUSH * class.writes / (self.load.keys * class.keys)).exp();
+                vec![share as f32; CELLS]
+            };
+            let shares = self.load.classes.iter().map(share).collect();
+            self.run(0, shares, &seqnos)
         };
-        let mut run = self.run(first, shares, seqnos);
+
         let compresses = self.with_shape(|shape| {
-            let (from, to) = (&run.meta.smallest.user, &run.meta.largest.user);
-            picker::flush_compresses(self.strategy, shape, from, to)
+            picker::flush_compresses(
+                self.strategy,
+                shape,
+                &run.meta.smallest.user,
+                &run.meta.largest.user,
+            )
         });
         if !compresses && let Some(run) = Rc::get_mut(&mut run) {
             run.meta.size = (run.meta.size as f64 / LZ4) as u64;
         }
+
         self.metrics.user += FLUSH * PAIR;
         self.metrics.written += run.meta.size as f64;
         self.levels[0].insert(0, run);
