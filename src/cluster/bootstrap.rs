@@ -63,9 +63,15 @@ impl NodeOptions {
     /// Returns the default settings for a server that listens for its peers at this address.
     #[must_use]
     pub fn new(listen: SocketAddr, start: NodeStart) -> NodeOptions {
-        let log_options = Options::new().old_logs_size(0);
-        let (number, name, tls, log_size) = (None, None, None, 1 << 30);
-        NodeOptions { number, listen, name, start, tls, log_size, log_options }
+        NodeOptions {
+            number: None,
+            listen,
+            name: None,
+            start,
+            tls: None,
+            log_size: 1 << 30,
+            log_options: Options::new().old_logs_size(0),
+        }
     }
 
     /// Returns the address at which the peers reach a server that listens on `bound`.
@@ -100,8 +106,11 @@ pub fn is_of_cluster(store: &Path) -> bool {
 pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     let log = options.log_options.clone().open_read_only(log_dir(dir));
     let log = existing_log(log, dir, options)?;
-    let known = log.as_ref().map(owner_in).transpose()?.flatten();
-    check_not_duplicate(known.as_ref(), log.as_ref().map(origin_in).transpose()?.flatten())?;
+    let mut known = None;
+    if let Some(log) = &log {
+        known = owner_in(log)?;
+        check_not_duplicate(known.as_ref(), origin_in(log)?)?;
+    }
     check_start_options(known.as_ref(), db, dir, options)?;
     match (known, db, log) {
         (Some(me), Some(db), Some(log)) => {
@@ -123,8 +132,12 @@ fn check_not_duplicate(me: Option<&NodeIdentity>, origin: Option<Origin>) -> Res
 /// without those writes.
 fn check_not_copied(me: &NodeIdentity, db: &Db, dir: &Path, recorded: Option<u64>) -> Result<()> {
     let found = creation_time_ns(&log_dir(dir));
-    let is_same = recorded != Some(0)
-        && recorded.zip(found).is_none_or(|(recorded, found)| recorded == found);
+    let is_same = match (recorded, found) {
+        // A recorded time of 0 marks the Raft log as unusable.
+        (Some(0), _) => false,
+        (Some(recorded), Some(found)) => recorded == found,
+        _ => true,
+    };
     let members = StoreSnapshot(db.snapshot()).members().map_err(invalid_argument)?;
     if is_same || members.is_sole_voter(me.node) {
         return Ok(());
@@ -160,39 +173,51 @@ fn check_start_options(
     options: &NodeOptions,
 ) -> Result<()> {
     let has_joined = known.is_some_and(|it| !it.cluster.is_empty());
-    match known {
-        Some(known) if has_joined && options.number.is_some_and(|it| it != known.node) => {
-            Err(invalid_argument(format!(
+    if has_joined && let Some(known) = known {
+        if options.number.is_some_and(|number| number != known.node) {
+            return Err(invalid_argument(format!(
                 "--node does not match: {} is node {} of its cluster",
                 dir.display(),
                 known.node
-            )))
+            )));
         }
-        Some(known) if options.start == NodeStart::Bootstrap && has_joined => {
-            Err(invalid_argument(format!(
+        if options.start == NodeStart::Bootstrap {
+            return Err(invalid_argument(format!(
                 "{} is already node {} of a cluster; start it without --bootstrap",
                 dir.display(),
                 known.node
-            )))
+            )));
         }
-        _ if options.number.map_or(known.is_none(), |number| number == 0) => {
-            Err(invalid_argument("a server needs a number in its cluster: give --node, 1 or more"))
-        }
-        _ if has_joined => Ok(()),
-        _ if options.start == NodeStart::Again => Err(invalid_argument(
-            "this server has not joined its cluster yet; start it with --join again",
-        )),
-        _ if options.start != NodeStart::Bootstrap
-            && let Some(pair) = db.and_then(|db| db.everything().next()) =>
-        {
-            pair?;
-            Err(invalid_argument(format!(
-                "{} already contains keys, which joining would discard; join with a new store",
-                dir.display()
-            )))
-        }
-        _ => Ok(()),
     }
+
+    let lacks_number = match options.number {
+        Some(number) => number == 0,
+        None => known.is_none(),
+    };
+    if lacks_number {
+        return Err(invalid_argument(
+            "a server needs a number in its cluster: give --node, 1 or more",
+        ));
+    }
+    if has_joined {
+        return Ok(());
+    }
+
+    if options.start == NodeStart::Again {
+        return Err(invalid_argument(
+            "this server has not joined its cluster yet; start it with --join again",
+        ));
+    }
+    if options.start != NodeStart::Bootstrap
+        && let Some(pair) = db.and_then(|db| db.everything().next())
+    {
+        pair?;
+        return Err(invalid_argument(format!(
+            "{} already contains keys, which joining would discard; join with a new store",
+            dir.display()
+        )));
+    }
+    Ok(())
 }
 
 /// Returns the directory in which a snapshot from another server is staged until it is complete.
@@ -206,7 +231,8 @@ pub(super) fn open_raft_log(
     db: &Db,
     dir: &Path,
     options: &NodeOptions,
-    (address, transport): (&str, &Arc<PeerTransport>),
+    address: &str,
+    transport: &Arc<PeerTransport>,
     runtime: &Runtime,
 ) -> Result<(RaftLog, NodeIdentity)> {
     let log_path = log_dir(dir);
@@ -214,13 +240,21 @@ pub(super) fn open_raft_log(
         RaftLog::open(&log_path, options.log_options.clone().create(create).permissions_of(dir))
     };
     let log = existing_log(open(false), dir, options)?;
-    let known = log.as_ref().map(RaftLog::owner).transpose()?.flatten();
-    check_not_duplicate(known.as_ref(), log.as_ref().map(RaftLog::origin).transpose()?.flatten())?;
+    let mut known = None;
+    if let Some(log) = &log {
+        known = log.owner()?;
+        check_not_duplicate(known.as_ref(), log.origin()?)?;
+    }
+
     // Check the options before creating the Raft log, because its existence marks this store as
     // part of a cluster.
     check_start_options(known.as_ref(), Some(db), dir, options)?;
     remove(&incoming_dir(dir))?;
-    let mut log = log.map_or_else(|| open(true), Ok)?;
+    let mut log = match log {
+        Some(log) => log,
+        None => open(true)?,
+    };
+
     let random = ThreadRuntime::default();
     // A server that has not joined yet may try again under another number.
     let keeps_identity =
@@ -230,6 +264,8 @@ pub(super) fn open_raft_log(
         node: options.number.unwrap_or_default(),
         life: random.random_u64(),
     });
+
+    // The creation time of the log's directory reveals a later copy or restore.
     let failed = |error| Error::io("write", &log_path, error);
     if !me.cluster.is_empty() {
         check_not_copied(&me, db, dir, log.birth()?)?;
@@ -239,12 +275,15 @@ pub(super) fn open_raft_log(
     {
         log.set_dir_creation_time(birth).map_err(failed)?;
     }
+
     if !me.cluster.is_empty() {
         if let NodeStart::Join(other) = &options.start {
             runtime.block_on(check_same_cluster(&me, other, transport, dir))?;
         }
         return Ok((log, me));
     }
+
+    // The server is new, so it joins a cluster or creates one.
     let own = ClusterNode { address: address.to_owned(), life: me.life };
     if let NodeStart::Join(other) = &options.start {
         log.set_owner(&me).map_err(failed)?;
@@ -298,7 +337,9 @@ async fn join(
     transport: &Arc<PeerTransport>,
     own: ClusterNode,
 ) -> Result<Result<String, String>> {
-    let (mut address, mut last_logged, began) = (other.to_owned(), String::new(), Instant::now());
+    let mut address = other.to_owned();
+    let mut last_logged = String::new();
+    let began = Instant::now();
     let handshake = transport.handshake("", number, None, ConnectionPurpose::Join(own));
     loop {
         let why = match PeerConnection::connect(&address, transport, &handshake).await {
@@ -319,6 +360,7 @@ async fn join(
                 error.to_string()
             }
         };
+
         if last_logged != why {
             tracing::warn!(%why, %address, "cannot join the cluster yet");
             last_logged.clone_from(&why);
@@ -347,10 +389,12 @@ pub fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
         }
         opened => opened?,
     };
+
     let mut machine = StateMachine::recover(Arc::clone(&db), &log).map_err(invalid_argument)?;
     let applied = machine.apply_all(&log).map_err(invalid_argument)?;
     db.sync()?;
     drop(log);
+
     // From here on, the store is a standalone store.
     retire(&log_path)?;
     retire(&incoming_dir(dir))?;

@@ -32,7 +32,10 @@ pub(super) fn duplicate_reason(node: u64) -> String {
 impl NodeShared {
     /// Returns the address of a peer, if this server leads and a majority has just confirmed that.
     pub(super) fn listed_address(&self, peer: &ClusterNode) -> Option<String> {
-        let confirmed = self.metrics()?.last_quorum_acked.filter(|_| self.term() > 0)?;
+        let confirmed = self.metrics()?.last_quorum_acked?;
+        if self.term() == 0 {
+            return None;
+        }
         (confirmed.elapsed() < self.transport.timing.reachable()).then(|| peer.address.clone())
     }
 

@@ -138,7 +138,8 @@ pub(super) struct Members {
 impl Members {
     /// Returns the membership of a cluster with one server.
     pub(super) fn alone(node: u64, peer: ClusterNode, since: StoredLogId) -> Self {
-        let (voters, nodes) = (vec![BTreeSet::from([node])], BTreeMap::from([(node, peer)]));
+        let voters = vec![BTreeSet::from([node])];
+        let nodes = BTreeMap::from([(node, peer)]);
         Members { since: Some(since), voters, nodes, ..Members::default() }
     }
 
@@ -220,18 +221,19 @@ pub(super) fn decode_entry(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftT
         Some(other) => return Err(wrong(&format!("has unknown version {other}"))),
         None => return Err(wrong("is empty")),
     }
-    let head = (reader.varint(), reader.varint(), reader.u8());
-    let (Some(term), Some(leader), Some(kind)) = head else { return Err(wrong("is truncated")) };
+    let truncated = || wrong("is truncated");
+    let term = reader.varint().ok_or_else(truncated)?;
+    let leader = reader.varint().ok_or_else(truncated)?;
+    let kind = reader.u8().ok_or_else(truncated)?;
     let log_id = StoredLogId { term, leader, index }.id();
+
     let payload = match kind {
         0 => EntryPayload::Blank,
         1 => {
-            let after = reader.varint().ok_or_else(|| wrong("is truncated"))?.checked_sub(1);
-            let batch = WriteBatch::from_bytes(&bytes[reader.position()..]);
-            let batch = Arc::new(
-                batch.map_err(|why| wrong(&format!("has an invalid write batch: {why}")))?,
-            );
-            EntryPayload::Normal(Proposal { after, batch })
+            let after = reader.varint().ok_or_else(truncated)?.checked_sub(1);
+            let batch = WriteBatch::from_bytes(&bytes[reader.position()..])
+                .map_err(|why| wrong(&format!("has an invalid write batch: {why}")))?;
+            EntryPayload::Normal(Proposal { after, batch: Arc::new(batch) })
         }
         2 => {
             let members: Members = from_json(&bytes[reader.position()..])?;

@@ -79,21 +79,26 @@ impl NodeShared {
     pub(super) async fn monitor_fitness(self: Arc<Self>) {
         let Ok(raft) = self.raft() else { return };
         let timing = self.transport.timing;
-        let mut progress = (None, Instant::now());
+        // The oldest waiting write of the Raft log, and when the log last made progress.
+        let mut last_waiting = None;
+        let mut progressed_at = Instant::now();
         let mut last_index = None;
         let mut next_handover = Instant::now();
+
         while let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) {
             let waiting = self.log.oldest_waiting_write();
-            if waiting.is_none() || waiting != progress.0 {
-                progress = (waiting, Instant::now());
+            if waiting.is_none() || waiting != last_waiting {
+                last_waiting = waiting;
+                progressed_at = Instant::now();
             }
-            let is_stalled = progress.1.elapsed() > timing.scaled(STALL_MIN);
+            let is_stalled = progressed_at.elapsed() > timing.scaled(STALL_MIN);
             self.set_impairment(Impairment::StalledDisk, is_stalled);
             if self.db.has_compaction_found_corruption() {
                 self.set_impairment(Impairment::Corruption, true);
             }
             self.set_impairment(Impairment::FullDisk, is_nearly_full(&self.db));
             self.set_impairment(Impairment::ClockSkew, self.compare_clocks(&metrics));
+
             let is_log_idle = waiting.is_none() && last_index == metrics.last_log_index;
             last_index = metrics.last_log_index;
             if is_log_idle && metrics.state.is_leader() {
@@ -108,12 +113,11 @@ impl NodeShared {
                         && observations.is_fit(node)
                 };
                 let is_unfit = !observations.impairments.is_empty();
-                (
-                    is_unfit && metrics.membership_config.voter_ids().any(is_better),
-                    observations.is_cut_off(),
-                )
+                let gives_way = is_unfit && metrics.membership_config.voter_ids().any(is_better);
+                (gives_way, observations.is_cut_off())
             };
             raft.runtime_config().elect(!gives_way || is_cut_off);
+
             // A new leader first completes the others' logs. But if its disk stalls right after the
             // election, it never applies the first entry of its term, and must not wait for that.
             let can_hand_over = self.term() > 0 || is_stalled && metrics.state.is_leader();

@@ -125,7 +125,8 @@ pub(super) async fn forward_to_leader(
 
 /// Waits until a leader can no longer be expected to answer or to hand back its clients.
 async fn leader_lost(node: &NodeShared, leader: u64) {
-    let (timing, mut leaders) = (node.transport.timing, node.leader.subscribe());
+    let timing = node.transport.timing;
+    let mut leaders = node.leader.subscribe();
     let replaced = async {
         let _ = leaders.wait_for(|now| now.as_ref().is_none_or(|(now, _)| *now != leader)).await;
         sleep(timing.scaled(DRAIN_TIMEOUT)).await;
@@ -133,6 +134,7 @@ async fn leader_lost(node: &NodeShared, leader: u64) {
             sleep(timing.reachable()).await;
         }
     };
+
     // Without a majority, no other server replaces a leader that hangs.
     let silent = async {
         loop {
@@ -144,6 +146,7 @@ async fn leader_lost(node: &NodeShared, leader: u64) {
             }
         }
     };
+
     tokio::select! {
         () = replaced => {}
         () = silent => {}
@@ -187,6 +190,7 @@ impl Relay {
     ) -> io::Result<bool> {
         let (mut from_client, mut to_client) = tokio::io::split(client);
         let (mut from_leader, mut to_leader) = tokio::io::split(leader);
+
         let mut sent = 0;
         let requests = async {
             let _ =
@@ -200,6 +204,7 @@ impl Relay {
             () = requests => None,
         };
         let Some(mut rest) = rest else { return Ok(false) };
+
         // The shutdown may flush TLS records, which the leader must be able to echo meanwhile.
         tokio::try_join!(to_leader.shutdown(), from_leader.read_to_end(&mut rest))?;
         let end =
@@ -245,18 +250,27 @@ async fn relay_replies(
     client: &mut (impl AsyncWrite + Unpin),
     Handback { marker, repeated }: &mut Handback,
 ) -> io::Result<Option<Vec<u8>>> {
-    let (marker, mut buffer) = (marker.as_bytes(), Vec::with_capacity(BUFFER_SIZE));
+    let marker = marker.as_bytes();
+    let mut buffer = Vec::with_capacity(BUFFER_SIZE);
     let finder = memmem::Finder::new(marker);
     while leader.read_buf(&mut buffer).await? > 0 {
+        // Hold back the end of the buffer if it may be the start of the marker.
         let found = finder.find(&buffer);
         let held_size = (0..marker.len()).rev().find(|size| buffer.ends_with(&marker[..*size]));
         let end = found.unwrap_or(buffer.len() - held_size.unwrap_or(0));
+
+        // Skip the replies that the client has already received from an earlier leader.
         let mut replies = &buffer[..end];
         while *repeated > 0 && !replies.is_empty() {
-            let line_end = memchr::memchr(b'\n', replies);
-            *repeated -= usize::from(line_end.is_some());
-            replies = line_end.map_or(&[], |line_end| &replies[line_end + 1..]);
+            match memchr::memchr(b'\n', replies) {
+                Some(line_end) => {
+                    *repeated -= 1;
+                    replies = &replies[line_end + 1..];
+                }
+                None => replies = &[],
+            }
         }
+
         client.write_all(replies).await?;
         if found.is_some() {
             return Ok(Some(buffer.split_off(end + marker.len())));
@@ -279,11 +293,12 @@ mod tests {
     #[test]
     fn a_handback_loses_and_repeats_no_byte() {
         for pipe_size in 1..40 {
-            let (mut client, proxy_front) = duplex(1024);
+            let (mut client, mut proxy_front) = duplex(1024);
             let (proxy_back, mut leader) = duplex(pipe_size);
             let handback = Handback { marker: MARKER.to_owned(), repeated: 1 };
             let unsent = b"first;second;".to_vec();
             let mut relay = Relay { introduction: "old".to_owned(), unsent, handback };
+
             let lead = async {
                 leader.read_exact(&mut [0; 6]).await?;
                 let session = r#"{"introduction":"new","repeated":2}"#;
@@ -293,8 +308,8 @@ mod tests {
                 tokio::io::copy(&mut requests, &mut echo).await?;
                 echo.shutdown().await
             };
-            let mut proxy_front = proxy_front;
-            let (mut replies, mut unread) = (Vec::new(), Vec::new());
+            let mut replies = Vec::new();
+            let mut unread = Vec::new();
             let test = async {
                 client.write_all(b"third;").await?;
                 client.shutdown().await?;
@@ -304,6 +319,7 @@ mod tests {
                 client.read_to_end(&mut replies).await
             };
             tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(test).unwrap();
+
             assert_eq!(replies, b"$4\r\n\0mar\r\n", "{pipe_size}");
             assert_eq!([relay.unsent, unread].concat(), b"second;third;", "{pipe_size}");
             assert_eq!((relay.introduction.as_str(), relay.handback.repeated), ("new", 2));

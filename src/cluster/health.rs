@@ -127,7 +127,10 @@ impl Observations {
 
     /// Returns an impairment of a peer, provided that this server has none.
     pub(super) fn worse_than_this_server(&self, node: u64) -> Option<Impairment> {
-        self.report_of(node)?.impairments.first().copied().filter(|_| self.impairments.is_empty())
+        if !self.impairments.is_empty() {
+            return None;
+        }
+        self.report_of(node)?.impairments.first().copied()
     }
 
     pub(super) fn clock_of(&self, node: u64) -> Option<PeerClock> {
@@ -148,15 +151,12 @@ impl Observations {
             let Some(clock) = peer.clock else { continue };
             let ahead_ms = clock.origin_ms.saturating_sub(origin_ms);
             let is_skewed = clock.disagrees_with(origin_ms);
-            match (std::mem::replace(&mut peer.is_logged_skewed, is_skewed), is_skewed) {
-                (false, true) => {
-                    tracing::warn!(node, ahead_ms, "a member's clock differs from this server's")
-                }
-                (true, false) => {
-                    tracing::info!(node, "a member's clock agrees with this server's again")
-                }
-                _ => {}
+            if is_skewed && !peer.is_logged_skewed {
+                tracing::warn!(node, ahead_ms, "a member's clock differs from this server's");
+            } else if !is_skewed && peer.is_logged_skewed {
+                tracing::info!(node, "a member's clock agrees with this server's again");
             }
+            peer.is_logged_skewed = is_skewed;
         }
     }
 
@@ -168,8 +168,11 @@ impl Observations {
     /// Returns the time since a peer last responded to Raft. Uses the probes instead if this server
     /// is not the leader, or if the peer has not responded in this term.
     pub(super) fn silence(&self, metrics: &Metrics, node: u64) -> Option<Duration> {
-        let peer = self.peers.get(&node).map(|peer| peer.answered_at.elapsed());
-        since_last_contact(metrics, node).or(peer).filter(|_| node != metrics.id)
+        if node == metrics.id {
+            return None;
+        }
+        let since_probe = self.peers.get(&node).map(|peer| peer.answered_at.elapsed());
+        since_last_contact(metrics, node).or(since_probe)
     }
 
     pub(super) fn is_silent(&self, metrics: &Metrics, node: u64) -> bool {
@@ -178,9 +181,13 @@ impl Observations {
 
     /// Whether a peer has been silent for too long, or has failed a probe since its last response.
     pub(super) fn is_unreachable(&self, metrics: &Metrics, node: u64) -> bool {
-        let failed_at = self.peers.get(&node).and_then(|peer| peer.failed_at);
-        let times = failed_at.zip(self.silence(metrics, node));
-        times.is_some_and(|(at, silence)| at.elapsed() < silence) || self.is_silent(metrics, node)
+        if let Some(failed_at) = self.peers.get(&node).and_then(|peer| peer.failed_at)
+            && let Some(silence) = self.silence(metrics, node)
+            && failed_at.elapsed() < silence
+        {
+            return true;
+        }
+        self.is_silent(metrics, node)
     }
 
     fn has_lost_quorum(&self, metrics: &Metrics) -> bool {
@@ -210,6 +217,7 @@ impl Observations {
             }
             return None;
         };
+
         let is_new = self.last_leader.replace(leader) != Some(leader);
         self.leader_changes += u64::from(is_new);
         if self.leaderless_since.take().is_some() || is_new {
@@ -272,7 +280,9 @@ impl NodeShared {
     ) {
         let Ok(raft) = self.raft() else { return };
         let mut changes = raft.server_metrics();
-        let (mut probes, mut members) = (BTreeMap::new(), BTreeMap::new());
+        let mut probes = BTreeMap::new();
+        let mut members = BTreeMap::new();
+
         while let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) {
             members = log_membership(&members, &metrics);
             self.update_probes(&mut probes, &metrics, &new_prober);
@@ -282,7 +292,10 @@ impl NodeShared {
                 break;
             }
         }
-        probes.values().for_each(JoinHandle::abort);
+
+        for task in probes.values() {
+            task.abort();
+        }
     }
 
     /// Starts probing new peers, and stops probing removed peers.
@@ -295,23 +308,28 @@ impl NodeShared {
         let nodes = metrics.membership_config.nodes().map(|(node, peer)| (*node, peer));
         let peers: BTreeMap<_, _> = nodes.filter(|(node, _)| *node != self.me.node).collect();
         let mut observations = self.observations.lock();
+
         observations.peers.retain(|node, _| peers.contains_key(node));
-        probes
-            .extract_if(.., |node, _| !peers.contains_key(node))
-            .for_each(|(_, task)| task.abort());
+        for (_, task) in probes.extract_if(.., |node, _| !peers.contains_key(node)) {
+            task.abort();
+        }
+
         for (node, peer) in peers {
-            probes.entry(node).or_insert_with(|| {
-                let state = PeerState {
-                    answered_at: Instant::now(),
-                    failed_at: None,
-                    report: None,
-                    is_logged_unreachable: false,
-                    clock: None,
-                    is_logged_skewed: false,
-                };
-                observations.peers.insert(node, state);
-                tokio::spawn(Arc::clone(self).probe_repeatedly(node, new_prober(node, peer)))
-            });
+            if probes.contains_key(&node) {
+                continue;
+            }
+            let state = PeerState {
+                answered_at: Instant::now(),
+                failed_at: None,
+                report: None,
+                is_logged_unreachable: false,
+                clock: None,
+                is_logged_skewed: false,
+            };
+            observations.peers.insert(node, state);
+            let task =
+                tokio::spawn(Arc::clone(self).probe_repeatedly(node, new_prober(node, peer)));
+            probes.insert(node, task);
         }
     }
 
@@ -324,8 +342,10 @@ impl NodeShared {
             if let Ok(Ok(Some(report))) = &answer
                 && report.removed.contains(&self.me.node)
             {
-                return (self.on_event)(ClusterEvent::Ended(REMOVED.to_owned()));
+                (self.on_event)(ClusterEvent::Ended(REMOVED.to_owned()));
+                return;
             }
+
             if let Some(peer) = self.observations.lock().peers.get_mut(&node) {
                 match answer {
                     Ok(Ok(report)) => {

@@ -153,6 +153,7 @@ impl RaftLog {
         // would take that write for a sign of an earlier failure.
         let db = options.clock(Clock::Written).open(dir)?;
         let no_log = |why: io::Error| Error::InvalidArgument(format!("{}: {why}", dir.display()));
+
         let mut ends = LogEnds::default();
         if let Some(vote) = db.get(VOTE)? {
             let StoredVote { term, node, committed } = from_json(&vote).map_err(no_log)?;
@@ -163,6 +164,7 @@ impl RaftLog {
         if let Some(purged) = db.get(PURGED)? {
             ends.purged = Some(from_json::<StoredLogId>(&purged).map_err(no_log)?.id());
         }
+
         ends.last = ends.purged;
         if let Some(pair) = db.range(key(0)..=key(u64::MAX)).next_back() {
             let (name, entry) = pair?;
@@ -173,6 +175,7 @@ impl RaftLog {
             ends.last = ends.last.max(Some(decode_entry(index, &entry).map_err(no_log)?.log_id));
         }
         ends.written = ends.last.map_or(0, |last| last.index + 1);
+
         let last_write = Mutex::new(LastWrite { number: 0, seqno: db.stats().last_seqno });
         let shared = SharedLog { ends: Mutex::new(ends), last_write, ..SharedLog::default() };
         Ok(RaftLog { db: Arc::new(db), shared: Arc::new(shared) })
@@ -265,6 +268,7 @@ impl RaftLog {
         let shared = Arc::clone(&self.shared);
         let _in_order = self.shared.submit_lock.lock();
         let before = shared.submitted.fetch_add(1, Ordering::Relaxed);
+
         let work = move |tx: &mut Transaction| -> Result<()> {
             let mut last = shared.last_write.lock();
             if (last.number, last.seqno) != (before, tx.last_seqno()) {
@@ -275,6 +279,7 @@ impl RaftLog {
             *last = LastWrite { number: before + 1, seqno: tx.last_seqno() };
             Ok(())
         };
+
         let shared = Arc::clone(&self.shared);
         let on_complete = move |written: Result<()>| {
             shared.finished.fetch_add(1, Ordering::Relaxed);
@@ -392,25 +397,31 @@ impl RaftLog {
         to: u64,
         size_max: usize,
     ) -> io::Result<Vec<EntryOf<RaftTypes>>> {
-        let (from, to, tail, snapshot): (u64, u64, Vec<_>, Option<Snapshot>) = {
-            let ends = self.shared.ends.lock();
-            let from = from.max(ends.purged.map_or(0, |purged| purged.index + 1));
-            let to = to.min(ends.last.map_or(0, |last| last.index + 1));
-            let first = ends.tail.front().map_or(u64::MAX, |(entry, _)| entry.log_id.index);
-            let position =
-                |index: u64| (index.max(first) - first).min(ends.tail.len() as u64) as usize;
-            let mut left = size_max;
-            let tail =
-                ends.tail.range(position(from)..position(to.max(from))).take_while(|(_, size)| {
-                    let has_room = left > 0;
-                    left = left.saturating_sub(*size);
-                    has_room
-                });
-            let snapshot = (from < to.min(first)).then(|| self.db.snapshot());
-            (from, to.min(first), tail.cloned().collect(), snapshot)
+        let ends = self.shared.ends.lock();
+        let from = from.max(ends.purged.map_or(0, |purged| purged.index + 1));
+        let to = to.min(ends.last.map_or(0, |last| last.index + 1));
+        let first_cached = ends.tail.front().map_or(u64::MAX, |(entry, _)| entry.log_id.index);
+
+        // Under the lock, copy the cached entries and take a snapshot for the older entries.
+        let position =
+            |index: u64| index.saturating_sub(first_cached).min(ends.tail.len() as u64) as usize;
+        let mut tail = Vec::new();
+        let mut room = size_max;
+        for (entry, size) in ends.tail.range(position(from)..position(to.max(from))) {
+            if room == 0 {
+                break;
+            }
+            room = room.saturating_sub(*size);
+            tail.push((entry.clone(), *size));
+        }
+        let older_to = to.min(first_cached);
+        let snapshot = (from < older_to).then(|| self.db.snapshot());
+        drop(ends);
+
+        let (mut entries, mut size) = match snapshot {
+            Some(snapshot) => blocking(|| read_older(&snapshot, from, older_to, size_max))?,
+            None => (Vec::new(), 0),
         };
-        let older = snapshot.map(|snapshot| blocking(|| read_older(&snapshot, from, to, size_max)));
-        let (mut entries, mut size) = older.transpose()?.unwrap_or_default();
         for (entry, its_size) in tail {
             if size > size_max {
                 break;
@@ -430,7 +441,8 @@ fn read_older(
     to: u64,
     size_max: usize,
 ) -> io::Result<(Vec<EntryOf<RaftTypes>>, usize)> {
-    let (mut entries, mut size) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut size = 0;
     for (index, pair) in (from..).zip(snapshot.range(key(from)..key(to))) {
         let (name, bytes) = pair.map_err(io_error)?;
         if name != key(index).as_bytes() {
@@ -511,8 +523,11 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<RaftTypes>) -> io::Result<()> {
-        let (term, node) = (vote.leader_id.term, vote.leader_id.node_id);
-        let stored = to_json(&StoredVote { term, node, committed: vote.committed })?;
+        let stored = to_json(&StoredVote {
+            term: vote.leader_id.term,
+            node: vote.leader_id.node_id,
+            committed: vote.committed,
+        })?;
         let (sender, receiver) = oneshot::channel();
         let write = move |tx: &mut Transaction| {
             tx.put(VOTE, &stored);
@@ -534,14 +549,15 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
             let mut ends = self.shared.ends.lock();
             for entry in entries {
                 let bytes = encode_entry(&entry)?;
-                let (index, size) = (entry.log_id.index, bytes.len());
-                pairs.push((key(index), bytes));
+                let size = bytes.len();
+                pairs.push((key(entry.log_id.index), bytes));
                 ends.last = Some(entry.log_id);
                 ends.tail_size += size;
                 ends.tail.push_back((entry, size));
             }
             (ends.truncations, ends.last.map_or(0, |last| last.index + 1))
         };
+
         let write = move |tx: &mut Transaction| {
             for (key, entry) in &pairs {
                 tx.put(key, entry);

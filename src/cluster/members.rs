@@ -92,6 +92,7 @@ impl NodeShared {
         if self.term() == 0 {
             return Err(self.redirect_to_leader());
         }
+
         let members = self.members();
         let former = self.applied_members().map_err(|_| PeerRejection::Elsewhere(None))?.former;
         let is_other = members.get(&number).is_some_and(|known| known.life != peer.life);
@@ -108,6 +109,7 @@ impl NodeShared {
                 known.address
             )));
         }
+
         let nodes = BTreeMap::from([(number, peer.clone())]);
         let change = match members.get(&number) {
             Some(known) if known == peer => return Ok(()),
@@ -147,25 +149,30 @@ impl NodeShared {
         if !members.contains_key(&node) {
             return Err(format!("no server has the number {node}"));
         }
+
         let mut voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
-        let (one, timing) = (BTreeSet::from([node]), self.transport.timing);
-        let is_reachable = |it: &&u64| {
-            **it == metrics.id
-                || since_last_contact(&metrics, **it).is_some_and(|it| it < timing.reachable())
+        let one = BTreeSet::from([node]);
+        let timing = self.transport.timing;
+        let is_reachable = |member: u64| {
+            member == metrics.id
+                || since_last_contact(&metrics, member)
+                    .is_some_and(|silence| silence < timing.reachable())
         };
+
         let (change, retain) = match change {
-            MemberChange::Promote(_) if !is_reachable(&&node) => {
+            MemberChange::Promote(_) if !is_reachable(node) => {
                 return Err(format!("node {node} cannot be reached"));
             }
             MemberChange::Promote(_) => (ChangeMembers::AddVoterIds(one), true),
-            MemberChange::Remove(_) if !voters.remove(&node) => {
+            MemberChange::Remove(_) if !voters.contains(&node) => {
                 (ChangeMembers::RemoveNodes(one), true)
             }
             MemberChange::Remove(_) => {
+                voters.remove(&node);
                 if voters.is_empty() {
                     return Err("cannot remove the last voter of the cluster".to_owned());
                 }
-                let reachable = voters.iter().filter(is_reachable).count();
+                let reachable = voters.iter().filter(|voter| is_reachable(**voter)).count();
                 if reachable <= voters.len() / 2 {
                     return Err(format!(
                         "without that server, {reachable} of {} voters would be reachable, which is not a majority",
@@ -186,7 +193,7 @@ impl NodeShared {
                     ));
                 }
                 // A failed transfer deposes the leader, so check that the target responds now.
-                if !is_reachable(&&node) || !self.accepts_connections(node, &members[&node]).await {
+                if !is_reachable(node) || !self.accepts_connections(node, &members[&node]).await {
                     return Err(format!("node {node} cannot be reached"));
                 }
                 return self.transfer_to(node).await;
@@ -219,11 +226,12 @@ impl NodeShared {
         let Some(metrics) = self.metrics() else { return };
         let timing = self.transport.timing;
         let target = transfer_target(&metrics, &self.observations.lock(), timing);
-        if let Some(heir) =
-            target.filter(|target| metrics.state.is_leader() && is_acceptable(*target))
+        if let Some(target) = target
+            && metrics.state.is_leader()
+            && is_acceptable(target)
         {
             // If the transfer fails, the other servers notice that this leader is gone.
-            let _ = self.transfer_to(heir).await;
+            let _ = self.transfer_to(target).await;
         }
     }
 
@@ -248,20 +256,24 @@ impl NodeShared {
             };
             let last = metrics.last_log_index.unwrap_or(0);
             if self.applied_members().is_ok_and(|it| it.former.contains(&self.me.node)) {
-                return (self.on_event)(ClusterEvent::Ended(REMOVED.to_owned()));
+                (self.on_event)(ClusterEvent::Ended(REMOVED.to_owned()));
+                return;
             }
+
             let own_node = self.changed_address();
             if self.term() > 0 {
                 if let Some(own_node) = own_node {
                     let nodes = BTreeMap::from([(self.me.node, own_node)]);
                     let _ = self.change_membership(ChangeMembers::SetNodes(nodes), true).await;
                 }
+
                 let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
                 let mut others = metrics.replication.iter().flatten();
                 let ready = others.find(|(node, matched)| {
                     let is_near = matched.is_some_and(|matched| matched.index + CAUGHT_UP >= last);
                     is_near && !voters.contains(node)
                 });
+
                 // Ignore errors from the membership changes below: the next round tries again.
                 if metrics.membership_config.membership().get_joint_config().len() > 1 {
                     // An earlier change left a joint configuration, which needs a majority of both
@@ -305,7 +317,8 @@ impl NodeShared {
             match reply {
                 Ok(Ok(_)) => return,
                 Ok(Err(PeerRejection::Refused(why))) => {
-                    return (self.on_event)(ClusterEvent::Ended(why));
+                    (self.on_event)(ClusterEvent::Ended(why));
+                    return;
                 }
                 _ => {}
             }

@@ -113,7 +113,8 @@ impl AppendMessage {
 
     pub(super) fn decode(self, bytes: &[u8]) -> io::Result<AppendEntriesRequest<RaftTypes>> {
         let first = self.prev_log_id.map_or(0, |before| before.index + 1);
-        let (mut reader, mut entries) = (ByteReader::new(bytes), Vec::new());
+        let mut reader = ByteReader::new(bytes);
+        let mut entries = Vec::new();
         while !reader.is_empty() {
             let entry = reader
                 .sized(bytes.len())
@@ -265,8 +266,10 @@ impl TransferReply {
                 TransferRefusal::VoteChanged { expected: expected.into(), actual: actual.into() }
             }
             TransferLeaderError::LogNotFlushed { expected, actual } => {
-                let (expected, actual) = (expected.map(Into::into), actual.map(Into::into));
-                TransferRefusal::LogNotFlushed { expected, actual }
+                TransferRefusal::LogNotFlushed {
+                    expected: expected.map(Into::into),
+                    actual: actual.map(Into::into),
+                }
             }
         }))
     }
@@ -278,8 +281,10 @@ impl TransferReply {
                 actual: actual.into(),
             },
             TransferRefusal::LogNotFlushed { expected, actual } => {
-                let (expected, actual) = (expected.map(Into::into), actual.map(Into::into));
-                TransferLeaderError::LogNotFlushed { expected, actual }
+                TransferLeaderError::LogNotFlushed {
+                    expected: expected.map(Into::into),
+                    actual: actual.map(Into::into),
+                }
             }
         })
     }
@@ -391,6 +396,7 @@ mod tests {
             r#""Pairs""#,
             r#""Report""#,
         ];
+
         let convert_vote = |it: VoteMessage| VoteMessage::of(&it.into_request(Some(vote(1, 1))));
         for json in requests {
             assert_round_trip(json, |request| match request {
@@ -437,6 +443,7 @@ mod tests {
     fn entries_keep_their_encoding() {
         let request = append_request();
         assert_eq!(AppendMessage::encode(&request).unwrap().1, ENTRIES);
+
         let payloads: Vec<_> = request.entries.iter().map(|entry| &entry.payload).collect();
         let [
             EntryPayload::Membership(members),

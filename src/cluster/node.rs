@@ -27,7 +27,7 @@ use super::health::Prober;
 use super::members::MemberChange;
 use super::rpc_client::{PeerClient, Peers};
 use super::rpc_server::accept_peers;
-use super::shared::{ClusterEvent, ClusterEventSink, NodeShared, RaftHandle};
+use super::shared::{ClusterEvent, ClusterEventSink, NodeParts, NodeShared, RaftHandle};
 use super::state_machine::{StateMachine, StoreSnapshot};
 use super::status::{ClusterStatus, DetailedStatus};
 use super::timing::{ELECTION_TIMEOUT, Timing, check_election_timeout};
@@ -87,6 +87,7 @@ impl NodeShared {
             raft.trigger().elect(false).await.map_err(io_error)?;
         }
         let _ = self.raft.set(raft);
+
         tokio::spawn(Arc::clone(self).track_leader());
         tokio::spawn(Arc::clone(self).monitor_health(new_prober));
         tokio::spawn(Arc::clone(self).monitor_fitness());
@@ -107,6 +108,7 @@ impl NodeShared {
             let late = |_| not_written("timed out waiting for the cluster to confirm the read");
             return timeout(limit, confirm_read(raft, term)).await.map_err(late)?.map(|()| None);
         };
+
         let end = match timeout(limit, propose(raft, self.me.node, term, proposal)).await {
             Ok(end) => end,
             Err(_) => {
@@ -131,36 +133,41 @@ impl NodeShared {
                 let leader = now.current_leader.and_then(|it| Some((it, place(it)?)));
                 (now.state.is_leader(), leader)
             };
-            let term = match is_leader {
-                // Once this succeeds, everything that earlier leaders committed is applied.
-                true => match raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
-                    Ok(upto) => upto.committed_leader_id().term,
-                    Err(_) => 0,
-                },
-                false => 0,
+
+            // Once the call succeeds, everything that earlier leaders committed is applied.
+            let term = if is_leader
+                && let Ok(upto) = raft.ensure_linearizable(ReadPolicy::ReadIndex).await
+            {
+                upto.committed_leader_id().term
+            } else {
+                0
             };
             let previous_term = self.term.swap(term, Ordering::AcqRel);
             if previous_term != term || *self.leader.borrow() != leader {
                 self.leader.send_replace(leader);
                 (self.on_event)(ClusterEvent::Leader);
             }
-            let changed = match is_leader && term == 0 {
-                true => {
-                    timeout(Duration::from_millis(20), changes.changed()).await.unwrap_or(Ok(()))
-                }
-                false => changes.changed().await,
+
+            // A leader that is not ready yet tries again soon, even if nothing changes.
+            let changed = if is_leader && term == 0 {
+                timeout(Duration::from_millis(20), changes.changed()).await.unwrap_or(Ok(()))
+            } else {
+                changes.changed().await
             };
             if changed.is_err() {
                 break;
             }
         }
+
         // Raft stops by itself only after a failed read or write, so this server's state can no
         // longer be trusted.
         self.term.store(0, Ordering::Release);
         self.leader.send_replace(None);
-        let why = raft.metrics().borrow_watched().running_state.clone();
-        let why = why.err().map(|why| why.to_string());
-        let why = why.unwrap_or_else(|| "Raft stopped unexpectedly".to_owned());
+        let running_state = raft.metrics().borrow_watched().running_state.clone();
+        let why = match running_state {
+            Err(error) => error.to_string(),
+            Ok(()) => "Raft stopped unexpectedly".to_owned(),
+        };
         (self.on_event)(ClusterEvent::Ended(why));
     }
 }
@@ -202,27 +209,35 @@ impl Replica {
         let io = |error| Error::io("join", "the cluster", error);
         let election = check_election_timeout(election_timeout).map_err(invalid_argument)?;
         let timing = Timing { election };
+
         let mut threads = Builder::new_multi_thread();
         // Use few threads, because waking another thread takes longer than most of Raft's tasks.
         threads.worker_threads(processors().div_ceil(4)).thread_name("beach raft").enable_all();
         let runtime = threads.build().map_err(io)?;
+
         let listen = |error| Error::io("listen on", options.listen.to_string(), error);
         let listener = runtime.block_on(TcpListener::bind(options.listen)).map_err(listen)?;
         let address = options.advertised(listener.local_addr().map_err(listen)?);
         let transport = Arc::new(PeerTransport::new(options.tls.clone(), requires_auth, timing));
-        let (log, me) = open_raft_log(&db, dir, options, (&address, &transport), &runtime)?;
+
+        let (log, me) = open_raft_log(&db, dir, options, &address, &transport, &runtime)?;
         let clock = Arc::clone(&options.log_options.runtime);
-        let clock = Box::new(move || clock.now_ms());
-        let shared = NodeShared::new((me, address), (db, dir, log), transport, clock, on_event);
-        let shared = Arc::new(shared);
+        let system_clock = Box::new(move || clock.now_ms());
+        let parts = NodeParts { me, address, db, dir, log, transport, system_clock, on_event };
+        let shared = Arc::new(NodeShared::new(parts));
+
         let node = Arc::clone(&shared);
         let new_prober = move |number, peer: &ClusterNode| PeerClient::new(&node, number, peer);
         let peers = Peers { node: Arc::clone(&shared) };
         runtime.block_on(shared.start(peers, new_prober, options.log_size)).map_err(io)?;
         runtime.spawn(accept_peers(Arc::clone(&shared), listener));
         runtime.spawn(Arc::clone(&shared).maintain_membership());
-        let (behind_ms, handbacks) = (AtomicU64::new(0), Arc::default());
-        Ok(Replica { shared, runtime: Some(runtime), behind_ms, handbacks })
+        Ok(Replica {
+            shared,
+            runtime: Some(runtime),
+            behind_ms: AtomicU64::new(0),
+            handbacks: Arc::default(),
+        })
     }
 
     /// Returns the term in which this server is the leader. Returns 0 if it is not the leader, or

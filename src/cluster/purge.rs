@@ -44,14 +44,20 @@ struct LogPosition {
 impl LogPosition {
     /// Returns the last entry to purge. `size_max` is the size to keep for lagging members.
     fn purge_limit(self, size_max: u64) -> u64 {
-        let wanted = match self {
-            _ if self.is_disk_full => self.last,
-            _ if self.size > size_max => self.first.midpoint(self.last),
-            _ => 0,
+        let mut wanted = if self.is_disk_full {
+            self.last
+        } else if self.size > size_max {
+            self.first.midpoint(self.last)
+        } else {
+            0
         };
         // A server that is receiving a snapshot needs the entries after it. Keep them, up to a limit.
-        let pinned = self.pinned.filter(|_| self.size < size_max.saturating_mul(4));
-        wanted.min(pinned.unwrap_or(u64::MAX)).max(self.durable_elsewhere).min(self.durable)
+        if let Some(pinned) = self.pinned
+            && self.size < size_max.saturating_mul(4)
+        {
+            wanted = wanted.min(pinned);
+        }
+        wanted.max(self.durable_elsewhere).min(self.durable)
     }
 }
 
@@ -66,6 +72,7 @@ impl NodeShared {
             let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) else {
                 return;
             };
+
             let first = index(metrics.purged.as_ref()) + 1;
             let position = LogPosition {
                 first,
@@ -77,6 +84,7 @@ impl NodeShared {
                 is_disk_full: is_nearly_full(&self.db),
             };
             let threshold = |usual: u64| if position.is_disk_full { FULL_DISK_SIZE } else { usual };
+
             // Errors mean that Raft has stopped, which the next round sees.
             if position.size > threshold(PURGED_SIZE_MIN).min(size_max) {
                 if metrics.last_applied > metrics.snapshot {
@@ -85,6 +93,7 @@ impl NodeShared {
                 }
                 let _ = raft.trigger().purge_log(position.purge_limit(size_max)).await;
             }
+
             // A compaction must rewrite the remaining entries, so it waits until they are the smaller part.
             let garbage_size = self.log.disk_size().saturating_sub(position.size);
             let has_room =

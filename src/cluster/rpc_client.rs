@@ -114,6 +114,7 @@ impl PeerClient {
             let (reply, _) = connection.receive::<Result<T, String>>().await?;
             Ok::<_, io::Error>((connection, reply.map_err(io_error)?))
         };
+
         match timeout(within, exchange).await.unwrap_or_else(|late| Err(io_error(late))) {
             Ok((connection, reply)) => {
                 self.connection = Some(connection);
@@ -138,9 +139,11 @@ impl PeerClient {
         let _kept = self.node.pin_log_from(snapshot.meta.last_log_id.map_or(0, |last| last.index));
         let request = PeerRequest::Snapshot(vote.into(), SnapshotMessage::of(&snapshot.meta));
         connection.send(&request, &[]).await?;
+
         let mut pairs = snapshot.snapshot.0.everything();
         loop {
-            let (began, mut chunk) = (Instant::now(), WriteBatch::new());
+            let began = Instant::now();
+            let mut chunk = WriteBatch::new();
             blocking(|| {
                 while chunk.size_bytes() < CHUNK_SIZE
                     && let Some(pair) = pairs.next()
@@ -151,15 +154,18 @@ impl PeerClient {
                 }
                 chunk.check().map_err(io_error)
             })?;
+
             timeout(CHUNK_TIMEOUT, connection.send(&PeerRequest::Pairs, chunk.as_bytes()))
                 .await??;
             if chunk.is_empty() {
                 break;
             }
+
             // Pause to leave CPU and disk time for clients. The other server may even run on the
             // same machine.
             sleep(began.elapsed() * PAUSE).await;
         }
+
         let (reply, _) = timeout(INSTALL_MAX, connection.receive::<Result<_, String>>()).await??;
         reply.map(SnapshotReply::into_response).map_err(io_error)
     }
@@ -174,9 +180,11 @@ impl Prober for PeerClient {
             self.connection = Some(connection);
             return Ok(Some(report));
         }
-        let (connection, report) = request_report(self.connect().await?).await.ok().unzip();
-        self.connection = connection;
-        Ok(report)
+
+        let connection = self.connect().await?;
+        let Ok((connection, report)) = request_report(connection).await else { return Ok(None) };
+        self.connection = Some(connection);
+        Ok(Some(report))
     }
 }
 

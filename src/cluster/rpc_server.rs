@@ -69,8 +69,12 @@ pub(super) async fn accept_peers(node: Arc<NodeShared>, listener: TcpListener) {
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                let (node, incoming) = (Arc::clone(&node), Arc::clone(&incoming));
-                tokio::spawn(serve_connection(node, incoming, stream, from));
+                tokio::spawn(serve_connection(
+                    Arc::clone(&node),
+                    Arc::clone(&incoming),
+                    stream,
+                    from,
+                ));
             }
             Err(_) => sleep(RETRY).await,
         }
@@ -94,11 +98,13 @@ async fn serve_connection(
         Ok(Ok(accepted)) => accepted,
         // The peer's certificate or its first message is invalid.
         Ok(Err(why)) if why.kind() == ErrorKind::InvalidData => {
-            return incoming.log_rejection(&why.to_string(), from);
+            incoming.log_rejection(&why.to_string(), from);
+            return;
         }
         // The peer has disconnected or is silent, as with a load balancer's check of the port.
         _ => return,
     };
+
     let rejection = match node.check_handshake(&handshake) {
         Err(why) => Some(PeerRejection::Refused(why)),
         Ok(()) => match &handshake.errand {
@@ -113,13 +119,19 @@ async fn serve_connection(
     if let Some(PeerRejection::Refused(why)) = &rejection {
         incoming.log_rejection(why, from);
     }
-    let answer = rejection.map_or(Ok(&node.me.cluster), Err);
+    let answer = match rejection {
+        Some(rejection) => Err(rejection),
+        None => Ok(&node.me.cluster),
+    };
     if connection.send(&answer, &[]).await.is_err() || answer.is_err() {
         return;
     }
+
     match handshake.errand {
         ConnectionPurpose::Join(_) => {}
-        ConnectionPurpose::Raft => drop(serve_rpcs(&node, &incoming.snapshots, connection).await),
+        ConnectionPurpose::Raft => {
+            let _ = serve_rpcs(&node, &incoming.snapshots, connection).await;
+        }
         ConnectionPurpose::Client(session) => {
             // If this fails, the client sees its connection close.
             let _ = accept_forwarded_client(&node, connection.into_stream(), session).await;
@@ -176,9 +188,10 @@ async fn serve_rpcs(
                 reply(&mut connection, answer.map(TransferReply::of)).await?;
             }
             PeerRequest::Snapshot(vote, message) => {
-                let (vote, meta) = (vote.into(), message.into_meta()?);
-                let answer;
-                (connection, answer) = snapshots.receive(node, connection, vote, meta).await?;
+                let meta = message.into_meta()?;
+                let (returned, answer) =
+                    snapshots.receive(node, connection, vote.into(), meta).await?;
+                connection = returned;
                 reply(&mut connection, answer.map(SnapshotReply::of)).await?;
             }
             PeerRequest::Report => reply(&mut connection, node.report()).await?,
@@ -208,8 +221,8 @@ impl NodeShared {
             return Err("the two servers belong to different clusters".to_owned());
         }
         match handshake.to {
-            Some(target) if target != (self.me.node, self.me.life) => {
-                Err(format!("the server at this address is not node {}", target.0))
+            Some((node, life)) if node != self.me.node || life != self.me.life => {
+                Err(format!("the server at this address is not node {node}"))
             }
             _ => self.check_acknowledged(handshake.acknowledged),
         }
@@ -222,7 +235,8 @@ mod tests {
 
     #[test]
     fn repeated_rejections_are_logged_once_per_interval_with_their_count() {
-        let (mut log, start) = (RejectionLog::default(), Instant::now());
+        let mut log = RejectionLog::default();
+        let start = Instant::now();
         let logged = [0, 1, 9, 10, 11, 60].map(|it| log.record(start + Duration::from_secs(it)));
         assert_eq!(logged, [Some(0), None, None, Some(2), None, Some(1)]);
     }

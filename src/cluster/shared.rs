@@ -41,6 +41,20 @@ pub enum ClusterEvent {
 /// The callback that receives cluster events. It may be called from any thread.
 pub type ClusterEventSink = Box<dyn Fn(ClusterEvent) + Send + Sync>;
 
+/// The parts from which a [`NodeShared`] is built.
+pub(super) struct NodeParts<'a> {
+    pub(super) me: NodeIdentity,
+    /// The address at which the peers reach this server.
+    pub(super) address: String,
+    pub(super) db: Arc<Db>,
+    /// The directory of `db`.
+    pub(super) dir: &'a Path,
+    pub(super) log: RaftLog,
+    pub(super) transport: Arc<PeerTransport>,
+    pub(super) system_clock: SystemClock,
+    pub(super) on_event: ClusterEventSink,
+}
+
 /// The state that the tasks of a running node share.
 pub(super) struct NodeShared {
     pub(super) me: NodeIdentity,
@@ -77,14 +91,9 @@ impl fmt::Debug for NodeShared {
 }
 
 impl NodeShared {
-    /// Creates the state of a node whose Raft has not started yet. `dir` has its store `db`.
-    pub(super) fn new(
-        (me, address): (NodeIdentity, String),
-        (db, dir, log): (Arc<Db>, &Path, RaftLog),
-        transport: Arc<PeerTransport>,
-        system_clock: SystemClock,
-        on_event: ClusterEventSink,
-    ) -> NodeShared {
+    /// Creates the state of a node whose Raft has not started yet.
+    pub(super) fn new(parts: NodeParts<'_>) -> NodeShared {
+        let NodeParts { me, address, db, dir, log, transport, system_clock, on_event } = parts;
         NodeShared {
             me,
             db,
@@ -138,6 +147,7 @@ impl NodeShared {
         handshake.acknowledged = self.acknowledged_by(number);
         handshake.listed_address = self.listed_address(peer);
         let connected = PeerConnection::connect(&peer.address, &self.transport, &handshake).await;
+
         let rejection = match &connected {
             Ok(Err(PeerRejection::Refused(why))) => Some(why.clone()),
             // The servers do not trust each other's certificates.
@@ -196,6 +206,7 @@ impl NodeShared {
         request: &AppendEntriesRequest<RaftTypes>,
     ) -> io::Result<()> {
         self.observations.lock().record_leader_contact();
+
         let Some(own) = StoreSnapshot(self.db.snapshot()).last_applied()? else { return Ok(()) };
         let own = own.id();
         let theirs = request.entries.iter().map(|entry| entry.log_id);
@@ -206,6 +217,7 @@ impl NodeShared {
         if !(differs && is_current()) {
             return Ok(());
         }
+
         let why = format!(
             "this server's store has writes that the other servers have lost, as if one of them was restored from a copy: save the data that you need from this store, remove server {} (beach cluster remove {}) and let a new server join",
             self.me.node, self.me.node

@@ -20,7 +20,7 @@ use super::Impairment;
 use crate::lab::model::linearizability::{ClientAction, KeyAction, is_linearizable};
 use crate::support::by_tier;
 use crate::{Db, Key, Keyspace};
-use clients::{SERVICE_TIMEOUT, act, expect_service, next_moment, run_client};
+use clients::{Outcome, SERVICE_TIMEOUT, act, expect_service, next_moment, run_client};
 use runtime::SimRuntime;
 use world::{World, ms};
 
@@ -54,14 +54,19 @@ fn reads_from_an_earlier_term_are_not_confirmed() {
         let first = world.node(number).unwrap();
         let term = first.shared.term();
         assert_eq!(first.shared.commit(term, None).await, Ok(None));
-        world.numbers().filter(|it| *it != number).for_each(|it| world.disconnect(number, it));
+
+        for other in world.numbers().filter(|it| *it != number) {
+            world.disconnect(number, other);
+        }
         wait_for_leader(&world, |it| it != number).await;
+
         world.broken_links.lock().clear();
         while first.shared.term() <= term {
             sleep(ms(300)).await;
             let _ = first.raft.trigger().elect(false).await;
             sleep(ms(300)).await;
         }
+
         assert!(first.shared.commit(term, None).await.is_err());
         assert_eq!(first.shared.commit(first.shared.term(), None).await, Ok(None));
     });
@@ -86,8 +91,11 @@ fn a_restarted_leader_keeps_its_term_until_a_majority_would_vote_for_it() {
         let term = || world.node(leader).unwrap().shared.metrics().unwrap().current_term;
         sleep(ms(1000)).await;
         let before = term();
+
         let disk = world.crash(leader);
-        world.numbers().filter(|it| *it != leader).for_each(|it| world.disconnect(leader, it));
+        for other in world.numbers().filter(|it| *it != leader) {
+            world.disconnect(leader, other);
+        }
         world.boot(leader, disk).await.unwrap();
         sleep(ms(3000)).await;
         assert_eq!(term(), before);
@@ -112,7 +120,9 @@ fn an_unfit_server_leads_if_no_server_is_fit() {
     SimRuntime::with_seed(1).block_on(async {
         let world = World::start(1, 3).await;
         let leader = wait_for_leader(&world, |_| true).await;
-        world.nodes.lock().values().for_each(|it| *it.fault.lock() = Some(Impairment::FullDisk));
+        for node in world.nodes.lock().values() {
+            *node.fault.lock() = Some(Impairment::FullDisk);
+        }
         sleep(ms(1000)).await;
         world.crash(leader);
         expect_service(&world, |_| true).await;
@@ -125,6 +135,7 @@ async fn simulate(seed: u64, workload_time: Duration) -> String {
     let clients =
         (0..CLIENTS).map(|it| tokio::spawn(run_client(Arc::clone(&world), it, workload_time)));
     let clients: Vec<_> = clients.collect();
+
     // A stalled disk is noticed only while there are writes.
     let writer = Arc::clone(&world);
     let writer = tokio::spawn(async move {
@@ -134,21 +145,24 @@ async fn simulate(seed: u64, workload_time: Duration) -> String {
             sleep(ms(20)).await;
         }
     });
+
     let injected = faults::inject_faults(&world, workload_time).await;
     injected.unwrap_or_else(|why| panic!("seed {seed}: {why}"));
     writer.abort();
     for task in clients {
         task.await.expect("it ends");
     }
+
     // From here on every read must return the latest value, and the servers must soon converge.
     expect_service(&world, |_| true).await;
     let histories = world.histories.lock().clone();
     for (key, mut history) in histories {
         let read = async {
             loop {
-                let (number, began) = (1 + world.below(world.node_count), next_moment());
-                if let Some((true, action)) = act(&world, number, &key, KeyAction::Read(None)).await
-                {
+                let number = 1 + world.below(world.node_count);
+                let began = next_moment();
+                let outcome = act(&world, number, &key, KeyAction::Read(None)).await;
+                if let Some(Outcome { is_acknowledged: true, action }) = outcome {
                     break ClientAction {
                         client: CLIENTS,
                         began,
@@ -163,6 +177,7 @@ async fn simulate(seed: u64, workload_time: Duration) -> String {
         history.push(last.unwrap_or_else(|_| panic!("no server leads, with {}", world.describe())));
         assert!(is_linearizable(&history), "seed {seed}: {key} has this history: {history:#?}");
     }
+
     sleep(CONVERGE_TIME).await;
     let nodes = std::mem::take(&mut *world.nodes.lock());
     let first = content(&nodes[&1].shared.db);

@@ -68,7 +68,9 @@ impl SnapshotReceiver {
     ) -> io::Result<(PeerConnection, InstallResult)> {
         let raft = node.raft()?;
         let (transfer, _staging_dir) = self.begin().await?;
-        let (dir, handle) = (node.incoming_dir.clone(), Handle::current());
+
+        let dir = node.incoming_dir.clone();
+        let handle = Handle::current();
         let staged = spawn_blocking(move || stage(&dir, connection, transfer, &handle));
         let (db, received) = match staged.await.map_err(io_error)? {
             Ok((db, connection)) => {
@@ -79,6 +81,7 @@ impl SnapshotReceiver {
             }
             Err(error) => (None, Err(error)),
         };
+
         let dir = node.incoming_dir.clone();
         let clear = move || {
             drop(db);
@@ -114,6 +117,7 @@ fn stage(
     let options = Options::new().create(true).clock(Clock::Written);
     let options = options.permissions_of(dir.parent().unwrap_or(dir));
     let db = options.open(dir).map_err(io_error)?;
+
     let mut incoming = db.ingest_writer().map_err(io_error)?.allow_system_keyspace();
     loop {
         let next = transfer.unless_superseded(connection.receive::<PeerRequest>());
@@ -131,6 +135,7 @@ fn stage(
             incoming.put_with(key, value, attributes).map_err(io_error)?;
         }
     }
+
     incoming.commit().map_err(io_error)?;
     Ok((db, connection))
 }
@@ -162,7 +167,9 @@ mod tests {
         let (mut first, staging_dir) = receiver.begin().now_or_never().unwrap().unwrap();
         let mut receiving = pin!(first.unless_superseded(pending::<()>()));
         assert!(receiving.as_mut().now_or_never().is_none());
-        let (mut second, mut third) = (pin!(receiver.begin()), pin!(receiver.begin()));
+
+        let mut second = pin!(receiver.begin());
+        let mut third = pin!(receiver.begin());
         assert!(second.as_mut().now_or_never().is_none());
         assert!(third.as_mut().now_or_never().is_none());
         assert!(receiving.now_or_never().unwrap().is_err());

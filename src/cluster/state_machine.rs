@@ -68,9 +68,9 @@ impl StoreSnapshot {
 /// # Errors
 /// When the index cannot be read.
 pub fn last_proposal(tx: &mut Transaction) -> Result<u64> {
-    let applied = tx.get(Keyspace::SYSTEM.key(APPLIED))?;
-    let applied = applied.map(|it| from_json::<AppliedUpto>(&it)).transpose();
-    Ok(applied.map_err(invalid_argument)?.map_or(0, |applied| applied.proposal))
+    let Some(stored) = tx.get(Keyspace::SYSTEM.key(APPLIED))? else { return Ok(0) };
+    let applied: AppliedUpto = from_json(&stored).map_err(invalid_argument)?;
+    Ok(applied.proposal)
 }
 
 /// Applies committed entries. Clones share the store.
@@ -125,7 +125,8 @@ impl StateMachine {
     fn apply_entry(&mut self, entry: EntryOf<RaftTypes>) -> io::Result<ProposalEnd> {
         let last = StoredLogId::of(&entry.log_id);
         let mut proposal = self.applied.map_or(0, |applied| applied.proposal);
-        let (mut batch, mut outcome) = (WriteBatch::new(), ProposalEnd::Applied);
+        let mut batch = WriteBatch::new();
+        let mut outcome = ProposalEnd::Applied;
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(it) if it.after.is_none_or(|after| after == proposal) => {
@@ -139,6 +140,7 @@ impl StateMachine {
                 batch.put(Keyspace::SYSTEM.key(MEMBERS), to_json(&members)?);
             }
         }
+
         let applied = AppliedUpto { last, proposal };
         batch.put(Keyspace::SYSTEM.key(APPLIED), to_json(&applied)?);
         let may_wait = self.db.may_wait(batch.size_bytes());
@@ -146,6 +148,7 @@ impl StateMachine {
         let write = || self.db.write_replicated(batch);
         let written = if may_wait { blocking(write) } else { write() };
         written.map_err(io_error)?;
+
         self.applied = Some(applied);
         self.applied_index.store(last.index, Ordering::Release);
         Ok(outcome)
@@ -180,6 +183,7 @@ impl StateMachine {
         let is_before = |pair: &Result<(Vec<u8>, Value)>, key: &Vec<u8>| {
             pair.as_ref().map_or(true, |(old, _)| old < key)
         };
+
         for pair in other.everything() {
             let (key, value) = pair?;
             while let Some(gone) = ours.next_if(|old| is_before(old, &key)) {
@@ -190,6 +194,7 @@ impl StateMachine {
                 changes.put_with(StoredKey::from_stored(key), &value, value.attributes())?;
             }
         }
+
         for gone in ours {
             changes.delete(StoredKey::from_stored(gone?.0))?;
         }

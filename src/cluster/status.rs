@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::ClusterNode;
 use super::fitness::Impairment;
 use super::members::{CAUGHT_UP, index};
 use super::shared::NodeShared;
@@ -170,13 +169,17 @@ impl NodeShared {
         let applied = self.applied_members().ok()?;
         let log_bytes = Some(self.log.disk_size());
         let origin_ms = self.clock.own_origin_ms();
+
         let observations = self.observations.lock();
         let impairments = |node: u64| -> Vec<Impairment> {
-            let reported = observations.report_of(node).map(|report| &report.impairments);
-            let own = (node == self.me.node).then_some(&observations.impairments);
-            own.or(reported).into_iter().flatten().copied().collect()
+            let known = if node == self.me.node {
+                Some(&observations.impairments)
+            } else {
+                observations.report_of(node).map(|report| &report.impairments)
+            };
+            known.into_iter().flatten().copied().collect()
         };
-        let (is_leader, last) = (metrics.state.is_leader(), metrics.last_log_index.unwrap_or(0));
+        let last = metrics.last_log_index.unwrap_or(0);
         let matched = |node: u64| Some(metrics.replication.as_ref()?.get(&node)?.as_ref()?.index);
         let health = |node: u64| {
             let is_near = matched(node).is_some_and(|matched| matched + CAUGHT_UP >= last);
@@ -193,27 +196,32 @@ impl NodeShared {
                 MemberHealth::Behind
             }
         };
-        let version = |node: u64| match node == self.me.node {
-            true => Some(VERSION.to_owned()),
-            false => observations.report_of(node).map(|report| report.version.clone()),
-        };
-        let silence = |node: u64| observations.silence(&metrics, node).filter(|_| is_leader);
-        let member = |(node, peer): (&u64, &ClusterNode)| DetailedMember {
-            status: MemberStatus {
-                node: *node,
-                address: peer.address.clone(),
-                votes: applied.is_voter(*node),
-                last: matched(*node),
-                silent_ms: silence(*node).map(|silence| silence.as_millis() as u64),
-            },
-            version: version(*node),
-            health: health(*node),
-            impairments: impairments(*node),
-            clock_ahead_ms: observations
-                .clock_of(*node)
-                .map(|it| it.origin_ms.saturating_sub(origin_ms)),
-        };
-        let members: Vec<DetailedMember> = metrics.membership_config.nodes().map(member).collect();
+
+        let mut members = Vec::new();
+        for (&node, peer) in metrics.membership_config.nodes() {
+            let version = if node == self.me.node {
+                Some(VERSION.to_owned())
+            } else {
+                observations.report_of(node).map(|report| report.version.clone())
+            };
+            let silence =
+                if metrics.state.is_leader() { observations.silence(&metrics, node) } else { None };
+            let clock = observations.clock_of(node);
+            members.push(DetailedMember {
+                status: MemberStatus {
+                    node,
+                    address: peer.address.clone(),
+                    votes: applied.is_voter(node),
+                    last: matched(node),
+                    silent_ms: silence.map(|silence| silence.as_millis() as u64),
+                },
+                version,
+                health: health(node),
+                impairments: impairments(node),
+                clock_ahead_ms: clock.map(|clock| clock.origin_ms.saturating_sub(origin_ms)),
+            });
+        }
+
         let numbers = members.iter().map(|it| it.node).chain(applied.former.iter().copied());
         let free_number = numbers.fold(self.me.node, u64::max).saturating_add(1);
         Some(DetailedStatus {

@@ -134,6 +134,7 @@ fn acknowledged_log_writes_survive_a_power_loss() {
         let vote =
             left.block_on(log.read_vote()).expect("a vote").map_or(0, |vote| vote.leader_id.term);
         assert!(vote >= expected.vote, "{vote} {expected:?}");
+
         let entries = left.block_on(log.try_get_log_entries(..)).expect("no gap");
         let terms: BTreeMap<_, _> =
             entries.iter().map(|it| (it.log_id.index, it.log_id.leader_id.term)).collect();
@@ -144,6 +145,7 @@ fn acknowledged_log_writes_survive_a_power_loss() {
         for (index, term) in &expected.terms {
             assert_eq!(terms.get(index), Some(term), "{index}: {terms:?} {expected:?}");
         }
+
         // Raft relies on the entries that it has read, so they must also survive the next power
         // failure.
         let again = TestEnv::on(left.disk.crash(&CrashPlan::LOSE_ALL));
@@ -153,6 +155,7 @@ fn acknowledged_log_writes_survive_a_power_loss() {
             again.block_on(log.read_vote()).expect("a vote").map_or(0, |it| it.leader_id.term);
         assert_eq!(vote_again, vote);
     });
+
     let append = |log: &mut RaftLog, term: u64, indexes: std::ops::Range<u64>| {
         let (sender, receiver) = RaftTypes::oneshot();
         let entries: Vec<_> = indexes.clone().map(|index| entry(term, index, 300)).collect();
@@ -165,24 +168,30 @@ fn acknowledged_log_writes_survive_a_power_loss() {
         lab.block_on(log.save_vote(&VoteOf::<RaftTypes>::new(term, 1))).expect("a vote");
         acknowledged.lock().vote = term;
     };
+
     let mut log = lab.log();
     vote(&mut log, 1);
     append(&mut log, 1, 0..6);
     append(&mut log, 1, 6..12);
+
+    // The leader of a new term replaces the last three entries.
     acknowledged.lock().terms.split_off(&9);
     lab.block_on(log.truncate_after(Some(StoredLogId { term: 1, leader: 1, index: 8 }.id())))
         .expect("cut");
     vote(&mut log, 2);
     append(&mut log, 2, 9..10);
     append(&mut log, 2, 10..14);
+
     let upto = StoredLogId { term: 1, leader: 1, index: 5 };
     acknowledged.lock().terms.retain(|index, _| *index > upto.index);
     lab.block_on(log.purge(upto.id())).expect("purged");
     append(&mut log, 2, 14..20);
+
     drop(log);
     let mut log = lab.log();
     append(&mut log, 2, 20..30);
     lab.disk.clear_observer();
+
     let left = lab.block_on(log.get_log_state()).expect("a state");
     assert_eq!(left.last_purged_log_id, Some(upto.id()));
     assert_eq!(left.last_log_id.map(|last| last.index), Some(29));
@@ -198,8 +207,14 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
         let faults = FaultVfs::over_sim(lab.disk.clone());
         let options = lab.options().vfs(Arc::new(faults.clone()));
         let mut log = RaftLog::open(Path::new(DIR), options).expect("a log");
-        let (times, error) = (Times::Once, FaultError::Enospc);
-        faults.add(Fault { op, path_contains: String::new(), after, times, error });
+        faults.add(Fault {
+            op,
+            path_contains: String::new(),
+            after,
+            times: Times::Once,
+            error: FaultError::Enospc,
+        });
+
         let mut receivers = Vec::new();
         for from in (0..60).step_by(2) {
             let (sender, receiver) = RaftTypes::oneshot();
@@ -212,6 +227,7 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
                 lab.runtime.run_until_idle();
             }
         }
+
         let written: Vec<bool> = receivers
             .into_iter()
             .map(|receiver| lab.block_on(receiver).expect("told").is_ok())
@@ -222,6 +238,7 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
         );
         let count = written.iter().filter(|is_written| **is_written).count();
         refusals += usize::from(count < 30);
+
         drop(log);
         let left = TestEnv::on(lab.disk.crash(&CrashPlan::LOSE_ALL));
         let entries = left.block_on(left.log().try_get_log_entries(..)).expect("no gap");
@@ -233,34 +250,37 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
 
 /// A runtime whose wall clock goes back by an hour with each reading.
 #[derive(Debug)]
-struct FallingClock(InlineRuntime, AtomicU64);
+struct FallingClock {
+    inner: InlineRuntime,
+    behind_ms: AtomicU64,
+}
 
 impl Runtime for FallingClock {
     fn now_ms(&self) -> u64 {
-        self.0.now_ms() - self.1.fetch_add(3_600_000, Ordering::Relaxed)
+        self.inner.now_ms() - self.behind_ms.fetch_add(3_600_000, Ordering::Relaxed)
     }
 
     fn monotonic_us(&self) -> u64 {
-        self.0.monotonic_us()
+        self.inner.monotonic_us()
     }
 
     fn random_u64(&self) -> u64 {
-        self.0.random_u64()
+        self.inner.random_u64()
     }
 
     fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
-        self.0.spawn(name, priority, step)
+        self.inner.spawn(name, priority, step)
     }
 
     fn sleep_us(&self, us: u64) {
-        self.0.sleep_us(us);
+        self.inner.sleep_us(us);
     }
 }
 
 #[test]
 fn the_log_stays_writable_when_the_clock_goes_back() {
     let lab = TestEnv::on(SimVfs::new());
-    let clock = Arc::new(FallingClock(lab.runtime.clone(), AtomicU64::new(0)));
+    let clock = Arc::new(FallingClock { inner: lab.runtime.clone(), behind_ms: AtomicU64::new(0) });
     let mut log = RaftLog::open(Path::new(DIR), lab.options().runtime(clock)).expect("a log");
     for index in 0..100 {
         let (sender, receiver) = RaftTypes::oneshot();
@@ -300,8 +320,10 @@ fn pairs(db: &Db) -> BTreeMap<Vec<u8>, Vec<u8>> {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loss_of_power_leaves_the_store_before_a_snapshot_or_after_it() {
-    let (ours, theirs) = (TestEnv::on(SimVfs::new()), TestEnv::on(SimVfs::new()));
-    let (mut behind, mut ahead) = (ours.machine(), theirs.machine());
+    let ours = TestEnv::on(SimVfs::new());
+    let theirs = TestEnv::on(SimVfs::new());
+    let mut behind = ours.machine();
+    let mut ahead = theirs.machine();
     apply(&ours, &mut behind, (0..9).map(|index| entry(1, index, 200)).collect());
     apply(
         &theirs,
@@ -317,19 +339,25 @@ fn a_loss_of_power_leaves_the_store_before_a_snapshot_or_after_it() {
         &mut ahead,
         vec![openraft::Entry { log_id, payload: EntryPayload::Normal(proposal) }],
     );
+
     let snapshot = theirs.block_on(ahead.build_snapshot()).expect("a snapshot");
-    let (old, new) = (pairs(behind.store()), pairs(ahead.store()));
+    let old = pairs(behind.store());
+    let new = pairs(ahead.store());
     behind.store().sync().expect("synced");
+
+    // The test counts the crashes that leave the old contents, and those that leave the new contents.
     let counts = Arc::new(Mutex::new((0, 0)));
-    let (seen, wanted) = (Arc::clone(&counts), new.clone());
+    let seen = Arc::clone(&counts);
+    let wanted = new.clone();
     ours.check_every_crash(move |left| {
         let found = pairs(left.machine().store());
         assert!(found == old || found == wanted, "{} pairs", found.len());
-        let mut seen = seen.lock();
-        if found == old { seen.0 += 1 } else { seen.1 += 1 }
+        let (before, after) = &mut *seen.lock();
+        if found == old { *before += 1 } else { *after += 1 }
     });
     ours.block_on(behind.install_snapshot(&snapshot.meta, snapshot.snapshot)).expect("installed");
     ours.disk.clear_observer();
+
     assert_eq!(pairs(behind.store()), new);
     let (before, after) = *counts.lock();
     assert!(before > 10 && after > 0, "{before} {after}");
@@ -350,9 +378,11 @@ fn a_proposal_that_was_overtaken_is_not_applied() {
     };
     let tide =
         |machine: &StateMachine| machine.store().get("tide").expect("a read").expect("a value");
+
     apply(&lab, &mut machine, vec![proposal(Some(0), 1, "low"), proposal(Some(0), 2, "high")]);
     assert_eq!(&tide(&machine)[..], b"low");
     drop(machine);
+
     // The index of the last applied proposal survives a restart.
     let mut machine = lab.machine();
     apply(&lab, &mut machine, vec![proposal(Some(0), 3, "wrong"), proposal(Some(1), 4, "ebb")]);
@@ -364,17 +394,20 @@ fn a_proposal_that_was_overtaken_is_not_applied() {
 #[test]
 fn the_log_is_discarded_if_the_store_is_ahead() {
     for (term, last) in [(2, 4), (1, 5)] {
-        let (lab, store) = (TestEnv::on(SimVfs::new()), TestEnv::on(SimVfs::new()));
+        let lab = TestEnv::on(SimVfs::new());
+        let store = TestEnv::on(SimVfs::new());
         let mut log = lab.log();
         let (sender, receiver) = RaftTypes::oneshot();
         let entries: Vec<_> = (0..6).map(|index| entry(1, index, 10)).collect();
         lab.block_on(log.append(entries, IOFlushed::signal(sender))).expect("taken");
         let written: io::Result<()> = lab.block_on(receiver).expect("told");
         written.expect("written");
+
         let db = Arc::new(store.options().open(Path::new(DIR)).expect("a store"));
         let applied = StoredLogId { term, leader: 1, index: 4 };
         StateMachine::bootstrap(&db, &Members::default(), applied).expect("applied");
         StateMachine::recover(db, &log).expect("a machine");
+
         let left = lab.block_on(log.get_log_state()).expect("a state");
         assert_eq!(left.last_log_id, Some(StoredLogId { term, leader: 1, index: last }.id()));
         assert_eq!(left.last_purged_log_id, (term == 2).then(|| applied.id()));
@@ -383,7 +416,8 @@ fn the_log_is_discarded_if_the_store_is_ahead() {
 
 #[test]
 fn a_server_is_a_voter_only_if_it_is_in_both_joint_configs() {
-    let (before, after) = (BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3]));
+    let before = BTreeSet::from([1, 2]);
+    let after = BTreeSet::from([1, 2, 3]);
     let all: BTreeMap<u64, _> = after.iter().map(|it| (*it, ClusterNode::default())).collect();
     let members = |voters| Members::of(None, &Membership::new(voters, all.clone()).expect("some"));
     // During the change, a majority of the previous voters is needed as well.

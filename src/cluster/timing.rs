@@ -12,10 +12,10 @@ const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
 
 /// Checks that an election timeout is in the accepted range.
 pub(crate) fn check_election_timeout(timeout: Duration) -> Result<Duration, String> {
-    match ELECTION_TIMEOUTS.contains(&timeout) {
-        true => Ok(timeout),
-        false => Err("the election timeout must be between 100ms and 60s".to_owned()),
+    if !ELECTION_TIMEOUTS.contains(&timeout) {
+        return Err("the election timeout must be between 100ms and 60s".to_owned());
     }
+    Ok(timeout)
 }
 
 /// The time limits of one server.

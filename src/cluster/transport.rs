@@ -130,11 +130,10 @@ impl PeerTransport {
         to: Option<(u64, u64)>,
         purpose: ConnectionPurpose,
     ) -> Handshake {
-        let (requires_auth, cluster) = (self.requires_auth, cluster.to_owned());
         Handshake {
             protocol: PROTOCOL,
-            asks_who: requires_auth,
-            cluster,
+            asks_who: self.requires_auth,
+            cluster: cluster.to_owned(),
             from,
             to,
             acknowledged: 0,
@@ -146,17 +145,14 @@ impl PeerTransport {
     /// Checks that the sender is compatible with this server. The error is the reason why it is
     /// not.
     pub(super) fn check(&self, handshake: &Handshake) -> Result<(), String> {
-        let why = match (handshake.protocol == PROTOCOL, handshake.asks_who, self.requires_auth) {
-            (false, ..) => {
-                "the servers run different versions of beach: all servers need the same version"
-            }
-            (_, false, true) => {
-                "the connecting server requires no password from clients, but the other does: all servers need the same users"
-            }
-            (_, true, false) => {
-                "the connecting server requires a password from clients, but the other does not: all servers need the same users"
-            }
-            _ => return Ok(()),
+        let why = if handshake.protocol != PROTOCOL {
+            "the servers run different versions of beach: all servers need the same version"
+        } else if !handshake.asks_who && self.requires_auth {
+            "the connecting server requires no password from clients, but the other does: all servers need the same users"
+        } else if handshake.asks_who && !self.requires_auth {
+            "the connecting server requires a password from clients, but the other does not: all servers need the same users"
+        } else {
+            return Ok(());
         };
         Err(why.to_owned())
     }
@@ -229,6 +225,7 @@ impl PeerConnection {
                     Either::Right(Box::new(connected.await?.into()))
                 }
             };
+
             let mut connection =
                 PeerConnection { stream: BufReader::new(stream), transport: Arc::clone(transport) };
             connection.send(handshake, &[]).await?;
@@ -236,6 +233,7 @@ impl PeerConnection {
                 connection.receive_handshake::<Result<String, PeerRejection>>().await?;
             Ok(answer.map(|cluster| (connection, cluster)))
         };
+
         // The timeout is needed because the kernel accepts connections even for a stopped process.
         let limit = transport.timing.scaled(CONNECT_MAX);
         timeout(limit, connect).await.unwrap_or_else(|late| Err(io_error(late)))
@@ -277,6 +275,7 @@ impl PeerConnection {
                 "the peer does not use the cluster protocol; if it requires TLS, give --tls-cert, --tls-key and --peer-ca",
             ));
         }
+
         // Grow the buffer as bytes arrive, instead of trusting the announced size.
         let mut frame = Vec::new();
         (&mut self.stream).take(size.into()).read_to_end(&mut frame).await?;
@@ -284,6 +283,7 @@ impl PeerConnection {
             return Err(ErrorKind::UnexpectedEof.into());
         }
         self.transport.wait_for_partition_state(false).await;
+
         let end = frame.iter().position(|byte| *byte == b'\n').unwrap_or(frame.len());
         let message = serde_json::from_slice(&frame[..end])?;
         frame.drain(..frame.len().min(end + 1));

@@ -28,22 +28,32 @@ pub(super) fn next_moment() -> u64 {
     MOMENT.replace(MOMENT.get() + 1)
 }
 
-/// Performs an action as a server would. Returns whether it was acknowledged, and its result.
-/// Returns `None` if it certainly had no effect.
+/// The outcome of an action that may have taken effect.
+pub(super) struct Outcome {
+    pub(super) is_acknowledged: bool,
+    /// The action, with its result if it was acknowledged.
+    pub(super) action: KeyAction,
+}
+
+/// Performs an action as a server would. Returns `None` if it certainly had no effect.
 pub(super) async fn act(
     world: &World,
     number: u64,
     key: &str,
     action: KeyAction,
-) -> Option<(bool, KeyAction)> {
+) -> Option<Outcome> {
     let node = world.node(number)?;
-    let term = Some(node.shared.term()).filter(|term| *term > 0)?;
+    let term = node.shared.term();
+    if term == 0 {
+        return None;
+    }
     let error_ms = node.shared.clock.now_ms().abs_diff(world.now_ms());
     assert!(
         error_ms <= CLOCK_ERROR_MS_MAX,
         "a wrong clock expires keys, with {}",
         world.describe()
     );
+
     let name = key.to_owned();
     let evaluate = move |tx: &mut Transaction| {
         let after = tx.without_giving_way(last_proposal)?;
@@ -73,18 +83,27 @@ pub(super) async fn act(
         Ok::<_, Error>((done, Proposal { after: Some(after), batch: Arc::new(tx.take_batch()) }))
     };
     let evaluated = node.shared.db.transact_with(Durability::Buffered, evaluate);
-    let (done, proposal) = evaluated.inspect_err(|error| node.shared.note_error(error)).ok()?;
+    let (done, proposal) = match evaluated {
+        Ok(evaluated) => evaluated,
+        Err(error) => {
+            node.shared.note_error(&error);
+            return None;
+        }
+    };
+
     if world.below(20) == 0 && key != SERVICE_KEY {
         // Simulate a busy server, which pauses between evaluating the request and proposing it.
         sleep(ms(world.below(5000))).await;
     }
-    let end = node.shared.commit(term, Some(proposal).filter(|it| !it.batch.is_empty())).await;
+    let proposal = if proposal.batch.is_empty() { None } else { Some(proposal) };
+    let end = node.shared.commit(term, proposal).await;
+
     // If the server has crashed meanwhile, the client gets no acknowledgement.
     let is_alive = world.node(number).is_some_and(|now| now.incarnation == node.incarnation);
     match end {
-        Ok(_) if is_alive => Some((true, done)),
+        Ok(_) if is_alive => Some(Outcome { is_acknowledged: true, action: done }),
         Err(CommitFailure::NotWritten(_)) => None,
-        _ => Some((false, action)),
+        _ => Some(Outcome { is_acknowledged: false, action }),
     }
 }
 
@@ -102,11 +121,15 @@ pub(super) async fn run_client(world: Arc<World>, client: u64, until: Duration) 
             6 => KeyAction::WriteNew(value, None),
             _ => KeyAction::Increment(None),
         };
+
         let began = next_moment();
-        let done = act(&world, 1 + world.below(world.node_count), &key, action).await;
+        let outcome = act(&world, 1 + world.below(world.node_count), &key, action).await;
         let ended = next_moment();
-        let (is_acknowledged, action) = done.unwrap_or((false, KeyAction::Read(None)));
-        if is_acknowledged || !matches!(action, KeyAction::Read(_)) {
+
+        // An unacknowledged write may have taken effect, but an unacknowledged read proves nothing.
+        if let Some(Outcome { is_acknowledged, action }) = outcome
+            && (is_acknowledged || !matches!(action, KeyAction::Read(_)))
+        {
             let ended = is_acknowledged.then_some(ended);
             let action = ClientAction { client, began, ended, action };
             world.histories.lock().entry(key).or_default().push(action);
@@ -121,7 +144,9 @@ pub(super) async fn expect_service(world: &World, is_selected: impl Fn(u64) -> b
         loop {
             for number in world.numbers().filter(|number| is_selected(*number)) {
                 let written = act(world, number, SERVICE_KEY, KeyAction::Write(Some(1)));
-                if let Ok(Some((true, _))) = timeout(ms(500), written).await {
+                if let Ok(Some(Outcome { is_acknowledged: true, .. })) =
+                    timeout(ms(500), written).await
+                {
                     return;
                 }
             }

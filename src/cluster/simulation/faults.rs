@@ -19,7 +19,10 @@ pub(super) async fn inject_faults(world: &Arc<World>, until: Duration) -> io::Re
     while world.elapsed() < until {
         sleep(ms(world.below(800))).await;
         let any = 1 + world.below(world.node_count);
-        let usually_leader = world.leader(|_| true).filter(|_| world.below(4) > 0).unwrap_or(any);
+        let usually_leader = match world.leader(|_| true) {
+            Some(leader) if world.below(4) > 0 => leader,
+            _ => any,
+        };
         match world.below(9) {
             0..2 => crash_some(world, any).await?,
             2 => purge_logs(world).await,
@@ -33,7 +36,10 @@ pub(super) async fn inject_faults(world: &Arc<World>, until: Duration) -> io::Re
 
 /// Makes random servers purge their applied entries, so that lagging servers need a snapshot.
 async fn purge_logs(world: &World) {
-    for number in world.numbers().filter(|_| world.below(2) == 0) {
+    for number in world.numbers() {
+        if world.below(2) != 0 {
+            continue;
+        }
         let Some(node) = world.node(number) else { continue };
         let last = node.raft.metrics().borrow_watched().last_applied;
         let _ = node.raft.trigger().snapshot().await;
@@ -43,12 +49,21 @@ async fn purge_logs(world: &World) {
 }
 
 async fn crash_some(world: &Arc<World>, victim: u64) -> io::Result<()> {
-    let victims: Vec<u64> =
-        world.numbers().filter(|it| *it == victim || world.below(3) == 0).collect();
-    let disks: Vec<_> = victims.iter().map(|it| (*it, world.crash(*it))).collect();
+    let mut victims = Vec::new();
+    for number in world.numbers() {
+        if number == victim || world.below(3) == 0 {
+            victims.push(number);
+        }
+    }
+
+    let mut disks = Vec::new();
+    for &number in &victims {
+        disks.push((number, world.crash(number)));
+    }
     if 2 * (victims.len() as u64) < world.node_count && world.below(2) == 0 {
         expect_service(world, |_| true).await;
     }
+
     for (number, disk) in disks {
         sleep(ms(world.below(1500))).await;
         purge_logs(world).await;
@@ -61,17 +76,23 @@ async fn crash_some(world: &Arc<World>, victim: u64) -> io::Result<()> {
 async fn break_links(world: &World, victim: u64) {
     let is_alone = world.below(2) == 0;
     for other in world.numbers().filter(|it| *it != victim) {
-        let ways = [(victim, other), (other, victim)];
-        let broken: Vec<_> = ways.into_iter().filter(|_| is_alone || world.below(3) > 0).collect();
-        world.broken_links.lock().extend(broken);
+        for link in [(victim, other), (other, victim)] {
+            if is_alone || world.below(3) > 0 {
+                world.broken_links.lock().insert(link);
+            }
+        }
     }
+
     sleep(ms(world.below(3000))).await;
     if world.below(2) == 0 {
         expect_service(world, |_| true).await;
     }
     purge_logs(world).await;
+
     world.broken_links.lock().clear();
-    if let Some(node) = world.node(victim).filter(|_| world.below(2) == 0) {
+    if let Some(node) = world.node(victim)
+        && world.below(2) == 0
+    {
         // Make the formerly isolated server run for leader again, after other servers have led.
         sleep(ms(400)).await;
         let _ = node.raft.trigger().elect(false).await;
@@ -82,9 +103,18 @@ async fn break_links(world: &World, victim: u64) {
 /// five, a third server crashes, so that every connected majority includes the victim's last peer.
 pub(super) async fn bridge_partition(world: &Arc<World>, victim: u64) -> io::Result<()> {
     let mut others: Vec<u64> = world.numbers().filter(|it| *it != victim).collect();
-    let crashed = others.pop_if(|_| world.node_count == 5).map(|it| (it, world.crash(it)));
-    others[1..].iter().for_each(|other| world.disconnect(victim, *other));
+    let mut crashed = None;
+    if world.node_count == 5
+        && let Some(number) = others.pop()
+    {
+        crashed = Some((number, world.crash(number)));
+    }
+    for &other in &others[1..] {
+        world.disconnect(victim, other);
+    }
+
     expect_service(world, |_| true).await;
+
     world.broken_links.lock().clear();
     match crashed {
         Some((number, disk)) => world.boot(number, disk).await,
@@ -101,6 +131,7 @@ pub(super) async fn impair(
     // A server that has just started has yet to learn its peers' clocks.
     sleep(ms(1000)).await;
     let node = world.node(victim).ok_or_else(|| io_error("a server has stopped by itself"))?;
+
     let mut flipped = Vec::new();
     if impairment == Impairment::Corruption {
         flipped = corrupt_tables(&node).map_err(io_error)?;
@@ -109,6 +140,7 @@ pub(super) async fn impair(
         }
     }
     *node.fault.lock() = Some(impairment);
+
     expect_service(world, |it| it != victim).await;
     sleep(ms(3500)).await;
     let is_reported = || node.shared.observations.lock().impairments.contains(&impairment);
@@ -116,6 +148,7 @@ pub(super) async fn impair(
         // The stall counts from the victim's first write, and lost messages may have delayed that.
         sleep(ms(1000)).await;
     }
+
     // A corrupt server stops if it has to read its store for Raft.
     let has_stopped = !flipped.is_empty() && world.node(victim).is_none();
     assert!(
@@ -124,6 +157,7 @@ pub(super) async fn impair(
         world.describe()
     );
     expect_service(world, |it| it != victim).await;
+
     *node.fault.lock() = None;
     if !flipped.is_empty() {
         flip_bits(&node.disk, &flipped).map_err(io_error)?;
@@ -140,7 +174,8 @@ fn corrupt_tables(node: &SimNode) -> crate::Result<Vec<PathBuf>> {
     let tables: Vec<PathBuf> = names.map(|name| Path::new(DIR).join(name)).collect();
     flip_bits(&node.disk, &tables)?;
     let Some(error) = node.shared.db.everything().find_map(Result::err) else {
-        return flip_bits(&node.disk, &tables).map(|()| Vec::new());
+        flip_bits(&node.disk, &tables)?;
+        return Ok(Vec::new());
     };
     node.shared.note_error(&error);
     Ok(tables)

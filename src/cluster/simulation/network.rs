@@ -43,17 +43,21 @@ impl SimNetwork {
     /// has crashed. A small share of the other messages is lost at random.
     async fn deliver(&self, to: u64) -> io::Result<SimNode> {
         let SimNetwork { world, number, incarnation } = self;
-        let (delay, is_lost) = (world.below(4), world.below(100) == 0);
+        let delay = world.below(4);
+        let is_lost = world.below(100) == 0;
         sleep(ms(delay)).await;
+
         let is_alive = world.node(*number).is_some_and(|node| node.incarnation == *incarnation);
         let is_broken = world.broken_links.lock().contains(&(*number, to));
-        match world.node(to).filter(|_| is_alive && !is_broken && !is_lost) {
-            Some(target) => Ok(target),
-            None => {
-                sleep(ms(100)).await;
-                Err(io_error("the message was lost"))
-            }
+        if is_alive
+            && !is_broken
+            && !is_lost
+            && let Some(target) = world.node(to)
+        {
+            return Ok(target);
         }
+        sleep(ms(100)).await;
+        Err(io_error("the message was lost"))
     }
 }
 
@@ -65,11 +69,10 @@ impl SimPeer {
     ) -> Result<T, Unreachable<RaftTypes>> {
         let exchange = async {
             let target = self.network.deliver(self.to).await?;
-            let (number, incarnation) = (self.to, target.incarnation);
+            let incarnation = target.incarnation;
             let answer = timeout(REPLY_TIMEOUT, request(target)).await?;
-            SimNetwork { number, incarnation, ..self.network.clone() }
-                .deliver(self.network.number)
-                .await?;
+            let responder = SimNetwork { number: self.to, incarnation, ..self.network.clone() };
+            responder.deliver(self.network.number).await?;
             answer
         };
         exchange.await.map_err(|error| Unreachable::new(&error))
@@ -123,7 +126,11 @@ impl RaftNetworkV2<RaftTypes> for SimPeer {
         rpc: VoteRequest<RaftTypes>,
         _: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        let vote = |node: SimNode| async move { node.raft.pre_vote(rpc).await.map_err(io_error) };
+        let vote = |node: SimNode| async move {
+            // As in `serve_rpcs`, a pre-vote never counts as a leadership transfer.
+            let request = VoteMessage::of(&rpc).into_request(None);
+            node.raft.pre_vote(request).await.map_err(io_error)
+        };
         Ok(self.call(vote).await?)
     }
 

@@ -102,20 +102,26 @@ impl Drop for WakeOnDrop {
 }
 
 #[derive(Debug)]
-pub struct OrderedSender<T>(watch::Sender<T>, WakeOnDrop);
+pub struct OrderedSender<T> {
+    channel: watch::Sender<T>,
+    waker: WakeOnDrop,
+}
 
 #[derive(Debug)]
-pub struct OrderedReceiver<T>(watch::Receiver<T>, Arc<Notify>);
+pub struct OrderedReceiver<T> {
+    channel: watch::Receiver<T>,
+    wakeups: Arc<Notify>,
+}
 
 impl<T> Clone for OrderedSender<T> {
     fn clone(&self) -> Self {
-        OrderedSender(self.0.clone(), self.1.clone())
+        OrderedSender { channel: self.channel.clone(), waker: self.waker.clone() }
     }
 }
 
 impl<T> Clone for OrderedReceiver<T> {
     fn clone(&self) -> Self {
-        OrderedReceiver(self.0.clone(), Arc::clone(&self.1))
+        OrderedReceiver { channel: self.channel.clone(), wakeups: Arc::clone(&self.wakeups) }
     }
 }
 
@@ -125,7 +131,8 @@ impl Watch for OrderedWatch {
     type Ref<'a, T: Send + 'a> = watch::Ref<'a, T>;
 
     fn channel<T: Send + Sync>(first: T) -> (OrderedSender<T>, OrderedReceiver<T>) {
-        let sender = OrderedSender(watch::Sender::new(first), WakeOnDrop::default());
+        let sender =
+            OrderedSender { channel: watch::Sender::new(first), waker: WakeOnDrop::default() };
         let receiver = sender.subscribe();
         (sender, receiver)
     }
@@ -133,43 +140,43 @@ impl Watch for OrderedWatch {
 
 impl<T: Send + Sync> WatchSender<OrderedWatch, T> for OrderedSender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
-        self.0.send(value).map_err(|error| SendError(error.0))?;
-        self.1.0.notify_waiters();
+        self.channel.send(value).map_err(|error| SendError(error.0))?;
+        self.waker.0.notify_waiters();
         Ok(())
     }
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
-        let is_modified = self.0.send_if_modified(modify);
+        let is_modified = self.channel.send_if_modified(modify);
         if is_modified {
-            self.1.0.notify_waiters();
+            self.waker.0.notify_waiters();
         }
         is_modified
     }
 
     fn borrow_watched(&self) -> <OrderedWatch as Watch>::Ref<'_, T> {
-        self.0.borrow()
+        self.channel.borrow()
     }
 
     fn subscribe(&self) -> <OrderedWatch as Watch>::Receiver<T> {
-        OrderedReceiver(self.0.subscribe(), Arc::clone(&self.1.0))
+        OrderedReceiver { channel: self.channel.subscribe(), wakeups: Arc::clone(&self.waker.0) }
     }
 }
 
 impl<T: Send + Sync> WatchReceiver<OrderedWatch, T> for OrderedReceiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            if let Some(changed) = unconstrained(self.0.changed()).now_or_never() {
+            if let Some(changed) = unconstrained(self.channel.changed()).now_or_never() {
                 return changed.map_err(|_| RecvError(()));
             }
-            self.1.notified().await;
+            self.wakeups.notified().await;
         }
     }
 
     fn borrow_watched(&self) -> <OrderedWatch as Watch>::Ref<'_, T> {
-        self.0.borrow()
+        self.channel.borrow()
     }
 
     fn borrow_and_update(&mut self) -> <OrderedWatch as Watch>::Ref<'_, T> {
-        self.0.borrow_and_update()
+        self.channel.borrow_and_update()
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::network::SimNetwork;
 use crate::cluster::entry::{Members, StoredLogId};
-use crate::cluster::shared::{NodeShared, RaftHandle};
+use crate::cluster::shared::{NodeParts, NodeShared, RaftHandle};
 use crate::cluster::tests::TestEnv;
 use crate::cluster::timing::Timing;
 use crate::cluster::transport::PeerTransport;
@@ -80,11 +80,17 @@ pub(in crate::cluster) fn run_threads(
     db: &Arc<Db>,
     step_count: impl Fn() -> u64 + Send + 'static,
 ) {
-    let (runtime, alive) = (lab.runtime.clone(), Arc::downgrade(db));
+    let runtime = lab.runtime.clone();
+    let alive = Arc::downgrade(db);
     tokio::spawn(async move {
-        for round in (0..).take_while(|_| alive.strong_count() > 0) {
+        for round in 0.. {
+            if alive.strong_count() == 0 {
+                break;
+            }
             let count = step_count();
-            (0..count).for_each(|step| _ = runtime.step_one((round + step * count) as usize));
+            for step in 0..count {
+                runtime.step_one((round + step * count) as usize);
+            }
             sleep(ms(1 + count % 2)).await;
         }
     });
@@ -159,13 +165,17 @@ impl World {
             *incarnations += 1;
             *incarnations
         };
-        let (is_new, disk) = (disk.is_none(), disk.unwrap_or_default());
+        let is_new = disk.is_none();
+        let disk = disk.unwrap_or_default();
         let fault = Arc::new(Mutex::new(None));
         let has_fault = |wanted: Impairment| {
             let fault = Arc::clone(&fault);
             move || *fault.lock() == Some(wanted)
         };
-        let (store, log_store) = (TestEnv::on(disk.clone()), TestEnv::on(disk.clone()));
+
+        // The store and the Raft log share the disk, but each has its own background jobs.
+        let store = TestEnv::on(disk.clone());
+        let log_store = TestEnv::on(disk.clone());
         let vfs =
             FaultVfs::over_sim(disk.clone()).nearly_full_while(has_fault(Impairment::FullDisk));
         let options = store.options().vfs(Arc::new(vfs)).clock(Clock::Written);
@@ -174,8 +184,10 @@ impl World {
         let mut log = log.map_err(io_error)?;
         let world = Arc::clone(self);
         run_threads(&store, &db, move || world.below(8));
-        let (world, is_stalled) = (Arc::clone(self), has_fault(Impairment::StalledDisk));
+        let world = Arc::clone(self);
+        let is_stalled = has_fault(Impairment::StalledDisk);
         run_threads(&log_store, &db, move || if is_stalled() { 0 } else { world.below(8) });
+
         if is_new {
             let all: BTreeMap<_, _> =
                 self.numbers().map(|it| (it, ClusterNode::default())).collect();
@@ -186,7 +198,8 @@ impl World {
             log.purge(first.id()).await?;
         }
 
-        let (world, is_skewed) = (Arc::clone(self), has_fault(Impairment::ClockSkew));
+        let world = Arc::clone(self);
+        let is_skewed = has_fault(Impairment::ClockSkew);
         let clock = Box::new(move || world.now_ms() + u64::from(is_skewed()) * SKEW_MS);
         let end = Arc::new(Mutex::new(None));
         let reported_end = Arc::clone(&end);
@@ -195,17 +208,21 @@ impl World {
                 *reported_end.lock() = Some(why);
             }
         });
+
         let me = NodeIdentity { cluster: "simulated".to_owned(), node: number, life: 0 };
         let transport =
             Arc::new(PeerTransport::new(None, false, Timing { election: ELECTION_TIMEOUT }));
-        let shared = NodeShared::new(
-            (me, String::new()),
-            (db, Path::new(DIR), log),
+        let shared = Arc::new(NodeShared::new(NodeParts {
+            me,
+            address: String::new(),
+            db,
+            dir: Path::new(DIR),
+            log,
             transport,
-            clock,
+            system_clock: clock,
             on_event,
-        );
-        let shared = Arc::new(shared);
+        }));
+
         let network = SimNetwork { world: Arc::clone(self), number, incarnation };
         shared.start(network.clone(), move |to, _| network.peer(to), LOG_SIZE).await?;
         let raft = shared.raft()?.clone();
