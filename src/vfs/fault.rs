@@ -237,14 +237,19 @@ impl FaultVfs {
     /// Returns the fault to inject into a call, if any. For a rename or a link, `paths` has both
     /// paths.
     fn fault_for(&self, op: OpKind, paths: &[&Path], size: usize) -> Result<Option<FaultError>> {
-        if let (Some(watcher), Some(path)) = (&self.watcher, paths.last()) {
+        if let Some(watcher) = &self.watcher
+            && let Some(path) = paths.last()
+        {
             watcher(op, path, size)?;
         }
         Ok(self.rules.lock().fault_for(op, paths))
     }
 
     fn check(&self, op: OpKind, paths: &[&Path], size: usize) -> Result<()> {
-        self.fault_for(op, paths, size)?.map_or(Ok(()), |fault| Err(fault.at(op, paths[0])))
+        match self.fault_for(op, paths, size)? {
+            Some(fault) => Err(fault.at(op, paths[0])),
+            None => Ok(()),
+        }
     }
 
     fn wrap(&self, file: Arc<dyn File>) -> Arc<dyn File> {
@@ -424,7 +429,12 @@ mod tests {
         ] {
             let (_, vfs, file) = faulty();
             vfs.add(fault(OpKind::Write, after, times, FaultError::Eio));
-            let failed: Vec<u64> = (0..5).filter(|_| file.write_at(b"x", 0).is_err()).collect();
+            let mut failed: Vec<u64> = Vec::new();
+            for index in 0..5 {
+                if file.write_at(b"x", 0).is_err() {
+                    failed.push(index);
+                }
+            }
             assert_eq!(failed, expected);
             assert_eq!(vfs.injected(), expected.len() as u64);
             assert_eq!(vfs.op_log().get(&OpKind::Write), Some(&5));

@@ -94,13 +94,15 @@ impl File for HostFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
         let wanted = self.size()?.saturating_sub(offset).min(buffer.len() as u64) as usize;
-        // SAFETY: the script writes `wanted` bytes, and the buffer is at least that long.
-        match wanted == 0
-            || unsafe { read(self.number, buffer.as_mut_ptr(), wanted, offset as f64) }
-        {
-            true => Ok(wanted),
-            false => Err(Error::io("read", &self.path, io::Error::other(CHANGED))),
+        if wanted == 0 {
+            return Ok(0);
         }
+        // SAFETY: the script writes `wanted` bytes, and the buffer is at least that long.
+        let has_read = unsafe { read(self.number, buffer.as_mut_ptr(), wanted, offset as f64) };
+        if !has_read {
+            return Err(Error::io("read", &self.path, io::Error::other(CHANGED)));
+        }
+        Ok(wanted)
     }
 
     fn write_at(&self, _: &[u8], _: u64) -> Result<()> {

@@ -105,7 +105,9 @@ impl OsVfs {
     /// Like [`OsVfs::resolve`], for operations that modify a directory. Fails in a forked child of
     /// the process that held the directory.
     fn resolve_for_write<'p>(&'p self, path: &'p Path) -> io::Result<(BorrowedFd<'p>, &'p Path)> {
-        self.held.as_ref().map_or(Ok(()), |held| held.process.check())?;
+        if let Some(held) = &self.held {
+            held.process.check()?;
+        }
         Ok(self.resolve(path))
     }
 
@@ -122,7 +124,9 @@ impl OsVfs {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let created = rustix::fs::openat(dir, name, flags, mode)?;
         self.inherit_owner(path, &created);
-        allowed.into_iter().for_each(|allowed| allowed.impose_on(&created));
+        if let Some(allowed) = allowed {
+            allowed.impose_on(&created);
+        }
         Ok(created)
     }
 
@@ -135,7 +139,8 @@ impl OsVfs {
         if let Ok(found) = statat(dir, name, AtFlags::empty())
             && found.st_uid != 0
         {
-            let (owner, group) = (Uid::from_raw(found.st_uid), Gid::from_raw(found.st_gid));
+            let owner = Uid::from_raw(found.st_uid);
+            let group = Gid::from_raw(found.st_gid);
             // If root may not change the owner, the file keeps the owner that it was created with.
             let _ = rustix::fs::fchown(new, Some(owner), Some(group));
         }
@@ -145,13 +150,14 @@ impl OsVfs {
     /// store.
     #[cfg(feature = "cli")]
     pub(crate) fn hand_over_store(dir: &Path, source: &Path) {
-        let (Ok(from), Ok(made)) = (rustix::fs::stat(source), rustix::fs::stat(dir)) else {
-            return;
-        };
+        let Ok(from) = rustix::fs::stat(source) else { return };
+        let Ok(made) = rustix::fs::stat(dir) else { return };
         if !rustix::process::geteuid().is_root() || made.st_uid != 0 || from.st_uid == 0 {
             return;
         }
-        let (owner, group) = (Uid::from_raw(from.st_uid), Gid::from_raw(from.st_gid));
+
+        let owner = Uid::from_raw(from.st_uid);
+        let group = Gid::from_raw(from.st_gid);
         // Change the directory last, because its new owner could then replace the files in it.
         let files = OsVfs.names(dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
         for path in files.chain([dir.to_owned()]) {
@@ -182,7 +188,8 @@ impl OsVfs {
 
     /// The names in a directory, sorted. A name that is not UTF-8 is not one of ours and is left out.
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let (mut names, mut entries) = (Vec::new(), Dir::new(self.open_dir(dir)?)?);
+        let mut names = Vec::new();
+        let mut entries = Dir::new(self.open_dir(dir)?)?;
         while let Some(entry) = entries.read() {
             let entry = entry?;
             match entry.file_name().to_str() {
@@ -292,7 +299,8 @@ impl Vfs for OsVfs {
     fn remove_open(&self, path: &Path) -> Result<Option<Arc<dyn File>>> {
         // If the file cannot be opened, removing it frees its space all at once.
         let file = self.open(path, Access::ReadWrite).ok();
-        self.remove(path).map(|()| file)
+        self.remove(path)?;
+        Ok(file)
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<bool> {
@@ -300,6 +308,7 @@ impl Vfs for OsVfs {
         let missing = path.ancestors().take_while(|dir| !dir_or_current(dir).exists());
         let missing: Vec<&Path> = missing.collect();
         fs::create_dir_all(path).map_err(|error| Error::io("create", path, error))?;
+
         // Outermost first, so that each directory inherits the owner of its parent.
         for dir in missing.into_iter().rev() {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
@@ -307,6 +316,7 @@ impl Vfs for OsVfs {
                 OsVfs.inherit_owner(dir, &new);
             }
         }
+
         if let Some(allowed) = self.template.as_ref().and_then(|template| template.for_dir())
             && let Ok(dir) = OsVfs.open_dir(path)
         {
@@ -321,7 +331,9 @@ impl Vfs for OsVfs {
             // Some file systems cannot sync directories. That is not an error, but `network_name`
             // reports it, so that the user gets the same warning as for a network file system.
             Err(errno) if is_unavailable(errno) => {
-                self.held.iter().for_each(|held| held.cannot_sync.store(true, Ordering::Relaxed));
+                if let Some(held) = &self.held {
+                    held.cannot_sync.store(true, Ordering::Relaxed);
+                }
                 Ok(())
             }
             synced => synced.map_err(|errno| failed(errno.into())),
@@ -330,9 +342,10 @@ impl Vfs for OsVfs {
 
     #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
     fn network_name(&self, dir: &Path) -> Option<&'static str> {
-        let cannot_sync = |held: &Arc<HeldDir>| held.cannot_sync.load(Ordering::Relaxed);
-        network(self.open_dir(dir).ok()?)
-            .or_else(|| self.held.as_ref().is_some_and(cannot_sync).then_some(CANNOT_SYNC))
+        if let Some(name) = network(self.open_dir(dir).ok()?) {
+            return Some(name);
+        }
+        self.held.as_ref()?.cannot_sync.load(Ordering::Relaxed).then_some(CANNOT_SYNC)
     }
 
     fn space(&self, dir: &Path) -> Option<(u64, u64)> {
@@ -536,15 +549,15 @@ impl File for OsFile {
 
     #[cfg(target_os = "linux")]
     fn shrink_removed(&self, size: u64) -> Result<u64> {
-        self.process
-            .check()
-            .and_then(|()| shrink::shrink(&self.file, size))
-            .map_err(self.failed("truncate"))
+        self.process.check().map_err(self.failed("truncate"))?;
+        shrink::shrink(&self.file, size).map_err(self.failed("truncate"))
     }
 
     #[cfg(target_os = "linux")]
     fn trim_unshared(&self, size: u64) {
-        let _ = self.process.check().and_then(|()| shrink::truncate_unshared(&self.file, size, 1));
+        if self.process.check().is_ok() {
+            let _ = shrink::truncate_unshared(&self.file, size, 1);
+        }
     }
 
     fn size(&self) -> Result<u64> {

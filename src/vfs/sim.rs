@@ -262,8 +262,7 @@ impl SimVfs {
     }
 
     fn handle(&self, path: &Path, inode: Inode, access: Access) -> Arc<dyn File> {
-        let (path, disk) = (path.to_owned(), self.clone());
-        Arc::new(SimFile { path, inode, access, disk })
+        Arc::new(SimFile { path: path.to_owned(), inode, access, disk: self.clone() })
     }
 }
 

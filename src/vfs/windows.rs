@@ -101,8 +101,12 @@ impl OsVfs {
 impl Vfs for OsVfs {
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
         let absolute = OsVfs.at("open", dir, |dir| check_dir(dir).map(|()| dir.to_owned()))?;
-        let (path, cannot_sync) = (dir.to_owned(), AtomicBool::new(false));
-        let held = HeldDir { path, absolute, cannot_sync, others: self.clone() };
+        let held = HeldDir {
+            path: dir.to_owned(),
+            absolute,
+            cannot_sync: AtomicBool::new(false),
+            others: self.clone(),
+        };
         Ok(Arc::new(OsVfs { held: Some(Arc::new(held)) }))
     }
 
@@ -127,8 +131,11 @@ impl Vfs for OsVfs {
             let mut names = Vec::new();
             for entry in fs::read_dir(dir)? {
                 // A name that is not valid Unicode is not one of ours.
-                let name = entry?.file_name().into_string().ok();
-                names.extend(name.filter(|name| !removal::is_removed(name)));
+                if let Ok(name) = entry?.file_name().into_string()
+                    && !removal::is_removed(&name)
+                {
+                    names.push(name);
+                }
             }
             names.sort_unstable();
             Ok(names)
@@ -171,13 +178,17 @@ impl Vfs for OsVfs {
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(None),
                 opened => opened.map(Some),
             };
-        let sync = |dir: Option<fs::File>| dir.map_or(Ok(()), |dir| dir.sync_all());
-        self.at("sync", path, |dir| match retry(|| open(dir)).map(sync) {
-            Ok(Err(error)) if is_unsupported(&error) => {
-                self.held.iter().for_each(|held| held.cannot_sync.store(true, Ordering::Relaxed));
-                Ok(())
+        self.at("sync", path, |dir| {
+            let Some(dir) = retry(|| open(dir))? else { return Ok(()) };
+            match dir.sync_all() {
+                Err(error) if is_unsupported(&error) => {
+                    if let Some(held) = &self.held {
+                        held.cannot_sync.store(true, Ordering::Relaxed);
+                    }
+                    Ok(())
+                }
+                synced => synced,
             }
-            synced => synced?,
         })
     }
 
@@ -223,10 +234,10 @@ fn explain(path: &Path, error: io::Error) -> io::Error {
         return io::Error::new(ErrorKind::ResourceBusy, advice);
     }
     let nearest_parent = || path.ancestors().skip(1).find_map(|it| fs::metadata(it).ok());
-    match error.kind() == ErrorKind::NotFound && nearest_parent().is_some_and(|it| it.is_file()) {
-        true => ErrorKind::NotADirectory.into(),
-        false => error,
+    if error.kind() == ErrorKind::NotFound && nearest_parent().is_some_and(|it| it.is_file()) {
+        return ErrorKind::NotADirectory.into();
     }
+    error
 }
 
 fn has_code(error: &io::Error, codes: &[WIN32_ERROR]) -> bool {

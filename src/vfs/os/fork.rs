@@ -90,8 +90,9 @@ impl HeldDescriptor {
 
     /// Stores the descriptor, if the node is free.
     fn keep(&self, descriptor: RawFd) -> bool {
-        let (order, failed) = (Ordering::AcqRel, Ordering::Relaxed);
-        self.descriptor.compare_exchange(EMPTY, descriptor, order, failed).is_ok()
+        self.descriptor
+            .compare_exchange(EMPTY, descriptor, Ordering::AcqRel, Ordering::Relaxed)
+            .is_ok()
     }
 
     pub(super) fn clear(&self) {

@@ -34,7 +34,8 @@ pub(super) fn take(vfs: &OsVfs, path: &Path, content: &[u8]) -> Result<Box<dyn L
         if !dir.is_supported && !text.is_supported {
             return Err(Errno::NOLCK.into());
         }
-        write_lock_file(&text, content).map(|()| OsLock { _text: text, dir })
+        write_lock_file(&text, content)?;
+        Ok(OsLock { _text: text, dir })
     });
     match taken {
         Ok(lock) => Ok(Box::new(lock)),
@@ -88,6 +89,7 @@ fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
     let size =
         read_full(&vfs.open_noatime(path, OFlags::RDONLY).ok()?.into(), &mut text, 0).ok()?;
     let written = crate::vfs::pid_in(&text[..size])?;
+
     // The pid in the file may be from another container or machine, so verify it with `/proc/locks`
     // if that exists.
     if fs::metadata("/proc/locks").is_err() {
@@ -106,6 +108,7 @@ fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
             (locked == file_id || is_same_inode && pid == written).then_some(pid)
         })
     };
+
     // When other processes take many locks, the entry is sometimes not found at the first try. The
     // cause is unknown.
     (0..3).find_map(|_| find(&fs::read_to_string("/proc/locks").ok()?))
@@ -135,7 +138,8 @@ struct FileLock {
 
 impl FileLock {
     fn on(file: OwnedFd) -> rustix::io::Result<FileLock> {
-        let (process, fork_entry) = (Process::current(), fork::close_in_children(&file));
+        let process = Process::current();
+        let fork_entry = fork::close_in_children(&file);
         let locked = flock(&file, FlockOperation::NonBlockingLockExclusive);
         let locked = locked.map_err(|errno| match errno {
             // SMB reports a lock that is already held as `EACCES`.
@@ -162,7 +166,9 @@ impl Drop for FileLock {
         // Closing the descriptor is not enough. A child process that another thread is spawning
         // briefly has a copy, and would hold the lock for that long. If unlocking fails, closing is
         // the fallback.
-        let _ = file.as_ref().map(|file| flock(file, FlockOperation::Unlock));
+        if let Some(file) = &file {
+            let _ = flock(file, FlockOperation::Unlock);
+        }
         self.fork_entry.clear();
     }
 }

@@ -92,12 +92,14 @@ impl Mapped {
         if state.writes <= STREAM_WRITES || state.is_disabled {
             return false;
         }
-        let written = state.window.as_mut().map(|window| window.write(bytes, offset));
-        match written {
-            Some(Ok(true)) => true,
-            Some(Err(_)) => state.disable(),
-            Some(Ok(false)) | None => state.move_and_write(file, bytes, offset),
+        if let Some(window) = &mut state.window {
+            match window.write(bytes, offset) {
+                Ok(true) => return true,
+                Ok(false) => {}
+                Err(_) => return state.disable(),
+            }
         }
+        state.move_and_write(file, bytes, offset)
     }
 
     /// Called before a sync. Unmaps the file if there were few writes since the last sync. With
@@ -136,7 +138,8 @@ impl MapState {
     }
 
     fn disable(&mut self) -> bool {
-        (self.window, self.is_disabled) = (None, true);
+        self.window = None;
+        self.is_disabled = true;
         false
     }
 }
@@ -177,10 +180,12 @@ impl MappedRange {
         if !overwrites_in_place(file)? {
             return Err(io::ErrorKind::Unsupported.into());
         }
+
         let size = end - start;
         // Allocate the window's blocks, so that a full disk cannot raise a signal later. This
         // usually costs nothing: the blocks are already allocated unless the file is a sparse copy.
         retry_on_intr(|| fallocate(file, FallocateFlags::KEEP_SIZE, start, size))?;
+
         let size = usize::try_from(size).map_err(|_| io::ErrorKind::Unsupported)?;
         let protection = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: a new mapping at an address chosen by the kernel affects no existing memory.
@@ -190,6 +195,7 @@ impl MappedRange {
         let prefaulted =
             usize::try_from(offset - start).unwrap_or(0) / PREFAULT_SIZE * PREFAULT_SIZE;
         let window = MappedRange { base, size, offset: start, prefaulted };
+
         // Disable readahead. It would create large folios, and a write fault on one page of a folio
         // walks over the whole folio.
         // SAFETY: the advice concerns only the window's own mapping, and changes no data.

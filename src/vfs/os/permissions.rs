@@ -29,7 +29,8 @@ impl Template {
     /// open store.
     pub(super) fn for_file(&self, path: &Path) -> Option<Allowed> {
         let file = self.stat(&self.file);
-        let dir = self.dir().filter(|_| path.parent() != self.file.parent());
+        let is_outside_store = path.parent() != self.file.parent();
+        let dir = if is_outside_store { self.dir() } else { None };
         let mut mode = file.as_ref().map_or(Mode::all(), mode_of) & Mode::from_raw_mode(0o666);
         // A file outside the store must not be readable by users who cannot enter the store's directory.
         for (may_enter, class) in [(Mode::XGRP, Mode::RWXG), (Mode::XOTH, Mode::RWXO)] {

@@ -18,7 +18,8 @@ const F_SETSIG: libc::c_int = 10;
 /// If the file is open elsewhere, and may still be read.
 pub(super) fn shrink(file: &File, size: u64) -> io::Result<u64> {
     let left = file.metadata()?.len().saturating_sub(size);
-    truncate_unshared(file, left, 0).map(|()| left)
+    truncate_unshared(file, left, 0)?;
+    Ok(left)
 }
 
 /// Truncates a file that has at most `links_max` hard links and is not open elsewhere. A write
@@ -39,5 +40,7 @@ pub(super) fn truncate_unshared(file: &File, size: u64, links_max: u64) -> io::R
     // default.
     control(F_SETSIG, libc::SIGURG)?;
     control(libc::F_SETLEASE, libc::F_WRLCK)?;
-    file.set_len(size).and(control(libc::F_SETLEASE, libc::F_UNLCK))
+    let truncated = file.set_len(size);
+    let released = control(libc::F_SETLEASE, libc::F_UNLCK);
+    truncated.and(released)
 }

@@ -74,12 +74,14 @@ fn create_refuses_an_existing_file() -> Result<()> {
 #[test]
 fn a_hard_link_shares_the_content() -> Result<()> {
     let dir = scratch();
-    let (first, second) = (dir.path().join("a"), dir.path().join("b"));
+    let first = dir.path().join("a");
+    let second = dir.path().join("b");
     OsVfs.create(&first)?.write_at(b"content", 0)?;
     OsVfs.link(&first, &second)?;
     OsVfs.remove(&first)?;
     let file = OsVfs.open(&second, Access::Read)?;
     assert_eq!(read_all(&*file, 99)?, b"content");
+
     OsVfs.create(&first)?;
     let error = OsVfs.link(&second, &first).expect_err("the name is taken");
     assert_eq!(error.io_kind(), Some(ErrorKind::AlreadyExists));
@@ -175,8 +177,10 @@ fn a_reader_changes_nothing() -> Result<()> {
 #[expect(unsafe_code, reason = "mincore has no safe wrapper")]
 fn is_cached(path: &Path, offset: u64) -> bool {
     use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
-    let (file, mut state) = (fs::File::open(path).expect("open"), 0);
-    let (start, anywhere) = (offset - offset % page_size(), std::ptr::null_mut());
+    let file = fs::File::open(path).expect("open");
+    let start = offset - offset % page_size();
+    let anywhere = std::ptr::null_mut();
+    let mut state = 0;
     // SAFETY: the new mapping of one page is never accessed, and `state` has room for the answer about that page.
     unsafe {
         let page =
@@ -205,6 +209,7 @@ fn advice_decides_what_is_fetched() -> Result<()> {
     let file = OsVfs.create(&path)?;
     file.write_at(&vec![1; 1 << 20], 0)?;
     file.sync()?;
+
     let forget = || {
         let file = fs::File::open(&path).expect("open");
         fadvise(&file, 0, None, Kind::DontNeed).expect("advice");
@@ -214,6 +219,7 @@ fn advice_decides_what_is_fetched() -> Result<()> {
     if !require(Need::FileSystem, forget()) {
         return Ok(());
     }
+
     let mut byte = [0];
     OsVfs.open(&path, Access::Read)?.read_at(&mut byte, 0)?;
     // Readahead goes on after the read has returned, and its pages cannot be dropped until it has ended.
@@ -225,12 +231,14 @@ fn advice_decides_what_is_fetched() -> Result<()> {
     };
     assert!(eventually(&|| is_cached(&path, page_size())));
     assert!(eventually(&forget));
+
     let file = OsVfs.open(&path, Access::Read)?;
     file.advise(Advice::Scattered);
     for offset in [0, page_size(), 2 * page_size(), 500_000] {
         file.read_at(&mut byte, offset)?;
         assert!(is_cached(&path, offset) && !is_cached(&path, offset + page_size()), "{offset}");
     }
+
     file.advise(Advice::Next { offset: 700_000, size: 100_000 });
     let fetched = || (700_000..800_000).step_by(4096).all(|offset| is_cached(&path, offset));
     assert!(eventually(&fetched));
@@ -259,7 +267,8 @@ fn a_listing_is_sorted_and_only_of_readable_names() -> Result<()> {
 #[test]
 fn rename_replaces_and_remove_deletes() -> Result<()> {
     let dir = scratch();
-    let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+    let from = dir.path().join("from");
+    let to = dir.path().join("to");
     OsVfs.create(&from)?.write_at(b"new", 0)?;
     OsVfs.create(&to)?.write_at(b"older", 0)?;
     OsVfs.rename(&from, &to)?;
@@ -295,6 +304,7 @@ fn files_created_by_root_belong_to_the_directory_owner() -> Result<()> {
         skip(Need::Root);
         return Ok(());
     }
+
     let store = dir.path().join("a/b");
     assert!(OsVfs.create_dir_all(&store)?);
     let held = OsVfs.hold_dir(&store)?;
@@ -304,6 +314,7 @@ fn files_created_by_root_belong_to_the_directory_owner() -> Result<()> {
         let found = dir.path().join(name).metadata().expect("it is there");
         assert_eq!((found.uid(), found.gid()), (1234, 5678), "{name}");
     }
+
     // An existing file keeps its owner.
     chown(store.join("LOCK"), Some(1), Some(1)).expect("given away");
     held.lock(&store.join("LOCK"), b"1\n")?;
@@ -335,6 +346,7 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
     let path = dir.path().join("LOCK");
     let far = || fs::File::options().create(true).append(true).open(&path).expect("the file");
     let lock = |file: &fs::File| flock(file, FlockOperation::NonBlockingLockExclusive);
+
     let other = far();
     fs::write(&path, format!("{}\n", std::process::id())).expect("write");
     lock(&other).expect("it is free");
@@ -345,6 +357,7 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
         refused => panic!("{refused:?}"),
     }
     drop(other);
+
     // Retry until the lock is free, because a child process that another test is spawning holds
     // copies of all descriptors until it calls `exec`.
     let soon = |is_free: &mut dyn FnMut() -> bool| {
@@ -437,8 +450,11 @@ fn a_dropped_lock_is_free_even_while_processes_are_started() {
                 Command::new("true").status().expect("a process");
             }
         });
-        let attempts = (0..).take_while(|attempt| *attempt < 20_000 || !starter.is_finished());
-        attempts.for_each(|_| drop(OsVfs.lock(&path, b"1\n").expect("the lock is free")));
+        let mut attempts = 0;
+        while attempts < 20_000 || !starter.is_finished() {
+            drop(OsVfs.lock(&path, b"1\n").expect("the lock is free"));
+            attempts += 1;
+        }
     });
 }
 

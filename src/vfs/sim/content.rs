@@ -46,7 +46,7 @@ impl FileContent {
         let size = self.size.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let mut done = 0;
         while done < size {
-            let (index, start, length) = page_span(offset + done as u64, size - done);
+            let PageSpan { index, start, length } = page_span(offset + done as u64, size - done);
             let into = &mut buffer[done..done + length];
             match self.pages.get(index) {
                 Some(Some(page)) => into.copy_from_slice(&page.bytes[start..start + length]),
@@ -61,7 +61,8 @@ impl FileContent {
     pub(crate) fn write_at(&mut self, bytes: &[u8], offset: u64) {
         let mut done = 0;
         while done < bytes.len() {
-            let (index, start, length) = page_span(offset + done as u64, bytes.len() - done);
+            let PageSpan { index, start, length } =
+                page_span(offset + done as u64, bytes.len() - done);
             let page = self.page_mut(index);
             page[start..start + length].copy_from_slice(&bytes[done..done + length]);
             done += length;
@@ -74,7 +75,7 @@ impl FileContent {
     /// Truncates the file or extends it with zeros.
     pub(crate) fn set_size(&mut self, size: u64) {
         if size < self.size {
-            let (index, start, _) = page_span(size, 1);
+            let PageSpan { index, start, .. } = page_span(size, 1);
             if start > 0 && self.pages.get(index).is_some_and(Option::is_some) {
                 self.page_mut(index)[start..].fill(0);
             }
@@ -121,9 +122,9 @@ impl FileContent {
 impl Page {
     /// A hash of the bytes; 0 if and only if all are zero.
     fn hash(&self) -> u64 {
-        *self.hash.get_or_init(|| match self.bytes.iter().all(|&byte| byte == 0) {
-            true => 0,
-            false => xxh3_64(&self.bytes).max(1),
+        *self.hash.get_or_init(|| {
+            let is_zero = self.bytes.iter().all(|&byte| byte == 0);
+            if is_zero { 0 } else { xxh3_64(&self.bytes).max(1) }
         })
     }
 }
@@ -133,11 +134,20 @@ pub(super) fn mix(hash: u64, number: u64) -> u64 {
     xxh3_64_with_seed(&number.to_le_bytes(), hash)
 }
 
-/// Returns the index of the page that holds `offset`, the offset within that page, and how many of
-/// `size` bytes lie in that page.
-fn page_span(offset: u64, size: usize) -> (usize, usize, usize) {
+/// A range of bytes within one page.
+struct PageSpan {
+    /// The index of the page.
+    index: usize,
+    /// The offset within the page.
+    start: usize,
+    length: usize,
+}
+
+/// Returns the part of the `size` bytes at `offset` that lies in their first page.
+fn page_span(offset: u64, size: usize) -> PageSpan {
+    let index = (offset / PAGE_SIZE as u64) as usize;
     let start = (offset % PAGE_SIZE as u64) as usize;
-    ((offset / PAGE_SIZE as u64) as usize, start, size.min(PAGE_SIZE - start))
+    PageSpan { index, start, length: size.min(PAGE_SIZE - start) }
 }
 
 #[cfg(test)]
@@ -149,9 +159,12 @@ mod tests {
     /// unchanged. The hash must equal the hash of a file that got the same bytes in one write.
     #[test]
     fn pages_behave_like_one_vector() {
-        let (mut content, mut model) = (FileContent::default(), Vec::new());
+        let mut content = FileContent::default();
+        let mut model = Vec::new();
         for round in 0..1000_u64 {
-            let (before, kept) = (content.clone(), model.clone());
+            let before = content.clone();
+            let kept = model.clone();
+
             let random = mix(1, round);
             let offset = random % 20_000;
             let bytes = vec![round as u8; (random >> 32) as usize % 9000];
@@ -164,6 +177,7 @@ mod tests {
                 model[offset as usize..end].copy_from_slice(&bytes);
                 content.write_at(&bytes, offset);
             }
+
             assert_eq!(content.to_vec(), model);
             assert_eq!(content.hash(), FileContent::from_bytes(&model).hash());
             assert_eq!(before.to_vec(), kept);

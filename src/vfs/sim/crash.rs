@@ -120,6 +120,7 @@ pub(super) fn image(disk: &Disk, plan: &CrashPlan) -> Disk {
         inodes.extend(names.values().filter_map(DirEntry::inode));
         image.dirs.insert(path.clone(), Arc::new(Dir::durable(names)));
     }
+
     let data = ContentPlan::new(disk, &inodes, plan.data, CrashRng::new(plan.seed, 2));
     for inode in inodes {
         if let Some(file) = disk.files.get(&inode) {
@@ -189,9 +190,11 @@ enum WriteOutcome {
     /// Only this many leading bytes of the write are kept.
     Torn(usize),
     SizeOnly,
-    /// The first field is a byte index in the write. From the sector that contains that byte on,
-    /// the write is garbage. The second field seeds the garbage.
-    Garbage(usize, u64),
+    /// The write is garbage, starting with the sector that contains its byte at index `from`.
+    Garbage {
+        from: usize,
+        seed: u64,
+    },
 }
 
 /// What happens to every pending write to the files of an image.
@@ -203,8 +206,13 @@ struct ContentPlan {
     rng: CrashRng,
 }
 
-/// A pending write: its sequence number, its file and the operation.
-type PendingWrite<'a> = (u64, Inode, &'a DataOp);
+/// A change of a file's content that has not been synced.
+#[derive(Clone, Copy)]
+struct PendingWrite<'a> {
+    seq: u64,
+    inode: Inode,
+    op: &'a DataOp,
+}
 
 impl ContentPlan {
     fn new(
@@ -215,10 +223,13 @@ impl ContentPlan {
     ) -> ContentPlan {
         let mut ops: Vec<PendingWrite<'_>> = Vec::new();
         for inode in inodes {
-            let pending = disk.files.get(inode).map_or(&[][..], |file| &file.pending);
-            ops.extend(pending.iter().map(|change| (change.seq, *inode, &change.op)));
+            let Some(file) = disk.files.get(inode) else { continue };
+            for change in &file.pending {
+                ops.push(PendingWrite { seq: change.seq, inode: *inode, op: &change.op });
+            }
         }
-        ops.sort_unstable_by_key(|(seq, ..)| *seq);
+        ops.sort_unstable_by_key(|write| write.seq);
+
         let unit = match plan {
             DataPlan::Subset512 => Some(512),
             DataPlan::Subset4096 => Some(4096),
@@ -254,18 +265,20 @@ fn outcomes(
         DataPlan::KeepAll | DataPlan::Subset512 | DataPlan::Subset4096 => BTreeMap::new(),
         DataPlan::Prefix => lost_from(ops, rng.index(ops.len() + 1)),
         DataPlan::DropOne if ops.is_empty() => BTreeMap::new(),
-        DataPlan::DropOne => BTreeMap::from([(ops[rng.index(ops.len())].0, WriteOutcome::Lost)]),
+        DataPlan::DropOne => BTreeMap::from([(ops[rng.index(ops.len())].seq, WriteOutcome::Lost)]),
         DataPlan::TearLast => torn(ops, 1, rng),
         DataPlan::TearSector => torn(ops, 512, rng),
         DataPlan::ZeroTail => {
             last_writes(ops).map(|(seq, _)| (seq, WriteOutcome::SizeOnly)).collect()
         }
-        DataPlan::GarbageTail => last_writes(ops)
-            .map(|(seq, size)| {
+        DataPlan::GarbageTail => {
+            let mut outcomes = BTreeMap::new();
+            for (seq, size) in last_writes(ops) {
                 let from = if rng.coin() { 0 } else { rng.index(size.max(1)) };
-                (seq, WriteOutcome::Garbage(from, rng.next_u64()))
-            })
-            .collect(),
+                outcomes.insert(seq, WriteOutcome::Garbage { from, seed: rng.next_u64() });
+            }
+            outcomes
+        }
         DataPlan::LastOnly => {
             let last: BTreeSet<u64> = last_writes(ops).map(|(seq, _)| seq).collect();
             lost_from(ops, 0).into_iter().filter(|(seq, _)| !last.contains(seq)).collect()
@@ -275,18 +288,18 @@ fn outcomes(
 
 /// Marks the write at `index` and all later writes as lost.
 fn lost_from(ops: &[PendingWrite<'_>], index: usize) -> BTreeMap<u64, WriteOutcome> {
-    ops[index..].iter().map(|(seq, ..)| (*seq, WriteOutcome::Lost)).collect()
+    ops[index..].iter().map(|write| (write.seq, WriteOutcome::Lost)).collect()
 }
 
 /// Tears one write at a file offset that is a multiple of `unit`, and marks all later writes as
 /// lost.
 fn torn(ops: &[PendingWrite<'_>], unit: u64, rng: &mut CrashRng) -> BTreeMap<u64, WriteOutcome> {
     let writes: Vec<usize> =
-        (0..ops.len()).filter(|&index| matches!(ops[index].2, DataOp::Write { .. })).collect();
+        (0..ops.len()).filter(|&index| matches!(ops[index].op, DataOp::Write { .. })).collect();
     let Some(&last) = writes.last() else { return BTreeMap::new() };
     let index = if rng.coin() { last } else { writes[rng.index(writes.len())] };
     let mut outcomes = lost_from(ops, index);
-    if let (seq, _, DataOp::Write { offset, bytes }) = ops[index] {
+    if let PendingWrite { seq, op: DataOp::Write { offset, bytes }, .. } = ops[index] {
         // Pick a random byte of the write, and round down to a multiple of `unit`. If that is
         // before the start of the write, none of the write is kept.
         let end = offset + rng.index(bytes.len() + 1) as u64;
@@ -299,7 +312,7 @@ fn torn(ops: &[PendingWrite<'_>], unit: u64, rng: &mut CrashRng) -> BTreeMap<u64
 /// The last write of each file: sequence number and size in bytes.
 fn last_writes<'a>(ops: &[PendingWrite<'a>]) -> impl Iterator<Item = (u64, usize)> + use<'a> {
     let mut last = BTreeMap::new();
-    for (seq, inode, op) in ops {
+    for PendingWrite { seq, inode, op } in ops {
         if let DataOp::Write { bytes, .. } = op {
             last.insert(*inode, (*seq, bytes.len()));
         }
@@ -318,7 +331,7 @@ fn apply_outcome(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileConte
             let size = content.size().max(offset + bytes.len() as u64);
             Arc::make_mut(content).set_size(size);
         }
-        (WriteOutcome::Garbage(from, seed), DataOp::Write { offset, bytes }) => {
+        (WriteOutcome::Garbage { from, seed }, DataOp::Write { offset, bytes }) => {
             // Garbage fills whole sectors, so round down to a sector boundary.
             let from = ((offset + from as u64) / 512 * 512).saturating_sub(*offset) as usize;
             let mut bytes = bytes.to_vec();
@@ -335,9 +348,13 @@ fn apply_outcome(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileConte
 fn subset_image(file: &FileState, unit: u64, mut rng: CrashRng) -> FileContent {
     let writes = || file.pending.iter().flat_map(|change| split_by_unit(&change.op, unit));
     let mut left: BTreeMap<u64, usize> = BTreeMap::new();
-    writes().for_each(|(offset, _)| *left.entry(offset / unit).or_default() += 1);
+    for (offset, _) in writes() {
+        *left.entry(offset / unit).or_default() += 1;
+    }
     // For each sector, choose how many of its writes survive.
-    left.values_mut().for_each(|count| *count = rng.index(*count + 1));
+    for count in left.values_mut() {
+        *count = rng.index(*count + 1);
+    }
 
     let mut content = FileContent::clone(&file.durable);
     let mut full_size = content.size();
@@ -349,6 +366,7 @@ fn subset_image(file: &FileState, unit: u64, mut rng: CrashRng) -> FileContent {
             DataOp::SetSize(size) => full_size = *size,
         }
     }
+
     for (offset, bytes) in writes() {
         if let Some(count) = left.get_mut(&(offset / unit))
             && *count > 0
@@ -373,7 +391,8 @@ fn split_by_unit(op: &DataOp, unit: u64) -> impl Iterator<Item = (u64, &[u8])> {
         let size = (unit - offset % unit).min(bytes.len() as u64);
         let (piece, rest) = bytes.split_at(size as usize);
         let start = offset;
-        (offset, bytes) = (offset + size, rest);
+        offset += size;
+        bytes = rest;
         (size > 0).then_some((start, piece))
     })
 }

@@ -115,7 +115,9 @@ impl FileState {
     fn sync(&mut self) {
         if self.lost {
             let durable = Arc::make_mut(&mut self.durable);
-            self.pending.iter().for_each(|change| change.op.apply(durable));
+            for change in &self.pending {
+                change.op.apply(durable);
+            }
         } else {
             self.durable = Arc::clone(&self.live);
         }
@@ -202,8 +204,9 @@ impl Disk {
     pub(super) fn create_dir(&mut self, path: &Path) -> io::Result<()> {
         let (dir, name) = split(path).ok_or(Errno::EXIST)?;
         let seq = self.seq();
-        let (cause, entry) = (NameOp::Create, DirEntry::Dir);
-        self.change(&dir, NameChange { seq, cause, name, entry, link: true })?;
+        let change =
+            NameChange { seq, cause: NameOp::Create, name, entry: DirEntry::Dir, link: true };
+        self.change(&dir, change)?;
         self.dirs.insert(normalize(path), Arc::default());
         Ok(())
     }
@@ -218,7 +221,9 @@ impl Disk {
             Some(target) if *target == entry => return Ok(()),
             _ => {}
         }
-        let (seq, cause) = (self.seq(), NameOp::Rename);
+
+        let seq = self.seq();
+        let cause = NameOp::Rename;
         self.change(&to_dir, NameChange { seq, cause, name: to_name, entry, link: true })?;
         self.change(&from_dir, NameChange { seq, cause, name: from_name, entry, link: false })
     }
@@ -245,17 +250,24 @@ impl Disk {
     }
 
     fn change_file(&mut self, inode: Inode, op: DataOp) -> io::Result<()> {
-        let (seq, is_kept, file) = (self.seq(), !self.is_volatile, self.file_mut(inode)?);
+        let seq = self.seq();
+        let is_kept = !self.is_volatile;
+        let file = self.file_mut(inode)?;
         op.apply(Arc::make_mut(&mut file.live));
-        file.pending.extend(is_kept.then_some(DataChange { seq, op }));
+        if is_kept {
+            file.pending.push(DataChange { seq, op });
+        }
         Ok(())
     }
 
     pub(super) fn sync(&mut self, inode: Inode) -> io::Result<()> {
-        match self.is_volatile {
-            true => self.file(inode).map(drop),
-            false => self.file_mut(inode).map(FileState::sync),
+        if self.is_volatile {
+            // A volatile disk makes nothing durable, but the file must exist.
+            self.file(inode)?;
+        } else {
+            self.file_mut(inode)?.sync();
         }
+        Ok(())
     }
 
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
@@ -286,6 +298,8 @@ impl Disk {
             found => found?,
         };
         *self.file_mut(inode)? = FileState::durable(Arc::new(FileContent::from_bytes(bytes)));
+
+        // Make the names of the file and of all its ancestors durable.
         let mut entry = DirEntry::File(inode);
         let mut path = path;
         while let Some((dir, name)) = split(path) {
@@ -386,7 +400,9 @@ fn normalize(path: &Path) -> String {
     for component in path.components() {
         match component {
             Component::Normal(part) => parts.push(part.to_string_lossy().into_owned()),
-            Component::ParentDir => drop(parts.pop()),
+            Component::ParentDir => {
+                parts.pop();
+            }
             Component::Prefix(_) | Component::RootDir | Component::CurDir => {}
         }
     }

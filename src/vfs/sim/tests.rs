@@ -1,8 +1,6 @@
 //! Tests of the simulated disk. Most run a few operations and list every legal outcome of a crash.
 //! One long random test checks the general rule: synced data is never lost under any crash plan.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use super::*;
 use crate::support::by_tier;
 use crate::vfs::read_all;
@@ -158,9 +156,11 @@ fn a_subset_may_keep_the_size_without_the_bytes() -> Result<()> {
     let sim = sim();
     let file = file_with(&sim, "f", b"");
     file.write_at(&[b'x'; 1024], 0)?;
-    let (x, zeros) = ([b'x'; 512], [0; 512]);
+    let x = [b'x'; 512];
+    let zeros = [0; 512];
     let all = [x, x].concat();
-    let (first, second) = ([x, zeros].concat(), [zeros, x].concat());
+    let first = [x, zeros].concat();
+    let second = [zeros, x].concat();
     let none = [zeros, zeros].concat();
     assert_eq!(outcomes(&sim, DataPlan::Subset512), set([b"", &x, &all, &first, &second, &none]));
     Ok(())
@@ -264,7 +264,8 @@ fn a_rename_is_atomic() -> Result<()> {
 fn a_hard_link_has_its_own_durability_and_shares_the_content() -> Result<()> {
     let sim = sim();
     let file = file_with(&sim, "f", b"old");
-    let (f, g) = (Path::new("/db/f"), Path::new("/db/g"));
+    let f = Path::new("/db/f");
+    let g = Path::new("/db/g");
     sim.link(f, g)?;
     assert_eq!(listings(&sim, DirPlan::LoseAll), listing_set(["f"]));
     assert_eq!(listings(&sim, DirPlan::Subset), listing_set(["f", "f g"]));
@@ -401,7 +402,10 @@ fn errors_match_those_of_a_real_disk() -> Result<()> {
     file_with(&sim, "f", b"x");
     let before = sim.op_count();
     let kind = |result: Result<()>| result.expect_err("refused").io_kind();
-    let (f, absent, db) = (Path::new("/db/f"), Path::new("/db/absent"), Path::new("/db"));
+    let f = Path::new("/db/f");
+    let absent = Path::new("/db/absent");
+    let db = Path::new("/db");
+
     assert_eq!(kind(sim.create(f).map(drop)), Some(io::ErrorKind::AlreadyExists));
     assert_eq!(kind(sim.open(absent, Access::Read).map(drop)), Some(io::ErrorKind::NotFound));
     assert_eq!(kind(sim.rename(absent, f)), Some(io::ErrorKind::NotFound));
@@ -433,6 +437,7 @@ fn an_observer_sees_every_operation() -> Result<()> {
             assert!(sim.create(path).is_ok() && sim.remove(path).is_ok());
         }
     }));
+
     let path = Path::new("/db/f");
     let file = sim.create(path)?;
     file.write_at(b"abc", 0)?;
@@ -446,6 +451,7 @@ fn an_observer_sees_every_operation() -> Result<()> {
         "syncs are the third and the fourth"
     );
     assert_eq!((sim.op_count() - start, sim.sync_count()), (8, 3));
+
     sim.clear_observer();
     sim.remove(Path::new("/db/g"))?;
     assert_eq!(seen.lock().len(), 8);
@@ -491,7 +497,8 @@ fn damage_is_durable_and_seen_by_open_handles() -> Result<()> {
 /// directory changes the hash.
 #[test]
 fn equal_images_have_equal_hashes() -> Result<()> {
-    let (one, two) = (sim(), sim());
+    let one = sim();
+    let two = sim();
     for (name, bytes) in [("f", b"a"), ("g", b"b")] {
         one.install(Path::new("/db").join(name), bytes)?;
     }
@@ -501,6 +508,7 @@ fn equal_images_have_equal_hashes() -> Result<()> {
     two.create(Path::new("/db/g"))?.write_at(b"b", 0)?;
     two.rename(Path::new("/db/h"), Path::new("/db/f"))?;
     assert_eq!(one.image_hash(), two.image_hash());
+
     two.rename(Path::new("/db/g"), Path::new("/db/i"))?;
     assert_ne!(one.image_hash(), two.image_hash(), "another name");
     two.rename(Path::new("/db/i"), Path::new("/db/g"))?;
@@ -524,11 +532,13 @@ fn synced_data_survives_every_plan() -> Result<()> {
     // For each file, the content that must survive, or `None` if its name is not durable. Only
     // bytes past this content may have changed since the sync.
     let mut promised: [Option<Vec<u8>>; 4] = Default::default();
-    let tried = AtomicU64::new(0);
+    let mut tried = 0_u64;
     let mut random = random_below(42);
+
     for round in 0..by_tier(600, 3000_u64) {
         let index = random(4);
-        let (path, live) = (path(index), sim.read_file(path(index)).ok());
+        let path = path(index);
+        let live = sim.read_file(&path).ok();
         match (random(10), live) {
             (0..=5, Some(live)) => {
                 let file = sim.open(&path, Access::ReadWrite)?;
@@ -544,7 +554,11 @@ fn synced_data_survives_every_plan() -> Result<()> {
                     let there = sim.exists(&Path::new("/db").join(names[index]))?;
                     // Syncing the directory makes the names durable. A file that was never synced
                     // may be empty.
-                    *promise = there.then(|| promise.take().unwrap_or_default());
+                    if there {
+                        promise.get_or_insert_default();
+                    } else {
+                        *promise = None;
+                    }
                 }
                 promised[index] = Some(live);
             }
@@ -552,9 +566,12 @@ fn synced_data_survives_every_plan() -> Result<()> {
                 sim.remove(&path)?;
                 promised[index] = None;
             }
-            (8, None) => drop(sim.create(&path)?),
+            (8, None) => {
+                sim.create(&path)?;
+            }
             _ => continue,
         }
+
         if round % 10 == 0 {
             for plan in CrashPlan::all(round) {
                 let image = sim.crash(&plan);
@@ -563,12 +580,12 @@ fn synced_data_survives_every_plan() -> Result<()> {
                     let Some(promise) = promise else { continue };
                     let found = image.read_file(Path::new("/db").join(name))?;
                     assert!(found.starts_with(promise), "{plan:?} took synced bytes of {name}");
-                    tried.fetch_add(u64::from(!promise.is_empty()), Ordering::Relaxed);
+                    tried += u64::from(!promise.is_empty());
                 }
             }
         }
     }
-    assert!(tried.into_inner() > by_tier(500, 10_000), "hardly anything was promised");
+    assert!(tried > by_tier(500, 10_000), "hardly anything was promised");
     Ok(())
 }
 

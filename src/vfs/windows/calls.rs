@@ -48,15 +48,19 @@ pub(super) fn reopen_for_writing(file: &fs::File) -> io::Result<fs::File> {
 
 /// Returns the serial number of a file's volume, and the file's id on that volume.
 pub(super) fn identity(file: &fs::File) -> io::Result<(u64, u128)> {
+    let handle = file.as_raw_handle();
+
     // ReFS needs the 128-bit id, but FAT offers only the older 64-bit id.
-    let (mut long, mut short) = (FILE_ID_INFO::default(), BY_HANDLE_FILE_INFORMATION::default());
-    let (handle, size) = (file.as_raw_handle(), size_of::<FILE_ID_INFO>() as u32);
+    let mut long = FILE_ID_INFO::default();
+    let size = size_of::<FILE_ID_INFO>() as u32;
     // SAFETY: the handle is open, and the call writes at most `size` bytes.
     if unsafe { GetFileInformationByHandleEx(handle, FileIdInfo, (&raw mut long).cast(), size) }
         != 0
     {
         return Ok((long.VolumeSerialNumber, u128::from_le_bytes(long.FileId.Identifier)));
     }
+
+    let mut short = BY_HANDLE_FILE_INFORMATION::default();
     // SAFETY: the handle is open, and the call fills exactly this structure.
     check(unsafe { GetFileInformationByHandle(handle, &raw mut short) })?;
     let id = u128::from(short.nFileIndexHigh) << 32 | u128::from(short.nFileIndexLow);
@@ -65,7 +69,9 @@ pub(super) fn identity(file: &fs::File) -> io::Result<(u64, u128)> {
 
 /// Returns the space that this user may still use, and the total space, in bytes.
 pub(super) fn space(dir: &Path) -> Option<(u64, u64)> {
-    let (dir, mut free, mut total) = (wide(dir), 0, 0);
+    let dir = wide(dir);
+    let mut free = 0;
+    let mut total = 0;
     // SAFETY: the path ends with a zero, and the last pointer may be null.
     let result = unsafe {
         GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, &raw mut total, ptr::null_mut())

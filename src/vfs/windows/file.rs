@@ -56,13 +56,16 @@ impl OsFile {
     }
 
     fn grow(&self, from: u64, to: u64, fill: Fill) -> io::Result<()> {
-        let zeros = |at: u64| {
-            self.write_full(&[0; ZEROS_SIZE][..(to - at).min(ZEROS_SIZE as u64) as usize], at)
-        };
         match fill {
             // Windows allocates the space when a file that is not sparse is extended.
             Fill::Reserve => self.file.set_len(to),
-            Fill::Zeros => (from..to).step_by(ZEROS_SIZE).try_for_each(zeros),
+            Fill::Zeros => {
+                for at in (from..to).step_by(ZEROS_SIZE) {
+                    let size = (to - at).min(ZEROS_SIZE as u64) as usize;
+                    self.write_full(&[0; ZEROS_SIZE][..size], at)?;
+                }
+                Ok(())
+            }
         }
     }
 }

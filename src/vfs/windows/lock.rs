@@ -38,9 +38,12 @@ pub(super) fn take(path: &Path, content: &[u8]) -> io::Result<Result<OsLock, Opt
         let pid = file.seek_read(&mut text, 0).ok().and_then(|size| pid_in(&text[..size]));
         return if has_code(&error, &[ERROR_LOCK_VIOLATION]) { Ok(Err(pid)) } else { Err(error) };
     }
+
     // The process id is only informational, and a store on a full disk must still open.
     let _ = file.seek_write(content, 0).and_then(|size| file.set_len(size as u64));
-    path.parent().into_iter().for_each(removal::sweep);
+    if let Some(dir) = path.parent() {
+        removal::sweep(dir);
+    }
     Ok(Ok(OsLock(file)))
 }
 

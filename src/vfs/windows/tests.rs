@@ -54,7 +54,8 @@ fn calls_wait_for_a_program_that_briefly_holds_the_file() -> Result<()> {
 #[test]
 fn a_lock_names_its_holder_and_its_file_cannot_be_removed() -> Result<()> {
     let dir = tempfile::tempdir().unwrap();
-    let (path, left) = (dir.path().join("LOCK"), dir.path().join(".beachdb-removed-1"));
+    let path = dir.path().join("LOCK");
+    let left = dir.path().join(".beachdb-removed-1");
     fs::write(&left, "left by a killed process").unwrap();
     let lock = OsVfs.lock(&path, b"4711\n")?;
     assert!(matches!(OsVfs.lock(&path, b"1\n"), Err(Error::Locked { pid: Some(4711), .. })));

@@ -46,11 +46,15 @@ fn the_bytes_are_those_that_pwrite_would_leave() {
     let other = fs::File::open(dir.path().join("f")).expect("a reader");
     let mapped = streaming();
     let mut model = vec![0; SIZE];
-    let (mut random, mut end, mut through) = (1u64, 0, [0; 2]);
+    let mut random = 1u64;
     let mut next = |below: usize| {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (random >> 33) as usize % below
     };
+
+    let mut end = 0;
+    // The number of writes through `pwrite`, and through the mapping.
+    let mut through = [0; 2];
     for round in 0..6000 {
         let size = if next(8) == 0 { next(2 * SMALL_MAX) } else { next(2000) };
         let offset = if next(4) == 0 { next(SIZE - size) } else { end };
@@ -63,10 +67,12 @@ fn the_bytes_are_those_that_pwrite_would_leave() {
         through[usize::from(done)] += 1;
         end = offset + size;
         model[offset..end].copy_from_slice(&bytes);
+
         let mut seen = vec![0; size];
         other.read_exact_at(&mut seen, offset as u64).expect("read");
         assert!(seen == bytes, "round {round}: {size} bytes at {offset}");
     }
+
     assert!(through.iter().all(|count| *count > 300), "{through:?}");
     assert!(content(&dir) == model);
 }
