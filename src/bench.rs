@@ -123,12 +123,12 @@ impl Bench {
         }
         let is_empty = self.open()?.stats().last_seqno.0 == 0;
         let needed_size = self.value_size(workload);
-        let others = |all: &Vec<Written>| {
+        let has_wrong_data = |all: &Vec<Written>| {
             let loaded = |one: &Written| one.workload.fills_all() && one.value_size == needed_size;
             let deletes = |one: &Written| one.workload == Workload::DeleteRandom;
             !all.first().is_some_and(loaded) || all.iter().any(deletes)
         };
-        let wrong = workload.is_fixed() && self.written.as_ref().is_some_and(others);
+        let wrong = workload.is_fixed() && self.written.as_ref().is_some_and(has_wrong_data);
         Ok((is_empty || wrong).then_some(Workload::FillUniqueRandom))
     }
 
@@ -142,8 +142,10 @@ impl Bench {
     ) -> Result<WorkloadReport> {
         let is_fresh = workload.is_fresh() && !self.settings.use_existing;
         let db = if is_fresh { self.begin_empty()? } else { self.open()? };
+
         usage::begin_peak();
-        let (before, usage) = (db.stats(), Usage::now());
+        let before = db.stats();
+        let usage = Usage::now();
         self.run_count += 1;
         let value_size = self.value_size(like.unwrap_or(workload));
         let results = match workload.kind() {
@@ -152,6 +154,7 @@ impl Bench {
             }
             WorkloadKind::Maintenance => self.run_maintenance(&db, workload, observer)?,
         };
+
         let tally = ThreadCounts::sum(&results.tallies);
         let does_lookups = workload.does_lookups();
         Ok(WorkloadReport {
@@ -193,7 +196,10 @@ impl Bench {
     /// Closes the store.
     pub(crate) fn close(&mut self) -> Result<()> {
         // If another reference still exists, the store is closed when that reference is dropped.
-        self.db.take().and_then(Arc::into_inner).map_or(Ok(()), Db::close)
+        match self.db.take().and_then(Arc::into_inner) {
+            Some(db) => db.close(),
+            None => Ok(()),
+        }
     }
 
     /// Returns an empty store. If this run has written to the current store, replaces it with a new
@@ -263,7 +269,8 @@ impl Bench {
 
     fn jobs(&self, db: &Arc<Db>, workload: Workload, values: &Values) -> runner::Jobs {
         let settings = &self.settings;
-        let (total, space) = (settings.ops(workload), settings.key_count(workload));
+        let total = settings.ops(workload);
+        let space = settings.key_count(workload);
         let first = self.run_count * LANES_PER_WORKLOAD;
         let job = |does: Workload, lane: u64, share: ThreadShare, sample_every: u64| ThreadJob {
             db: Arc::clone(db),
@@ -275,16 +282,21 @@ impl Bench {
             sample_every,
             clock: Arc::clone(&self.runtime),
         };
+
         let is_scan = workload.kind() == WorkloadKind::Scan;
         // A scan is a single pass, whatever the number of threads.
         let threads = if is_scan { 1 } else { settings.threads };
-        let shares = (0..threads).map(|one| (one, ThreadShare::of(one, threads, total, space)));
         let every = settings.sample_every(workload);
-        let front = shares.map(|(thread, share)| job(workload, thread, share, every)).collect();
+        let front = (0..threads)
+            .map(|thread| {
+                job(workload, thread, ThreadShare::of(thread, threads, total, space), every)
+            })
+            .collect();
         let back = (workload == Workload::ReadWhileWriting).then(|| {
             let share = ThreadShare::of(0, 1, u64::MAX, space);
             job(Workload::Overwrite, LANES_PER_WORKLOAD / 2, share, 0)
         });
+
         let us = |length: Duration| u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
         let total = (total != u64::MAX && !is_scan).then_some(total);
         runner::Jobs { front, back, total, duration_us: settings.duration.map(us) }

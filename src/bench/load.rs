@@ -76,24 +76,23 @@ pub(crate) enum LoadCommand {
 
 impl CommandMix {
     fn parse(text: &str) -> Result<CommandMix, String> {
-        let share = |part: &str| {
+        let mut shares = Vec::new();
+        for part in text.split(',') {
             let (name, share) = part.split_once('=').unwrap_or((part, "1"));
             let command = name
                 .parse()
                 .map_err(|_| format!("unknown command {name:?}: use get, set or incr"))?;
-            Ok((
-                command,
-                share.parse().map_err(|_| {
-                    format!("invalid share {share:?}: use a whole number, as in get=50")
-                })?,
-            ))
-        };
-        let mix = CommandMix(text.split(',').map(share).collect::<Result<_, String>>()?);
-        if mix.sum() == 0 {
-            Err("at least one share must be greater than 0".to_owned())
-        } else {
-            Ok(mix)
+            let share = share.parse().map_err(|_| {
+                format!("invalid share {share:?}: use a whole number, as in get=50")
+            })?;
+            shares.push((command, share));
         }
+
+        let mix = CommandMix(shares);
+        if mix.sum() == 0 {
+            return Err("at least one share must be greater than 0".to_owned());
+        }
+        Ok(mix)
     }
 
     fn sum(&self) -> u64 {
@@ -149,7 +148,8 @@ impl KeyGenerator {
             }
             KeyDraw::Zipf => {
                 let share = self.random.next_u64() as f64 / u64::MAX as f64;
-                let (scaled, count) = (share * self.zeta, self.count as f64);
+                let scaled = share * self.zeta;
+                let count = self.count as f64;
                 let second = 0.5f64.powf(THETA);
                 let eta =
                     (1.0 - (2.0 / count).powf(1.0 - THETA)) / (1.0 - (1.0 + second) / self.zeta);
@@ -237,26 +237,43 @@ pub(crate) fn load(
         let mut stream = TcpStream::from_std(stream);
         let both = Interest::READABLE | Interest::WRITABLE;
         poll.registry().register(&mut stream, Token(index), both)?;
-        let (output, input, due_ns) = Default::default();
-        clients.push(LoadClient { stream, output, input, due_ns, is_writable: true });
+        clients.push(LoadClient {
+            stream,
+            output: Vec::new(),
+            input: Vec::new(),
+            due_ns: VecDeque::new(),
+            is_writable: true,
+        });
     }
+
     let drawer = KeyGenerator::new(settings.draw, keys.max(1), seed);
     let mut sender =
         Sender { settings, drawer, random: lane_rng(seed, 1), values: Values::new(value_size) };
-    let (mut latency, mut report) = (Latency::default(), LoadReport::default());
+    let mut latency = Latency::default();
+    let mut report = LoadReport::default();
     let step_ns = settings.rate.map(|rate| 1_000_000_000 / rate.max(1));
     let began_ns = runtime.monotonic_ns();
     let end_ns = duration.map_or(u64::MAX, |it| began_ns + it.as_nanos() as u64);
-    let (mut sent, mut next_ns, mut answered_ns) = (0, began_ns, began_ns);
+    let mut sent = 0;
+    // When the next request is scheduled, and when the last reply arrived.
+    let mut next_ns = began_ns;
+    let mut answered_ns = began_ns;
     let mut events = Events::with_capacity(1024);
+
     loop {
         let now_ns = runtime.monotonic_ns();
         let is_over = now_ns >= end_ns || sent >= requests;
-        if let (Some(step_ns), Some(give_up)) = (step_ns, settings.give_up) {
+
+        // Drop the scheduled requests that have waited too long for a free client.
+        if let Some(step_ns) = step_ns
+            && let Some(give_up) = settings.give_up
+        {
             let late_ns = now_ns.saturating_sub(next_ns + give_up.as_nanos() as u64);
             report.unsent += late_ns / step_ns;
             next_ns += late_ns / step_ns * step_ns;
         }
+
+        // Send the requests that are due.
         for client in &mut clients {
             while !is_over && client.due_ns.len() < settings.pipeline && sent < requests {
                 let due_ns = match step_ns {
@@ -275,6 +292,7 @@ pub(crate) fn load(
             }
             client.write()?;
         }
+
         let waiting: usize = clients.iter().map(|client| client.due_ns.len()).sum();
         if is_over && waiting == 0 {
             break;
@@ -282,18 +300,22 @@ pub(crate) fn load(
         if now_ns > answered_ns + REPLY_TIMEOUT.as_nanos() as u64 {
             return Err(ErrorKind::TimedOut.into());
         }
+
         // Shorten the timeout to the next scheduled request only if a client is free to send it.
         // The timeout is rounded down to milliseconds, the resolution of `poll`, because many
         // requests may become due within one millisecond.
         let is_free = |client: &LoadClient| client.due_ns.len() < settings.pipeline;
-        let wait = match step_ns.is_some() && !is_over && clients.iter().any(is_free) {
-            true => Duration::from_millis(next_ns.saturating_sub(now_ns) / 1_000_000),
-            false => Duration::from_millis(100),
+        let wait = if step_ns.is_some() && !is_over && clients.iter().any(is_free) {
+            Duration::from_millis(next_ns.saturating_sub(now_ns) / 1_000_000)
+        } else {
+            Duration::from_millis(100)
         };
-        match poll.poll(&mut events, Some(wait)) {
-            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
-            _ => {}
+        if let Err(error) = poll.poll(&mut events, Some(wait))
+            && error.kind() != ErrorKind::Interrupted
+        {
+            return Err(error);
         }
+
         for event in &events {
             let client = &mut clients[event.token().0];
             client.on_event(event)?;
@@ -310,6 +332,7 @@ pub(crate) fn load(
             break;
         }
     }
+
     report.seconds = (answered_ns - began_ns) as f64 / 1e9;
     report.latency = latency.percentiles();
     Ok(report)
@@ -319,7 +342,9 @@ impl LoadClient {
     fn write(&mut self) -> io::Result<()> {
         while self.is_writable && !self.output.is_empty() {
             match self.stream.write(&self.output) {
-                Ok(size) => drop(self.output.drain(..size)),
+                Ok(size) => {
+                    self.output.drain(..size);
+                }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => self.is_writable = false,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -375,8 +400,11 @@ mod tests {
     #[test]
     fn keys_follow_the_chosen_distribution() {
         let counts = |how| {
-            let (mut drawer, mut counts) = (KeyGenerator::new(how, 100, 7), vec![0; 100]);
-            (0..100_000).for_each(|_| counts[drawer.draw() as usize] += 1);
+            let mut drawer = KeyGenerator::new(how, 100, 7);
+            let mut counts = vec![0; 100];
+            for _ in 0..100_000 {
+                counts[drawer.draw() as usize] += 1;
+            }
             counts.sort_unstable_by(|a, b| b.cmp(a));
             counts
         };
@@ -393,8 +421,11 @@ mod tests {
     #[test]
     fn a_command_mix_is_parsed_and_followed() {
         let mix = CommandMix::parse("get=3,set").unwrap();
-        let (mut random, mut gets) = (lane_rng(1, 1), 0);
-        (0..10_000).for_each(|_| gets += u64::from(mix.draw(&mut random) == LoadCommand::Get));
+        let mut random = lane_rng(1, 1);
+        let mut gets = 0;
+        for _ in 0..10_000 {
+            gets += u64::from(mix.draw(&mut random) == LoadCommand::Get);
+        }
         assert!((7300..7700).contains(&gets), "{gets}");
         assert!(
             ["", "get=0", "put=1", "get=x"].iter().all(|text| CommandMix::parse(text).is_err())

@@ -41,7 +41,9 @@ impl StatsChange {
 /// Returns the number of write stalls and their total duration in microseconds.
 pub(crate) fn stalls(stats: &Stats) -> (u64, u64) {
     let all = [stats.stalls.debt, stats.stalls.memory, stats.stalls.stop];
-    all.iter().fold((0, 0), |sum, (count, us)| (sum.0 + count, sum.1 + us))
+    let count = all.iter().map(|(count, _)| count).sum();
+    let total_us = all.iter().map(|(_, us)| us).sum();
+    (count, total_us)
 }
 
 fn ratio(part: u64, whole: u64) -> Option<f64> {
@@ -117,9 +119,12 @@ mod tests {
         let mut before = Stats { syncs: 2, ..Stats::default() };
         before.reads.cache_hits = 1;
         let mut after = Stats { syncs: 6, sync_us: 100, ..Stats::default() };
-        (after.reads.cache_hits, after.reads.cache_misses) = (4, 1);
-        (after.lifetime.user_bytes, after.lifetime.flushed_bytes) = (10, 8);
+        after.reads.cache_hits = 4;
+        after.reads.cache_misses = 1;
+        after.lifetime.user_bytes = 10;
+        after.lifetime.flushed_bytes = 8;
         after.lifetime.compacted_bytes_out = 12;
+
         let none = StatsChange { before: after.clone(), after: after.clone() };
         let change = StatsChange { before, after };
         assert_eq!((change.delta(|it| it.syncs), change.delta(|it| it.reads.cache_hits)), (4, 3));
@@ -133,13 +138,15 @@ mod tests {
     /// known.
     #[test]
     fn percentiles_are_right_within_a_percent() {
-        let (mut all, mut rest) = (Latency::default(), Latency::default());
+        let mut all = Latency::default();
+        let mut rest = Latency::default();
         assert_eq!(all.percentiles(), None);
         for us in 1..=1000 {
             let half = if us % 2 == 0 { &mut all } else { &mut rest };
             half.record(us * 1000);
         }
         all.add(&rest);
+
         let percentiles = all.percentiles().expect("some");
         assert_eq!(percentiles.samples, 1000);
         for (actual, expected) in [
@@ -150,6 +157,7 @@ mod tests {
         ] {
             assert!((actual / expected - 1.0_f64).abs() < 0.01, "{actual} is not {expected}");
         }
+
         all.record(u64::MAX);
         assert!(all.percentiles().is_some_and(|percentiles| percentiles.max_us > 3.5e9));
     }

@@ -82,59 +82,72 @@ pub(super) fn run_jobs(
     let db = Arc::clone(&jobs.front[0].db);
     let front = BenchThreads::start(jobs.front, "bench", runtime);
     let back = BenchThreads::start(jobs.back.into_iter().collect(), "bench-back", runtime);
+
     let (_, last_stall_us) = stalls(&db.stats());
     let mut seconds =
         IntervalTracker { next_us: SECOND_US, last_stall_us, ..IntervalTracker::default() };
-    let mut tallies = Vec::new();
+    let mut finished: Vec<FinishedThread> = Vec::new();
     let began_us = runtime.monotonic_us();
     let elapsed = || runtime.monotonic_us() - began_us;
-    while tallies.len() < front.workers.len() {
+    while finished.len() < front.workers.len() {
         front.help();
         let pause_us = seconds.next_us.saturating_sub(elapsed()).clamp(1000, TICK_US);
-        tallies.extend(front.wait(pause_us));
-        let (now_us, done) = (elapsed(), front.done());
+        finished.extend(front.wait(pause_us));
+
+        let now_us = elapsed();
+        let done = front.done();
         let over = jobs.duration_us.is_some_and(|duration_us| now_us >= duration_us);
-        let failed = tallies.iter().any(|(_, tally): &(usize, ThreadCounts)| tally.error.is_some());
+        let failed = finished.iter().any(|thread| thread.tally.error.is_some());
         let should_continue = observer.tick(done, jobs.total);
         if over || failed || !should_continue {
             front.stop();
         }
-        let is_end = tallies.len() == front.workers.len();
+        let is_end = finished.len() == front.workers.len();
         seconds.report_if_due(&db, now_us, done, is_end, observer);
     }
+
     back.stop();
     back.help();
-    let mut background: Vec<(usize, ThreadCounts)> = Vec::new();
+    let mut background: Vec<FinishedThread> = Vec::new();
     while background.len() < back.workers.len() {
         background.extend(back.wait(TICK_US));
     }
-    tallies.sort_by_key(|(index, _)| *index);
-    if let Some(error) =
-        tallies.iter_mut().chain(&mut background).find_map(|(_, tally)| tally.error.take())
-    {
-        return Err(error);
+
+    finished.sort_by_key(|thread| thread.index);
+    for thread in finished.iter_mut().chain(&mut background) {
+        if let Some(error) = thread.tally.error.take() {
+            return Err(error);
+        }
     }
-    let background = background.pop().map(|(_, tally)| tally);
+    let background = background.pop().map(|thread| thread.tally);
     Ok(JobResults {
-        tallies: tallies.into_iter().map(|(_, tally)| tally).collect(),
+        tallies: finished.into_iter().map(|thread| thread.tally).collect(),
         background,
         // The lowest per-second throughput is reported only if the workload ran for at least two
         // whole seconds.
-        worst_second: seconds.worst.filter(|_| seconds.whole >= 2),
+        worst_second: if seconds.whole >= 2 { seconds.worst } else { None },
     })
+}
+
+/// The result of one thread.
+struct FinishedThread {
+    /// The position of the thread's job among the jobs that were started together.
+    index: usize,
+    tally: ThreadCounts,
 }
 
 /// The running threads of a workload. Dropping this joins them, so no thread outlives its workload.
 struct BenchThreads {
     workers: Vec<Arc<dyn Worker>>,
     controls: Vec<Arc<Controls>>,
-    results: Receiver<(usize, ThreadCounts)>,
+    results: Receiver<FinishedThread>,
 }
 
 impl BenchThreads {
     fn start(jobs: Vec<ThreadJob>, name: &str, runtime: &Arc<dyn Runtime>) -> BenchThreads {
         let (sender, results) = mpsc::channel();
-        let (mut workers, mut controls) = (Vec::new(), Vec::new());
+        let mut workers = Vec::new();
+        let mut controls = Vec::new();
         for (index, job) in jobs.into_iter().enumerate() {
             let control = Arc::new(Controls::default());
             controls.push(Arc::clone(&control));
@@ -142,13 +155,15 @@ impl BenchThreads {
             // The worker runs the whole job in its first step; later steps do nothing.
             let step = Box::new(move || {
                 if let Some((job, results)) = left.take() {
+                    let tally = job.run(&control);
                     // The receiver may be gone if another job has failed.
-                    let _ = results.send((index, job.run(&control)));
+                    let _ = results.send(FinishedThread { index, tally });
                 }
                 Step::Idle
             });
             workers.push(runtime.spawn(&format!("{name}-{index}"), Priority::Normal, step));
         }
+
         for worker in &workers {
             worker.wake();
         }
@@ -162,7 +177,7 @@ impl BenchThreads {
         }
     }
 
-    fn wait(&self, pause_us: u64) -> Option<(usize, ThreadCounts)> {
+    fn wait(&self, pause_us: u64) -> Option<FinishedThread> {
         match self.results.recv_timeout(Duration::from_micros(pause_us)) {
             Ok(result) => Some(result),
             Err(RecvTimeoutError::Timeout) => None,
@@ -220,22 +235,26 @@ impl IntervalTracker {
         if !is_whole && !is_last {
             return;
         }
+
         let stats = db.stats();
-        let before_us = std::mem::replace(&mut self.last_stall_us, stalls(&stats).1);
+        let (_, total_stall_us) = stalls(&stats);
         let second = Second {
             at: now_us as f64 / SECOND_US as f64,
             length: length_us.max(1) as f64 / SECOND_US as f64,
             ops: done - self.last_done,
             stats,
-            stall_us: self.last_stall_us.saturating_sub(before_us),
+            stall_us: total_stall_us.saturating_sub(self.last_stall_us),
             rss_bytes: usage::rss_bytes(),
         };
+
         if is_whole {
             self.whole += 1;
             self.worst = Some(self.worst.map_or(second.rate(), |worst| worst.min(second.rate())));
         }
         self.reported += 1;
-        (self.last_us, self.last_done) = (now_us, done);
+        self.last_us = now_us;
+        self.last_done = done;
+        self.last_stall_us = total_stall_us;
         self.next_us = (now_us / SECOND_US + 1) * SECOND_US;
         observer.second(&second);
     }

@@ -139,8 +139,10 @@ impl Settings {
     }
 
     pub(super) fn ops(&self, workload: Workload) -> u64 {
+        if workload.is_full_pass() {
+            return self.key_count(workload);
+        }
         match (self.ops, self.duration) {
-            _ if workload.is_full_pass() => self.key_count(workload),
             (Some(ops), _) => ops,
             (None, Some(_)) => u64::MAX,
             (None, None) => self.key_count(workload),
@@ -167,15 +169,16 @@ impl Settings {
         if self.compression == CompressionName::Zstd {
             options = options.bottom_compression(crate::BottomCompression::Zstd);
         }
-        options
-            .strategy(match self.strategy {
-                StrategyName::Hybrid => Strategy::Hybrid,
-                StrategyName::Leveled => Strategy::Leveled,
-                StrategyName::Tiered => Strategy::SizeTiered,
-            })
-            .compression(match self.compression {
-                CompressionName::Lz4 | CompressionName::Zstd => Compression::Lz4,
-                CompressionName::None => Compression::None,
-            })
+
+        let strategy = match self.strategy {
+            StrategyName::Hybrid => Strategy::Hybrid,
+            StrategyName::Leveled => Strategy::Leveled,
+            StrategyName::Tiered => Strategy::SizeTiered,
+        };
+        let compression = match self.compression {
+            CompressionName::Lz4 | CompressionName::Zstd => Compression::Lz4,
+            CompressionName::None => Compression::None,
+        };
+        options.strategy(strategy).compression(compression)
     }
 }

@@ -172,6 +172,7 @@ impl Iterator for Stream {
             return None;
         }
         self.taken += 1;
+
         use Workload::*;
         Some(match self.workload {
             A => self.write_heavy(),
@@ -315,6 +316,7 @@ mod tests {
                 }
             }
         }
+
         let shuffled = stream(Workload::FillUniqueRandom, 3, 0, 1, 1000);
         let steps = shuffled
             .windows(2)
@@ -329,6 +331,7 @@ mod tests {
             ops.iter().filter(|op| predicate(op)).count() as f64 / ops.len() as f64
         };
         let near = |share: f64, expected: f64| (share - expected).abs() < 0.01;
+
         let a = stream(Workload::A, 1, 0, 1, 100_000);
         assert!(near(share(&a, |op| matches!(op, KeyOp::Put(_))), 0.95));
         let puts: Vec<KeyOp> = a.iter().copied().filter(|op| matches!(op, KeyOp::Put(_))).collect();
@@ -339,6 +342,7 @@ mod tests {
             .filter_map(|op| if let KeyOp::Put(key) = op { Some(*key) } else { None })
             .collect();
         assert!(a.iter().all(|op| !matches!(op, KeyOp::Get(key) if !written.contains(key))));
+
         let b = stream(Workload::B, 1, 0, 1, 100_000);
         assert!(near(share(&b, |op| matches!(op, KeyOp::Get(_))), 0.95));
         let c = stream(Workload::C, 1, 0, 1, 100_000);

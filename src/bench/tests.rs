@@ -59,6 +59,7 @@ fn workloads_write_and_find_the_expected_keys() {
     let fill = run(&mut bench, Workload::FillSeq);
     assert_eq!((fill.ops, fill.bytes, fill.found), (2000, 2000 * 116, None));
     assert!(fill.stats.after.flushes > 0 && fill.stats.delta(|it| it.wal_bytes) > 2000 * 116);
+
     let read = run(&mut bench, Workload::ReadRandom);
     assert_eq!((read.ops, read.gets, read.found), (2000, 2000, Some(2000)));
     assert_eq!(run(&mut bench, Workload::ReadMissing).found, Some(0));
@@ -68,8 +69,10 @@ fn workloads_write_and_find_the_expected_keys() {
     let seek = run(&mut bench, Workload::SeekRandom);
     assert_eq!((seek.ops, seek.found), (2000, Some(2000)));
     assert!(seek.bytes > 1900 * 50 * 116 && seek.bytes <= 2000 * 50 * 116);
+
     assert_eq!(run(&mut bench, Workload::Overwrite).ops, 2000);
     assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 2000 });
+
     assert_eq!(run(&mut bench, Workload::DeleteRandom).ops, 2000);
     let left = run(&mut bench, Workload::ReadSeq).ops;
     // After 2000 random deletes among 2000 keys, each key survives with a probability of 1/e.
@@ -101,15 +104,18 @@ fn the_fixed_workloads_have_the_store_they_need() {
     let a = run(&mut bench, Workload::A);
     assert_eq!(a.found, Some(a.gets));
     assert!((70..130).contains(&a.gets), "{}", a.gets);
+
     let b = run(&mut bench, Workload::B);
     assert_eq!((b.ops, b.found), (2000, Some(b.gets)));
     assert!(b.bytes > 1900 * (16 + 256));
+
     assert_eq!(bench.prepare(Workload::C).expect("a store"), None);
     let c = run(&mut bench, Workload::C);
     let found = c.found.expect("it asks");
     assert_eq!((c.ops, c.gets), (2000, 2000));
     assert!((5..50).contains(&found), "{found}");
     assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 2000 });
+
     run(&mut bench, Workload::DeleteRandom);
     assert_eq!(bench.prepare(Workload::C).expect("a store"), Some(Workload::FillUniqueRandom));
 }
@@ -148,6 +154,7 @@ fn verification_finds_a_wrong_store() {
         };
         text
     };
+
     let key = |number| stream::KeyBuilder::new(16).key(number).to_vec();
     assert!(key(1) < key(2));
     let text = verdict(|db| drop(db.delete(stream::KeyBuilder::new(16).key(7))));
@@ -212,6 +219,7 @@ fn an_existing_store_is_not_emptied() {
     let db = options.clone().open("/mine").expect("a store");
     db.put("mine", "1").expect("a put");
     db.close().expect("a good end");
+
     let opener = move |fresh: bool| {
         assert!(!fresh);
         options.clone().open("/mine")

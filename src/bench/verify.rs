@@ -46,6 +46,7 @@ pub(super) fn expected(space: u64, written: &[Written]) -> Vec<bool> {
 pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Result<Verification> {
     let keys = KeyBuilder::new(key_size);
     let wrong = |what| Ok(Verification::Mismatch(what));
+
     let mut count = 0;
     let mut last = Vec::new();
     for pair in db.iter() {
@@ -54,10 +55,9 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
         if key <= last {
             return wrong(format!("the scan is out of order at key \"{shown}\""));
         }
-        let belongs = |all: &[bool]| {
-            keys.number(&key).and_then(|number| all.get(number as usize)) == Some(&true)
-        };
-        if expected.is_some_and(|all| !belongs(all)) {
+        if let Some(expected) = expected
+            && keys.number(&key).and_then(|number| expected.get(number as usize)) != Some(&true)
+        {
             return wrong(format!("the store contains the unexpected key \"{shown}\""));
         }
         if count % SAMPLE_EVERY == 0 && db.get(&key)?.as_ref() != Some(&value) {
@@ -68,11 +68,11 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
         count += 1;
         last = key;
     }
-    match expected.map(|all| all.iter().filter(|exists| **exists).count() as u64) {
-        None => Ok(Verification::Readable { keys: count }),
-        Some(expected_count) if expected_count == count => {
-            Ok(Verification::Correct { keys: count })
-        }
-        Some(expected_count) => wrong(format!("expected {expected_count} keys, found {count}")),
+
+    let Some(expected) = expected else { return Ok(Verification::Readable { keys: count }) };
+    let expected_count = expected.iter().filter(|exists| **exists).count() as u64;
+    if expected_count != count {
+        return wrong(format!("expected {expected_count} keys, found {count}"));
     }
+    Ok(Verification::Correct { keys: count })
 }

@@ -185,7 +185,8 @@ impl ThreadState<'_> {
     /// Adds a put or a delete to the batch.
     fn add(&mut self, op: KeyOp) {
         if let KeyOp::Put(number) = op {
-            let (key, value) = (self.keys.key(number), self.values.take());
+            let key = self.keys.key(number);
+            let value = self.values.take();
             self.pending.put(key, value);
             self.tally.bytes += (key.len() + value.len()) as u64;
         } else if let KeyOp::Delete(number) = op {
