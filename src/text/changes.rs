@@ -38,13 +38,15 @@ impl ChangeLines {
             Some("now") => db.changes_since(db.position()?)?,
             Some(position) => db.changes_since(position.parse()?)?,
         };
+
         // Choose the start position before reading the keyspace names, so that no name is missed.
         // Keyspaces created after that position appear in the feed itself.
         if since == Some("now") {
             db.refresh()?;
         }
         let names = db.snapshot().keyspace_names()?;
-        let (ahead_as_of, ahead_ms) = (db.snapshot().seqno(), db.ahead_ms());
+        let ahead_as_of = db.snapshot().seqno();
+        let ahead_ms = db.ahead_ms();
         Ok(ChangeLines {
             changes,
             kind: None,
@@ -59,12 +61,15 @@ impl ChangeLines {
     /// Appends the lines for a change. Operations on the internal keyspaces of the store and the
     /// server are omitted.
     pub(crate) fn add(&mut self, change: &Change, lines: &mut Vec<u8>) {
-        let (t, size) = (self.kind, lines.len());
+        let t = self.kind;
+        let size_before = lines.len();
+
         // The system clock may be set back while the feed runs, so take the new clock offset from
         // any newer batch that records it.
         if change.position.is_some_and(|it| it.seqno() > self.ahead_as_of) {
             self.ahead_ms = Db::ahead_ms_written(&change.batch).unwrap_or(self.ahead_ms);
         }
+
         let mut counters = Vec::new();
         for op in change.batch.ops() {
             self.names.extend(Db::keyspace_named(op));
@@ -74,6 +79,7 @@ impl ChangeLines {
             if keyspace == Keyspace::SYSTEM || name.as_deref() == Some(SERVER_KEYSPACE) {
                 continue;
             }
+
             let key = ByteString(key);
             lines.extend(match op {
                 Op::Put { .. } | Op::PutWith { .. } => {
@@ -88,9 +94,10 @@ impl ChangeLines {
                 }
             });
         }
+
         // The last chunk of a multi-chunk change needs a `commit` even if the chunk is empty.
         let ends_partial = self.is_partial && change.position.is_some();
-        if lines.len() > size || !counters.is_empty() || ends_partial {
+        if lines.len() > size_before || !counters.is_empty() || ends_partial {
             self.commit(change.position, &counters, lines);
         }
     }
@@ -116,7 +123,9 @@ impl ChangeLines {
         counters: &[(&[u8], u64)],
         lines: &mut Vec<u8>,
     ) {
-        (self.last_emitted, self.is_partial) = (position, position.is_none());
+        self.last_emitted = position;
+        self.is_partial = position.is_none();
+
         // A batch may append to one append log several times, and the consumer needs only the last
         // number.
         let counters: BTreeMap<_, _> = counters.iter().copied().collect();
@@ -125,7 +134,9 @@ impl ChangeLines {
             fields!(keyspace: self.name_of(keyspace), prefix: ByteString(prefix), last)
         });
         let append_counters = Some(counters.collect::<Vec<_>>()).filter(|it| !it.is_empty());
-        let (t, seq) = (self.kind, position.map(ChangePosition::seqno));
+
+        let t = self.kind;
+        let seq = position.map(ChangePosition::seqno);
         let partial = self.is_partial.then_some(true);
         // The position stays the last field, because scripts extract it with a greedy pattern.
         let position = position.map(|it| it.to_string());

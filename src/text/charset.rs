@@ -30,16 +30,25 @@ pub(crate) fn utf8(
     mut input: Box<dyn BufRead>,
     charset: Option<Charset>,
 ) -> io::Result<Box<dyn BufRead>> {
-    let marked = Encoding::for_bom(input.fill_buf()?);
-    if let Some((_, size)) = marked {
-        input.consume(size);
+    let mut encoding = charset.map_or(UTF_8, |charset| charset.0);
+    if let Some((marked, mark_size)) = Encoding::for_bom(input.fill_buf()?) {
+        encoding = marked;
+        input.consume(mark_size);
     }
-    let encoding = marked.map(|(it, _)| it).or(charset.map(|it| it.0)).unwrap_or(UTF_8);
     if encoding != UTF_8 {
         let decoder = encoding.new_decoder_without_bom_handling();
-        let (text, at, is_over, last) = (Vec::new(), 0, false, [0; 4]);
-        input = Box::new(Transcoded { input, encoding, decoder, text, at, is_over, last });
+        input = Box::new(Transcoded {
+            input,
+            encoding,
+            decoder,
+            text: Vec::new(),
+            at: 0,
+            is_over: false,
+            last: [0; 4],
+        });
     }
+
+    // The first line end shows which convention the file uses.
     let head = input.fill_buf()?;
     let first_end = head.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
     Ok(match first_end.map(|end| &head[end..]).unwrap_or_default() {
@@ -85,6 +94,7 @@ impl BufRead for Transcoded {
             self.input.consume(read);
             self.text.truncate(written);
             self.at = 0;
+
             if matches!(result, DecoderResult::Malformed(..)) {
                 let what = format!("it is not {}", self.encoding.name());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
@@ -124,7 +134,11 @@ struct LineFeeds(Box<dyn BufRead>);
 impl Read for LineFeeds {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let size = self.0.read(out)?;
-        out[..size].iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+        for byte in &mut out[..size] {
+            if *byte == b'\r' {
+                *byte = b'\n';
+            }
+        }
         Ok(size)
     }
 }

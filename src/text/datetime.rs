@@ -28,7 +28,9 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
         return ms(seconds);
     }
     // Require a unit, because a bare number is ambiguous.
-    if let Some(ago) = ms(text).filter(|_| text.ends_with(char::is_alphabetic)) {
+    if text.ends_with(char::is_alphabetic)
+        && let Some(ago) = ms(text)
+    {
         return Some(now.timestamp_millis() - ago);
     }
     if let Ok(time) = text.parse::<DateTime<chrono::FixedOffset>>() {
@@ -37,6 +39,7 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
     if cfg!(target_family = "wasm") {
         return None;
     }
+
     let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
     let local = match text.parse::<NaiveTime>() {
         Ok(time) => now.date_naive().and_time(time) - TimeDelta::days((time > now.time()).into()),

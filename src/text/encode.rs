@@ -125,16 +125,20 @@ fn escape_into(out: &mut Vec<u8>, mut bytes: &[u8]) {
     let is_plain = |byte: &u8| matches!(byte, b' '..=b'[' | b']'..=b'~');
     // Check sixteen bytes at a time, without a branch for each byte.
     let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, it| all & is_plain(it));
+
     while !bytes.is_empty() {
         let size = 16 * bytes.as_chunks().0.iter().take_while(are_plain).count();
         if bytes.len() - size < 16 && bytes.last_chunk().as_ref().is_some_and(are_plain) {
-            return out.extend_from_slice(bytes);
+            out.extend_from_slice(bytes);
+            return;
         }
         let size = size + bytes[size..].iter().take_while(|it| is_plain(it)).count();
         let (plain, rest) = bytes.split_at(size);
         out.extend_from_slice(plain);
-        let run;
-        (run, bytes) = rest.split_at(rest.iter().position(is_plain).unwrap_or(rest.len()));
+
+        let run_size = rest.iter().position(is_plain).unwrap_or(rest.len());
+        let run = &rest[..run_size];
+        bytes = &rest[run_size..];
         for chunk in run.utf8_chunks() {
             for c in chunk.valid().chars() {
                 match c {
@@ -172,6 +176,7 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
             at += 1;
             continue;
         }
+
         let (decoded, size) = match text.get(at + 1) {
             Some(b'\\') => (b'\\', 2),
             Some(b't') => (b'\t', 2),

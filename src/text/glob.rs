@@ -8,7 +8,8 @@ use crate::shell_command;
 /// On a mismatch, the matcher backtracks only to the last `*`, so the time is at most proportional
 /// to the product of the two lengths.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut pattern_at, mut text_at) = (0, 0);
+    let mut pattern_at = 0;
+    let mut text_at = 0;
     // The position of the last star in the pattern, and the text offset at which its match ends.
     let mut star = None;
     loop {
@@ -28,10 +29,13 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
             }
             _ => {}
         }
+
+        // After a mismatch, the last star takes one more byte.
         match star {
             Some((at, taken)) if taken < text.len() => {
                 star = Some((at, taken + 1));
-                (pattern_at, text_at) = (at + 1, taken + 1);
+                pattern_at = at + 1;
+                text_at = taken + 1;
             }
             _ => return false,
         }
@@ -77,7 +81,7 @@ pub(crate) fn ambiguity(pattern: &[u8]) -> Option<String> {
             [] => return None,
             [b'\\', _, ..] => 2,
             [b'[', class @ ..] => {
-                let size = in_class(class, 0).1;
+                let (_, size) = in_class(class, 0);
                 if let Some(why) = ambiguity_in_class(pattern, at + 1, size) {
                     return Some(why);
                 }
@@ -94,12 +98,15 @@ fn ambiguity_in_class(pattern: &[u8], start: usize, size: usize) -> Option<Strin
         let new = [&pattern[..at], new.as_bytes(), &pattern[at + old_size..]].concat();
         shell_command::quote(&*String::from_utf8_lossy(&new))
     };
+
     if pattern[start..].starts_with(b"!") {
-        let (negated, literal) = (respelt(start, 1, "^"), respelt(start, 0, r"\"));
+        let negated = respelt(start, 1, "^");
+        let literal = respelt(start, 0, r"\");
         return Some(format!(
             "`[!` does not negate a set; write {negated} to negate it, or {literal} to match `!`"
         ));
     }
+
     let class = &pattern[start..start + size];
     let mut characters = class.utf8_chunks().flat_map(|chunk| chunk.valid().chars());
     if let Some(wide) = characters.find(|c| !c.is_ascii()) {
@@ -108,6 +115,7 @@ fn ambiguity_in_class(pattern: &[u8], start: usize, size: usize) -> Option<Strin
             respelt(start - 1, size + 1, &wide.to_string())
         ));
     }
+
     let mut at = start + usize::from(class.starts_with(b"^"));
     while at < start + size {
         at += match &pattern[at..] {
@@ -159,7 +167,9 @@ fn matches_one(pattern: &[u8], byte: u8) -> Option<usize> {
 /// extends to the end of the pattern.
 fn in_class(class: &[u8], byte: u8) -> (bool, usize) {
     let is_negated = class.first() == Some(&b'^');
-    let (mut at, mut found) = (usize::from(is_negated), false);
+    let mut at = usize::from(is_negated);
+    let mut found = false;
+
     loop {
         let size = match &class[at..] {
             [] => break,
@@ -213,6 +223,7 @@ mod tests {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
             assert!(!expected || text.as_bytes().starts_with(&literal_prefix(pattern.as_bytes())));
         }
+
         assert_eq!(literal_prefix(br"\[7\]:\\*a"), br"[7]:\");
     }
 
@@ -232,6 +243,7 @@ mod tests {
             assert_eq!(ambiguity(right.as_bytes()), None);
             assert!(matches(right.as_bytes(), key.as_bytes()), "{right}");
         }
+
         for pattern in [
             &b"[^a-z]"[..],
             br"\[!a]",

@@ -88,9 +88,10 @@ pub(crate) fn with_controls_escaped(json: &[u8]) -> Option<Vec<u8>> {
     let text = str::from_utf8(json).ok().filter(|text| text.contains(is_unsafe))?;
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        match is_unsafe(c) {
-            true => escaped += &format!("\\u{:04x}", u32::from(c)),
-            false => escaped.push(c),
+        if is_unsafe(c) {
+            escaped += &format!("\\u{:04x}", u32::from(c));
+        } else {
+            escaped.push(c);
         }
     }
     Some(escaped.into_bytes())
@@ -145,18 +146,20 @@ pub(crate) fn compact(text: &[u8]) -> Vec<u8> {
 
 /// Appends what [`compact`] returns.
 pub(crate) fn compact_into(out: &mut Vec<u8>, text: &[u8]) {
-    let (mut in_string, mut is_escaped) = (false, false);
-    let mut is_part = |byte: &u8| {
-        let was_escaped = std::mem::take(&mut is_escaped);
-        match byte {
-            _ if was_escaped => {}
-            b'\\' => is_escaped = true,
-            b'"' => in_string = !in_string,
-            _ => {}
+    let mut in_string = false;
+    let mut is_escaped = false;
+    for &byte in text {
+        if is_escaped {
+            is_escaped = false;
+        } else if byte == b'\\' {
+            is_escaped = true;
+        } else if byte == b'"' {
+            in_string = !in_string;
         }
-        in_string || !byte.is_ascii_whitespace()
-    };
-    out.extend(text.iter().copied().filter(|byte| is_part(byte)));
+        if in_string || !byte.is_ascii_whitespace() {
+            out.push(byte);
+        }
+    }
 }
 
 /// The fields of an object, each as raw JSON. Numbers are not parsed, because they may not fit any
@@ -171,10 +174,10 @@ impl<'a> RawFields<'a> {
     /// Parses an object.
     pub(crate) fn parse(text: &'a [u8]) -> Result<RawFields<'a>, String> {
         // Check for a non-object here, because serde's error message would quote the whole text.
-        match text.trim_ascii_start().starts_with(b"{") {
-            true => parse(text),
-            false => Err("not a JSON object".to_owned()),
+        if !text.trim_ascii_start().starts_with(b"{") {
+            return Err("not a JSON object".to_owned());
         }
+        parse(text)
     }
 
     /// The value of a field. If the name occurs twice, the last value wins.
@@ -264,12 +267,15 @@ fn resolve_marks(text: &[u8]) -> Vec<u8> {
             line.extend([value, part].concat());
             continue;
         }
+
         line.truncate(line.len() - 2);
         if part.starts_with(b"\"") {
             line.extend_from_slice(b"_b64\":");
             line.extend_from_slice(part);
             continue;
         }
+
+        // The field is null, so remove its name and one adjacent comma.
         let name = line.iter().rposition(|byte| *byte == b'"').unwrap_or_default();
         line.truncate(name);
         match line.pop_if(|byte| *byte == b',') {
@@ -322,7 +328,8 @@ mod tests {
 
     #[test]
     fn bytes_that_are_no_text_are_base64_under_a_name_of_their_own() {
-        let (text, bytes) = (ByteString(b"\0\""), ByteString(&[0xff, 0]));
+        let text = ByteString(b"\0\"");
+        let bytes = ByteString(&[0xff, 0]);
         let expected = r#"{"t":"x","a":"\u0000\"","b_b64":"/wA=","c":1}"#;
         assert_eq!(line(fields!("x", a: text, b: bytes, c: 1)), expected);
     }

@@ -17,13 +17,16 @@ pub(crate) fn size(bytes: u64) -> String {
 
 /// A count and its noun, which is passed in the singular: `1 entry`, `2 entries`.
 pub(crate) fn plural(count: u64, word: &str) -> String {
-    let vowels = ["ay", "ey", "oy", "uy"];
-    match word.strip_suffix('y') {
-        _ if count == 1 => format!("1 {word}"),
-        Some(stem) if !vowels.iter().any(|end| word.ends_with(end)) => format!("{count} {stem}ies"),
-        _ if word.ends_with("ch") || word.ends_with("sh") => format!("{count} {word}es"),
-        _ => format!("{count} {word}s"),
+    if count == 1 {
+        return format!("1 {word}");
     }
+    if let Some(stem) = word.strip_suffix('y')
+        && !stem.ends_with(['a', 'e', 'o', 'u'])
+    {
+        return format!("{count} {stem}ies");
+    }
+    let ending = if word.ends_with("ch") || word.ends_with("sh") { "es" } else { "s" };
+    format!("{count} {word}{ending}")
 }
 
 /// Formats a count with thousands separators, as in `40,000 entries`.
