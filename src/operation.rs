@@ -108,13 +108,11 @@ pub(crate) struct AppendCounter {
 
 /// Checks the size limits of a key and a value, before anything is opened or written.
 pub(crate) fn check_sizes(key: &[u8], value: &[u8]) -> Result<(), String> {
-    match (key.len(), value.len()) {
-        (size, _) if size > KEY_SIZE_MAX => {
-            Err(format!("the key has {size} bytes, limit is {KEY_SIZE_MAX}"))
-        }
-        (_, size) if size > VALUE_SIZE_MAX => {
-            Err(format!("the value has {size} bytes, limit is {VALUE_SIZE_MAX}"))
-        }
-        _ => Ok(()),
+    if key.len() > KEY_SIZE_MAX {
+        return Err(format!("the key has {} bytes, limit is {KEY_SIZE_MAX}", key.len()));
     }
+    if value.len() > VALUE_SIZE_MAX {
+        return Err(format!("the value has {} bytes, limit is {VALUE_SIZE_MAX}", value.len()));
+    }
+    Ok(())
 }

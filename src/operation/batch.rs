@@ -45,13 +45,13 @@ pub(crate) struct PendingOperation<'a> {
 impl PendingBatch {
     /// Starts a batch whose operations use this keyspace unless they name another.
     pub(crate) fn new(keyspace: &str) -> PendingBatch {
-        let (encoded, keyspaces) = (Vec::new(), vec![keyspace.to_owned()]);
+        let keyspaces = vec![keyspace.to_owned()];
         // Keep a default keyspace like `#7` out of the map of names. As the default, `#7` means
         // keyspace number 7. Inside an operation, it means the keyspace named `lost 7` (see
         // `stored_name`).
         let named = keyspaces.iter().filter(|name| !name.starts_with('#'));
         let indexes = named.map(|name| (name.clone(), 0)).collect();
-        PendingBatch { encoded, keyspaces, indexes, count: 0, size: 0, last_line: 0 }
+        PendingBatch { encoded: Vec::new(), keyspaces, indexes, count: 0, size: 0, last_line: 0 }
     }
 
     /// Returns the operations so far, and leaves this batch empty.
@@ -91,7 +91,9 @@ impl PendingBatch {
             }
             Operation::Rename { old, new, if_absent } => {
                 let mut words = vec![execute::RENAME, &old, &new];
-                words.extend(if_absent.then_some(execute::NX));
+                if if_absent {
+                    words.push(execute::NX);
+                }
                 self.push_words(line, None, &words)
             }
             Operation::Commit(commit) => {
@@ -137,7 +139,9 @@ impl PendingBatch {
     pub(crate) fn operations(&self) -> impl Iterator<Item = PendingOperation<'_>> {
         let mut reader = ByteReader::new(&self.encoded);
         std::iter::from_fn(move || {
-            let (line, keyspace, count) = (reader.varint()?, reader.varint()?, reader.u8()?);
+            let line = reader.varint()?;
+            let keyspace = reader.varint()?;
+            let count = reader.u8()?;
             let words = (0..count).map(|_| reader.sized(usize::MAX)).collect::<Option<_>>()?;
             Some(PendingOperation { line, keyspace: keyspace as usize, words })
         })
@@ -167,8 +171,9 @@ impl PendingBatch {
         let options = [(TAG, tag), (PX, ttl_ms), (PXAT, attributes.expires_ms)];
         let options = options.map(|(name, number)| Some((name, number?.to_string())));
         let mut words = vec![name, &key, &value];
-        words
-            .extend(options.iter().flatten().flat_map(|(name, number)| [*name, number.as_bytes()]));
+        for (option, number) in options.iter().flatten() {
+            words.extend([*option, number.as_bytes()]);
+        }
         self.push_words(line, keyspace, &words)
     }
 
@@ -188,14 +193,21 @@ impl PendingBatch {
         if self.size + size > BATCH_SIZE_MAX {
             return Err(format!("the batch is larger than {} MiB", BATCH_SIZE_MAX >> 20));
         }
-        let keyspace = keyspace.map_or(Ok(0), |name| self.index_of(name))?;
+        let keyspace = match keyspace {
+            Some(name) => self.index_of(name)?,
+            None => 0,
+        };
         let reserved = self.encoded.try_reserve(size + OVERHEAD_MAX);
         reserved.map_err(|_| "the batch does not fit into memory")?;
+
         put_varint(&mut self.encoded, line);
         put_varint(&mut self.encoded, keyspace as u64);
         self.encoded.push(words.len() as u8);
-        words.iter().for_each(|word| put_sized(&mut self.encoded, word));
-        (self.size, self.last_line) = (self.size + size, line);
+        for word in words {
+            put_sized(&mut self.encoded, word);
+        }
+        self.size += size;
+        self.last_line = line;
         Ok(())
     }
 
@@ -228,8 +240,12 @@ pub(crate) fn stored_name(name: &str) -> Result<String, String> {
     if name.len() > 1000 {
         return Err(format!("the keyspace name \"{}\" is too long", excerpt(name)));
     }
-    let name = name.strip_prefix('#').map_or_else(|| name.to_owned(), |it| format!("lost {it}"));
-    Keyspace::check_name(&name).map(|()| name)
+    let name = match name.strip_prefix('#') {
+        Some(number) => format!("lost {number}"),
+        None => name.to_owned(),
+    };
+    Keyspace::check_name(&name)?;
+    Ok(name)
 }
 
 /// The `expect` conditions of a batch, with their line numbers and keys.

@@ -57,6 +57,7 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
     if fields.get("t").is_some_and(is_string) {
         return Ok(());
     }
+
     for (name, value) in &fields.0 {
         let plain = name.strip_suffix("_b64").filter(|it| BYTE_STRINGS.contains(it));
         let is_accepted =
@@ -66,15 +67,14 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
         if is_accepted || is_left_to_parser || value.get() == "null" || name.len() > NAME_SIZE_MAX {
             continue;
         }
+
         let Some(meant) = intended_field(name, operation, accepted, fields) else { continue };
-        let advice = match meant {
-            _ if meant == "keyspace" || accepted.contains(&meant) => {
-                format!("did you mean \"{meant}\"?")
-            }
-            "absent" | "value" if matches!(operation, "put" | "del") => {
-                "for a conditional write, add an \"expect\" operation before it".to_owned()
-            }
-            _ => format!("its fields are {}, keyspace", accepted.join(", ")),
+        let advice = if meant == "keyspace" || accepted.contains(&meant) {
+            format!("did you mean \"{meant}\"?")
+        } else if matches!(meant, "absent" | "value") && matches!(operation, "put" | "del") {
+            "for a conditional write, add an \"expect\" operation before it".to_owned()
+        } else {
+            format!("its fields are {}, keyspace", accepted.join(", "))
         };
         return Err(format!("{operation} has no field \"{}\"; {advice}", excerpt(name)));
     }
@@ -90,16 +90,28 @@ fn intended_field(
 ) -> Option<&'static str> {
     let word = normalized(name);
     let word = word.strip_suffix("b64").or(word.strip_suffix("base64")).unwrap_or(&word);
+
     let all = FIELDS.iter().flat_map(|(_, names)| *names).chain(&["keyspace"]);
-    let own = all.copied().find(|it| normalized(it) == word);
-    let specific = SYNONYMS_IN_OPERATION.iter().filter(|(name, ..)| *name == operation);
-    let mut synonyms = specific.map(|it| (it.1, it.2)).chain(SYNONYMS.iter().copied());
-    let synonym = || synonyms.find(|(_, words)| words.contains(&word)).map(|(meant, _)| meant);
+    if let Some(field) = all.copied().find(|field| normalized(field) == word) {
+        return Some(field);
+    }
+
+    for (only_in, field, synonyms) in SYNONYMS_IN_OPERATION {
+        if *only_in == operation && synonyms.contains(&word) {
+            return Some(field);
+        }
+    }
+    for (field, synonyms) in SYNONYMS {
+        if synonyms.contains(&word) {
+            return Some(field);
+        }
+    }
+
     // Consider only the fields that the line lacks. If a field is present, a similar name is not a
     // misspelling of it.
     let candidates = accepted.iter().chain(&["keyspace", "absent", "prefix"]).copied();
     let mut missing = candidates.filter(|it| fields.get(it).is_none());
-    own.or_else(synonym).or_else(|| missing.find(|it| is_misspelling(word, &normalized(it))))
+    missing.find(|field| is_misspelling(word, &normalized(field)))
 }
 
 fn normalized(name: &str) -> String {

@@ -25,11 +25,13 @@ pub(crate) fn commit(
     let known = known.collect::<Result<Vec<_>>>()?;
     let before = snapshot.seqno();
     drop(snapshot);
+
     let last_line = batch.last_line();
     if !fits_into_memory(&batch) {
         let why = "the batch does not fit into memory".to_owned();
         return Ok((BatchEnd::Refused(last_line, why), before));
     }
+
     let committed = db.transaction_with(durability, |tx| {
         let start = tx.mark();
         let end = execute_all(db, tx, batch, known)?;
@@ -70,8 +72,9 @@ fn execute_all(
     let ahead_ms = db.ahead_ms();
     let mut results = Vec::new();
     for operation in batch.operations() {
-        let (line, index) = (operation.line, operation.keyspace);
-        let (name, keyspace) = (&batch.keyspaces()[index], &mut keyspaces[index]);
+        let line = operation.line;
+        let name = &batch.keyspaces()[operation.keyspace];
+        let keyspace = &mut keyspaces[operation.keyspace];
         let mut tx = LocalTransaction { tx, name, keyspace, now_ms, ahead_ms };
         let (key, number) = match execute(&mut tx, operation.words[0], &operation.words[1..]) {
             Ok(Executed::Done) => continue,
@@ -115,7 +118,10 @@ impl LocalTransaction<'_> {
         from: &[u8],
         to: Option<&[u8]>,
     ) -> Option<(Bound<StoredKey>, Bound<StoredKey>)> {
-        let keyspace = Some(*self.keyspace).filter(|it| *it != Keyspace::NONEXISTENT)?;
+        let keyspace = *self.keyspace;
+        if keyspace == Keyspace::NONEXISTENT {
+            return None;
+        }
         let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
         Some((Bound::Included(keyspace.key(from)), to))
     }

@@ -23,11 +23,18 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
     let Some(name) = fields.text("op")? else {
         return Err("missing field \"op\" (to load a dump, run: beach load FILE)".to_owned());
     };
-    let key = || required(fields, "key").and_then(|key| check_sizes(&key, b"").map(|()| key));
-    let stored_under = |name| {
-        let record = record_under(fields, name)?;
-        check_sizes(&record.key, &record.value).map(|()| record)
+
+    let key = || -> Result<Vec<u8>, String> {
+        let key = required(fields, "key")?;
+        check_sizes(&key, b"")?;
+        Ok(key)
     };
+    let stored_under = |name| -> Result<Record, String> {
+        let record = record_under(fields, name)?;
+        check_sizes(&record.key, &record.value)?;
+        Ok(record)
+    };
+
     field_names::check(&name, fields)?;
     match &*name {
         "put" => Ok(Operation::Put(stored_under("key")?, ttl(fields)?)),
@@ -37,8 +44,10 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
                 .to_owned())
         }
         "incr" => {
-            let by = fields.get("by").map_or(Ok(1), |by| by.get().parse());
-            let by = by.map_err(|_| "\"by\" is not an integer")?;
+            let by = match fields.get("by") {
+                Some(by) => by.get().parse().map_err(|_| "\"by\" is not an integer")?,
+                None => 1,
+            };
             Ok(Operation::Increment(fields.text("keyspace")?, key()?, by))
         }
         "expect" => {
@@ -52,7 +61,8 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
         }
         "del" => Ok(Operation::Delete(fields.text("keyspace")?, key()?)),
         "del_range" => {
-            let (from, to) = (bytes_field(fields, "from")?, bytes_field(fields, "to")?);
+            let from = bytes_field(fields, "from")?;
+            let to = bytes_field(fields, "to")?;
             if from.is_none() && to.is_none() {
                 return Err("del_range needs \"from\", \"to\" or both".to_owned());
             }
@@ -86,9 +96,11 @@ fn commit(fields: &RawFields<'_>) -> Result<Commit, String> {
     let position = fields.text("position").ok().flatten();
     let has_position = position.is_some_and(|it| it.parse::<ChangePosition>().is_ok());
     let is_partial = fields.is_true("partial");
+
     let counter = |fields: &RawFields<'_>| {
         let last = whole_number(fields, "last")?.ok_or("missing field \"last\"")?;
-        let (keyspace, prefix) = (fields.text("keyspace")?, required(fields, "prefix")?);
+        let keyspace = fields.text("keyspace")?;
+        let prefix = required(fields, "prefix")?;
         Ok(AppendCounter { keyspace, prefix, last })
     };
     let counters = fields.non_null("append_counters").map_or("[]", RawValue::get);
