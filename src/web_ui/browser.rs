@@ -64,13 +64,17 @@ thread_local! {
 extern "C" fn request(size: usize) -> u16 {
     let request = read_argument(size);
     let mut parts = request.splitn(3, ' ');
-    let [method, address, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    let method = parts.next().unwrap_or_default();
+    let address = parts.next().unwrap_or_default();
+    let body = parts.next().unwrap_or_default();
+
     let answer = STORE.with_borrow_mut(|store| match store {
         Some(store) => store.handle_request(method, address, body.as_bytes()),
         None => {
             store.insert(PracticeStore::first()?).handle_request(method, address, body.as_bytes())
         }
     });
+
     let (status, body) = match answer {
         Ok(Some(body)) => (200, body),
         Ok(None) => (404, line(&fields!(error: "there is no such key"))),

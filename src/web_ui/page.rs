@@ -86,7 +86,7 @@ pub(crate) fn file(name: &str) -> Option<(&'static str, &'static str)> {
         _ => {}
     }
     let name = name.strip_suffix(".js")?;
-    let source = MODULES.iter().chain(CLUSTER_MODULES).find(|(it, _)| *it == name)?.1;
+    let &(_, source) = MODULES.iter().chain(CLUSTER_MODULES).find(|(it, _)| *it == name)?;
     Some(("text/javascript", source))
 }
 
@@ -106,8 +106,10 @@ pub(crate) fn film(events: &str) -> String {
             ),
         ),
     ];
+
     // Search for placeholders only in the template, not in the inserted content.
-    let (mut page, mut rest) = (String::new(), PAGE);
+    let mut page = String::new();
+    let mut rest = PAGE;
     for (mark, content) in parts {
         let (before, after) = rest.split_once(mark).unwrap_or((rest, ""));
         page.push_str(before);
@@ -136,14 +138,14 @@ fn bundled(modules: &[(&str, &str)]) -> String {
                 );
                 continue;
             }
-            let line = line
-                .strip_prefix("export ")
-                .inspect(|declaration| {
-                    let words = declaration.trim_start_matches("async ").split([' ', '(', '=']);
-                    exports.extend(words.skip(1).find(|word| !word.is_empty()));
-                })
-                .unwrap_or(line);
-            script += line;
+
+            if let Some(declaration) = line.strip_prefix("export ") {
+                let words = declaration.trim_start_matches("async ").split([' ', '(', '=']);
+                exports.extend(words.skip(1).find(|word| !word.is_empty()));
+                script += declaration;
+            } else {
+                script += line;
+            }
             script.push('\n');
         }
         script += &format!("return {{{}}};\n}})();\n", exports.join(", "));
@@ -160,7 +162,8 @@ mod tests {
     #[test]
     fn keys_cannot_inject_html() {
         let keys = r#"["</script><script>alert(1)</script>","<link rel=\"stylesheet\"","<!--"]"#;
-        let (page, empty) = (film(keys), film("[]"));
+        let page = film(keys);
+        let empty = film("[]");
         for word in ["<script", "</script", "<!--"] {
             assert_eq!(page.matches(word).count(), empty.matches(word).count(), "{word}");
         }

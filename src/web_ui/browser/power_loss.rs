@@ -62,8 +62,10 @@ impl SyncPoints {
         feed: &EventFeed,
         work: impl FnOnce() -> T,
     ) -> (SyncPoints, T) {
-        let (points, events) = (Arc::new(Mutex::new(Vec::new())), feed.watch());
-        let (seen, mut done) = (Arc::clone(&points), disk.op_count());
+        let points = Arc::new(Mutex::new(Vec::new()));
+        let events = feed.watch();
+        let seen = Arc::clone(&points);
+        let mut done = disk.op_count();
         disk.set_observer(Box::new(move |count, disk| {
             // The observer is called twice with the same operation count only when an fsync is
             // about to run.
@@ -71,6 +73,7 @@ impl SyncPoints {
                 seen.lock().push(SyncPoint { disk: disk.kill(), events: events.len() });
             }
         }));
+
         let worked = work();
         disk.clear_observer();
         let points = std::mem::take(&mut *points.lock());
@@ -105,12 +108,16 @@ fn hex_range(bytes: &[u8], from: usize, to: usize) -> String {
 pub(super) fn report(
     cut: &SimVfs,
     kept: &SimVfs,
-    (recovered, recovery): (&SimVfs, &Recovery),
+    recovered: &SimVfs,
+    recovery: &Recovery,
     put: Option<bool>,
 ) -> Vec<u8> {
-    let (written, kept, recovered) = (cut.dump(), kept.dump(), recovered.dump());
+    let written = cut.dump();
+    let kept = kept.dump();
+    let recovered = recovered.dump();
     let safe = cut.crash(&CrashPlan { dir: DirPlan::KeepAll, ..CrashPlan::LOSE_ALL }).dump();
     let named = cut.crash(&CrashPlan::LOSE_ALL).dump();
+
     let unsynced_part = |(path, written): (&PathBuf, &Vec<u8>)| {
         let safe = safe.get(path)?;
         let differs = |at: &usize| written[*at] != safe.get(*at).copied().unwrap_or(0);
@@ -129,6 +136,7 @@ pub(super) fn report(
         })
         .filter_map(unsynced_part)
         .collect();
+
     let removed: Vec<_> =
         kept.keys().filter(|path| !recovered.contains_key(*path)).map(|path| name(path)).collect();
     let dropped = recovery.dropped.iter();

@@ -1,6 +1,7 @@
 //! The practice store on a simulated disk. Its events are sent to the page as lines of JSON, before
 //! the response to the request that caused them.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -110,18 +111,23 @@ impl SimProcess {
 
     fn begin(earlier: u64, disk: SimVfs) -> Result<SimProcess> {
         let files = ShownFiles { vfs: Arc::new(disk.clone()), dir: practice::name(earlier).into() };
-        let (runtime, feed) = (HostRuntime::default(), Arc::new(EventFeed::default()));
+        let runtime = HostRuntime::default();
+        let feed = Arc::new(EventFeed::default());
         let options = on(&disk).runtime(Arc::new(runtime.clone())).listener(Arc::clone(&feed) as _);
+
         let began_us = runtime.monotonic_us();
         let db = practice_options(options).create(false).open(&files.dir)?;
         let opened_us = runtime.monotonic_us() - began_us;
-        let (events, observer) = (feed.watch(), ObserverState::new(files.clone()));
+
+        let events = feed.watch();
+        let observer = ObserverState::new(files.clone());
         Ok(SimProcess { disk, files, runtime, db, opened_us, feed, events, observer })
     }
 
     /// Sends the full state to the page.
     fn emit_state(&mut self) -> Result<()> {
-        (self.events, self.observer) = (self.feed.watch(), ObserverState::new(self.files.clone()));
+        self.events = self.feed.watch();
+        self.observer = ObserverState::new(self.files.clone());
         emit(&self.observer.hello(&self.db, &self.feed)?);
         emit(&ObserverState::opened(&self.db));
         self.tick()
@@ -129,15 +135,20 @@ impl SimProcess {
 
     fn tick(&mut self) -> Result<()> {
         let lines = self.observer.tick(&self.db, &self.feed, self.runtime.monotonic_us())?;
-        lines.iter().for_each(|line| emit(line));
+        for line in &lines {
+            emit(line);
+        }
         Ok(())
     }
 
     /// Sends up to `count` pending events to the page, oldest first.
     fn emit_events(&mut self, count: usize) {
-        for item in std::iter::from_fn(|| self.events.try_recv().ok()).take(count) {
+        for _ in 0..count {
+            let Ok(item) = self.events.try_recv() else { break };
             let lines = self.observer.change(&item, &self.db, self.runtime.monotonic_us());
-            lines.iter().for_each(|line| emit(line));
+            for line in &lines {
+                emit(line);
+            }
         }
     }
 
@@ -181,6 +192,7 @@ impl PracticeStore {
                 "the value is too large: the practice store's limit is {VALUE_SIZE_MAX} bytes"
             )));
         }
+
         let db = &self.process.db;
         if let Some(key) = key_in(path, "/v1/explain/") {
             let key = keyspace_to_read(db, address)?.key(key);
@@ -190,6 +202,7 @@ impl PracticeStore {
         if let Some(name) = path.strip_prefix("/v1/files/") {
             return self.process.files.explain(name, param("part"), param("at"));
         }
+
         match (method, key_in(path, KEYS), path) {
             ("GET", Some(key), _) => {
                 let value = db.get(keyspace_to_read(db, address)?.key(key))?;
@@ -224,17 +237,16 @@ impl PracticeStore {
                     self.process.runtime.random_u64(),
                 )?;
                 let key = format!("{KEYS}{}", param("key").unwrap_or_default());
-                let report = self.simulate_power_loss(
-                    param("during").unwrap_or_default(),
-                    (key, body),
-                    cut,
-                )?;
+                let report =
+                    self.simulate_power_loss(param("during").unwrap_or_default(), key, body, cut)?;
                 self.process.run_background_jobs()?;
                 return Ok(Some(report));
             }
             _ => return Err(Error::InvalidArgument(format!("unknown endpoint: {method} {path}"))),
         }
-        self.process.run_background_jobs().map(|()| Some(Vec::new()))
+
+        self.process.run_background_jobs()?;
+        Ok(Some(Vec::new()))
     }
 
     /// Reopens the store on the disk left by a crash, and reports whether every acknowledged write
@@ -242,12 +254,16 @@ impl PracticeStore {
     fn recover(&mut self, disk: SimVfs, power: Option<bool>) -> Result<()> {
         emit(&object(&fields!("killed", acked: self.ledger.acked(), power)));
         self.process = SimProcess::begin(self.earlier, disk)?;
-        let found = self.ledger.keys().into_iter().map(|path| {
-            let (db, key) = (&self.process.db, key_in(&path, KEYS).unwrap_or_default());
+
+        let db = &self.process.db;
+        let mut found = BTreeMap::new();
+        for path in self.ledger.keys() {
+            let key = key_in(&path, KEYS).unwrap_or_default();
             let value = db.get(keyspace_to_read(db, &path)?.key(key))?;
-            Ok((path, value.map(|value| value.to_vec())))
-        });
-        let verdict = self.ledger.compare(&found.collect::<Result<_>>()?);
+            found.insert(path, value.map(|value| value.to_vec()));
+        }
+        let verdict = self.ledger.compare(&found);
+
         self.process.emit_state()?;
         emit(&object(&fields!("opened", ..verdict, ms: self.process.opened_us as f64 / 1000.0)));
         Ok(())
@@ -259,14 +275,16 @@ impl PracticeStore {
     fn simulate_power_loss(
         &mut self,
         during: &str,
-        (path, value): (String, &[u8]),
+        path: String,
+        value: &[u8],
         cut: PowerLoss,
     ) -> Result<Vec<u8>> {
-        let (key, db) = (key_in(&path, KEYS).unwrap_or_default(), &self.process.db);
+        let key = key_in(&path, KEYS).unwrap_or_default();
         if during == "compaction" {
-            db.flush()?;
+            self.process.db.flush()?;
             self.process.emit_events(usize::MAX);
         }
+
         let SimProcess { db, disk, feed, .. } = &self.process;
         let before = db.stats().last_seqno;
         let (points, worked) = SyncPoints::during(disk, feed, || match during {
@@ -275,6 +293,7 @@ impl PracticeStore {
             _ => db.compact::<&[u8], _>(..),
         });
         worked?;
+
         let Some(SyncPoint { disk, events }) = points.choose(cut) else {
             let why = if during == "flush" {
                 "the memtable is empty"
@@ -287,6 +306,7 @@ impl PracticeStore {
         if during == "put" {
             self.ledger.record_unknown((path, Some(value.to_vec())));
         }
+
         let kept = cut.apply(&disk);
         // Recovery modifies the disk, so give it a copy.
         self.recover(kept.kill(), Some(true))?;
@@ -294,7 +314,8 @@ impl PracticeStore {
         Ok(super::power_loss::report(
             &disk,
             &kept,
-            (&self.process.disk, self.process.db.recovery()),
+            &self.process.disk,
+            self.process.db.recovery(),
             put,
         ))
     }

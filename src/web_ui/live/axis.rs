@@ -72,16 +72,18 @@ impl KeyAxis {
         let tables =
             || view.tables.iter().filter_map(|it| Some((it, it.level?, it.meta.as_ref()?)));
         let size = tables().map(|(_, _, meta)| meta.size).sum::<u64>();
+
         let mut weights = Vec::new();
         for (table, _, meta) in tables() {
             let count = meta.size.saturating_mul(SAMPLES) / size.max(1);
-            let samples = (count >= INDEX_SAMPLES_MIN).then(|| table.sample_index(count));
-            let mut samples = samples.unwrap_or_default();
+            let mut samples =
+                if count >= INDEX_SAMPLES_MIN { table.sample_index(count) } else { Vec::new() };
             // The last separator of an index may lie far beyond the last key.
             let last = samples.pop().map_or(meta.size, |(_, bytes)| bytes);
             weights.extend([(meta.smallest.user.clone(), 0), (meta.largest.user.clone(), last)]);
             weights.append(&mut samples);
         }
+
         let levels: Vec<_> = tables().map(|(_, level, meta)| (level, meta)).collect();
         KeyAxis { total: KeyAxis::of(&levels).total, ..KeyAxis::of_weights(weights) }
     }
@@ -89,20 +91,26 @@ impl KeyAxis {
     /// Returns about [`SAMPLES`] of the keys that define the axis, including the first and the last.
     pub(super) fn samples(&self) -> Vec<AxisSample<'_>> {
         let step = self.points.len().div_ceil(2 * SAMPLES as usize).max(1);
-        let points = self.points.iter().enumerate();
-        let points =
-            points.filter(|(index, _)| index % step == 0 || index + 1 == self.points.len());
-        let sample = |stored| {
-            let key = Keyspace::split(stored).1;
-            let key = ByteString(&key[..key.len().min(LABEL_SIZE_MAX)]);
-            AxisSample { keyspace: keyspace_of(stored), key, p: self.position(stored) }
-        };
-        points.map(|(_, (stored, _))| sample(stored)).collect()
+        let mut samples = Vec::new();
+        for (index, (stored, _)) in self.points.iter().enumerate() {
+            if index % step == 0 || index + 1 == self.points.len() {
+                let (_, key) = Keyspace::split(stored);
+                let key = ByteString(&key[..key.len().min(LABEL_SIZE_MAX)]);
+                samples.push(AxisSample {
+                    keyspace: keyspace_of(stored),
+                    key,
+                    p: self.position(stored),
+                });
+            }
+        }
+        samples
     }
 
     pub(crate) fn table<'t>(&self, table: &'t TableMeta) -> DrawnTable<'t> {
-        let (first, last) = (&table.smallest.user, &table.largest.user);
-        let (lo, hi) = (self.position(first), self.position(last));
+        let first = &table.smallest.user;
+        let last = &table.largest.user;
+        let lo = self.position(first);
+        let hi = self.position(last);
         let even = (hi - lo).max(1e-6) * self.total.max(1) as f64;
         DrawnTable {
             n: table.number.0,
@@ -140,12 +148,12 @@ impl KeyAxis {
     /// Returns a key's position on the axis, from 0 to 1.
     pub(super) fn position(&self, key: &[u8]) -> f64 {
         let index = self.points.partition_point(|(other, _)| other.as_slice() < key);
-        let (Some((to, end)), Some((_, all))) = (self.points.get(index), self.points.last()) else {
-            return 1.0;
-        };
-        let Some((from, start)) = index.checked_sub(1).map(|before| &self.points[before]) else {
+        let Some((to, end)) = self.points.get(index) else { return 1.0 };
+        if index == 0 {
             return 0.0;
-        };
+        }
+        let (from, start) = &self.points[index - 1];
+        let (_, all) = &self.points[self.points.len() - 1];
         (*start as f64 + fraction(from, to, key) * (end - start) as f64) / (*all).max(1) as f64
     }
 }
@@ -163,13 +171,17 @@ pub(super) fn keyspace_of(stored: &[u8]) -> Option<String> {
 fn fraction(from: &[u8], to: &[u8], key: &[u8]) -> f64 {
     let same = from.iter().zip(to).take_while(|(a, b)| a == b).count();
     let both = || from.iter().skip(same).take(8).chain(to.iter().skip(same).take(8));
-    let (least, most) = (*both().min().unwrap_or(&0), *both().max().unwrap_or(&0));
+    let least = *both().min().unwrap_or(&0);
+    let most = *both().max().unwrap_or(&0);
     let number = |key: &[u8]| {
         let digits = key.iter().skip(same).map(|digit| digit.clamp(&least, &most) - least);
         let eight = digits.chain(std::iter::repeat(0)).take(8);
         eight.fold(0.0, |number, digit| number * (f64::from(most - least) + 1.0) + f64::from(digit))
     };
-    let (from, to, key) = (number(from), number(to), number(key));
+
+    let from = number(from);
+    let to = number(to);
+    let key = number(key);
     if to > from { ((key - from) / (to - from)).clamp(0.0, 1.0) } else { 0.0 }
 }
 

@@ -83,6 +83,7 @@ impl ShownFiles {
                 Err(Error::InvalidArgument(what.to_owned()))
             }
         };
+
         match lines {
             Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
             lines => lines.map(Some),

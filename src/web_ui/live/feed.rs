@@ -149,6 +149,7 @@ impl Listener for EventFeed {
             Event::JobFailed { .. } => self.recent.lock().running.clear(),
             _ => {}
         }
+
         if !self.is_watched() {
             return;
         }
@@ -164,12 +165,12 @@ impl Listener for EventFeed {
     }
 
     fn wants_writes(&self) -> bool {
-        let one_less = |left: u32| left.checked_sub(1);
-        let left = &self.writes_left;
         if !self.is_watched() {
             return false;
         }
-        let is_shown = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok();
+        let one_less = |left: u32| left.checked_sub(1);
+        let is_shown =
+            self.writes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok();
         if !is_shown {
             self.skipped_writes.fetch_add(1, Ordering::Relaxed);
         }

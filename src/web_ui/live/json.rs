@@ -60,8 +60,10 @@ pub(crate) struct ObserverState {
     /// The number of events lost because the observer was too slow. The next full state reports it.
     pub(crate) missed: u64,
     is_behind: bool,
-    /// The counters at the last tick: (block reads, finished jobs).
-    done: (u64, u64),
+    /// The number of block reads at the last tick.
+    blocks_read: u64,
+    /// The number of finished jobs at the last tick.
+    jobs_done: u64,
     /// Whether the last tick reported writes. If so, one more tick is sent to show that they have
     /// stopped.
     was_writing: bool,
@@ -143,6 +145,7 @@ pub(super) fn entries(
         if version.dead.is_some() {
             continue;
         }
+
         let KeyFields { keyspace, key } = key_fields(version.key);
         let to = (version.kind == ValueKind::DeleteRange)
             .then(|| Keyspace::split_end(version.key, version.value).unwrap_or_default());
@@ -172,7 +175,9 @@ impl ObserverState {
     /// # Errors
     /// As [`StoreView::take`].
     pub(crate) fn hello(&mut self, db: &Db, feed: &EventFeed) -> Result<Vec<u8>> {
-        (self.skipped_writes, self.is_behind) = (feed.skipped_writes(), false);
+        self.skipped_writes = feed.skipped_writes();
+        self.is_behind = false;
+
         // Read the jobs and statistics before the view, so that the view includes the SSTables of
         // the finished jobs and all writes up to `last_seqno`.
         let (running, ended) = feed.jobs();
@@ -184,35 +189,41 @@ impl ObserverState {
         self.running = running.iter().filter_map(job_of).collect();
         self.ended = ended.iter().filter_map(job_of).collect();
         self.seqno = stats.last_seqno.0;
+
+        // Only a small store is sent with the entries of its files.
         let count = tables.iter().map(|(_, table)| table.entries).sum::<u64>();
         let bytes = tables.iter().map(|(_, table)| table.size).sum::<u64>() + stats.memtable_bytes;
         let is_small = count + stats.memtable_entries <= LISTED_MAX * 4 && bytes <= LISTED_SIZE_MAX;
-        let mut lists = match is_small {
-            true => {
-                let query = VersionQuery { values: true, ..VersionQuery::default() };
-                Some(entries(Versions::of_store(&*self.files.vfs, &view, query)?, u64::MAX)?)
-            }
-            false => None,
+        let mut lists = if is_small {
+            let query = VersionQuery { values: true, ..VersionQuery::default() };
+            Some(entries(Versions::of_store(&*self.files.vfs, &view, query)?, u64::MAX)?)
+        } else {
+            None
         };
         let mut list = |path: &Path| {
-            let mut list = lists.as_mut().map(|lists| lists.remove(path).unwrap_or_default())?;
+            let mut list = lists.as_mut()?.remove(path).unwrap_or_default();
             // Later writes are reported as events.
             list.retain(|entry| entry.seq <= stats.last_seqno.0);
             Some(list)
         };
-        let logs = view.logs.iter().map(|log| {
-            Ok(fields!(n: log.number.0, size: log.file.size()?, list: list(log.file.path())))
-        });
-        let logs = logs.collect::<Result<Vec<_>>>()?;
+
+        let mut logs = Vec::new();
+        for log in &view.logs {
+            logs.push(
+                fields!(n: log.number.0, size: log.file.size()?, list: list(log.file.path())),
+            );
+        }
         let mut levels = vec![Vec::new(); Level::COUNT];
         for (level, table) in &tables {
             let list = list(&self.files.dir.join(filename::table(table.number)));
             levels[usize::from(level.0)].push(TableFields { list, ..self.table(table, None) });
         }
+
         let jobs: Vec<_> = running.iter().filter_map(|it| self.job_begun(it)).collect();
         let jobs = jobs.iter().filter_map(|it| serde_json::from_slice(it).ok());
         let jobs: Vec<Box<serde_json::value::RawValue>> = jobs.collect();
         let edits: Vec<_> = ended.iter().filter_map(ended_job).collect();
+
         let memtable = fields!(
             entries: stats.memtable_entries,
             bytes: stats.memtable_bytes,
@@ -239,8 +250,13 @@ impl ObserverState {
     /// Returns a line that describes the store's recovery.
     pub(crate) fn opened(db: &Db) -> Vec<u8> {
         let found = db.recovery();
-        let (clean, logs, replayed) = (found.clean, found.logs, found.replayed_bytes);
-        object(&fields!("opened", clean, logs, replayed, dropped: found.dropped.len()))
+        object(&fields!(
+            "opened",
+            clean: found.clean,
+            logs: found.logs,
+            replayed: found.replayed_bytes,
+            dropped: found.dropped.len(),
+        ))
     }
 
     /// Returns the lines for an event. There are none if the event was already reported or has
@@ -257,6 +273,7 @@ impl ObserverState {
         if job_of(event).is_some_and(is_reported) {
             return Vec::new();
         }
+
         match event {
             Event::JobFailed { error } => vec![object(&fields!("failed", error))],
             Event::Logged { log, offset, size, first, operations, excerpt } => {
@@ -268,12 +285,13 @@ impl ObserverState {
                     self.was_large = true;
                     return Vec::new();
                 }
-                let place = (log.0, *offset, *size);
-                let names =
-                    self.keyspaces.add(excerpt.ops().filter_map(Db::keyspace_named).collect());
-                let writes =
-                    (first.0..).zip(excerpt.ops()).map(|(seq, op)| write_line(seq, op, place));
-                names.into_iter().chain(writes).collect()
+
+                let names = excerpt.ops().filter_map(Db::keyspace_named).collect();
+                let mut lines = Vec::from_iter(self.keyspaces.add(names));
+                for (seq, op) in (first.0..).zip(excerpt.ops()) {
+                    lines.push(write_line(seq, op, log.0, *offset, *size));
+                }
+                lines
             }
             Event::Synced { log, upto, seqno, us } => {
                 vec![object(&fields!("synced", log: log.0, upto, seq: seqno.0, us))]
@@ -289,8 +307,10 @@ impl ObserverState {
             }
             Event::Merging { job, key, dropped_shadowed, dropped_tombstones } => {
                 self.merged_us = Some(now_us);
-                let (p, key) = (self.axis.position(key), key_fields(key));
-                let (older, tombstones) = (dropped_shadowed, dropped_tombstones);
+                let p = self.axis.position(key);
+                let key = key_fields(key);
+                let older = dropped_shadowed;
+                let tombstones = dropped_tombstones;
                 vec![object(&fields!("merged", job, ..key, p, older, tombstones))]
             }
             Event::FlushEnded { job, table, us } => {
@@ -343,31 +363,43 @@ impl ObserverState {
         let is_first = std::mem::replace(&mut self.ticked_us, now_us) == 0;
         self.writes = stats.writes;
         feed.ticked(if is_first { 0 } else { writes });
+
         let blocks = stats.reads.cache_hits + stats.reads.cache_misses;
-        let done = (blocks, stats.flushes + stats.compactions + stats.moves);
-        let has_changed = std::mem::replace(&mut self.done, done) != done;
+        let jobs_done = stats.flushes + stats.compactions + stats.moves;
+        let has_changed = blocks != self.blocks_read || jobs_done != self.jobs_done;
+        self.blocks_read = blocks;
+        self.jobs_done = jobs_done;
         let was_writing = std::mem::replace(&mut self.was_writing, writes > 0 && !is_first);
         if writes == 0 && !was_writing && !has_changed && !is_first {
             // A burst of writes has ended. If some of them were not shown, resend the full state,
             // provided that the memtable is small.
-            let is_over = self.is_behind && stats.memtable_entries <= LISTED_MAX;
-            return is_over.then(|| self.hello(db, feed)).into_iter().collect();
+            if self.is_behind && stats.memtable_entries <= LISTED_MAX {
+                return Ok(vec![self.hello(db, feed)?]);
+            }
+            return Ok(Vec::new());
         }
-        let untold = feed.skipped_writes()
-            != std::mem::replace(&mut self.skipped_writes, feed.skipped_writes())
-            || std::mem::take(&mut self.was_large);
+
+        // `untold` is whether any write since the last tick was not shown individually.
+        let skipped_writes = feed.skipped_writes();
+        let has_skipped = skipped_writes != self.skipped_writes;
+        self.skipped_writes = skipped_writes;
+        let untold = has_skipped || std::mem::take(&mut self.was_large);
         self.is_behind |= untold;
+
         let fullest = stats.levels.iter().skip(1).map(|it| it.bytes).max().unwrap_or(0);
         let has_no_axis =
             self.axis.total == 0 && stats.levels.iter().any(|it| it.entries > LISTED_MAX);
         let is_stale =
             has_no_axis || fullest > self.axis.total.saturating_mul(2).max(LISTED_SIZE_MAX);
-        let mut lines: Vec<_> =
-            is_stale.then(|| self.hello(db, feed)).transpose()?.into_iter().collect();
+        let mut lines = Vec::new();
+        if is_stale {
+            lines.push(self.hello(db, feed)?);
+        }
         if untold {
             // One of the writes that were not shown may have created a keyspace.
             lines.extend(self.keyspaces.refresh(db));
         }
+
         let sync_ms = feed.sync_ms();
         lines.push(object(&fields!(
             "tick",
@@ -377,8 +409,8 @@ impl ObserverState {
             imm: stats.immutable_memtables,
             memtables: memtables(db),
             writes: if is_first { 0.0 } else { (writes as f64 / passed_s).round() },
-            p50: sync_ms.map(|it| it.0),
-            p99: sync_ms.map(|it| it.1),
+            p50: sync_ms.map(|(p50, _)| p50),
+            p99: sync_ms.map(|(_, p99)| p99),
             wa: stats.write_amplification(),
             user_bytes: stats.lifetime.user_bytes,
             flushed_bytes: stats.lifetime.flushed_bytes,
@@ -412,16 +444,18 @@ impl ObserverState {
 
     /// Describes a new SSTable, with its entries if there are only a few.
     fn new_table<'t>(&self, table: &'t TableMeta, from: &str) -> TableFields<'t> {
-        let is_small = table.entries <= LISTED_MAX && table.size <= LISTED_SIZE_MAX;
-        let list = is_small.then(|| {
-            // The file may already be gone.
-            let file = self.files.open(&filename::table(table.number)).ok()?;
-            let path = file.path().to_owned();
-            entries(Versions::of_table(file, KeyRange::default()).ok()?, u64::MAX)
-                .ok()?
-                .remove(&path)
-        });
-        TableFields { list: list.flatten(), ..self.table(table, Some(from.to_owned())) }
+        TableFields { list: self.few_entries(table), ..self.table(table, Some(from.to_owned())) }
+    }
+
+    /// Returns the entries of an SSTable, if there are only a few and its file still exists.
+    fn few_entries(&self, table: &TableMeta) -> Option<Vec<EntryFields>> {
+        if table.entries > LISTED_MAX || table.size > LISTED_SIZE_MAX {
+            return None;
+        }
+        let file = self.files.open(&filename::table(table.number)).ok()?;
+        let path = file.path().to_owned();
+        let versions = Versions::of_table(file, KeyRange::default()).ok()?;
+        entries(versions, u64::MAX).ok()?.remove(&path)
     }
 }
 
@@ -433,31 +467,8 @@ pub(crate) fn trace_line(
     trace: &Trace,
     answer: Option<Option<&[u8]>>,
 ) -> Vec<u8> {
-    let steps: Vec<_> = trace.steps.iter().map(|step| {
-        let (place, n, level) = match &step.place {
-            TracePlace::Memtable => ("memtable", None, None),
-            TracePlace::Immutable(_) => ("immutable", None, None),
-            TracePlace::Table { level, number, .. } => ("table", Some(number.0), Some(level.0)),
-            TracePlace::Level(level, _) => ("level", None, Some(level.0)),
-        };
-        let (outcome, found) = match step.outcome {
-            TraceOutcome::OutOfRange => ("range", None),
-            TraceOutcome::TooNew => ("new", None),
-            TraceOutcome::FilterNegative => ("filter", None),
-            TraceOutcome::FalsePositive => ("maybe", None),
-            TraceOutcome::Absent => ("absent", None),
-            TraceOutcome::Found { seqno, value_size, kind } => {
-                let is_dead = kind.is_some_and(ValueKind::is_tombstone);
-                ("found", Some((seqno.0, value_size, is_dead || trace.deleted_by.is_some())))
-            }
-            TraceOutcome::Failed => ("failed", None),
-        };
-        let (seq, size, deleted) = (found.map(|it| it.0), found.map(|it| it.1), found.map(|it| it.2));
-        let from = step.block.map(|block| if block.cached { "cache" } else { "disk" });
-        let block = step.block.map(|block| block.position);
-        let more = answer.map(|_| step_details(step));
-        fields!(place, n, level, outcome, seq, size, deleted, block, from, opened: step.was_opened.then_some(true), us: step.ns as f64 / 1000.0, ..more)
-    }).collect();
+    let steps: Vec<_> =
+        trace.steps.iter().map(|step| step_fields(step, trace, answer.is_some())).collect();
     let last = trace.steps.last().map(|step| step.outcome);
     let is_found = matches!(last, Some(TraceOutcome::Found { kind, .. }) if !kind.is_some_and(ValueKind::is_tombstone));
     let is_expired = is_found && trace.deleted_by.is_none() && answer == Some(None);
@@ -468,11 +479,55 @@ pub(crate) fn trace_line(
         p: place,
         value: answer.flatten().map(value_preview),
         expired: is_expired.then_some(true),
-        deleted_by: trace.deleted_by.filter(|_| answer.is_some()),
+        deleted_by: if answer.is_some() { trace.deleted_by } else { None },
         seq: trace.seqno.0,
         us: trace.ns as f64 / 1000.0,
         steps,
     ))
+}
+
+/// Returns the fields of one step of `trace`.
+fn step_fields(step: &crate::TraceStep, trace: &Trace, with_details: bool) -> impl Serialize {
+    let (place, n, level) = match &step.place {
+        TracePlace::Memtable => ("memtable", None, None),
+        TracePlace::Immutable(_) => ("immutable", None, None),
+        TracePlace::Table { level, number, .. } => ("table", Some(number.0), Some(level.0)),
+        TracePlace::Level(level, _) => ("level", None, Some(level.0)),
+    };
+    let outcome = match step.outcome {
+        TraceOutcome::OutOfRange => "range",
+        TraceOutcome::TooNew => "new",
+        TraceOutcome::FilterNegative => "filter",
+        TraceOutcome::FalsePositive => "maybe",
+        TraceOutcome::Absent => "absent",
+        TraceOutcome::Found { .. } => "found",
+        TraceOutcome::Failed => "failed",
+    };
+
+    let mut seq = None;
+    let mut size = None;
+    let mut deleted = None;
+    if let TraceOutcome::Found { seqno, value_size, kind } = step.outcome {
+        seq = Some(seqno.0);
+        size = Some(value_size);
+        deleted = Some(kind.is_some_and(ValueKind::is_tombstone) || trace.deleted_by.is_some());
+    }
+
+    let more = with_details.then(|| step_details(step));
+    fields!(
+        place,
+        n,
+        level,
+        outcome,
+        seq,
+        size,
+        deleted,
+        block: step.block.map(|block| block.position),
+        from: step.block.map(|block| if block.cached { "cache" } else { "disk" }),
+        opened: step.was_opened.then_some(true),
+        us: step.ns as f64 / 1000.0,
+        ..more
+    )
 }
 
 /// Returns the additional fields of a step that `beach explain get` shows.
@@ -490,7 +545,8 @@ fn step_details(step: &crate::TraceStep) -> impl Serialize {
     fields!(immutable, tables, kind, ..block, bytes_read: step.bytes_read)
 }
 
-fn write_line(seq: u64, op: Op<'_>, (log, at, size): (u64, u64, u64)) -> Vec<u8> {
+/// Encodes a write whose record has `size` bytes at the offset `at` of the WAL with number `log`.
+fn write_line(seq: u64, op: Op<'_>, log: u64, at: u64, size: u64) -> Vec<u8> {
     let value = match op {
         Op::Put { .. } | Op::PutWith { .. } => {
             Some(value_preview(Attributes::of(op.kind(), op.value()).1))
@@ -501,7 +557,8 @@ fn write_line(seq: u64, op: Op<'_>, (log, at, size): (u64, u64, u64)) -> Vec<u8>
         Op::DeleteRange { from, to } => Some(Keyspace::split_end(from, to).unwrap_or_default()),
         _ => None,
     };
-    let (key, value) = (key_fields(op.key()), Nullable(value));
+    let key = key_fields(op.key());
+    let value = Nullable(value);
     object(&fields!("write", seq, ..key, value, to: to.map(ByteString), log, at, size))
 }
 

@@ -37,6 +37,7 @@ pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
             "<script src=\"module.js\"></script>\n<script src=\"practice.js\"></script>",
             1,
         );
+
     // Use classic scripts, because a page opened from a local file may not load ES modules or fetch
     // anything.
     let script = |first: &str, parts: [&[(&str, &str)]; 2]| {
@@ -46,6 +47,7 @@ pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
     let empty_film = format!("const EMPTY_FILM = {:?};\n", film("[]"));
     let packed = BASE64_STANDARD.encode(module);
     let worker = include_str!("site/worker.js");
+
     let mut files = vec![
         ("index.html", guarded(&practice)),
         ("examine.html", guarded(include_str!("site/examine.html"))),
@@ -58,6 +60,7 @@ pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
             format!("globalThis.beach = {{worker: () => {{\n{worker}}}, module: '{packed}'}};\n"),
         ),
     ];
+
     let names: Vec<_> = files.iter().map(|(name, _)| *name).collect();
     files.push((
         "offline.js",
