@@ -86,6 +86,7 @@ impl BackupDir {
         if existing.is_some_and(|it| it.starts_with(&store)) {
             return refused("the directory is inside the store");
         }
+
         if !OsVfs.exists(dir)? {
             let private = OsVfs.with_permissions_of(&store.join(filename::CURRENT));
             create_dir(private.as_deref().unwrap_or(&OsVfs), dir)?;
@@ -102,18 +103,23 @@ impl BackupDir {
 
         // The lock file holds the process id, then the path of the backed-up store. Check that
         // path, because `keep` must not remove another store's backups.
-        let (path, own) = (dir.join(filename::LOCK), store.display().to_string());
-        let text = match OsVfs.exists(&path)? {
-            true => crate::vfs::read_all(&*OsVfs.open(&path, Access::Read)?, 1 << 16)?,
-            false => Vec::new(),
+        let path = dir.join(filename::LOCK);
+        let own = store.display().to_string();
+        let text = if OsVfs.exists(&path)? {
+            crate::vfs::read_all(&*OsVfs.open(&path, Access::Read)?, 1 << 16)?
+        } else {
+            Vec::new()
         };
         let text = String::from_utf8_lossy(&text);
-        if let Some((_, other)) = text.split_once('\n').filter(|(_, other)| *other != own) {
+        if let Some((_, other)) = text.split_once('\n')
+            && other != own
+        {
             let lock = path.display();
             return refused(&format!(
                 "it holds the backups of {other}; choose another directory, or remove {lock} if that is the same store"
             ));
         }
+
         let take = || OsVfs.lock(&path, format!("{}\n{own}", std::process::id()).as_bytes());
         let lock = match take() {
             // Another user owns the lock file. Removing the file is safe, because the lock itself
@@ -138,18 +144,24 @@ impl BackupDir {
         let path =
             self.dir.join(BackupName::after(last, ThreadRuntime::default().now_ms()).to_string());
         let mut backups = complete_backups(&self.dir)?;
-        let (origin, earlier) = (Source::of(db, &backups), backups.pop());
+        let origin = Source::of(db, &backups);
+        let earlier = backups.pop();
+
         let result = (|| {
             let source = TableSource::Links { earlier: earlier.as_deref() };
             let checkpoint = db.checkpoint_from(&unfinished, source)?;
             origin.write(&unfinished)?;
+
             let shared_tables = shared_table_numbers(&unfinished, &self.store)?.len() as u64;
-            let known = earlier
-                .map_or(Ok(Vec::new()), |earlier| shared_table_numbers(&unfinished, &earlier))?;
+            let known = match earlier {
+                Some(earlier) => shared_table_numbers(&unfinished, &earlier)?,
+                None => Vec::new(),
+            };
             if let Some(options) = verify_by {
                 verify(&unfinished, &CheckOptions { known: &known, ..*options })
                     .map_err(|error| self.attribute_to_store(error))?;
             }
+
             self.rename(&unfinished, &path)?;
             let new_tables = checkpoint.tables - known.len() as u64;
             Ok(Backup { path: path.clone(), checkpoint, new_tables, shared_tables, remains })
@@ -169,7 +181,10 @@ impl BackupDir {
     /// [`Error::Io`] if a backup cannot be removed. The other old backups are still removed.
     pub fn keep(&self, count: usize) -> Result<usize> {
         let (removed, remains) = self.remove_old(count)?;
-        remains.into_iter().find(|why| why.io_kind().is_some()).map_or(Ok(removed), Err)
+        match remains.into_iter().find(|why| why.io_kind().is_some()) {
+            Some(error) => Err(error),
+            None => Ok(removed),
+        }
     }
 
     /// Like [`BackupDir::keep`], but also returns the reasons why some old backups were left in
@@ -182,14 +197,18 @@ impl BackupDir {
         let newest = all.last().and_then(|backup| Source::read(backup));
         let is_own = |backup: &PathBuf| newest.is_none_or(|it| it.continues(backup, &self.store));
         let (mut backups, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
+
+        // Take the newest backups off the list. A backup with foreign files does not count as kept.
         let mut kept = 0;
         while kept < count
             && let Some(backup) = backups.pop()
         {
             kept += usize::from(check_removable(&backup).is_ok());
         }
+
         let (unfinished, _) = self.remove_unfinished()?;
-        let (mut removed, mut errors) = (0, Vec::from_iter(other_store_error(&others)));
+        let mut removed = 0;
+        let mut errors = Vec::from_iter(other_store_error(&others));
         for backup in backups {
             // Check first, so that a backup that belongs to another user is not left half removed.
             if let Err(error) =
@@ -208,14 +227,22 @@ impl BackupDir {
     /// Removes unfinished backups. Returns a free path for the next unfinished backup, and the
     /// errors of the removals that failed.
     fn remove_unfinished(&self) -> Result<(PathBuf, Vec<Error>)> {
-        let names = OsVfs.list(&self.dir)?;
-        let unfinished = names.iter().filter(|name| is_unfinished(name));
-        let errors = unfinished.filter_map(|name| remove(&self.dir.join(name)).err()).collect();
-        let others = (2..).map(|count| format!("{UNFINISHED}-{count}"));
-        let mut paths =
-            std::iter::once(UNFINISHED.to_owned()).chain(others).map(|name| self.dir.join(name));
-        let free = paths.find(|place| fs::symlink_metadata(place).is_err());
-        Ok((free.expect("the sequence of candidate names is infinite"), errors))
+        let mut errors = Vec::new();
+        for name in OsVfs.list(&self.dir)? {
+            if is_unfinished(&name)
+                && let Err(error) = remove(&self.dir.join(name))
+            {
+                errors.push(error);
+            }
+        }
+
+        let mut free = self.dir.join(UNFINISHED);
+        let mut count = 1;
+        while fs::symlink_metadata(&free).is_ok() {
+            count += 1;
+            free = self.dir.join(format!("{UNFINISHED}-{count}"));
+        }
+        Ok((free, errors))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -241,7 +268,8 @@ impl BackupDir {
 /// Returns an error that explains why these backups of another store are kept, or `None` if there
 /// are none.
 fn other_store_error(backups: &[PathBuf]) -> Option<Error> {
-    let (first, last) = (backups.first()?.display(), backups.last()?.display());
+    let first = backups.first()?.display();
+    let last = backups.last()?.display();
     let which = match backups.len() {
         1 => format!("the backup {last}, which is"),
         count => format!("{count} backups from {first} to {last}, which are"),
@@ -276,11 +304,16 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
         return Ok(vec![path.to_owned()]);
     }
     let found = if path.is_dir() { complete_backups(path)? } else { Vec::new() };
-    Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
+    if found.is_empty() {
         let detail =
             if path.is_dir() { "the directory contains no backups" } else { "no such directory" };
-        Error::NotOurs { path: path.to_owned(), expected: "backup", detail: detail.to_owned() }
-    })
+        return Err(Error::NotOurs {
+            path: path.to_owned(),
+            expected: "backup",
+            detail: detail.to_owned(),
+        });
+    }
+    Ok(found)
 }
 
 /// Returns the backups in `dir` that are newer than `chosen`. They were skipped because they are
@@ -295,7 +328,8 @@ pub(crate) fn skipped_backups(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>>
 /// `damaged`.
 #[must_use]
 pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {
-    let (name, file) = (backup.file_name()?, damaged.file_name()?);
+    let name = backup.file_name()?;
+    let file = damaged.file_name()?;
     let backups = complete_backups(backup.parent()?).ok()?;
     let at = backups.iter().position(|other| other.file_name() == Some(name))?;
     let is_apart =
@@ -323,11 +357,16 @@ pub fn restore(backup: &Path, target: &Path, verify_by: &CheckOptions<'_>) -> Re
 
 /// Verifies a store, skipping the SSTables in `options.known`.
 fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
-    let report = check(&OsVfs, dir, options, &mut |found| match found.is_damage() {
-        true => Err(Error::corruption(&found.path, found.offset, found.detail())),
-        false => Ok(()),
+    let report = check(&OsVfs, dir, options, &mut |found| {
+        if found.is_damage() {
+            return Err(Error::corruption(&found.path, found.offset, found.detail()));
+        }
+        Ok(())
     })?;
-    report.failed.into_iter().next().map_or(Ok(()), Err)
+    match report.failed.into_iter().next() {
+        Some(error) => Err(error),
+        None => Ok(()),
+    }
 }
 
 /// The name of a backup: the second in which it was made, and a counter that distinguishes backups
@@ -415,23 +454,7 @@ fn shared_table_numbers(dir: &Path, earlier: &Path) -> Result<Vec<FileNumber>> {
 
 /// Checks that a path may be removed: it does not exist, or is a directory with only store files.
 pub(crate) fn check_removable(dir: &Path) -> Result<()> {
-    let foreign = || -> io::Result<Option<PathBuf>> {
-        if !fs::symlink_metadata(dir)?.is_dir() {
-            return Ok(Some(dir.to_owned()));
-        }
-        for file in fs::read_dir(dir)? {
-            let file = file?;
-            let name = file.file_name();
-            let is_known = name.to_str().is_some_and(|it| {
-                filename::parse(it) != FileName::Other || is_desktop_metadata(it)
-            });
-            if !is_known || !file.file_type()?.is_file() {
-                return Ok(Some(file.path()));
-            }
-        }
-        Ok(None)
-    };
-    match foreign() {
+    match first_foreign_entry(dir) {
         Ok(None) => Ok(()),
         Ok(Some(path)) => {
             let what =
@@ -441,6 +464,24 @@ pub(crate) fn check_removable(dir: &Path) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Error::io("inspect", dir, error)),
     }
+}
+
+/// Returns the first entry of `dir` that is not a store file, or `dir` if it is not a directory.
+fn first_foreign_entry(dir: &Path) -> io::Result<Option<PathBuf>> {
+    if !fs::symlink_metadata(dir)?.is_dir() {
+        return Ok(Some(dir.to_owned()));
+    }
+    for file in fs::read_dir(dir)? {
+        let file = file?;
+        let name = file.file_name();
+        let is_known = name.to_str().is_some_and(|name| {
+            filename::parse(name) != FileName::Other || is_desktop_metadata(name)
+        });
+        if !is_known || !file.file_type()?.is_file() {
+            return Ok(Some(file.path()));
+        }
+    }
+    Ok(None)
 }
 
 /// Removes a checkpoint, complete or not, if there is one.
@@ -496,6 +537,7 @@ mod tests {
         let second = "2023-11-14T22-13-20Z";
         assert_eq!(written[..3], [second, &format!("{second}-2"), &format!("{second}-3")]);
         assert_eq!(written[3], "2023-11-14T22-13-21Z");
+
         for name in ["", "Z", "2023-11-14T22-13-20", "2023-11-14T22:13:20Z", "unfinished"] {
             assert_eq!(BackupName::parse(name), None);
         }

@@ -26,7 +26,8 @@ pub(super) struct Source {
 impl Source {
     /// Describes the current state of `db`, given its earlier backups, oldest first.
     pub(super) fn of(db: &Db, earlier: &[impl AsRef<Path>]) -> Source {
-        let (store, seqno) = (db.store_id(), db.snapshot().seqno());
+        let store = db.store_id();
+        let seqno = db.snapshot().seqno();
         let mut sources = earlier.iter().rev().filter_map(|it| Source::read(it.as_ref()));
         let last = sources.find(|it| it.store == store);
         let rollbacks =
@@ -66,11 +67,10 @@ impl Source {
         }
         // The backup records no source. Accept it if it was made after the store was created, and
         // its sequence number is not above the store's.
-        let existed = oldest_manifest(store).filter(|header| header.store == self.store);
-        let is_younger = existed
-            .zip(oldest_manifest(backup))
-            .is_some_and(|(store, backup)| store.created_ms <= backup.created_ms);
-        is_younger
+        let Some(of_store) = oldest_manifest(store) else { return false };
+        let Some(of_backup) = oldest_manifest(backup) else { return false };
+        of_store.store == self.store
+            && of_store.created_ms <= of_backup.created_ms
             && self.rollbacks == 0
             && Db::open_read_only(backup).is_ok_and(|it| it.snapshot().seqno() <= self.seqno)
     }
@@ -80,7 +80,7 @@ fn oldest_manifest(dir: &Path) -> Option<Header> {
     let listed = OsVfs.list(dir).ok()?;
     let manifests =
         listed.iter().filter(|name| matches!(filename::parse(name), FileName::Manifest(_)));
-    let file =
-        OsVfs.open(&dir.join(manifests.min_by_key(|name| filename::parse(name))?), Access::Read);
-    record::read_header(&*file.ok()?, FileKind::Manifest).ok()
+    let oldest = manifests.min_by_key(|name| filename::parse(name))?;
+    let file = OsVfs.open(&dir.join(oldest), Access::Read).ok()?;
+    record::read_header(&*file, FileKind::Manifest).ok()
 }
