@@ -157,16 +157,17 @@ pub(crate) fn path<S: Serializer>(
 
 /// Serializes a file's creation time, both in milliseconds and as text.
 pub(crate) fn created<S: Serializer>(time_ms: &u64, serializer: S) -> Result<S::Ok, S::Error> {
-    serialize_ms_and_text(["created_ms", "created"], *time_ms, serializer)
+    serialize_ms_and_text("created_ms", "created", *time_ms, serializer)
 }
 
 /// Serializes the time of an event, both in milliseconds and as text.
 pub(crate) fn time<S: Serializer>(time_ms: &u64, serializer: S) -> Result<S::Ok, S::Error> {
-    serialize_ms_and_text(["time_ms", "time"], *time_ms, serializer)
+    serialize_ms_and_text("time_ms", "time", *time_ms, serializer)
 }
 
 fn serialize_ms_and_text<S: Serializer>(
-    [name_ms, name]: [&'static str; 2],
+    name_ms: &'static str,
+    name: &'static str,
     time_ms: u64,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {

@@ -3,10 +3,12 @@
 /// Formats milliseconds since 1970 like `2023-11-14T22:13:20.000Z`.
 #[must_use]
 pub fn utc(time_ms: u64) -> String {
-    let (seconds, ms) = (time_ms / 1000, time_ms % 1000);
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = date_from_days(days);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    let seconds = time_ms / 1000;
+    let (year, month, day) = date_from_days(seconds / 86_400);
+    let hour = seconds / 3600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
+    let ms = time_ms % 1000;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
@@ -16,7 +18,8 @@ pub fn utc(time_ms: u64) -> String {
 /// repeats every 400 years, or 146,097 days.
 fn date_from_days(days: u64) -> (u64, u64, u64) {
     let since_march_0 = days + 719_468;
-    let (era, day_of_era) = (since_march_0 / 146_097, since_march_0 % 146_097);
+    let era = since_march_0 / 146_097;
+    let day_of_era = since_march_0 % 146_097;
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
@@ -51,7 +54,9 @@ mod tests {
     /// Walks 800 years day by day, with the calendar's rules spelled out.
     #[test]
     fn every_day_follows_the_one_before() {
-        let (mut year, mut month, mut day) = (1970, 1, 1);
+        let mut year = 1970;
+        let mut month = 1;
+        let mut day = 1;
         for days in 0..292_194 {
             assert_eq!(date_from_days(days), (year, month, day));
             let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
@@ -60,11 +65,16 @@ mod tests {
                 4 | 6 | 9 | 11 => 30,
                 _ => 31,
             };
-            (year, month, day) = match (day == length, month) {
-                (false, _) => (year, month, day + 1),
-                (true, 12) => (year + 1, 1, 1),
-                (true, _) => (year, month + 1, 1),
-            };
+
+            day += 1;
+            if day > length {
+                day = 1;
+                month += 1;
+            }
+            if month > 12 {
+                month = 1;
+                year += 1;
+            }
         }
     }
 }
