@@ -56,8 +56,15 @@ impl fmt::Display for ShellCommand {
 
 /// Returns the path of a sibling, like `shop-repaired` for `shop/`.
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> std::path::PathBuf {
-    let absolute = || path.canonicalize().ok().filter(|_| path.file_name().is_none());
-    let mut name = absolute().unwrap_or_else(|| path.components().collect()).into_os_string();
+    // A path like `.` has no name to extend until it is made absolute.
+    let named = if path.file_name().is_none()
+        && let Ok(absolute) = path.canonicalize()
+    {
+        absolute
+    } else {
+        path.components().collect()
+    };
+    let mut name = named.into_os_string();
     name.push(suffix);
     name.into()
 }

@@ -21,7 +21,8 @@ fn main() -> ExitCode {
     let words: Vec<OsString> = env::args_os().skip(1).collect();
     if words.len() > 1 || words.iter().any(|word| word.as_encoded_bytes().starts_with(b"-")) {
         println!("{USAGE}");
-        return if words == ["-h"] || words == ["--help"] { 0 } else { 2 }.into();
+        let wants_help = words == ["-h"] || words == ["--help"];
+        return if wants_help { ExitCode::SUCCESS } else { ExitCode::from(2) };
     }
     match build(words.first().map(PathBuf::from)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -70,6 +71,7 @@ fn compile(built: &Path) -> Result<Vec<u8>, String> {
             "the WebAssembly target is not installed; run: rustup target add {TARGET}"
         ));
     }
+
     let mut cargo = tool("cargo");
     cargo.current_dir(env!("CARGO_MANIFEST_DIR")).args([
         "rustc",
@@ -91,6 +93,7 @@ fn compile(built: &Path) -> Result<Vec<u8>, String> {
     if !status.map_err(|error| format!("could not run cargo: {error}"))?.success() {
         return Err("could not compile the WebAssembly module".to_owned());
     }
+
     let module = built.join(TARGET).join("browser/beachdb.wasm");
     fs::read(&module).map_err(|error| format!("could not read {}: {error}", module.display()))
 }
