@@ -6,45 +6,25 @@
 //!                                   └── worker pool: requests that need the disk
 //! ```
 
-mod auth;
+mod admin;
 mod batch;
-mod body_memory;
-mod checkpoint;
-mod client;
-mod client_socket;
+mod clients;
 pub(crate) mod cluster_client;
 mod commands;
-mod commit;
-mod connection;
-mod cursors;
-mod databases;
-mod dataset;
-mod dispatch;
 mod event_loop;
-mod failure;
-mod forwarded_session;
-mod handover;
+mod execution;
 mod http;
-mod listener_state;
-mod listeners;
-mod log;
+mod limits;
 pub(crate) mod lua;
-mod memory_pool;
-mod metrics;
+mod network;
 mod number;
-mod parameters;
-mod prefetch;
-mod reopening;
+mod request_error;
 pub(crate) mod resp;
 mod scripts;
-mod service_manager;
 mod state;
+mod store;
 #[cfg(test)]
 mod tests;
-mod tls;
-mod unix_socket;
-mod watches;
-mod worker_pool;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -61,24 +41,24 @@ pub use crate::cluster::{NodeOptions, NodeStart, PeerTls};
 use crate::runtime::sockets::raise_backlog;
 use crate::web_ui::live::EventFeed;
 use crate::{Db, Error, Options, Result};
-use auth::UserFile;
-pub use auth::{Role, User};
+use admin::parameters::Parameters;
+pub use admin::service_manager::ServiceManager;
+pub(crate) use batch::failure::{Failure, FailureKind};
 pub(crate) use batch::{Dialect, QueuedBatch};
-pub(crate) use dataset::NAME_SIZE_MAX;
+use clients::auth::UserFile;
+pub use clients::auth::{Role, User};
 use event_loop::EventLoop;
-pub(crate) use failure::{Failure, FailureKind};
 pub(crate) use http::check_origin;
-use listener_state::connections_max;
-use listeners::{ListenerProtocol, Listeners};
-use parameters::Parameters;
-use reopening::{Reopening, StateSlot};
+pub(crate) use limits::NAME_SIZE_MAX;
+use limits::{connections_max, sockets_max};
+use network::listeners::{ListenerProtocol, Listeners};
+use network::tls::TlsConfig;
+pub use network::tls::TlsFiles;
+use network::unix_socket::SocketPath;
+pub use network::unix_socket::address_noted;
 pub use resp::client::{RespClient, RespValue};
-pub use service_manager::ServiceManager;
-use state::{ServerState, sockets_max};
-use tls::TlsConfig;
-pub use tls::TlsFiles;
-use unix_socket::SocketPath;
-pub use unix_socket::address_noted;
+use state::ServerState;
+use store::reopening::{Reopening, StateSlot};
 
 /// A server with its sockets open.
 #[derive(Debug)]

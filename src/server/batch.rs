@@ -1,8 +1,11 @@
 //! Sends a batch of operations to the event loop as one transaction, for HTTP and for the command line.
 
+pub(super) mod failure;
+
+use failure::{Failure, FailureKind};
+
 use super::commands::{UNDONE, UNMET};
-use super::dataset::NAME_SIZE_MAX;
-use super::failure::{Failure, FailureKind};
+use super::limits::NAME_SIZE_MAX;
 use super::resp::client::{RespValue, write_request};
 use crate::operation::{self, BatchEnd, OperationResult, PendingBatch};
 

@@ -25,12 +25,14 @@ pub(crate) use connection::REDIS_VERSION;
 pub(crate) use ranges::range_bounds;
 pub(crate) use transactions::{EXEC, UNDONE, UNMET};
 
-use super::client::{ClientSession, QueuedRequests};
-use super::dataset::{Dataset, NAME_SIZE_MAX, RequestError, STRING_SIZE_MAX, WRONG_TYPE, refuse};
+use super::clients::client::{ClientSession, QueuedRequests};
+use super::limits::{NAME_SIZE_MAX, STRING_SIZE_MAX};
 use super::number::parse_integer;
+use super::request_error::{RequestError, WRONG_TYPE, refuse};
 use super::resp::parser::Arguments;
 use super::resp::reply::Reply;
 use super::state::ServerState;
+use super::store::dataset::Dataset;
 use crate::runtime::Runtime;
 use crate::{Attributes, Db, Value};
 

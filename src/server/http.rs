@@ -24,8 +24,8 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::client_socket::ClientHandle;
-use super::listener_state::ListenerState;
+use super::network::client_socket::ClientHandle;
+use super::network::listener_state::ListenerState;
 use super::resp::async_client::AsyncRespClient;
 use super::resp::client::RespValue;
 use crate::cluster::{Impairment, NO_LEADER_ERROR, Replica};

@@ -16,11 +16,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::auth::{DEFAULT_USER, Role};
-use super::client::ClientSession;
+use super::clients::auth::{DEFAULT_USER, Role};
+use super::clients::client::ClientSession;
 use super::commands::CommandContext;
-use super::dataset::{RequestError, refuse};
 use super::lua::{Exhausted, ScriptBudget};
+use super::request_error::{RequestError, refuse};
 use crate::runtime::Runtime;
 use interpreter::{Interpreter, MEMORY_MAX};
 

@@ -6,39 +6,27 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::auth::{User, UserFile};
-use super::cursors::ScanCursors;
-use super::databases::Databases;
-use super::dataset::RequestError;
-use super::handover::Handover;
-use super::log::ClientLog;
-use super::memory_pool::LargeValues;
-use super::metrics::ServerMetrics;
-use super::parameters::Parameters;
+use super::admin::handover::Handover;
+use super::admin::log::ClientLog;
+use super::admin::metrics::ServerMetrics;
+use super::admin::parameters::Parameters;
+use super::admin::service_manager::ServiceManager;
+use super::clients::auth::{User, UserFile};
+use super::clients::cursors::ScanCursors;
+use super::clients::memory_pool::LargeValues;
+use super::clients::watches::Watches;
+use super::request_error::RequestError;
 use super::scripts::Scripts;
-use super::service_manager::ServiceManager;
-use super::watches::Watches;
+use super::store::databases::Databases;
 use crate::cluster::{Replica, is_nearly_full};
+use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
-use crate::runtime::{Runtime, limits};
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::web_ui::live::EventFeed;
 use crate::{Db, Durability, Key, KeyRef, Result, Transaction, Value};
 
-/// The number of databases for `SELECT`.
-pub(crate) const DATABASES: usize = 16;
-
 /// The disk space that a flush needs besides the size of the memtables, in bytes.
 const FLUSH_MARGIN: u64 = 1 << 20;
-
-/// File descriptors reserved for uses other than clients, mostly SSTables.
-const OTHER_FILES: u64 = 1200;
-
-/// How many client sockets the system allows.
-pub(crate) fn sockets_max() -> u64 {
-    let files_max = limits::open_files_max();
-    files_max - OTHER_FILES.min(files_max / 2)
-}
 
 /// The number of latency samples kept for each kind of event.
 const LATENCIES_MAX: usize = 160;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::client::Client;
+use super::clients::client::Client;
+use super::clients::forwarded_session::ForwardedSession;
 use super::commands::COMMANDS;
-use super::commit::{CommitGroup, run_group};
-use super::databases::HeldDatabases;
-use super::dispatch::{BlockReason, process_blocking};
-use super::forwarded_session::ForwardedSession;
+use super::execution::commit::{CommitGroup, run_group};
+use super::execution::dispatch::{BlockReason, process_blocking};
 use super::state::{ClientInfo, ServerState};
+use super::store::databases::HeldDatabases;
 use crate::runtime::inline::InlineRuntime;
 use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};

@@ -12,7 +12,8 @@ use super::*;
 use crate::backup::{BackupDir, CheckOptions};
 use crate::cluster::{CUT_OFF, Replica};
 use crate::runtime::usage;
-use crate::server::{checkpoint, metrics};
+use crate::server::admin::metrics;
+use crate::server::store::checkpoint;
 
 const OPERATION: Family = Family { group: "server", flags: LOADING | STALE, keys: NO_KEY };
 const MEMORY: Family = Family { group: "server", flags: 0, keys: (2, 2, 1) };

@@ -3,8 +3,8 @@
 use super::ranges::check_reply_size;
 use super::*;
 use crate::operation::{self, BatchTransaction, Executed, Keys, ReadView, execute};
-use crate::server::dataset::PAIR_SIZE;
-use crate::server::failure::{Failure, FailureKind};
+use crate::server::batch::failure::{Failure, FailureKind};
+use crate::server::limits::PAIR_SIZE;
 use crate::text::expiry;
 use crate::{Error, Listing};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::super::handover::HANDOVER_PAUSE_MS;
 use super::*;
 use crate::cluster::{DetailedStatus, MemberChange, Replica};
 use crate::runtime::Runtime;
+use crate::server::admin::handover::HANDOVER_PAUSE_MS;
 
 /// Flags for membership changes, which run only on the leader and may be slow.
 const CHANGE: u32 = ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS | LEADER;

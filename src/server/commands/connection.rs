@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use super::keys::database;
 use super::*;
-use crate::server::auth::{DEFAULT_USER, OWNER};
-use crate::server::client::ReplyMode;
+use crate::server::clients::auth::{DEFAULT_USER, OWNER};
+use crate::server::clients::client::ReplyMode;
 use crate::server::state::ClientInfo;
 
 const HANDSHAKE: u32 = NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH;

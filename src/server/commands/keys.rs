@@ -1,7 +1,7 @@
 //! Commands that work on keys with any type of value: `DEL`, `EXISTS`, `RENAME`, `COPY` and others.
 
 use super::*;
-use crate::server::state::DATABASES;
+use crate::server::limits::DATABASES;
 
 const GENERIC: Family = Family { group: "generic", flags: 0, keys: ONE_KEY };
 

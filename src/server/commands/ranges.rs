@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::format::range_tombstone;
-use crate::server::dataset::PAIR_SIZE;
+use crate::server::limits::{DATABASES, PAIR_SIZE};
 use crate::text::glob;
 
 const RANGE: Family = Family { group: "generic", flags: 0, keys: NO_KEY };
@@ -282,7 +282,7 @@ fn swap(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         number.ok_or(RequestError::Error(format!("ERR invalid {which} DB index").into()))
     };
     let numbers = [number(1, "first")?, number(2, "second")?];
-    let is_valid = |number: i64| (0..crate::server::state::DATABASES as i64).contains(&number);
+    let is_valid = |number: i64| (0..DATABASES as i64).contains(&number);
     if !numbers.into_iter().all(is_valid) {
         return refuse("ERR DB index is out of range");
     }

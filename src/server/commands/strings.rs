@@ -3,7 +3,7 @@
 use super::expiry::{ExpiryOption, MS, S, TimeUnit};
 use super::ranges::check_reply_size;
 use super::*;
-use crate::server::prefetch::prefetch_more;
+use crate::server::execution::prefetch::prefetch_more;
 
 const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 

@@ -2,7 +2,7 @@
 
 use super::ranges::check_reply_size;
 use super::*;
-use crate::server::failure::Failure;
+use crate::server::batch::failure::Failure;
 
 const TRANSACTION: Family =
     Family { group: "transactions", flags: NO_SCRIPT | LOADING | STALE, keys: NO_KEY };

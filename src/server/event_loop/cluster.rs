@@ -8,13 +8,13 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::super::client::QueuedRequests;
-use super::super::databases::Databases;
 use super::*;
 use crate::Transaction;
 use crate::cluster::{
     CommitFailure, ForwardedClient, Handback, NO_LEADER_ERROR, Proposal, Replica, last_proposal,
 };
+use crate::server::clients::client::QueuedRequests;
+use crate::server::store::databases::Databases;
 
 /// The error for clients that have read from a former leader.
 const LEADER_CHANGED: &str = "TRYAGAIN another server is now the leader";

@@ -1,7 +1,7 @@
 //! Accepts and closes client connections.
 
-use super::super::databases::HeldDatabases;
 use super::*;
+use crate::server::store::databases::HeldDatabases;
 
 impl EventLoop {
     /// Accepts waiting clients. When there are no file descriptors left, the next tick tries again.

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use mio::Events;
 
-use super::super::handover::HANDOVER_PAUSE_MS;
-use super::super::listener_state::ListenerState;
-use super::super::reopening::reopen;
 use super::*;
+use crate::server::admin::handover::HANDOVER_PAUSE_MS;
+use crate::server::network::listener_state::ListenerState;
+use crate::server::store::reopening::reopen;
 
 /// How long the server goes on sending replies when it stops.
 const SHUTDOWN_GRACE_MS: u64 = 5000;

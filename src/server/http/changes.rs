@@ -18,9 +18,10 @@ use super::response::{HttpError, HttpResponse, streamed};
 use super::{AsyncRespClient, HttpClient, check_reply, find, query_of};
 use crate::Error;
 use crate::cluster::{CUT_OFF, Replica};
-use crate::server::body_memory::MemoryPermit;
-use crate::server::client_socket::ClientHandle;
-use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
+use crate::server::limits::IDLE_TIMEOUT;
+use crate::server::network::body_memory::MemoryPermit;
+use crate::server::network::client_socket::ClientHandle;
+use crate::server::network::listener_state::ListenerState;
 use crate::text::changes::ChangeLines;
 use crate::text::{fields, json};
 

@@ -17,9 +17,9 @@ use super::response::{HttpError, HttpResponse, streamed};
 use super::{HttpClient, LoopSession, check_reply, query_of};
 use crate::Result;
 use crate::runtime::Runtime;
-use crate::server::client_socket::ClientHandle;
-use crate::server::reopening::StateSlot;
+use crate::server::network::client_socket::ClientHandle;
 use crate::server::state::ServerState;
+use crate::server::store::reopening::StateSlot;
 use crate::web_ui::live::{FeedItem, ObserverState, ShownFiles};
 
 /// How often gauges are sent.

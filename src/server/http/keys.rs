@@ -19,10 +19,10 @@ use crate::operation::{
     BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
 };
 use crate::server::batch::{Dialect, QueuedBatch};
-use crate::server::body_memory::{MemoryPermit, SHARES};
-use crate::server::client_socket::{PAUSE_MAX, RECHECK_INTERVAL};
-use crate::server::dataset::STRING_SIZE_MAX;
-use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
+use crate::server::limits::{IDLE_TIMEOUT, STRING_SIZE_MAX};
+use crate::server::network::body_memory::{MemoryPermit, SHARES};
+use crate::server::network::client_socket::{PAUSE_MAX, RECHECK_INTERVAL};
+use crate::server::network::listener_state::ListenerState;
 use crate::server::resp::client::{RespHeader, write_bulk, write_request};
 use crate::text::{ByteString, fields};
 

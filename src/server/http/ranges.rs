@@ -20,9 +20,8 @@ use super::{
     query_of,
 };
 use crate::format::range_tombstone;
-use crate::server::client_socket::{ClientHandle, RECHECK_INTERVAL};
-use crate::server::dataset::PAIR_SIZE;
-use crate::server::listener_state::IDLE_TIMEOUT;
+use crate::server::limits::{IDLE_TIMEOUT, PAIR_SIZE};
+use crate::server::network::client_socket::{ClientHandle, RECHECK_INTERVAL};
 use crate::server::resp::client::{RespHeader, write_request};
 use crate::text::json::line;
 use crate::text::{ByteString, fields};

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::server::unix_socket::SocketPath;
+use crate::server::network::unix_socket::SocketPath;
 
 /// A server's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]

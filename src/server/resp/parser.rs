@@ -6,7 +6,7 @@
 
 use std::ops::Index;
 
-use crate::server::dataset::STRING_SIZE_MAX;
+use crate::server::limits::STRING_SIZE_MAX;
 use crate::server::number::parse_integer;
 
 /// The maximum size of an inline command or a length line, in bytes.

@@ -17,9 +17,9 @@ use super::{LuaScript, name_of};
 use crate::server::commands::{
     self, ADMIN, Command, CommandContext, LOCAL, NO_SCRIPT, READ, REDIS_VERSION, SLOW, WRITE,
 };
-use crate::server::dataset::{RequestError, TRANSACTION_TOO_LARGE};
-use crate::server::dispatch::{DISK_FULL, check_allowed};
+use crate::server::execution::dispatch::{DISK_FULL, check_allowed};
 use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, native};
+use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE};
 use crate::server::resp::parser::Arguments;
 use crate::server::resp::reply::Reply;
 

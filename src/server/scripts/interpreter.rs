@@ -10,11 +10,11 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, 
 use super::replies::ReplyFields;
 use super::{LuaScript, ScriptName, host};
 use crate::runtime::inline::SplitMix64;
-use crate::server::dataset::{RequestError, refuse};
 use crate::server::lua::{
     self, Exhausted, NativeCall, NativeError, READ_ONLY_FIELD, ScriptBudget, SharedJsonSettings,
     memory_reporter, native,
 };
+use crate::server::request_error::{RequestError, refuse};
 
 /// The memory limit of an interpreter, in bytes. It also limits how much a script may write or
 /// return.

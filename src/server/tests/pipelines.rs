@@ -3,9 +3,9 @@
 use super::*;
 use crate::runtime::inline::SplitMix64;
 use crate::runtime::probe::Probe;
-use crate::server::dataset::Dataset;
-use crate::server::dispatch::process_requests;
-use crate::server::prefetch::prefetch_more;
+use crate::server::execution::dispatch::process_requests;
+use crate::server::execution::prefetch::prefetch_more;
+use crate::server::store::dataset::Dataset;
 use crate::{Attributes, Durability, WriteBatch};
 
 const KEYS: u64 = 300;

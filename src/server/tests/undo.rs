@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::runtime::inline::SplitMix64;
-use crate::server::dataset::Dataset;
-use crate::server::dispatch::{COLD_TRIES_MAX, process_requests};
+use crate::server::execution::dispatch::{COLD_TRIES_MAX, process_requests};
+use crate::server::store::dataset::Dataset;
 use crate::support::by_tier;
 use crate::{Durability, WriteBatch};
 

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::client::ClientSession;
-use super::commands::UNMET;
-use super::dataset::RequestError;
 use crate::Error;
+use crate::server::clients::client::ClientSession;
+use crate::server::commands::UNMET;
+use crate::server::request_error::RequestError;
 
 const CODE: &str = "FAILED ";
 
@@ -43,7 +43,7 @@ impl Failure {
     }
 
     /// Converts a command's error to a typed reply. A request for a retry stays as it is.
-    pub(super) fn reply_for(
+    pub(crate) fn reply_for(
         error: RequestError,
         command: Option<usize>,
         session: &ClientSession,

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::client::Client;
+use crate::server::clients::client::Client;
 
 /// The maximum number of lines per second, for each kind.
 const LINES_MAX: u64 = 10;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::client::Client;
-use super::databases::Databases;
-use super::dataset::Dataset;
 use super::dispatch::{BlockReason, COLD_TRIES_MAX, process_requests};
-use super::state::ServerState;
 use crate::cluster::CommitFailure;
 use crate::runtime::Runtime;
+use crate::server::clients::client::Client;
+use crate::server::state::ServerState;
+use crate::server::store::databases::Databases;
+use crate::server::store::dataset::Dataset;
 use crate::{Error, Result, Transaction};
 
 /// The time limit in microseconds for a commit group that has run a script. After it, the remaining

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::listener_state::IDLE_TIMEOUT;
+use crate::server::limits::IDLE_TIMEOUT;
 
 /// Size classes for values and request bodies, as (maximum size, divisor). Each class has its own
 /// share of memory: the memory limit divided by the divisor. Large values that wait for slow
 /// clients therefore cannot use up the memory for small values.
-pub(super) const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
+pub(crate) const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
 
 /// The index of the change feed's share, which follows the size classes. Consumers therefore never
 /// take memory from other requests.
@@ -30,7 +30,7 @@ struct MemoryShare {
 
 /// The memory for the bodies of all connections.
 #[derive(Debug)]
-pub(super) struct BodyMemory([MemoryShare; FEED + 1]);
+pub(crate) struct BodyMemory([MemoryShare; FEED + 1]);
 
 /// One connection's use of a share, counted in references.
 #[derive(Debug, Default)]
@@ -41,20 +41,20 @@ struct ShareUsage {
 
 /// One connection's access to the [`BodyMemory`].
 #[derive(Debug)]
-pub(super) struct MemoryAccount {
+pub(crate) struct MemoryAccount {
     memory: Arc<BodyMemory>,
     usage: [ShareUsage; FEED + 1],
 }
 
 /// Reserved memory, which is released on drop.
 #[derive(Debug)]
-pub(super) struct MemoryPermit {
+pub(crate) struct MemoryPermit {
     _permit: OwnedSemaphorePermit,
     _held: Arc<()>,
 }
 
 impl BodyMemory {
-    pub(super) fn new(memory_max: usize) -> BodyMemory {
+    pub(crate) fn new(memory_max: usize) -> BodyMemory {
         BodyMemory(std::array::from_fn(|index| {
             let divisor = SHARES.get(index).map_or(FEED_DIVISOR, |(_, divisor)| *divisor);
             let all = u32::try_from(memory_max / 1024 / divisor).unwrap_or(u32::MAX);
@@ -66,24 +66,24 @@ impl BodyMemory {
 }
 
 impl MemoryAccount {
-    pub(super) fn new(memory: &Arc<BodyMemory>) -> MemoryAccount {
+    pub(crate) fn new(memory: &Arc<BodyMemory>) -> MemoryAccount {
         MemoryAccount { memory: Arc::clone(memory), usage: Default::default() }
     }
 
     /// Waits for a permit to hold a body of `size` bytes. Returns `None` if slow clients keep the
     /// memory for a minute.
-    pub(super) async fn acquire(&self, size: usize) -> Option<MemoryPermit> {
+    pub(crate) async fn acquire(&self, size: usize) -> Option<MemoryPermit> {
         let index = SHARES.iter().position(|(size_max, _)| size <= *size_max)?;
         self.acquire_from(index, size).await
     }
 
     /// As [`MemoryAccount::acquire`], for `size` bytes of the change feed.
-    pub(super) async fn acquire_for_feed(&self, size: usize) -> Option<MemoryPermit> {
+    pub(crate) async fn acquire_for_feed(&self, size: usize) -> Option<MemoryPermit> {
         self.acquire_from(FEED, size).await
     }
 
     /// Whether this connection holds memory that another connection is waiting for.
-    pub(super) fn blocks_others(&self) -> bool {
+    pub(crate) fn blocks_others(&self) -> bool {
         self.memory.0.iter().zip(&self.usage).any(|(share, own)| {
             Arc::strong_count(&own.held) > 1
                 && Arc::strong_count(&share.waiting) > Arc::strong_count(&own.waiting)

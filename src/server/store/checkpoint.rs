@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use super::state::ServerState;
 use crate::backup::{check_removable, remove};
+use crate::server::state::ServerState;
 use crate::{Error, Result};
 
 /// Returns the path of a store's checkpoint: `shop.checkpoint` next to `shop`.

@@ -28,13 +28,13 @@ impl ServiceManager {
         ServiceManager { socket: connect().ok().flatten(), has_watchdog }
     }
 
-    pub(super) fn ready(&self) {
+    pub(crate) fn ready(&self) {
         self.notify("READY=1");
     }
 
     /// Reports readiness after a reload. The result goes to `systemctl status`, because the reload
     /// signal itself cannot report a failure.
-    pub(super) fn reloaded(&self, end: &Result<()>) {
+    pub(crate) fn reloaded(&self, end: &Result<()>) {
         let status = match end {
             Ok(()) => "reloaded users, certificate and key".to_owned(),
             Err(error) => format!("could not reload, and kept the previous files: {error}"),
@@ -43,18 +43,18 @@ impl ServiceManager {
     }
 
     /// Sends the watchdog ping. The thread that serves clients must call this regularly.
-    pub(super) fn alive(&self) {
+    pub(crate) fn alive(&self) {
         if self.has_watchdog {
             self.notify("WATCHDOG=1");
         }
     }
 
     /// Reports a reload in progress. This state lasts until the server reports readiness again.
-    pub(super) fn reloading(&self) {
+    pub(crate) fn reloading(&self) {
         self.notify(&format!("RELOADING=1\nMONOTONIC_USEC={}", system_monotonic_us()));
     }
 
-    pub(super) fn stopping(&self) {
+    pub(crate) fn stopping(&self) {
         self.notify("STOPPING=1");
     }
 

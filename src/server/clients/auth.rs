@@ -17,13 +17,13 @@ use blake2::{Blake2s256, Digest as _};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
-use super::commands::{
-    ADMIN, ANY, Command, DEL_MATCH, DEL_RANGE, NO_AUTH, READ, SCAN, SCRIPTED, WRITE, range_bounds,
-};
-use super::resp::parser::Arguments;
 use crate::format::range_tombstone;
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
+use crate::server::commands::{
+    ADMIN, ANY, Command, DEL_MATCH, DEL_RANGE, NO_AUTH, READ, SCAN, SCRIPTED, WRITE, range_bounds,
+};
+use crate::server::resp::parser::Arguments;
 use crate::text::{Encoding, charset, glob};
 use crate::{Error, Result};
 

@@ -16,15 +16,15 @@ use tokio::time::{Sleep, sleep};
 use super::body_memory::MemoryAccount;
 
 /// A client that pauses for this long loses its memory, if another client is waiting for it.
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(3);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// The interval at which a condition is checked again if no event announces its change.
-pub(super) const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A client's socket. A write fails if it is blocked for [`PAUSE_MAX`] and the client holds memory
 /// that another client is waiting for.
 #[derive(Debug)]
-pub(super) struct ClientSocket {
+pub(crate) struct ClientSocket {
     /// The lock lets a request's handler examine the socket while hyper owns it.
     stream: Arc<Mutex<TcpStream>>,
     handle: Arc<ClientHandle>,
@@ -34,19 +34,19 @@ pub(super) struct ClientSocket {
 
 /// The view that request handlers have of their client. It does not keep the socket open.
 #[derive(Debug)]
-pub(super) struct ClientHandle {
+pub(crate) struct ClientHandle {
     stream: Weak<Mutex<TcpStream>>,
-    pub(super) memory: MemoryAccount,
+    pub(crate) memory: MemoryAccount,
 }
 
 impl ClientSocket {
-    pub(super) fn new(stream: TcpStream, memory: MemoryAccount) -> ClientSocket {
+    pub(crate) fn new(stream: TcpStream, memory: MemoryAccount) -> ClientSocket {
         let stream = Arc::new(Mutex::new(stream));
         let handle = Arc::new(ClientHandle { stream: Arc::downgrade(&stream), memory });
         ClientSocket { stream, handle, pause: None }
     }
 
-    pub(super) fn handle(&self) -> Arc<ClientHandle> {
+    pub(crate) fn handle(&self) -> Arc<ClientHandle> {
         Arc::clone(&self.handle)
     }
 
@@ -74,7 +74,7 @@ impl ClientSocket {
 impl ClientHandle {
     /// Whether the client has closed its sending side. The client has then probably disconnected,
     /// but it may also be waiting for the response. Only a write can tell these cases apart.
-    pub(super) fn is_read_closed(&self) -> bool {
+    pub(crate) fn is_read_closed(&self) -> bool {
         let Some(stream) = self.stream.upgrade() else { return true };
         let ready = stream.lock().ready(Interest::READABLE).now_or_never();
         matches!(ready, Some(Ok(ready)) if ready.is_read_closed())
@@ -82,7 +82,7 @@ impl ClientHandle {
 
     /// Waits until [`ClientHandle::is_read_closed`] holds. Call this only between the end of a
     /// request and the end of its response, because it replaces the waker of a pending read.
-    pub(super) async fn read_closed(&self) {
+    pub(crate) async fn read_closed(&self) {
         loop {
             let readable = poll_fn(|cx| {
                 let Some(stream) = self.stream.upgrade() else { return Poll::Ready(()) };

@@ -12,8 +12,8 @@ use std::time::Duration;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
 use super::databases::Databases;
-use super::state::{ServerState, count};
 use crate::runtime::Runtime;
+use crate::server::state::{ServerState, count};
 use crate::{Error, Event, Listener, Options, Result};
 
 /// The backoff delay before the second attempt to reopen the store. It doubles with each further

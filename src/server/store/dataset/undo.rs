@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::{Dataset, RequestError};
-use crate::server::client::ClientSession;
+use crate::server::clients::client::ClientSession;
 use crate::server::resp::parser::Arguments;
 use crate::server::state::count;
 use crate::{Transaction, UndoMark};

@@ -7,12 +7,12 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::client::{Client, each_request};
-use super::commands::{self, Command, READ, WRITE};
-use super::dataset::Dataset;
-use super::resp::parser::Arguments;
-use super::state::ServerState;
 use crate::format::keyspace::Key;
+use crate::server::clients::client::{Client, each_request};
+use crate::server::commands::{self, Command, READ, WRITE};
+use crate::server::resp::parser::Arguments;
+use crate::server::state::ServerState;
+use crate::server::store::dataset::Dataset;
 use crate::{Db, Keyspace, SeqNo, Snapshot, Value};
 
 /// The maximum number of bytes of a client's input that are scanned for keys.

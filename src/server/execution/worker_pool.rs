@@ -10,14 +10,14 @@ use mio::Waker;
 use mio::net::UnixStream;
 use parking_lot::{Condvar, Mutex};
 
-use super::checkpoint;
-use super::client::Client;
 use super::commit::{CommitError, CommitGroup, GroupRun, SharedGroup};
 use super::dispatch::{BlockReason, process_blocking};
-use super::forwarded_session::ForwardedSession;
-use super::reopening::StateSlot;
-use super::state::ServerState;
 use crate::cluster::{ClusterEvent, CommitFailure};
+use crate::server::clients::client::Client;
+use crate::server::clients::forwarded_session::ForwardedSession;
+use crate::server::state::ServerState;
+use crate::server::store::checkpoint;
+use crate::server::store::reopening::StateSlot;
 use crate::{Error, Result};
 
 /// A task for a worker thread.

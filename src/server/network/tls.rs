@@ -24,7 +24,7 @@ pub struct TlsFiles {
 }
 
 /// The TLS configuration loaded from [`TlsFiles`].
-pub(in crate::server) struct TlsConfig {
+pub(crate) struct TlsConfig {
     files: TlsFiles,
     config: ArcSwap<ServerConfig>,
     /// The TLS configuration for connections between the servers of a cluster, and the path of the
@@ -43,14 +43,14 @@ impl TlsConfig {
     ///
     /// # Errors
     /// If the files cannot be read or are malformed.
-    pub(in crate::server) fn read(files: TlsFiles) -> Result<TlsConfig> {
+    pub(crate) fn read(files: TlsFiles) -> Result<TlsConfig> {
         let config = ArcSwap::new(server_config(&files)?);
         Ok(TlsConfig { files, config, peers: None })
     }
 
     /// Makes reloads also renew the TLS configuration between the cluster's servers.
     #[must_use]
-    pub(in crate::server) fn with_peers(self, peers: Option<(PeerTls, PathBuf)>) -> TlsConfig {
+    pub(crate) fn with_peers(self, peers: Option<(PeerTls, PathBuf)>) -> TlsConfig {
         TlsConfig { peers, ..self }
     }
 
@@ -58,7 +58,7 @@ impl TlsConfig {
     ///
     /// # Errors
     /// As [`TlsConfig::read`]. The previous configuration then stays in use.
-    pub(in crate::server) fn reload(&self) -> Result<()> {
+    pub(crate) fn reload(&self) -> Result<()> {
         let config = server_config(&self.files)?;
         if let Some((peers, trusted)) = &self.peers {
             peers.renew(self.files.for_peers(trusted)?);
@@ -67,7 +67,7 @@ impl TlsConfig {
         Ok(())
     }
 
-    pub(in crate::server) fn acceptor(&self) -> TlsAcceptor {
+    pub(crate) fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(self.config.load_full())
     }
 }

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::auth::{OWNER, User};
-use super::commands::{self, Command};
-use super::databases::HeldDatabases;
-use super::dataset::LARGE_SIZE;
-use super::log::Waits;
 use super::memory_pool::{LargeValues, MemoryClaim};
-use super::resp::parser::{Arguments, RequestLimits, RequestParser};
-use super::state::{ClientInfo, ServerState};
 use super::watches::{DatabaseKey, WatchedKey};
 use crate::runtime::Runtime;
+use crate::server::admin::log::Waits;
+use crate::server::commands::{self, Command};
+use crate::server::limits::LARGE_SIZE;
+use crate::server::resp::parser::{Arguments, RequestLimits, RequestParser};
+use crate::server::state::{ClientInfo, ServerState};
+use crate::server::store::databases::HeldDatabases;
 
 /// The maximum total size of the buffers kept for reuse.
 const SPARE_SIZE_MAX: usize = 8 << 20;

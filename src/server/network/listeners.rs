@@ -22,13 +22,14 @@ use tokio_io_timeout::TimeoutStream;
 
 use super::body_memory::MemoryAccount;
 use super::client_socket::{ClientHandle, ClientSocket};
-use super::http::HttpClient;
-use super::listener_state::{IDLE_TIMEOUT, ListenerState};
-use super::reopening::StateSlot;
-use super::state::count;
+use super::listener_state::ListenerState;
 use super::tls::TlsConfig;
-use super::worker_pool::LoopNotifier;
 use crate::runtime::sockets::keep_alive;
+use crate::server::execution::worker_pool::LoopNotifier;
+use crate::server::http::HttpClient;
+use crate::server::limits::IDLE_TIMEOUT;
+use crate::server::state::count;
+use crate::server::store::reopening::StateSlot;
 use crate::{Error, Result};
 
 /// How long a TLS handshake may take.
@@ -45,14 +46,14 @@ const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The running HTTP and TLS listeners.
 #[derive(Debug)]
-pub(super) struct Listeners {
+pub(crate) struct Listeners {
     state: Arc<ListenerState>,
     runtime: Runtime,
 }
 
 /// The protocol that a listener speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ListenerProtocol {
+pub(crate) enum ListenerProtocol {
     Redis,
     Http,
 }
@@ -62,7 +63,7 @@ impl Listeners {
     ///
     /// # Errors
     /// If the operating system denies a resource.
-    pub(super) fn open(
+    pub(crate) fn open(
         server: StateSlot,
         notifier: LoopNotifier,
         keys: Option<Arc<TlsConfig>>,
@@ -85,12 +86,12 @@ impl Listeners {
         Ok(Listeners { state, runtime })
     }
 
-    pub(super) fn state(&self) -> &ListenerState {
+    pub(crate) fn state(&self) -> &ListenerState {
         &self.state
     }
 
     /// Accepts no more clients, and sends pending replies.
-    pub(super) fn close(self) {
+    pub(crate) fn close(self) {
         self.state.is_stopping.send_replace(true);
         let state = self.state;
         self.runtime.block_on(async {

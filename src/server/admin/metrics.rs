@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
-use super::state::ServerState;
 use crate::cluster::{DetailedStatus, Impairment, MemberHealth, Replica};
 use crate::runtime::limits;
 use crate::runtime::usage::{self, Usage};
+use crate::server::state::ServerState;
 
 /// Upper bounds of the histogram buckets for durations, in microseconds.
 const TIMES_US: &[u64] = &[

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::auth::OWNER;
 use super::client::{ClientSession, ReplyMode};
-use super::databases::HeldDatabases;
-use super::state::{DATABASES, ServerState};
 use crate::cluster::Handback;
+use crate::server::limits::DATABASES;
+use crate::server::state::ServerState;
+use crate::server::store::databases::HeldDatabases;
 
 /// The transferable part of a client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,10 +40,11 @@ impl ForwardedSession {
             return None;
         }
         let info = session.info.lock();
-        let name_of_user = |it: &Arc<super::auth::User>| match Arc::ptr_eq(it, &OWNER) {
-            true => None,
-            false => Some(it.name.clone()),
-        };
+        let name_of_user =
+            |it: &Arc<crate::server::clients::auth::User>| match Arc::ptr_eq(it, &OWNER) {
+                true => None,
+                false => Some(it.name.clone()),
+            };
         let keyspace = || server.databases.read().names[session.database].clone();
         Some(ForwardedSession {
             address: info.address.clone(),

@@ -2,7 +2,6 @@
 
 mod undo;
 
-use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,22 +9,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use undo::Effects;
 
 use super::databases::Databases;
-use super::memory_pool::MemoryClaim;
-use super::prefetch::PrefetchedKeys;
-use super::state::{self, DATABASES, ServerState};
 use crate::cluster::Replica;
 use crate::format::keyspace::Key;
+use crate::server::clients::memory_pool::MemoryClaim;
+use crate::server::execution::prefetch::PrefetchedKeys;
+use crate::server::limits::{DATABASES, LARGE_SIZE, NAME_SIZE_MAX};
+use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE, refuse};
+use crate::server::state::{self, ServerState};
 use crate::web_ui::live::trace_line;
 use crate::{
-    Attributes, Db, Error, KEY_SIZE_MAX, Keyspace, Result, Snapshot, StoredKey, Transaction,
-    VALUE_SIZE_MAX, Value,
+    Attributes, Db, Error, Keyspace, Result, Snapshot, StoredKey, Transaction, VALUE_SIZE_MAX,
+    Value,
 };
-
-/// The maximum size of a string: the store's limit, minus some overhead.
-pub(crate) const STRING_SIZE_MAX: usize = VALUE_SIZE_MAX - (1 << 20);
-
-/// The maximum size of a key.
-pub(crate) const NAME_SIZE_MAX: usize = KEY_SIZE_MAX - 16;
 
 /// The maximum number of bytes that one transaction may write.
 const WRITTEN_SIZE_MAX: usize = VALUE_SIZE_MAX + (64 << 20);
@@ -41,74 +36,8 @@ const TURN_SIZE: usize = 4 << 20;
 /// The minimum budget of one client's turn, in bytes of requests and replies.
 const TURN_SIZE_MIN: usize = 4 << 10;
 
-/// The size in bytes above which a value counts as large. Writing such a value takes longer than
-/// handing the work to another thread.
-pub(crate) const LARGE_SIZE: usize = 1 << 20;
-
-/// The overhead charged for each key-value pair in a reply, in bytes.
-pub(crate) const PAIR_SIZE: usize = 32;
-
 /// The overhead charged for each operation, in bytes.
 const OPERATION_SIZE: usize = 64;
-
-/// Why a command was not run.
-#[derive(Debug)]
-pub(crate) enum RequestError {
-    /// The error for the client, which begins with its code.
-    Error(Cow<'static, str>),
-    /// The command needs data that is not in memory. Nothing has changed.
-    NotInMemory,
-    /// The command writes too much or takes too long to run on this thread, because other clients
-    /// are waiting for the thread. Nothing has changed.
-    TooExpensive,
-    /// The command must hash a password, which is too slow for this thread. Nothing has changed.
-    NeedsPasswordCheck,
-    /// The command reads a large value, and other clients have claimed all the memory for large
-    /// values. Nothing has changed.
-    NeedsMemory,
-    /// The store failed.
-    Store(Error),
-}
-
-impl RequestError {
-    /// Returns the error message for the client, or `Err(self)` if the command must be retried.
-    pub(crate) fn into_text(self) -> Result<Cow<'static, str>, RequestError> {
-        match self {
-            RequestError::Error(text) => Ok(text),
-            RequestError::Store(error) => Ok(format!("ERR {error}").into()),
-            RequestError::NotInMemory
-            | RequestError::TooExpensive
-            | RequestError::NeedsPasswordCheck
-            | RequestError::NeedsMemory => Err(self),
-        }
-    }
-
-    /// An error with the generic code `ERR`.
-    pub(crate) fn plain(why: String) -> RequestError {
-        RequestError::Error(format!("ERR {why}").into())
-    }
-}
-
-impl From<Error> for RequestError {
-    fn from(error: Error) -> RequestError {
-        match error {
-            Error::NotInMemory => RequestError::NotInMemory,
-            other => RequestError::Store(other),
-        }
-    }
-}
-
-/// Ends a command with an error.
-pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, RequestError> {
-    Err(RequestError::Error(text.into()))
-}
-
-/// The error for a value of the wrong type.
-pub(crate) const WRONG_TYPE: &str =
-    "WRONGTYPE Operation against a key holding the wrong kind of value";
-
-/// The error for a write that exceeds the transaction's size limit.
-pub(crate) const TRANSACTION_TOO_LARGE: &str = "ERR the transaction exceeds the write size limit";
 
 /// A command's access to the keys of all databases.
 #[derive(Debug)]

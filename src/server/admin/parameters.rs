@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 
-use super::number::parse_integer;
+use crate::server::number::parse_integer;
 use crate::text::glob;
 
 /// The allowed values of a parameter.

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use super::state::DATABASES;
+use crate::server::limits::DATABASES;
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::{Db, Keyspace, Result, Transaction};
 

@@ -2,18 +2,19 @@
 
 use std::sync::atomic::Ordering;
 
-use super::client::{Client, ClientSession, ReplyMode};
-use super::commands::{
+use super::prefetch;
+use crate::runtime::Runtime;
+use crate::server::admin::log::Wait;
+use crate::server::clients::client::{Client, ClientSession, ReplyMode};
+use crate::server::commands::{
     self, ADMIN, Command, EXEC, GROWS, IMMEDIATE, LOCAL, NO_AUTH, NO_MULTI, ORDERED, READ,
     SCRIPTED, SLOW, VALUES, WRITE,
 };
-use super::dataset::{Dataset, RequestError};
-use super::log::Wait;
-use super::prefetch;
-use super::resp::parser::{Arguments, RequestLimits};
-use super::resp::reply::Reply;
-use super::state::{ServerState, SlowCommand, count};
-use crate::runtime::Runtime;
+use crate::server::request_error::RequestError;
+use crate::server::resp::parser::{Arguments, RequestLimits};
+use crate::server::resp::reply::Reply;
+use crate::server::state::{ServerState, SlowCommand, count};
+use crate::server::store::dataset::Dataset;
 
 /// Why a client's next request cannot run yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use mio::event::{Event, Source};
 use parking_lot::Mutex;
 
 use super::client::{Client, SpareMemory};
-use super::dispatch::BlockReason;
-use super::state::ClientInfo;
+use crate::server::execution::dispatch::BlockReason;
+use crate::server::state::ClientInfo;
 
 /// A socket of any kind.
 pub(crate) trait Socket: Read + Write + Source + AsFd + Send + std::fmt::Debug {}

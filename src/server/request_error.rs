@@ -1,0 +1,64 @@
+//! The reasons why a command fails, or must be retried under other conditions.
+
+use std::borrow::Cow;
+
+use crate::Error;
+
+/// Why a command was not run.
+#[derive(Debug)]
+pub(crate) enum RequestError {
+    /// The error for the client, which begins with its code.
+    Error(Cow<'static, str>),
+    /// The command needs data that is not in memory. Nothing has changed.
+    NotInMemory,
+    /// The command writes too much or takes too long to run on this thread, because other clients
+    /// are waiting for the thread. Nothing has changed.
+    TooExpensive,
+    /// The command must hash a password, which is too slow for this thread. Nothing has changed.
+    NeedsPasswordCheck,
+    /// The command reads a large value, and other clients have claimed all the memory for large
+    /// values. Nothing has changed.
+    NeedsMemory,
+    /// The store failed.
+    Store(Error),
+}
+
+impl RequestError {
+    /// Returns the error message for the client, or `Err(self)` if the command must be retried.
+    pub(crate) fn into_text(self) -> Result<Cow<'static, str>, RequestError> {
+        match self {
+            RequestError::Error(text) => Ok(text),
+            RequestError::Store(error) => Ok(format!("ERR {error}").into()),
+            RequestError::NotInMemory
+            | RequestError::TooExpensive
+            | RequestError::NeedsPasswordCheck
+            | RequestError::NeedsMemory => Err(self),
+        }
+    }
+
+    /// An error with the generic code `ERR`.
+    pub(crate) fn plain(why: String) -> RequestError {
+        RequestError::Error(format!("ERR {why}").into())
+    }
+}
+
+impl From<Error> for RequestError {
+    fn from(error: Error) -> RequestError {
+        match error {
+            Error::NotInMemory => RequestError::NotInMemory,
+            other => RequestError::Store(other),
+        }
+    }
+}
+
+/// Ends a command with an error.
+pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, RequestError> {
+    Err(RequestError::Error(text.into()))
+}
+
+/// The error for a value of the wrong type.
+pub(crate) const WRONG_TYPE: &str =
+    "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+/// The error for a write that exceeds the transaction's size limit.
+pub(crate) const TRANSACTION_TOO_LARGE: &str = "ERR the transaction exceeds the write size limit";
