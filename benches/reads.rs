@@ -218,7 +218,9 @@ fn tombstones(dead: u64) -> f64 {
     };
     round(&mut cursor);
     let start = cpu_ns();
-    (0..10).for_each(|_| round(&mut cursor));
+    for _ in 0..10 {
+        round(&mut cursor);
+    }
     (cpu_ns() - start) as f64 / (10 * dead) as f64
 }
 

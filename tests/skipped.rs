@@ -28,7 +28,9 @@ fn main() -> std::io::Result<()> {
     println!("These tests were skipped, wholly or in part. Each heading says how to run them.\n");
     for (need, tests) in by_need {
         println!("{need}");
-        tests.iter().for_each(|test| println!("    {test}"));
+        for test in tests {
+            println!("    {test}");
+        }
     }
     println!();
     std::fs::remove_file(skip_log::path())

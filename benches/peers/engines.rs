@@ -12,8 +12,7 @@ use crate::{Engine, Key, Seen};
 const ROCKSDB_ZSTD: &str = "bottommost_compression=kZSTD;";
 const ROCKSDB_DICTIONARY: &str =
     "bottommost_compression_opts={enabled=true;max_dict_bytes=16384;zstd_max_train_bytes=1048576};";
-const ROCKSDB_BLOBS: &str =
-    "enable_blob_files=true;enable_blob_garbage_collection=true;blob_compression_type=kLZ4Compression;";
+const ROCKSDB_BLOBS: &str = "enable_blob_files=true;enable_blob_garbage_collection=true;blob_compression_type=kLZ4Compression;";
 
 pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine> {
     match name {
@@ -87,11 +86,10 @@ impl Engine for Db {
     }
 
     fn get_many(&self, keys: &[Key], seen: &mut Seen) {
-        self.multi_get(keys.iter().map(|key| &key[..]))
-            .unwrap()
-            .iter()
-            .flatten()
-            .for_each(|value| seen.add(value));
+        let values = self.multi_get(keys.iter().map(|key| &key[..])).unwrap();
+        for value in values.iter().flatten() {
+            seen.add(value);
+        }
     }
 
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
@@ -140,7 +138,9 @@ impl Engine for Fjall {
 
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
         for key in keys {
-            self.0.range(&key[..]..).take(count).for_each(|pair| seen.add(&pair.value().unwrap()));
+            for pair in self.0.range(&key[..]..).take(count) {
+                seen.add(&pair.value().unwrap());
+            }
         }
     }
 }
@@ -165,9 +165,10 @@ impl Engine for Lmdb {
 
     fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64 {
         let reading = self.1.read_txn().unwrap();
-        match is_forward {
-            true => seen.add_all(self.0.iter(&reading).unwrap().map(|pair| pair.unwrap().1)),
-            false => seen.add_all(self.0.rev_iter(&reading).unwrap().map(|pair| pair.unwrap().1)),
+        if is_forward {
+            seen.add_all(self.0.iter(&reading).unwrap().map(|pair| pair.unwrap().1))
+        } else {
+            seen.add_all(self.0.rev_iter(&reading).unwrap().map(|pair| pair.unwrap().1))
         }
     }
 
@@ -181,7 +182,11 @@ impl Engine for Lmdb {
 
     fn get_many(&self, keys: &[Key], seen: &mut Seen) {
         let reading = self.1.read_txn().unwrap();
-        keys.iter().flat_map(|key| self.0.get(&reading, key).unwrap()).for_each(|it| seen.add(it));
+        for key in keys {
+            if let Some(value) = self.0.get(&reading, key).unwrap() {
+                seen.add(value);
+            }
+        }
     }
 
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
@@ -189,7 +194,9 @@ impl Engine for Lmdb {
         for key in keys {
             let range = (std::ops::Bound::Included(&key[..]), std::ops::Bound::Unbounded);
             let pairs = self.0.range(&reading, &range).unwrap();
-            pairs.take(count).for_each(|pair| seen.add(pair.unwrap().1));
+            for pair in pairs.take(count) {
+                seen.add(pair.unwrap().1);
+            }
         }
     }
 }

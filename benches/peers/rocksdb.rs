@@ -124,9 +124,10 @@ impl Engine for RocksDb {
     }
 
     fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64 {
-        let [start, step]: [unsafe extern "C" fn(Handle); 2] = match is_forward {
-            true => [rocksdb_iter_seek_to_first, rocksdb_iter_next],
-            false => [rocksdb_iter_seek_to_last, rocksdb_iter_prev],
+        let [start, step]: [unsafe extern "C" fn(Handle); 2] = if is_forward {
+            [rocksdb_iter_seek_to_first, rocksdb_iter_next]
+        } else {
+            [rocksdb_iter_seek_to_last, rocksdb_iter_prev]
         };
         let (mut count, mut size) = (0, 0);
         unsafe {
@@ -171,7 +172,9 @@ impl Engine for RocksDb {
             rocksdb_batched_multi_get_cf(
                 *db, *read, *family, count, keys, sizes, into, errors, false,
             );
-            values.into_iter().for_each(|value| take(value, seen));
+            for value in values {
+                take(value, seen);
+            }
         }
     }
 

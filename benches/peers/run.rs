@@ -21,7 +21,9 @@ trait Engine {
     fn settle(&self);
     fn get(&self, key: &Key, seen: &mut Seen);
     fn get_many(&self, keys: &[Key], seen: &mut Seen) {
-        keys.iter().for_each(|key| self.get(key, seen));
+        for key in keys {
+            self.get(key, seen);
+        }
     }
     /// Reads `count` pairs from each of these keys on.
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen);
@@ -61,7 +63,11 @@ fn disk(dir: &Path, operations: u64) {
             file.read_exact_at(&mut [0; 4096], page * 4096).unwrap();
         }
     };
-    std::thread::scope(|scope| (0..32).for_each(|seed| drop(scope.spawn(move || read(seed)))));
+    std::thread::scope(|scope| {
+        for seed in 0..32 {
+            scope.spawn(move || read(seed));
+        }
+    });
 }
 
 /// Returns a field of a file in /proc/self, without its unit.
@@ -90,8 +96,16 @@ fn main() {
     let store = engines::open(engine, dir, cache << 20, memtable << 20);
     let mut put = |key: Key| store.put(&key, values.next().unwrap(), workload == "durable");
     match workload {
-        "hot" | "hot100" => (0..2 * operations).for_each(|_| store.get(&random_key(), &mut seen)),
-        "ycsb-e-deleted" => (0..keys / 2).for_each(|_| store.delete(&random_key())),
+        "hot" | "hot100" => {
+            for _ in 0..2 * operations {
+                store.get(&random_key(), &mut seen);
+            }
+        }
+        "ycsb-e-deleted" => {
+            for _ in 0..keys / 2 {
+                store.delete(&random_key());
+            }
+        }
         _ => {}
     }
     let is_synthetic = matches!(data, DataSet::Synthetic(_));
@@ -99,23 +113,41 @@ fn main() {
         began = Instant::now();
     }
     match workload {
-        "fill" | "overwrite" | "durable" => (0..operations).for_each(|_| put(random_key())),
-        "get" | "hot" => (0..operations).for_each(|_| store.get(&random_key(), &mut seen)),
-        "many" | "hot100" => (0..operations / 100).for_each(|_| {
-            store.get_many(&[(); 100].map(|()| random_key()), &mut seen);
-        }),
-        "seek" => store.seek(&mut (0..operations).map(|_| random_key()), 50, &mut seen),
-        "ycsb-a" => (0..operations).for_each(|_| match (data.key(rng.zipf(keys)), rng.below(2)) {
-            (key, 0) => put(key),
-            (key, _) => store.get(&key, &mut seen),
-        }),
-        "ycsb-e" | "ycsb-e-deleted" => (0..operations).for_each(|_| match rng.below(20) {
-            0 => put(random_key()),
-            _ => {
-                let (key, count) = (data.key(rng.zipf(keys)), 1 + rng.below(100) as usize);
-                store.seek(&mut std::iter::once(key), count, &mut seen);
+        "fill" | "overwrite" | "durable" => {
+            for _ in 0..operations {
+                put(random_key());
             }
-        }),
+        }
+        "get" | "hot" => {
+            for _ in 0..operations {
+                store.get(&random_key(), &mut seen);
+            }
+        }
+        "many" | "hot100" => {
+            for _ in 0..operations / 100 {
+                store.get_many(&[(); 100].map(|()| random_key()), &mut seen);
+            }
+        }
+        "seek" => store.seek(&mut (0..operations).map(|_| random_key()), 50, &mut seen),
+        "ycsb-a" => {
+            for _ in 0..operations {
+                match (data.key(rng.zipf(keys)), rng.below(2)) {
+                    (key, 0) => put(key),
+                    (key, _) => store.get(&key, &mut seen),
+                }
+            }
+        }
+        "ycsb-e" | "ycsb-e-deleted" => {
+            for _ in 0..operations {
+                match rng.below(20) {
+                    0 => put(random_key()),
+                    _ => {
+                        let (key, count) = (data.key(rng.zipf(keys)), 1 + rng.below(100) as usize);
+                        store.seek(&mut std::iter::once(key), count, &mut seen);
+                    }
+                }
+            }
+        }
         "cold-scan" | "cold-reverse" => operations = store.scan(workload == "cold-scan", &mut seen),
         "disk" => disk(dir, operations),
         _ => panic!("no workload {workload}"),

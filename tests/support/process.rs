@@ -190,11 +190,15 @@ impl Command {
     /// output, which is shown only if the test fails.
     pub(crate) fn spawn(&mut self) -> io::Result<Child> {
         let mut child = self.start()?;
-        if !self.has_stdout {
-            child.stdout.take().into_iter().for_each(forward);
+        if !self.has_stdout
+            && let Some(stdout) = child.stdout.take()
+        {
+            forward(stdout);
         }
-        if !self.has_stderr {
-            child.stderr.take().into_iter().for_each(forward);
+        if !self.has_stderr
+            && let Some(stderr) = child.stderr.take()
+        {
+            forward(stderr);
         }
         Ok(child)
     }
@@ -245,7 +249,11 @@ impl Command {
 /// Copies a child's stream to the captured output of the calling test.
 fn forward(stream: impl io::Read + Send + 'static) {
     let lines = BufReader::new(stream).split(b'\n').map_while(Result::ok);
-    thread::spawn(|| lines.for_each(|line| eprintln!("{}", String::from_utf8_lossy(&line))));
+    thread::spawn(|| {
+        for line in lines {
+            eprintln!("{}", String::from_utf8_lossy(&line));
+        }
+    });
 }
 
 /// Makes the next child of this thread start with default signal dispositions and an empty mask.

@@ -106,9 +106,10 @@ fn a_truncated_dump_is_detected_at_any_offset() {
             // Only the last line end is missing, which loses nothing.
             let lossless = whole[cut..].trim().is_empty();
             let ran = TestDir::new().feed(&["load", "--format", format, "-"], &whole[..cut]);
-            match lossless {
-                true => assert_eq!(ran.code, 0),
-                false => assert!(matches!(ran.code, 2 | 3), "{format} at {cut}: {}", ran.code),
+            if lossless {
+                assert_eq!(ran.code, 0);
+            } else {
+                assert!(matches!(ran.code, 2 | 3), "{format} at {cut}: {}", ran.code);
             }
             assert!(lossless || !ran.err.is_empty());
         }

@@ -166,7 +166,9 @@ fn a_large_load_leaves_few_sstables_for_a_read_to_search() -> beachdb::Result<()
     let db = beachdb::Options::new().strategy(never_compacts).open(place.db())?;
     for table in 0..8 {
         let mut batch = beachdb::WriteBatch::new();
-        (0..6000).map(|it| it * 8 + table).for_each(|it| _ = batch.put(noise(it), value(it)));
+        for number in (0..6000).map(|it| it * 8 + table) {
+            batch.put(noise(number), value(number));
+        }
         db.write(batch, beachdb::Durability::Buffered)?;
         db.flush()?;
     }

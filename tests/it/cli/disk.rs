@@ -54,9 +54,10 @@ run scan --keys-only
 /// Runs a shell script in its own mount namespace. Returns `None` if mounting is impossible here,
 /// or if the script exits with 77 to report that the machine lacks `need`.
 pub(super) fn with_mounts(place: &TestDir, need: Need, script: &str) -> Option<RunResult> {
-    let namespace: &[&str] = match rustix::process::getuid().is_root() {
-        true => &["--mount"],
-        false => &["--user", "--map-root-user", "--mount"],
+    let namespace: &[&str] = if rustix::process::getuid().is_root() {
+        &["--mount"]
+    } else {
+        &["--user", "--map-root-user", "--mount"]
     };
     let mount = ["mount", "-t", "tmpfs", "-o", "size=1m", "none", "/mnt"];
     if !probe(Need::Mount, Command::new("unshare").args(namespace).args(mount)) {

@@ -145,9 +145,12 @@ impl Shell {
         if is_in_background || comment.contains("Ctrl-") {
             let sign = SIGNS_OF_LIFE.iter().find(|(part, _)| line.contains(part));
             let (_, sign) = sign.ok_or("no sign of life is known for it")?;
-            self.read_until(|shown| match is_in_background {
-                true => shown.contains(sign) || shown.contains("error:"),
-                false => shown.contains(sign) || has_ended(shown),
+            self.read_until(|shown| {
+                if is_in_background {
+                    shown.contains(sign) || shown.contains("error:")
+                } else {
+                    shown.contains(sign) || has_ended(shown)
+                }
             })?;
             if self.shown.contains("error:") {
                 return Err("it did not start".to_owned());
@@ -211,7 +214,11 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
             }
         }
     };
-    std::thread::scope(|scope| (0..SHELLS).for_each(|_| drop(scope.spawn(work))));
+    std::thread::scope(|scope| {
+        for _ in 0..SHELLS {
+            scope.spawn(work);
+        }
+    });
     let failures = failures.into_inner().expect("no panic");
     assert!(failures.is_empty(), "\n{}", failures.join("\n\n"));
 }

@@ -62,9 +62,10 @@ fn an_sstable_that_a_backup_has_intact_is_recovered_exactly() {
         place.back_up_elsewhere();
         place.script(&["--old-logs", "0"], "use orders\ndel b\nput d 4\n");
         let expected = place.run(["dump"]);
-        match is_missing {
-            true => fs::remove_file(place.newest("sst")).expect("an SSTable"),
-            false => place.overwrite("sst", |_| 8),
+        if is_missing {
+            fs::remove_file(place.newest("sst")).expect("an SSTable");
+        } else {
+            place.overwrite("sst", |_| 8);
         }
         let (report, dump) = place.repair_into("saved", &["--with", "far"]);
         report.expect(0);

@@ -170,9 +170,10 @@ fn a_poisoned_store_is_never_marked_clean() {
         store.put("a", 10, Durability::Sync).expect("put");
         store.vfs.add(fault(OpKind::Sync, ".wal", Times::Once, FaultError::Eio));
         store.put("b", 10, Durability::Sync).expect_err("the fault");
-        match close {
-            true => assert_poisoned(store.db.close()),
-            false => drop(store.db),
+        if close {
+            assert_poisoned(store.db.close());
+        } else {
+            drop(store.db);
         }
         let db = tiny(store.sim, &store.runtime).open(DIR).expect("open");
         assert!(!db.recovery().clean);

@@ -64,10 +64,11 @@ impl Progress {
         let mut batch = WriteBatch::new();
         for part in PARTS {
             let key = key(part, group);
-            match is_deletion(version) {
-                true => batch.delete(key),
-                false => batch.put(&key, format!("{key}={version:<80}")),
-            };
+            if is_deletion(version) {
+                batch.delete(key);
+            } else {
+                batch.put(&key, format!("{key}={version:<80}"));
+            }
         }
         db.write(batch, durability).expect("write");
         done.store(version, Ordering::SeqCst);

@@ -153,9 +153,10 @@ impl CrashOutcomes {
         if image.exists(&out.join("CURRENT")).expect("exists") {
             self.complete += 1;
         } else {
-            match image.exists(out).expect("exists") {
-                true => self.unfinished += 1,
-                false => self.absent += 1,
+            if image.exists(out).expect("exists") {
+                self.unfinished += 1;
+            } else {
+                self.absent += 1;
             }
             let opened = tiny(image.clone(), &InlineRuntime::new(2)).create(false).open(out);
             assert!(matches!(opened, Err(Error::NoStore { .. })), "{what}: {opened:?}");

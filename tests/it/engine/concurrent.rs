@@ -30,7 +30,9 @@ fn slow_syncs() -> SimVfs {
         // Before a sync, the observer is called again with the count of the previous operation.
         if last.swap(count, Ordering::Relaxed) == count {
             syncs.fetch_add(1, Ordering::Relaxed);
-            (0..50).for_each(|_| thread::yield_now());
+            for _ in 0..50 {
+                thread::yield_now();
+            }
         }
     }));
     sim

@@ -142,7 +142,9 @@ fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -
         }
         (Ok(reader), Ok(writer)) => {
             let errors = read_errors(&writer, expected, what);
-            errors.iter().for_each(check);
+            for error in &errors {
+                check(error);
+            }
             let by_reader = read_errors(&reader, expected, what);
             assert_eq!(by_reader.is_empty(), errors.is_empty(), "{what}");
             match (errors.is_empty(), writer.recovery().dropped.is_empty()) {
@@ -286,9 +288,10 @@ fn every_overwrite_of_synced_bytes_is_found() {
     for store in [closed_store(4), killed_store(5), recovered_store(6)] {
         let mut refused = 0;
         for (path, bytes) in store_files(&store.0).into_iter().filter(|(path, _)| !is_table(path)) {
-            let synced = match path.ends_with("CURRENT") {
-                true => bytes.len(),
-                false => promised(&store.0, &path).max(64) as usize,
+            let synced = if path.ends_with("CURRENT") {
+                bytes.len()
+            } else {
+                promised(&store.0, &path).max(64) as usize
             };
             for start in (0..synced).step_by(5 * STRIDE) {
                 for size in [2, 13, 64] {

@@ -186,7 +186,9 @@ fn retained_wals_are_deleted_first_when_the_disk_is_full() -> Result<()> {
         flushes(&db, 3)?;
         // A failed WAL preallocation is first retried with a smaller size, so it must fail twice.
         let count = if op == OpKind::Allocate { 2 } else { 1 };
-        (0..count).for_each(|after| vfs.add(Fault { after, ..once(op, path, FaultError::Enospc) }));
+        for after in 0..count {
+            vfs.add(Fault { after, ..once(op, path, FaultError::Enospc) });
+        }
         work(&db)?;
         assert!(vfs.injected() == count && old_logs(&sim).len() <= 1, "{op:?} {path}");
     }

@@ -129,12 +129,11 @@ fn rotation_model(first: bool) -> bool {
         };
         let [one, two, view, visible, acknowledged] = &*store;
         let acknowledged = acknowledged.load(Ordering::Acquire);
-        let (view, seqno) = match first {
-            true => (view.load(Ordering::Acquire), visible.load(Ordering::Acquire)),
-            false => {
-                let seqno = visible.load(Ordering::Acquire);
-                (view.load(Ordering::Acquire), seqno)
-            }
+        let (view, seqno) = if first {
+            (view.load(Ordering::Acquire), visible.load(Ordering::Acquire))
+        } else {
+            let seqno = visible.load(Ordering::Acquire);
+            (view.load(Ordering::Acquire), seqno)
         };
         let second = view == 1 && seqno >= 2 && two.load(Ordering::Acquire) == 1;
         let found = u64::from(seqno >= 1 && one.load(Ordering::Acquire) == 1) + u64::from(second);

@@ -142,10 +142,8 @@ impl ScriptRunner {
     fn compact(&self, range: &str) {
         let (from, to) = range.split_once("..").unwrap_or(("", ""));
         let (from, to) = (unescape(from), unescape(to));
-        let compacted = match to.is_empty() {
-            true => self.db().compact(from..),
-            false => self.db().compact(from..to),
-        };
+        let compacted =
+            if to.is_empty() { self.db().compact(from..) } else { self.db().compact(from..to) };
         compacted.expect("compact");
     }
 
@@ -225,9 +223,9 @@ fn unescape(word: &str) -> Vec<u8> {
 fn answers(commands: &str, variant: Variant) -> String {
     let mut talk = ScriptRunner::new(variant);
     let lines = commands.lines().map(str::trim);
-    lines
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .for_each(|line| talk.run_command(line));
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        talk.run_command(line);
+    }
     talk.answers
 }
 

@@ -155,7 +155,9 @@ fn one_intact_copy_of_the_dictionary_is_enough() {
         let rest = ORDERS - lost.iter().map(|(_, entries)| entries).sum::<u64>();
         let expected = if lost.len() < 3 { rest } else { 0 };
         let mut bytes = intact.clone();
-        lost.iter().for_each(|(range, _)| bytes[range.clone()].fill(0));
+        for (range, _) in lost {
+            bytes[range.clone()].fill(0);
+        }
         assert_eq!(inspect(&bytes).0, expected);
         assert_eq!(readable_orders(&options(&vfs).open_read_only(DIR).expect("open")), expected);
     }

@@ -71,7 +71,9 @@ fn trim_history(dir: &Path) {
     let is_manifest = |path: &PathBuf| path.to_string_lossy().contains("MANIFEST-");
     let mut manifests: Vec<PathBuf> = listed.filter(is_manifest).collect();
     manifests.sort();
-    manifests.iter().rev().skip(8).for_each(|path| fs::remove_file(path).expect("removed"));
+    for path in manifests.iter().rev().skip(8) {
+        fs::remove_file(path).expect("removed");
+    }
 }
 
 fn write_one(db: &Db, rng: &mut Dice) {
@@ -113,9 +115,13 @@ fn assert_no_damage(found: &Finding) {
 fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let view = StoreView::take(vfs, dir)?;
     assert!(view.state.is_some() && view.manifest.is_some());
-    view.findings.iter().for_each(assert_no_damage);
+    for finding in &view.findings {
+        assert_no_damage(finding);
+    }
     let check_finding = |found: Option<&Finding>| {
-        found.into_iter().for_each(assert_no_damage);
+        if let Some(finding) = found {
+            assert_no_damage(finding);
+        }
         Ok::<(), Error>(())
     };
     for log in &view.logs {
@@ -136,7 +142,9 @@ fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
 /// Accounts for every byte of every file.
 fn cover(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     coverage(vfs, dir, &mut |_, findings| {
-        findings.iter().for_each(assert_no_damage);
+        for finding in &findings {
+            assert_no_damage(finding);
+        }
         Ok::<(), Error>(())
     })
     .map(drop)
@@ -145,7 +153,9 @@ fn cover(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
 /// Finds the live files, as the dump tools do when they start.
 fn find_live_files(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let live = live_files::live(vfs, dir)?;
-    live.findings.iter().for_each(assert_no_damage);
+    for finding in &live.findings {
+        assert_no_damage(finding);
+    }
     assert!(live.state.is_some());
     Ok(())
 }

@@ -99,14 +99,18 @@ fn the_id_of_a_truncated_table_is_not_taken_from_a_corrupt_block() {
     let beach = Beach::new();
     let db = Options::new().compression(beachdb::Compression::None).open(beach.store());
     let db = db.expect("open");
-    (0..40).for_each(|key| _ = db.put(format!("{key:02}"), [b'v'; 1000]).expect("put"));
+    for key in 0..40 {
+        db.put(format!("{key:02}"), [b'v'; 1000]).expect("put");
+    }
     db.flush().and(db.close()).expect("flush");
     beach.damage(&beach.names(".sst")[0], |bytes| {
         bytes[500] ^= 1;
         bytes.truncate(30_000);
     });
     let manifests = beach.names("").into_iter().filter(|name| name.starts_with("MANIFEST"));
-    manifests.for_each(|name| fs::remove_file(beach.path(&name)).expect("it is there"));
+    for name in manifests {
+        fs::remove_file(beach.path(&name)).expect("it is there");
+    }
     beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
     let scan = beach.run(BEACH, &["--db", "new", "scan"]).out;
     assert!(scan.starts_with("00\t") && scan.lines().count() > 20 && !scan.contains('w'), "{scan}");
@@ -195,9 +199,10 @@ fn a_deleted_range_stays_deleted_without_its_table() {
         db.flush().expect("flush");
         db.close().expect("close");
         let newest = beach.names(".sst").pop().expect("a table");
-        match is_missing {
-            true => fs::remove_file(beach.path(&newest)).expect("gone"),
-            false => beach.damage(&newest, |bytes| bytes.fill(7)),
+        if is_missing {
+            fs::remove_file(beach.path(&newest)).expect("gone");
+        } else {
+            beach.damage(&newest, |bytes| bytes.fill(7));
         }
         let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
         ran.assert_valid("repair");

@@ -232,7 +232,9 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
         let mut store = ModelledStore::new(seed, strategy, [0, 10 << 10, 1 << 20][kept]);
         let mut may_restore = true;
         for _ in 0..4 {
-            (0..90).for_each(|_| store.step(&mut may_restore));
+            for _ in 0..90 {
+                store.step(&mut may_restore);
+            }
             let last = store.last().0.0;
             for round in 0..6 {
                 let at = last - store.rng.below(last.min([20, 80, 400][round % 3]) + 1);
@@ -240,7 +242,9 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
                 let range = if round == 3 { KeyRange::prefix(b"k1") } else { all_keys() };
                 for (with, copies) in [&[][..], &store.copies].into_iter().enumerate() {
                     let found = store.check(&range, (SeqNo(at), SeqNo(at + unsure)), copies);
-                    (0..2).for_each(|it| counts[kept][with][it] += found[it]);
+                    for (count, more) in counts[kept][with].iter_mut().zip(found) {
+                        *count += more;
+                    }
                 }
             }
         }
@@ -276,7 +280,9 @@ fn with_all_logs_everything_is_known() {
 #[test]
 fn a_dropped_version_stays_unknown_after_its_table_is_compacted() {
     let mut store = ModelledStore::new(1, Strategy::SizeTiered, 0);
-    (0..KEYS).for_each(|number| store.put(number, Attributes::default()));
+    for number in 0..KEYS {
+        store.put(number, Attributes::default());
+    }
     store.db().compact_all().expect("compact");
     store.put(5, Attributes::default());
     let at = store.last().0;
@@ -296,7 +302,9 @@ fn damage_makes_keys_unknown_and_none_wrong() {
     let mut damaged = 0;
     for seed in 0..by_tier(2, 20) {
         let mut store = ModelledStore::new(seed, Strategy::Hybrid, 20 << 10);
-        (0..150).for_each(|_| store.step(&mut false));
+        for _ in 0..150 {
+            store.step(&mut false);
+        }
         let files = store.names(if seed % 2 == 0 { ".sst" } else { ".wal.old" });
         let (file, place) = (store.rng.one_of(&files), store.rng.below(400) as usize);
         let flip = |bytes: &mut Vec<u8>| {
@@ -334,7 +342,9 @@ fn tables_that_were_dropped_for_their_age_are_not_forgotten() {
 #[test]
 fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
     let mut store = ModelledStore::new(1, Strategy::Hybrid, 0);
-    (0..2 * KEYS).for_each(|number| store.put(number % KEYS, Attributes::default()));
+    for number in 0..2 * KEYS {
+        store.put(number % KEYS, Attributes::default());
+    }
     store.db().compact_all().expect("compact");
     let at = store.last().0;
     store.put(3, Attributes::default());

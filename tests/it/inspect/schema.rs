@@ -98,7 +98,9 @@ fn collect_names(part: &Value, names: &mut BTreeSet<String>) {
         match (keyword.as_str(), value) {
             ("$defs" | "properties", Value::Object(named)) => {
                 names.extend(named.keys().cloned());
-                named.values().for_each(|part| collect_names(part, names));
+                for part in named.values() {
+                    collect_names(part, names);
+                }
             }
             ("enum", Value::Array(values)) => {
                 names.extend(values.iter().filter_map(Value::as_str).map(str::to_owned));

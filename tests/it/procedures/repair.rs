@@ -10,7 +10,9 @@ use super::{Shop, files, offset_of};
 /// Inverts some bits of a file in place, as a failing disk does.
 fn corrupt(file: &Path, offset: usize, mask: &[u8]) {
     let mut bytes = fs::read(file).expect("a file");
-    bytes[offset..].iter_mut().zip(mask).for_each(|(byte, bits)| *byte ^= bits);
+    for (byte, bits) in bytes[offset..].iter_mut().zip(mask) {
+        *byte ^= bits;
+    }
     fs::write(file, bytes).expect("a file");
 }
 
@@ -39,7 +41,9 @@ fn a_repair_with_a_backup_loses_nothing() {
 #[test]
 fn a_repair_with_the_retained_wals_loses_nothing() {
     let mut shop = Shop::new();
-    files(&shop.path("shop"), ".sst").iter().for_each(|table| corrupt(table, 20, b"sand"));
+    for table in &files(&shop.path("shop"), ".sst") {
+        corrupt(table, 20, b"sand");
+    }
     repair_and_replace(&mut shop, "--with");
 }
 

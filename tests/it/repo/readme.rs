@@ -185,9 +185,8 @@ fn every_page_shows_what_its_commands_print() {
     let mut wrong = Vec::new();
     let is_in_tier = |name: &str| name == "README.md" || cfg!(feature = "full-tests");
     for (name, page) in pages.into_iter().filter(|(name, _)| is_in_tier(name)) {
-        let check = |session: &str| match can_run(session) {
-            true => compare(name, session),
-            false => (Vec::new(), session.to_owned()),
+        let check = |session: &str| {
+            if can_run(session) { compare(name, session) } else { (Vec::new(), session.to_owned()) }
         };
         let (found, sessions): (Vec<_>, Vec<_>) = page.split(NEW_SESSION).map(check).unzip();
         let anew = sessions.join(NEW_SESSION);

@@ -36,9 +36,10 @@ pub(crate) fn follow(server: &ServerProcess, count: usize) -> Vec<(String, Strin
         for line in page.body.lines() {
             let line: Value = serde_json::from_str(line).expect("JSON");
             let text = |name: &str| line[name].as_str().expect(name).to_owned();
-            match line["t"] == "entry" {
-                true => seen.push((text("key"), text("value"))),
-                false => next = text("next"),
+            if line["t"] == "entry" {
+                seen.push((text("key"), text("value")));
+            } else {
+                next = text("next");
             }
         }
     }
@@ -62,9 +63,12 @@ fn consumers_miss_no_entry() {
     let write = |is_http: bool| {
         let mut client = server.connect();
         let values = (0..40).map(|_| count.fetch_add(1, Ordering::Relaxed).to_string());
-        let add = |value: String| match is_http {
-            true => (append(&server, "", &value).expect("a key"), value),
-            false => (client.call(&["LOGADD", "log:", &value])[5..].trim_end().to_owned(), value),
+        let add = |value: String| {
+            if is_http {
+                (append(&server, "", &value).expect("a key"), value)
+            } else {
+                (client.call(&["LOGADD", "log:", &value])[5..].trim_end().to_owned(), value)
+            }
         };
         values.map(add).collect::<Vec<_>>()
     };
@@ -74,7 +78,9 @@ fn consumers_miss_no_entry() {
         let mut written: Vec<_> = writers.into_iter().flat_map(|it| it.join().unwrap()).collect();
         written.sort();
         assert!(written.iter().map(|it| it.0.clone()).eq((1..=320).map(entry)));
-        followers.into_iter().for_each(|it| assert_eq!(it.join().unwrap(), written));
+        for follower in followers {
+            assert_eq!(follower.join().unwrap(), written);
+        }
     });
 }
 
@@ -147,7 +153,9 @@ fn a_waiting_consumer_does_not_poll() {
         let follower = scope.spawn(|| follow(&server, 1));
         until("it waits", || ranges(&mut client));
         let before = info_counter(&mut client, "total_commands_processed");
-        (0..200).for_each(|_| drop(client.call(&["SET", "elsewhere", "1"])));
+        for _ in 0..200 {
+            client.call(&["SET", "elsewhere", "1"]);
+        }
         assert_eq!(info_counter(&mut client, "total_commands_processed"), before + 201);
         client.call(&["LOGADD", "log:", "v"]);
         assert_eq!(follower.join().unwrap(), [(entry(1), "v".to_owned())]);

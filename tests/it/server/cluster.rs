@@ -40,7 +40,9 @@ struct TestCluster {
 impl TestCluster {
     fn new(count: usize) -> TestCluster {
         let mut servers = TestCluster::empty();
-        (0..count).for_each(|_| servers.join());
+        for _ in 0..count {
+            servers.join();
+        }
         servers.wait_for_voters(count);
         servers
     }
@@ -48,7 +50,9 @@ impl TestCluster {
     /// Like [`TestCluster::new`], but the leader does not change by itself, even on a busy machine.
     fn stable(count: usize) -> TestCluster {
         let mut servers = TestCluster::empty();
-        (0..count).for_each(|_| servers.join_with(&PATIENT));
+        for _ in 0..count {
+            servers.join_with(&PATIENT);
+        }
         servers.wait_for_voters(count);
         servers
     }
@@ -461,7 +465,9 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     }
     assert_eq!(servers.call(leader, &["GET", "k"]), "$6\r\nnewest\r\n");
     // A server without a quorum returns an error instead of making its clients wait forever.
-    (1..=3).for_each(|number| servers.kill(number));
+    for number in 1..=3 {
+        servers.kill(number);
+    }
     servers.start(leader, &[]);
     let answer = servers.connect(leader).call(&["GET", "k"]);
     assert!(answer.starts_with("-CLUSTERDOWN there is no leader"), "{answer}");
@@ -683,7 +689,9 @@ fn restore_in_place(copy: &Path, dir: &Path) {
     for place in ["", "raft"] {
         let files = |dir: &Path| fs::read_dir(dir.join(place)).expect("files").flatten();
         let is_file = |it: &fs::DirEntry| it.path().is_file();
-        files(dir).filter(is_file).for_each(|it| fs::remove_file(it.path()).expect("removed"));
+        for file in files(dir).filter(is_file) {
+            fs::remove_file(file.path()).expect("removed");
+        }
         for file in files(copy).filter(is_file) {
             fs::copy(file.path(), dir.join(place).join(file.file_name())).expect("a copy");
         }

@@ -16,7 +16,9 @@ use crate::support::by_tier;
 fn create_store(dir: &Path, count: u32) {
     let db = Db::open(dir).expect("a store");
     let mut batch = WriteBatch::new();
-    (0..count).for_each(|it| _ = batch.put(format!("cache:page:{it:09}"), "v"));
+    for number in 0..count {
+        batch.put(format!("cache:page:{number:09}"), "v");
+    }
     db.write(batch, Durability::Sync).and_then(|_| db.flush()).expect("a write");
     db.close().expect("a close");
 }
@@ -170,7 +172,9 @@ fn a_server_without_the_newer_operations_still_runs_every_command() {
     let listener = UnixListener::bind(old.join("SOCKET")).expect("a socket");
     let real = home.path().join("sand");
     thread::spawn(move || {
-        listener.incoming().flatten().for_each(|it| drop(relay_as_old_server(it, &real)))
+        for stream in listener.incoming().flatten() {
+            drop(relay_as_old_server(stream, &real));
+        }
     });
     for (line, status, out) in [
         ("put a 1 --ttl 1h", 0, ""),

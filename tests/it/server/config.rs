@@ -193,7 +193,9 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "-1"]);
     let set = |number: usize| request(&["SET", &number.to_string(), "v"]);
     client.send(&(0..50_000).flat_map(set).collect::<Vec<u8>>());
-    (0..50_000).for_each(|_| assert_eq!(client.read_reply(), b"+OK\r\n"));
+    for _ in 0..50_000 {
+        assert_eq!(client.read_reply(), b"+OK\r\n");
+    }
     client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
     client.call(&["KEYS", "*"]);
     client.call(&["SHUTDOWN"]);

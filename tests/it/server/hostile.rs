@@ -186,7 +186,9 @@ fn clients_that_use_too_much_memory_are_evicted() {
     assert_eq!(kept.call(&["CLIENT", "NO-EVICT", "ON"]), "+OK\r\n");
     let half = "x".repeat(12 << 20);
     kept.call(&["MULTI"]);
-    (0..3).for_each(|_| assert_eq!(kept.call(&["SET", "k", &half]), "+QUEUED\r\n"));
+    for _ in 0..3 {
+        assert_eq!(kept.call(&["SET", "k", &half]), "+QUEUED\r\n");
+    }
     kept.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{half}", 24 << 20).as_bytes());
     let begin =
         [request(&["MULTI"]), request(&["SET", "h", &half[..512 << 10]]).repeat(24)].concat();

@@ -239,8 +239,16 @@ fn if_match_star_succeeds_despite_concurrent_writes() {
         |method| http_call(&server, &format!("{method} /v1/keys/k\nIf-Match: *"), "v").status;
     assert_eq!([status("PUT"), status("DELETE")], [412, 412]);
     assert_eq!(server.connect().call(&["SET", "k", "1"]), "+OK\r\n");
-    let write = || (0..50).for_each(|_| assert_eq!(status("PUT"), 204));
-    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(write))));
+    let write = || {
+        for _ in 0..50 {
+            assert_eq!(status("PUT"), 204);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(write);
+        }
+    });
     assert_eq!([status("DELETE"), status("DELETE")], [204, 412]);
 }
 
@@ -292,10 +300,14 @@ fn small_requests_overtake_stalled_large_ones() {
         stream
     };
     let mut slow: Vec<TcpStream> = (0..6).map(|_| begun("GET /v1/keys/large")).collect();
-    slow.iter_mut().for_each(|stream| stream.write_all(b"\r\n").expect("sent"));
+    for stream in &mut slow {
+        stream.write_all(b"\r\n").expect("sent");
+    }
     let mut half: Vec<TcpStream> = (0..12).map(|_| begun("POST /v1/batch")).collect();
     let rest = b"Content-Length: 30000000\r\n\r\n{\"op\":";
-    half.iter_mut().for_each(|stream| stream.write_all(rest).expect("sent"));
+    for stream in &mut half {
+        stream.write_all(rest).expect("sent");
+    }
     std::thread::sleep(std::time::Duration::from_millis(300));
     let began = std::time::Instant::now();
     assert_eq!(http_call(&server, "GET /v1/keys/small", "").body, "1");
@@ -323,7 +335,11 @@ fn concurrent_large_batches_take_turns_for_memory() {
         stream.read_exact(&mut begin).expect("an answer");
         assert_eq!(&begin, b"HTTP/1.1 200");
     };
-    std::thread::scope(|scope| (0..12).for_each(|_| drop(scope.spawn(post))));
+    std::thread::scope(|scope| {
+        for _ in 0..12 {
+            scope.spawn(post);
+        }
+    });
 }
 
 /// The connection limit applies to TLS clients too, and equals the `maxclients` that `INFO`
@@ -433,7 +449,9 @@ fn health_checks_and_metrics_are_accurate() {
     assert_eq!(http_call(&server, "GET /health/live", "").status, 200);
     assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);
     let mut client = server.connect();
-    (0..3).for_each(|_| drop(client.call(&["SET", "k", "v"])));
+    for _ in 0..3 {
+        client.call(&["SET", "k", "v"]);
+    }
     client.call(&["SET", "k"]);
     let page = http_call(&server, "GET /metrics", "").body;
     for line in [

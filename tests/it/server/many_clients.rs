@@ -28,7 +28,9 @@ fn a_thousand_clients_log_in_at_once() {
     let began = Instant::now();
     let mut clients: Vec<Connection> = (0..1000).map(|_| server.connect()).collect();
     let login = request(&["AUTH", "app", password]);
-    clients.iter_mut().for_each(|client| client.send(&login));
+    for client in &mut clients {
+        client.send(&login);
+    }
     for client in &mut clients {
         assert_eq!(client.read_reply(), b"+OK\r\n");
     }
@@ -42,10 +44,14 @@ fn a_thousand_clients_log_in_at_once() {
     // skipped for clients that have disconnected.
     let mut guesses = (0..).map(|n| request(&["AUTH", "app", &format!("guess {n}")]));
     let began = Instant::now();
-    clients.drain(500..).zip(&mut guesses).for_each(|(mut client, guess)| client.send(&guess));
+    for (mut client, guess) in clients.drain(500..).zip(&mut guesses) {
+        client.send(&guess);
+    }
     assert!(client.call(&["AUTH", "app", "y"]).starts_with("-WRONGPASS"));
     // The hashing is also skipped once the server is shutting down.
-    clients.iter_mut().zip(guesses).for_each(|(client, guess)| client.send(&guess));
+    for (client, guess) in clients.iter_mut().zip(guesses) {
+        client.send(&guess);
+    }
     server.process.signal(Signal::TERM);
     assert!(server.process.wait().expect("its end").success());
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
@@ -72,7 +78,9 @@ fn a_login_does_not_wait_for_long_commands() {
         assert_eq!(clients[0].call(&["SET", &key, "v"]), "+OK\r\n");
     }
     let search = request(&["KEYS", &format!("*{}b*", "a".repeat(5000))]);
-    clients.iter_mut().for_each(|client| client.send(&search));
+    for client in &mut clients {
+        client.send(&search);
+    }
     std::thread::sleep(Duration::from_millis(100));
     let began = Instant::now();
     assert_eq!(server.connect().call(&["AUTH", "second", &second]), "+OK\r\n");
@@ -120,7 +128,9 @@ fn the_listen_backlog_holds_hundreds_of_connections() {
     let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(900));
     let mut first = connect().expect("it is queued");
     // A connection stays in the backlog after its client has closed it, so few descriptors suffice.
-    (1..count).for_each(|_| drop(connect().expect("it is queued")));
+    for _ in 1..count {
+        drop(connect().expect("it is queued"));
+    }
     server.process.signal(Signal::CONT);
     first.write_all(&request(&["PING"])).expect("sent");
     assert_eq!(super::read_reply(&mut std::io::BufReader::new(first)), b"+PONG\r\n");

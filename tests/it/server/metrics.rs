@@ -202,7 +202,9 @@ fn every_panel_of_the_dashboard_shows_something() {
 fn the_exporter_for_redis_feeds_prometheus() {
     let (home, server) = server_with_table();
     let mut client = server.connect();
-    (0..300).for_each(|n| drop(client.call(&["SET", &format!("job:{n}"), "1"])));
+    for n in 0..300 {
+        client.call(&["SET", &format!("job:{n}"), "1"]);
+    }
     let port = free_port();
     let mut command = Command::new("prometheus-redis-exporter");
     command.arg(format!("-redis.addr=127.0.0.1:{}", server.port));

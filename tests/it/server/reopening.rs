@@ -84,7 +84,9 @@ fn a_server_reopens_its_store_after_a_failed_sync() {
     assert_eq!(named.call(&["KEYSPACE", "names"]), "+OK\r\n");
     assert_eq!(named.call(&["SET", "ada", "1"]), "+OK\r\n");
     assert_eq!(client.call(&["SELECT", "0"]), "+OK\r\n");
-    (0..30).for_each(|key| drop(client.call(&["SET", &format!("key{key}"), "1"])));
+    for key in 0..30 {
+        client.call(&["SET", &format!("key{key}"), "1"]);
+    }
     let begun = watcher.call(&["SCAN", "0", "COUNT", "10"]);
     let cursor = begun.split("\r\n").nth(2).expect("a cursor").to_owned();
     let (mut last, mut unknown) = (0, 0);
@@ -104,9 +106,10 @@ fn a_server_reopens_its_store_after_a_failed_sync() {
         }
         let value = round.to_string();
         let answer = call_until_reopened(&mut client, &["MSET", "left", &value, "right", &value]);
-        match answer.starts_with(UNKNOWN) {
-            true => unknown += 1,
-            false => assert_eq!(answer, "+OK\r\n"),
+        if answer.starts_with(UNKNOWN) {
+            unknown += 1;
+        } else {
+            assert_eq!(answer, "+OK\r\n");
         }
         assert_eq!(answer.starts_with(UNKNOWN), round % 5 == 0, "{answer}");
         let before = client.call(&["MGET", "left", "right"]);

@@ -26,7 +26,9 @@ fn the_backups_of_a_replaced_store_are_not_rotated_away() {
         assert_eq!(beach(&dir, &["put", "order", "paid"]).0, 0);
         let old = [0; 2].map(|_| back_up(&dir, &backups, &[]));
         if how.ends_with("version") {
-            old.iter().for_each(|backup| fs::write(backup.join("LOCK"), "1\n").expect("written"));
+            for backup in &old {
+                fs::write(backup.join("LOCK"), "1\n").expect("written");
+            }
         }
         fs::remove_dir_all(&dir).expect("removed");
         if how == "put back" {

@@ -428,7 +428,9 @@ fn compare(generate: fn(&mut CommandGenerator) -> Words, count: u64) {
     }
     let further = further.iter().flat_map(std::env::split_paths);
     compare_with(Path::new("redis-server"), false, generate, count);
-    further.for_each(|program| compare_with(&program, true, generate, count));
+    for program in further {
+        compare_with(&program, true, generate, count);
+    }
 }
 
 fn compare_with(

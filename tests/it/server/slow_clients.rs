@@ -102,7 +102,9 @@ fn disconnected_long_polls_give_up_their_connection_slots() {
     command.arg("--db").arg(home.path().join("sand"));
     command.args(["serve", "--listen", "127.0.0.1:0"]).args(HTTP);
     let server = ServerProcess::run(command, true);
-    (0..50).for_each(|_| drop(begin(&server, "GET /v1/keys?prefix=log:&wait=60s", "")));
+    for _ in 0..50 {
+        drop(begin(&server, "GET /v1/keys?prefix=log:&wait=60s", ""));
+    }
     assert!((0..10).any(|_| status(&begin(&server, "GET /health/live", "")) == 200));
 }
 

@@ -169,11 +169,15 @@ fn many_tables(dir: &Path, keys: u32) {
         db.write(batch, beachdb::Durability::Buffered).expect("written");
     };
     let db = open(64 << 20).expect("open");
-    (0..keys).step_by(1000).for_each(|from| write(&db, from..from + 1000));
+    for from in (0..keys).step_by(1000) {
+        write(&db, from..from + 1000);
+    }
     db.compact::<&[u8], _>(..).expect("merged");
     db.close().expect("closed");
     let db = open(1 << 20).expect("open");
-    (0..keys / 5).step_by(1000).for_each(|from| write(&db, from..from + 1000));
+    for from in (0..keys / 5).step_by(1000) {
+        write(&db, from..from + 1000);
+    }
     db.wait_for_compactions().expect("merged");
     db.close().expect("closed");
 }
@@ -209,7 +213,9 @@ fn the_web_ui_shows_a_store_under_load_accurately() {
                     let set = request(&["SET", &key, "changed"]);
                     client.send(&[set, request(&["GET", &other])].concat());
                 }
-                (0..100).for_each(|_| drop(client.read_reply()));
+                for _ in 0..100 {
+                    client.read_reply();
+                }
             }
         });
         let report = std::panic::catch_unwind(|| visit("watch", &address, home.path()));

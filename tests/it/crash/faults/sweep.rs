@@ -86,7 +86,9 @@ fn the_swept_history_flushes_rotates_and_rolls_over() {
     let setup = history();
     let mut player = HistoryRunner::new(&setup);
     player.open().expect("open");
-    setup.steps.iter().for_each(|step| run_step(&mut player, step));
+    for step in &setup.steps {
+        run_step(&mut player, step);
+    }
     let happened = player.finish().expect("close");
     assert!(happened.flushes >= 4 && happened.rollovers > 0, "{happened:?}");
 }

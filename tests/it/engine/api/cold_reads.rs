@@ -139,7 +139,9 @@ fn a_nonblocking_read_uses_the_page_cache_and_prefetches_on_a_miss() -> Result<(
     if !require(Need::FileSystem, can_read_without_waiting(&sand.join("CURRENT"))) {
         return Ok(());
     }
-    tables.iter().for_each(|table| table.advise(Advice::Done));
+    for table in &tables {
+        table.advise(Advice::Done);
+    }
     let began = Instant::now();
     for number in (1000..9000).step_by(1000) {
         while let Err(error) = db.get_in_memory(key(number)) {

@@ -29,7 +29,9 @@ pub(super) fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 
 fn remove_where(dir: &Path, matches: impl Fn(&str) -> bool) -> usize {
     let names: Vec<_> = files(dir).into_keys().filter(|name| matches(name)).collect();
-    names.iter().for_each(|name| fs::remove_file(dir.join(name)).expect("removed"));
+    for name in &names {
+        fs::remove_file(dir.join(name)).expect("removed");
+    }
     names.len()
 }
 

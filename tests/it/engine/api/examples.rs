@@ -22,18 +22,17 @@ fn is_up_to_date(program: &Path) -> bool {
 fn run(name: &str) -> String {
     let this = std::env::current_exe().expect("this program");
     let built: PathBuf = this.ancestors().nth(2).expect("deps").join("examples").join(name);
-    let mut command = match is_up_to_date(&built) {
-        true => Command::new(built),
-        false => {
-            let mut cargo = Command::toolchain(env!("CARGO"));
-            cargo.args(["run", "--quiet", "--example", name]);
-            let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-            cargo.arg("--manifest-path").arg(root.join("Cargo.toml"));
-            // Without the repository's compiler flags, Cargo would compile every dependency again.
-            let config = Some(root.join(".cargo/config.toml")).filter(|path| path.exists());
-            cargo.args(config.iter().flat_map(|path| [Path::new("--config"), path]));
-            cargo
-        }
+    let mut command = if is_up_to_date(&built) {
+        Command::new(built)
+    } else {
+        let mut cargo = Command::toolchain(env!("CARGO"));
+        cargo.args(["run", "--quiet", "--example", name]);
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        cargo.arg("--manifest-path").arg(root.join("Cargo.toml"));
+        // Without the repository's compiler flags, Cargo would compile every dependency again.
+        let config = Some(root.join(".cargo/config.toml")).filter(|path| path.exists());
+        cargo.args(config.iter().flat_map(|path| [Path::new("--config"), path]));
+        cargo
     };
     let dir = tempfile::tempdir().expect("a directory");
     command.current_dir(dir.path()).env("TMPDIR", dir.path());

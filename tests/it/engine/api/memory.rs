@@ -149,7 +149,9 @@ fn read_with_few_files(sand: &std::path::Path) -> Result<()> {
     let reader = Options::new().cache_size(0).open_read_only(sand)?;
     for _ in 0..2 {
         assert_eq!(reader.iter().filter(Result::is_ok).count(), 400);
-        (0..400).for_each(|n| assert!(reader.get(key(n * 7 % 400)).expect("a read").is_some()));
+        for n in 0..400 {
+            assert!(reader.get(key(n * 7 % 400)).expect("a read").is_some());
+        }
     }
     let others: Vec<_> = (0..20).map(|_| std::fs::File::open("/dev/null")).collect();
     assert!(others.iter().all(std::io::Result::is_ok), "the reader left no files to the program");

@@ -280,7 +280,9 @@ fn a_reader_detects_reused_file_numbers_after_a_restore() -> Result<()> {
     let lost_files = files();
     let reader = Db::open_read_only(&sand)?;
 
-    files().keys().for_each(|name| fs::remove_file(sand.join(name)).expect("removed"));
+    for name in files().keys() {
+        fs::remove_file(sand.join(name)).expect("removed");
+    }
     restore(&backup, &sand, || ());
     assert_eq!(put_table("b", "new")?, lost, "the number came again");
     let restored = files();

@@ -67,7 +67,9 @@ impl Remover {
             self.db = Some(Db::open(&self.dir).expect("the other process creates the store"));
         }
         if self.calls >= self.schedule.removes_from {
-            (0..self.schedule.removals_per_call).for_each(|_| self.remove_one());
+            for _ in 0..self.schedule.removals_per_call {
+                self.remove_one();
+            }
         }
         self.calls += 1;
     }
@@ -113,9 +115,10 @@ fn a_removed_store_is_reported_as_no_store() {
         for is_writer in [false, true] {
             let (_dir, sand) = sand();
             let (options, _) = Remover::start(&sand, schedule);
-            let opened = match is_writer {
-                true => options.create(false).open(&sand),
-                false => options.open_read_only(&sand),
+            let opened = if is_writer {
+                options.create(false).open(&sand)
+            } else {
+                options.open_read_only(&sand)
             };
             match opened {
                 Ok(_) | Err(Error::Locked { .. }) => {}

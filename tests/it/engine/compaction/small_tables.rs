@@ -41,9 +41,10 @@ fn many_small_tables_become_a_few() {
         let db = &store.db;
         let (mut most, mut added) = (0, 0);
         for n in 0..count {
-            match ingests {
-                true => ingest(db, &format!("{:08x}", n.wrapping_mul(0x9e37_79b9))),
-                false => append(db, n),
+            if ingests {
+                ingest(db, &format!("{:08x}", n.wrapping_mul(0x9e37_79b9)));
+            } else {
+                append(db, n);
             }
             added += db.tables().iter().map(|(_, table)| table.size).min().expect("a table");
             store.runtime.run_until_idle();
@@ -97,13 +98,12 @@ fn a_store_that_has_many_small_tables_gets_rid_of_them() {
         assert_eq!(db.tables().len(), 1000 + large.len());
         db.close().expect("close");
         let db = open();
-        match requested {
-            true => compact_all(&db),
-            false => {
-                db.put("n", "1").expect("put");
-                db.flush().expect("flush");
-                runtime.run_until_idle();
-            }
+        if requested {
+            compact_all(&db);
+        } else {
+            db.put("n", "1").expect("put");
+            db.flush().expect("flush");
+            runtime.run_until_idle();
         }
         let after = live_tables(&db);
         assert!(after.len() < 20, "{} tables", after.len());

@@ -52,9 +52,10 @@ fn a_missing_or_foreign_file_is_found() {
             image.install(&path, foreign).expect("installed");
             let what = format!("{} of another store", path.display());
             // A foreign manifest is trusted, so the error names a WAL that does not match it.
-            let found = match is_log(&path) || is_table(&path) {
-                true => examine(&image, &[&path], &store.1, &what),
-                false => examine(&image, &[], &store.1, &what),
+            let found = if is_log(&path) || is_table(&path) {
+                examine(&image, &[&path], &store.1, &what)
+            } else {
+                examine(&image, &[], &store.1, &what)
             };
             let expected = if is_table(&path) { Detected::OnRead } else { Detected::AtOpen };
             assert_eq!(found, expected, "{what}");

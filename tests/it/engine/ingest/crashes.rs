@@ -81,9 +81,10 @@ struct Scenario {
 fn run_with(fault: Fault, how: Scenario) -> bool {
     let what = format!("{fault:?} {how:?}");
     let sim = SimVfs::new();
-    let vfs = match how.drops {
-        true => FaultVfs::over_sim(sim.clone()),
-        false => FaultVfs::new(Arc::new(sim.clone())),
+    let vfs = if how.drops {
+        FaultVfs::over_sim(sim.clone())
+    } else {
+        FaultVfs::new(Arc::new(sim.clone()))
     };
     let db = open(vfs.clone()).expect("a store");
     db.put("a", "before").expect("put");
@@ -111,9 +112,10 @@ fn run_with(fault: Fault, how: Scenario) -> bool {
         }
     };
     let mut content = content_of(&db);
-    match taken_in {
-        true => assert_eq!(content.len(), 15, "{what}"),
-        false => assert_eq!(content, before, "{what}"),
+    if taken_in {
+        assert_eq!(content.len(), 15, "{what}");
+    } else {
+        assert_eq!(content, before, "{what}");
     }
     // A failed flush is reported once, here or already earlier.
     let written = db.put("later", "1").or_else(|_| db.put("later", "1"));

@@ -90,9 +90,10 @@ fn every_flipped_bit_is_found_where_it_is() {
     let (mut flips, mut bytes) = (0, 0);
     for (path, content) in &all {
         let is_current = path.ends_with("CURRENT");
-        let sound = match is_current {
-            true => DumpSummary { count: 0, places: Vec::new() },
-            false => summarize_dump(&vfs, path),
+        let sound = if is_current {
+            DumpSummary { count: 0, places: Vec::new() }
+        } else {
+            summarize_dump(&vfs, path)
         };
         for offset in (0..content.len()).step_by(STRIDE) {
             bytes += 1;

@@ -28,7 +28,9 @@ fn leveldb(comparator: &str, rows: &[Row]) -> StoreCopy {
     let mut batch = [&1u64.to_le_bytes()[..], &(rows.len() as u32).to_le_bytes()].concat();
     for (key, value) in rows {
         put_field(&mut batch, u8::from(value.is_some()), key);
-        value.iter().for_each(|value| put_sized(&mut batch, value));
+        if let Some(value) = value {
+            put_sized(&mut batch, value);
+        }
     }
     let store = chat();
     store.change("000003.log", |log| *log = encode_log(PLAIN, 0, &[batch]));
@@ -279,9 +281,9 @@ fn records_that_cannot_be_decoded_are_counted() {
 #[test]
 fn a_single_file_is_decoded() {
     let store = chat();
-    ["CURRENT", "MANIFEST-000002"]
-        .iter()
-        .for_each(|it| fs::remove_file(store.path(it)).expect("a file"));
+    for name in ["CURRENT", "MANIFEST-000002"] {
+        fs::remove_file(store.path(name)).expect("a file");
+    }
     for (tool, line) in [
         ("beach-walDump", "--ops --decode db/000003.log"),
         ("beach-walDump", "--ops --json --decode db/000003.log"),

@@ -75,8 +75,16 @@ fn inline_blobs(value: &mut Value) {
             let content = fs::read_to_string(path.as_str().expect("a path is text"));
             fields.insert("content".into(), content.expect("the blob's file exists").into());
         }
-        Value::Object(fields) => fields.values_mut().for_each(inline_blobs),
-        Value::Array(members) => members.iter_mut().for_each(inline_blobs),
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                inline_blobs(field);
+            }
+        }
+        Value::Array(members) => {
+            for member in members {
+                inline_blobs(member);
+            }
+        }
         _ => {}
     }
 }

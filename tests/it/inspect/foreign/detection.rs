@@ -82,7 +82,9 @@ const DATABASES: [(&str, Files); 11] = [
 
 fn make(dir: &Path, files: Files) {
     fs::create_dir_all(dir).expect("a directory");
-    files.iter().for_each(|(name, bytes)| fs::write(dir.join(name), bytes).expect("a file"));
+    for (name, bytes) in files {
+        fs::write(dir.join(name), bytes).expect("a file");
+    }
 }
 
 fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {

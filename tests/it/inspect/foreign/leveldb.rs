@@ -159,7 +159,9 @@ fn no_command_changes_the_store_and_writes_suggest_a_migration() {
 pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
     for lost in [&[][..], &["CURRENT", manifest]] {
         let store = StoreCopy::of(name);
-        lost.iter().for_each(|name| fs::remove_file(store.path(name)).expect("removed"));
+        for name in lost {
+            fs::remove_file(store.path(name)).expect("removed");
+        }
         let content = || -> BTreeMap<_, _> {
             files(&store.path("")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect()
         };
@@ -271,7 +273,9 @@ type ListedVersion = (Vec<u8>, String, Vec<u8>);
 /// Returns all versions in the store, and whether any finding was reported.
 fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, bool) {
     let vfs = SimVfs::new();
-    files.iter().for_each(|(path, bytes)| vfs.install(path, bytes).expect("a file"));
+    for (path, bytes) in files {
+        vfs.install(path, bytes).expect("a file");
+    }
     let store = ForeignStore::open(&vfs, &fixture("small")).expect("a store");
     let wanted = VersionQuery { values: true, ..VersionQuery::default() };
     let (mut versions, mut all) =
@@ -297,7 +301,11 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
             let mut bytes = bytes.clone();
             match how {
                 0 => bytes[at] ^= 1 << (at % 8),
-                _ => bytes.iter_mut().skip(at).take(8).for_each(|byte| *byte ^= 0xa5),
+                _ => {
+                    for byte in bytes.iter_mut().skip(at).take(8) {
+                        *byte ^= 0xa5;
+                    }
+                }
             }
             bytes.truncate(bytes.len() - usize::from(how == 2));
             let mut files = sound.clone();
@@ -316,7 +324,9 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
 fn a_flipped_bit_is_repaired_in_a_copy() {
     let store = StoreCopy::of("small");
     store.change("000005.ldb", |it| {
-        [1928, 0x67b - 2, 6900, 7330].iter().for_each(|at| it[*at] ^= 4)
+        for at in [1928, 0x67b - 2, 6900, 7330] {
+            it[at] ^= 4;
+        }
     });
     let (status, printed, _) =
         store.tool("beach-sstDump", "--json doctor db/000005.ldb --write-fixed fixed", "");

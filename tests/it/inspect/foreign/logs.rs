@@ -113,7 +113,9 @@ fn run_dump_on_bytes(tool: &str, line: &str, bytes: &[u8]) -> (i32, String) {
 
 #[track_caller]
 fn assert_output((status, said): (i32, String), expected: i32, parts: &[&str]) {
-    parts.iter().for_each(|part| assert!(said.contains(part), "{part}\nis not in\n{said}"));
+    for part in parts {
+        assert!(said.contains(part), "{part}\nis not in\n{said}");
+    }
     assert_eq!(status, expected, "{said}");
 }
 

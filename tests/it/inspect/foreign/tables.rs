@@ -229,7 +229,9 @@ struct PebbleTableBuilder {
 
 pub(super) fn varints(numbers: &[usize]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    numbers.iter().for_each(|it| put_varint(&mut bytes, *it as u64));
+    for number in numbers {
+        put_varint(&mut bytes, *number as u64);
+    }
     bytes
 }
 
@@ -304,7 +306,9 @@ fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
 #[test]
 fn a_large_index_is_read_in_parts() -> beachdb::Result<()> {
     let (mut built, key) = (PebbleTableBuilder::default(), |it: u64| format!("{it:0200}"));
-    (0..3500).for_each(|it| built.data(&[(internal_key(&key(it), it, 1), Vec::new())]));
+    for number in 0..3500 {
+        built.data(&[(internal_key(&key(number), number, 1), Vec::new())]);
+    }
     let bytes = built.finish(2, Vec::new());
     let line = |it| line(key(it).as_bytes(), it, "put", b"");
     let read = Listing::of(&bytes, None)?;

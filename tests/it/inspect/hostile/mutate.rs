@@ -59,17 +59,29 @@ impl<'e> Mutator<'e> {
         let at = self.below(bytes.len() + 1);
         let rest = &mut bytes[at..];
         match self.below(8) {
-            0 => rest.iter_mut().take(1).for_each(|byte| *byte ^= 1 << self.below(8)),
-            1 => rest.iter_mut().take(1).for_each(|byte| *byte = self.below(256) as u8),
+            0 => {
+                if let Some(byte) = rest.first_mut() {
+                    *byte ^= 1 << self.below(8);
+                }
+            }
+            1 => {
+                if let Some(byte) = rest.first_mut() {
+                    *byte = self.below(256) as u8;
+                }
+            }
             2 => {
                 let number = BOUNDARY_VALUES[self.below(BOUNDARY_VALUES.len())].to_le_bytes();
                 let width = 1 << self.below(4);
-                rest.iter_mut().zip(&number[..width]).for_each(|(byte, new)| *byte = *new);
+                for (byte, new) in rest.iter_mut().zip(&number[..width]) {
+                    *byte = *new;
+                }
             }
             3 => bytes.truncate(at),
             4 => {
                 let size = self.below(16);
-                rest.iter_mut().take(size).for_each(|byte| *byte = 0xff);
+                for byte in rest.iter_mut().take(size) {
+                    *byte = 0xff;
+                }
             }
             5 => {
                 let other = self.example();

@@ -117,7 +117,9 @@ fn random_commands_give_the_same_results_alone_beside_a_server_and_on_a_follower
 #[test]
 fn the_undo_command_of_a_follower_restores_the_latest_values() {
     let mut servers = TestCluster::stable(1);
-    (0..20).for_each(|_| drop(servers.call(1, &["INCR", "offset:a"])));
+    for _ in 0..20 {
+        servers.call(1, &["INCR", "offset:a"]);
+    }
     servers.join_with(&PATIENT);
     servers.wait_for_voters(2);
     until("the new member leads", || {
@@ -167,7 +169,9 @@ fn a_joining_member_waits_or_refuses_instead_of_listing_nothing() {
     let mut servers = TestCluster::empty();
     let db = Db::open(servers.dir(1)).expect("a store");
     let mut batch = WriteBatch::new();
-    (0..200_000).for_each(|it| _ = batch.put(format!("k{it}"), [b'v'; 200]));
+    for number in 0..200_000 {
+        batch.put(format!("k{number}"), [b'v'; 200]);
+    }
     db.write(batch, Durability::Sync).and_then(|_| db.close()).expect("a write");
     servers.join_with(&PATIENT);
     servers.join_with(&PATIENT);

@@ -116,7 +116,9 @@ fn a_leader_whose_store_waits_for_a_stalled_disk_hands_over() {
 fn the_raft_log_shrinks_once_every_member_has_its_entries() {
     let servers = TestCluster::stable(2);
     let value = random_text(1_000_000);
-    (0..200).for_each(|_| assert_eq!(servers.call(1, &["SET", "tide", &value]), "+OK\r\n"));
+    for _ in 0..200 {
+        assert_eq!(servers.call(1, &["SET", "tide", &value]), "+OK\r\n");
+    }
     for number in [1, 2] {
         until("the Raft log is small", || {
             let du = servers.beach(number, &["du", "--json"]).1;

@@ -57,7 +57,9 @@ fn a_follower_without_a_majority_reports_the_outage_everywhere() {
     let number = servers.leader() % 3 + 1;
     servers.wait_for_metric(number, "beachdb_raft_has_leader 1");
     let lines = follow_changes(servers.running[number - 1].as_ref().expect("it runs"), "");
-    (1..=3).filter(|it| *it != number).for_each(|it| servers.kill(it));
+    for other in (1..=3).filter(|it| *it != number) {
+        servers.kill(other);
+    }
     let last = lines.take(5).find(|line| line.contains(r#""t":"error""#));
     assert!(last.is_some_and(|line| line.contains(r#""status":503"#)));
     servers.wait_for_metric(number, "beachdb_raft_has_leader 0");

@@ -37,12 +37,16 @@ fn old_members_do_not_stop_a_restored_cluster() {
     assert_eq!(servers.beach(1, &["--in", "sessions", "put", "ada", "1", "--ttl", "1h"]).0, 0);
     let backup = servers.home.path().join("backup");
     assert_eq!(servers.beach(2, &["backup", backup.to_str().expect("a name")]).0, 0);
-    (1..=3).for_each(|number| servers.kill(number));
+    for number in 1..=3 {
+        servers.kill(number);
+    }
     servers.lose(1);
     assert_eq!(servers.beach(1, &["restore", backup.to_str().expect("a name")]).0, 0);
     servers.start_with_log(1, "2s", &["--bootstrap"]);
 
-    (2..=3).for_each(|number| servers.start_with_log(number, "2s", &[]));
+    for number in 2..=3 {
+        servers.start_with_log(number, "2s", &[]);
+    }
     until("the old members elect a leader", || {
         (servers.call(2, &["SET", "old", "1"]) == "+OK\r\n").then_some(())
     });

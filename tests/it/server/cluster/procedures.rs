@@ -9,7 +9,9 @@ impl TestCluster {
     pub(super) fn realistic() -> (TestCluster, Contents) {
         let mut servers = TestCluster::empty();
         let mut expected = Contents::build(&servers.dir(1));
-        (0..3).for_each(|_| servers.join());
+        for _ in 0..3 {
+            servers.join();
+        }
         servers.wait_for_voters(3);
         servers.write_more(2, &mut expected);
         servers.assert_all_hold(&expected);
@@ -55,11 +57,15 @@ fn every_member_of_a_restored_cluster_holds_the_data_of_the_backup() {
     assert_eq!(old.beach(3, &["backup", backups]).0, 0);
     // These writes come after the backup, so the new cluster must not have them.
     old.write_more(1, &mut expected.clone());
-    (1..=3).for_each(|number| old.kill(number));
+    for number in 1..=3 {
+        old.kill(number);
+    }
 
     let mut servers = TestCluster::empty();
     assert_eq!(servers.beach(1, &["restore", backups]).0, 0);
-    (0..3).for_each(|_| servers.join());
+    for _ in 0..3 {
+        servers.join();
+    }
     servers.assert_all_hold(&expected);
     servers.write_more(3, &mut expected);
     servers.assert_all_hold(&expected);
