@@ -80,7 +80,9 @@ impl HandleCounters {
         if times.is_none() && self.syncs.get() == 1 {
             // Two significant digits.
             *times = Histogram::new(2).ok();
-            times.iter_mut().for_each(|times| times.saturating_record(self.sync_us.get()));
+            if let Some(times) = &mut *times {
+                times.saturating_record(self.sync_us.get());
+            }
         }
         times
     }
@@ -99,12 +101,12 @@ impl HandleCounters {
     /// count for all higher latencies.
     pub(crate) fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
         let mut counts = vec![0; bounds_us.len() + 1];
-        for times in self.times().iter() {
-            for step in times.iter_recorded() {
-                let us = times.lowest_equivalent(step.value_iterated_to());
-                counts[bounds_us.partition_point(|bound| *bound < us)] +=
-                    step.count_since_last_iteration();
-            }
+        let times = self.times();
+        let Some(times) = &*times else { return counts };
+        for step in times.iter_recorded() {
+            let us = times.lowest_equivalent(step.value_iterated_to());
+            let bucket = bounds_us.partition_point(|bound| *bound < us);
+            counts[bucket] += step.count_since_last_iteration();
         }
         counts
     }

@@ -153,10 +153,10 @@ impl Db {
     /// # Errors
     /// As [`Db::open_read_only`]; the handle then keeps its old state.
     pub fn refresh(&self) -> Result<()> {
-        match self.writer {
-            Some(_) => Ok(()),
-            None => self.reader.refresh(&mut self.clones.last_loaded.lock()),
+        if self.writer.is_some() {
+            return Ok(());
         }
+        self.reader.refresh(&mut self.clones.last_loaded.lock())
     }
 
     /// Returns the value of `key`, or `None` if the key is absent. The value is pinned, not copied.
@@ -203,10 +203,12 @@ impl Db {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Value>>> {
+        // The keys can be iterated only once, so their origins are collected as they are read.
         let mut origin = Origin::ANY;
         let keys = keys.into_iter().inspect(|key| origin = origin.and(key.origin()));
         let values = self.snapshot().multi_get(keys)?;
-        self.reader.check_origin(self.reader.direct_origin(origin)).map(|()| values)
+        self.reader.check_origin(self.reader.direct_origin(origin))?;
+        Ok(values)
     }
 
     /// Like [`Db::get`], but never reads from disk.
@@ -214,7 +216,8 @@ impl Db {
     /// # Errors
     /// [`crate::Error::NotInMemory`] if a disk read is needed; otherwise as [`Db::get`].
     pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
-        crate::table::from_memory(|| self.get(key)).0
+        let (found, _missing) = crate::table::from_memory(|| self.get(key));
+        found
     }
 
     /// Takes a snapshot: the store as of now.
@@ -311,15 +314,21 @@ impl Db {
     /// As [`Db::write`]. The store is closed even then, and the next open recovers it.
     pub fn close(self) -> Result<()> {
         let Some(writer) = &self.writer else { return Ok(()) };
-        writer.check_may_wait()?;
+        writer.reader.check_may_wait()?;
         if Arc::strong_count(&self.clones) > 1 {
             error::register_holder(Arc::<DbClones>::downgrade(&self.clones));
         }
+
         // Do not block in a callback: another thread that is already closing the store may be
         // waiting for that callback.
         let closed = &self.clones.closed;
-        let closed = if is_in_callback() { closed.try_lock() } else { Some(closed.lock()) };
-        closed.ok_or(error::Error::Closed)?.get_or_insert_with(|| writer.close()).clone()
+        let mut result = if is_in_callback() {
+            closed.try_lock().ok_or(error::Error::Closed)?
+        } else {
+            closed.lock()
+        };
+        // Only the first call closes the store. Later calls return its result.
+        result.get_or_insert_with(|| writer.close()).clone()
     }
 }
 
@@ -333,11 +342,13 @@ impl error::LockHolder for DbClones {
 impl Drop for DbClones {
     fn drop(&mut self) {
         let Some(writer) = &self.writer else { return };
-        if writer.is_in_forked_child() {
-            // Everything here belongs to the parent: close nothing, and wait for no thread, since threads do not survive a fork.
+        if writer.reader.is_in_forked_child() {
+            // Everything here belongs to the parent: close nothing, and wait for no thread, since
+            // threads do not survive a fork.
             std::mem::forget(Arc::clone(writer));
             return;
         }
+
         writer.close_without_sync();
         // A snapshot or iterator may still hold the reader, which keeps the store locked. If so,
         // register the reader, so that the error of a later open can say what holds the lock. One

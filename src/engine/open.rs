@@ -17,7 +17,7 @@ mod validate;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, AtomicU64};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
@@ -47,7 +47,7 @@ use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::format::{BottomCompression, filename};
 use crate::record;
-use crate::runtime::{Priority, Step};
+use crate::runtime::{Priority, Step, Worker};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, Fill, Lock, Vfs};
 use load::{LoadedStore, MissingCurrent};
@@ -77,20 +77,22 @@ pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
 
 fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let (vfs, lock) = lock_dir(dir, &options)?;
+
     // CURRENT can be relied on only while the lock is held.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
             let loaded = load::load(&*vfs, dir, number, Access::ReadWrite, None)?;
-            resume((&vfs, dir), options, loaded, lock)?
+            resume(&vfs, dir, options, loaded, lock)?
         }
         None => {
             check_free(&*vfs, dir)?;
-            create((&vfs, dir), options, lock)?
+            create(&vfs, dir, options, lock)?
         }
     };
+
     let writer = Arc::new(writer);
     start_workers(&writer);
-    writer.report(&opened_event(&writer.recovery));
+    writer.reader.report(&opened_event(&writer.reader.recovery));
     writer.flush_if_replayed_too_much();
     Ok(writer)
 }
@@ -99,30 +101,36 @@ pub(super) fn no_store(dir: &Path, detail: &str) -> Error {
     Error::NoStore { path: dir.to_owned(), detail: detail.to_owned() }
 }
 
-/// Creates the directory if necessary, and locks it. Returns the file system that holds it open, and the lock.
+/// Creates the directory if necessary, and locks it. Returns the file system that holds it open,
+/// and the lock.
 ///
-/// Until the lock is held, another process can create a store in the directory, or remove one together with the
-/// directory. A missing file or a half-made store is therefore an error only if every attempt finds it.
+/// Until the lock is held, another process can create a store in the directory, or remove one
+/// together with the directory. A missing file or a half-made store is therefore an error only if
+/// every attempt finds it.
 fn lock_dir(dir: &Path, options: &Options) -> Result<(Arc<dyn Vfs>, Box<dyn Lock>)> {
-    let attempt = || {
-        prepare_dir(&*options.vfs, dir, options.create)?;
-        let vfs = options.vfs.hold_dir(dir)?;
-        let vfs = vfs.with_permissions_of(&dir.join(filename::CURRENT)).unwrap_or(vfs);
-        let pid = format!("{}\n", crate::runtime::process_id());
-        let lock = vfs.lock(&dir.join(filename::LOCK), pid.as_bytes())?;
-        Ok((vfs, lock))
-    };
-    let may_be_transient = |error: &Error| {
-        matches!(error, Error::Corruption(_))
-            || matches!(error.io_kind(), Some(ErrorKind::NotFound | ErrorKind::AlreadyExists))
-    };
     for _ in 1..LOCK_ATTEMPTS_MAX {
-        match attempt() {
+        match try_lock_dir(dir, options) {
             Err(error) if may_be_transient(&error) => {}
             result => return result,
         }
     }
-    attempt()
+    try_lock_dir(dir, options)
+}
+
+fn try_lock_dir(dir: &Path, options: &Options) -> Result<(Arc<dyn Vfs>, Box<dyn Lock>)> {
+    prepare_dir(&*options.vfs, dir, options.create)?;
+    let vfs = options.vfs.hold_dir(dir)?;
+    let vfs = vfs.with_permissions_of(&dir.join(filename::CURRENT)).unwrap_or(vfs);
+
+    let pid = format!("{}\n", crate::runtime::process_id());
+    let lock = vfs.lock(&dir.join(filename::LOCK), pid.as_bytes())?;
+    Ok((vfs, lock))
+}
+
+/// Whether another process may have caused this error by creating or removing the store.
+fn may_be_transient(error: &Error) -> bool {
+    matches!(error, Error::Corruption(_))
+        || matches!(error.io_kind(), Some(ErrorKind::NotFound | ErrorKind::AlreadyExists))
 }
 
 /// Makes sure that the directory holds a store or may hold one; creates it if allowed.
@@ -161,6 +169,7 @@ pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
         made.push(ancestor);
     }
     vfs.create_dir_all(dir)?;
+
     // Sync the parent of each new directory, so that the store's path survives a crash (Rule 9 in
     // docs/internals/durability.md).
     for path in made {
@@ -180,18 +189,23 @@ fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     }
 }
 
-/// The file system that holds a store's directory, and the directory.
-pub(super) type StoreDir<'a> = (&'a Arc<dyn Vfs>, &'a Path);
-
-fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<StoreWriter> {
+/// Creates an empty store in a locked directory.
+fn create(
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
+    options: Options,
+    lock: Box<dyn Lock>,
+) -> Result<StoreWriter> {
     let store = StoreId(options.runtime.random_u64());
-    let names = held.0.list(held.1)?;
+    let names = vfs.list(dir)?;
     // Start the file numbers above those of any partly created store.
-    let files = Arc::new(FileManager::new(&options, held, store, filename::number_above(&names)));
+    let next = filename::number_above(&names);
+    let files = Arc::new(FileManager::new(&options, (vfs, dir), store, next));
     let counters = Arc::new(HandleCounters::default());
+
     // Fill the first WAL with zeros. That pays off if it is synced often, and costs little if it
     // stays small.
-    let log = files.create_log(Fill::Zeros, 0, 0)?;
+    let (log, log_file) = files.create_log(Fill::Zeros, 0, 0)?;
     let first = Edit {
         reason: Reason::Create,
         store: Some(StoreInfo {
@@ -200,14 +214,15 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
             format_version: options.bottom_compression.unwrap_or_default().format_version(),
         }),
         last_seqno: Some(SeqNo::ZERO),
-        logs_added: vec![log.0],
+        logs_added: vec![log],
         ..Edit::default()
     };
     let manifest =
         Manifest::create(&files, first, options.manifest_size).map_err(WriteFailure::into_error)?;
-    let mut wal = Wal::fresh(&files, &counters, log);
+    let mut wal = Wal::fresh(&files, &counters, log, log_file);
     wal.mark()?;
     remove_orphans(&files, &manifest, FileNumber(0), names)?;
+
     let (memtable, memtable_writer) = Memtable::new();
     let write_state = WriteState {
         memtable_logs: vec![wal.number()],
@@ -216,34 +231,42 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
         last_seqno: SeqNo::ZERO,
         spare: None,
     };
-    let own = Some((lock, &write_state.wal));
-    let recovery = Recovery::created();
-    let reader =
-        new_reader(options, files, counters, own, memtable, (manifest.state(), false), recovery)?;
+    let contents = StoreContents {
+        state: manifest.state(),
+        memtable,
+        has_plain_keys: false,
+        recovery: Recovery::created(),
+    };
+    let access = WriteAccess { lock, is_wal_dirty: write_state.wal.is_dirty() };
+    let reader = new_reader(options, files, counters, contents, Some(access))?;
     Ok(StoreWriter::new(reader, manifest, write_state))
 }
 
+/// Continues writing to a loaded store, after recovery if that is needed.
 fn resume(
-    held: StoreDir<'_>,
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
     options: Options,
     loaded: LoadedStore,
     lock: Box<dyn Lock>,
 ) -> Result<StoreWriter> {
     if loaded.has_plain_keys() {
-        return Err(Error::Outdated { path: held.1.to_owned() });
+        return Err(Error::Outdated { path: dir.to_owned() });
     }
     let next = loaded.next_number();
-    let files = Arc::new(FileManager::new(&options, held, loaded.store.id, next));
+    let files = Arc::new(FileManager::new(&options, (vfs, dir), loaded.store.id, next));
     let counters = Arc::new(HandleCounters::default());
     let clean = loaded.is_clean();
     let recovery = Recovery::of(&loaded, clean);
+
+    // Resume the manifest, in a new format if the store is old or its compression changes.
     let mut state = loaded.state.clone();
     let remembered = BottomCompression::of(&state);
     let compression = options.bottom_compression.unwrap_or(remembered);
     let changes_format = loaded.is_of_older_format() || compression != remembered;
-    if let Some(store) = state.store.as_mut().filter(|_| changes_format) {
-        (store.comparator, store.format_version) =
-            (STORE_ORDER.to_owned(), compression.format_version());
+    if changes_format && let Some(store) = &mut state.store {
+        store.comparator = STORE_ORDER.to_owned();
+        store.format_version = compression.format_version();
     }
     let mut manifest = Manifest::resume(
         &files,
@@ -259,6 +282,7 @@ fn resume(
         // the store.
         manifest.require_rollover();
     }
+
     // Append to the last WAL only after a clean close, and never after a torn tail (Rule 7 in
     // docs/internals/durability.md). A new manifest also needs a new WAL, because the close frames of the
     // last WAL name the old manifest.
@@ -269,6 +293,7 @@ fn resume(
     };
     manifest.roll_over_after_failure().map_err(WriteFailure::into_error)?;
     remove_orphans(&files, &manifest, loaded.state.logs_dropped_upto, loaded.names)?;
+
     let state = manifest.state().clone();
     let mut write_state = WriteState {
         memtable_logs: state.logs.keys().copied().collect(),
@@ -277,13 +302,15 @@ fn resume(
         last_seqno: loaded.last_seqno,
         spare: None,
     };
-    let own = Some((lock, &write_state.wal));
-    let reader =
-        new_reader(options, files, counters, own, loaded.memtable, (&state, false), recovery)?;
+    let contents =
+        StoreContents { state: &state, memtable: loaded.memtable, has_plain_keys: false, recovery };
+    let access = WriteAccess { lock, is_wal_dirty: write_state.wal.is_dirty() };
+    let reader = new_reader(options, files, counters, contents, Some(access))?;
     write_state.memtable.allow_dead_runs(reader.superversion.load().may_have_dead_runs());
+
     let writer = StoreWriter::new(reader, manifest, write_state);
     if compression != remembered {
-        let now_us = writer.files.runtime.monotonic_us();
+        let now_us = writer.reader.files.runtime.monotonic_us();
         writer.compactions.state.lock().retry_at_us = now_us + RECOMPRESSION_DELAY_US;
     }
     Ok(writer)
@@ -303,6 +330,7 @@ fn resume_clean(
             "the store is marked as cleanly closed, but has no WAL",
         ));
     };
+
     let scan = &live.facts.scan;
     // If any part of the live WAL is recorded as synced, the older WALs are fully synced too.
     let unsynced: Vec<_> = older
@@ -317,30 +345,49 @@ fn resume_clean(
         dirty: !unsynced.is_empty() || live.records_end > scan.promised,
         unsynced,
     };
-    Ok(Wal::resume(files, counters, (live.meta, Arc::clone(&live.file)), at))
+    Ok(Wal::resume(files, counters, live.meta, Arc::clone(&live.file), at))
 }
 
-/// Creates the read side of a handle. For a writing handle, `writer` holds the store's lock and the
-/// live WAL.
-pub(super) fn new_reader(
+/// The contents of a store at the time when a handle opens it.
+struct StoreContents<'a> {
+    state: &'a State,
+    /// The writes that were replayed from the WALs.
+    memtable: Arc<Memtable>,
+    /// See [`StoreReader::has_plain_keys`].
+    has_plain_keys: bool,
+    recovery: Recovery,
+}
+
+/// The extra input for the read side of a writing handle.
+struct WriteAccess {
+    /// The store's directory lock.
+    lock: Box<dyn Lock>,
+    /// Whether a replayed write may not be on stable storage.
+    is_wal_dirty: bool,
+}
+
+/// Creates the read side of a handle. `access` is `None` for a read-only handle.
+fn new_reader(
     options: Options,
     files: Arc<FileManager>,
     counters: Arc<HandleCounters>,
-    writer: Option<(Box<dyn Lock>, &Wal)>,
-    memtable: Arc<Memtable>,
-    (state, has_plain_keys): (&State, bool),
-    recovery: Recovery,
+    contents: StoreContents<'_>,
+    access: Option<WriteAccess>,
 ) -> Result<StoreReader> {
-    let tables = Arc::new(TableCache::new(&options, &files, writer.is_none()));
+    let StoreContents { state, memtable, has_plain_keys, recovery } = contents;
+    let is_read_only = access.is_none();
+    let tables = Arc::new(TableCache::new(&options, &files, is_read_only));
     let version = Arc::new(Version::from_state(state, &Version::default(), &tables)?);
     let recovery = Recovery { network: files.vfs.network_name(&files.dir), ..recovery };
     let visible = Arc::new(AtomicU64::new(recovery.last_seqno.0));
-    let frozen_at = writer.is_none().then_some(recovery.last_seqno);
+    let frozen_at = is_read_only.then_some(recovery.last_seqno);
     let superversion = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
+
     let clock = StoreClock::default();
-    let is_dirty = writer.as_ref().is_some_and(|(_, wal)| wal.is_dirty());
+    let is_dirty = access.as_ref().is_some_and(|access| access.is_wal_dirty);
     clock.load(&superversion, recovery.last_seqno, !is_dirty)?;
     tables.budget.reserve_for_memtables(&superversion, 0);
+
     let reader = StoreReader {
         options,
         files,
@@ -349,7 +396,7 @@ pub(super) fn new_reader(
         recovery,
         has_plain_keys,
         lifetime: Mutex::new(state.counters),
-        lock: writer.map(|(lock, _)| lock),
+        lock: access.map(|access| access.lock),
         superversion: ArcSwap::from_pointee(superversion),
         superversion_lock: Mutex::new(()),
         tree_changed: Condvar::new(),
@@ -374,34 +421,58 @@ fn opened_event(recovery: &Recovery) -> Event {
 }
 
 fn start_workers(writer: &Arc<StoreWriter>) {
-    let start = |slot: &OnceLock<_>, name, priority, step: fn(&StoreWriter) -> Step| {
-        let weak = Arc::downgrade(writer);
-        let step = move || weak.upgrade().map_or(Step::Idle, |writer| step(&writer));
-        Arc::downgrade(
-            slot.get_or_init(|| writer.files.runtime.spawn(name, priority, Box::new(step))),
-        )
-    };
-    start(&writer.flusher, "beachdb-flush", Priority::Normal, StoreWriter::flush_step);
-    let compactor = start(
+    use Priority::{Normal, Patient};
+
+    start_worker(writer, &writer.flusher, "beachdb-flush", Normal, StoreWriter::flush_step);
+    let compactor = start_worker(
+        writer,
         &writer.compactor,
         "beachdb-compact",
-        Priority::Patient,
+        Patient,
         StoreWriter::compaction_step,
     );
-    start(&writer.queue.worker, "beachdb-commit", Priority::Normal, StoreWriter::commit_step);
-    start(&writer.clock.worker, "beachdb-clock", Priority::Normal, StoreWriter::clock_step);
+    start_worker(writer, &writer.queue.worker, "beachdb-commit", Normal, StoreWriter::commit_step);
+    start_worker(
+        writer,
+        &writer.reader.clock.worker,
+        "beachdb-clock",
+        Normal,
+        StoreWriter::clock_step,
+    );
     // This cannot fail, because the cell is set only here.
-    let _ = writer.tables.collector.set(compactor);
+    let _ = writer.reader.tables.collector.set(compactor);
+
     // Even without new writes, expiring values and range tombstones can make a compaction due.
     let has_work =
         |table: &TableMeta| table.expiry.half_ms < u64::MAX || !table.ranges.tombstones.is_empty();
-    let may_recompress = writer.options.bottom_compression == Some(BottomCompression::Zstd);
-    if may_recompress || writer.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
+    let may_recompress = writer.reader.options.bottom_compression == Some(BottomCompression::Zstd);
+    if may_recompress
+        || writer.reader.superversion.load().version.tables().any(|it| has_work(&it.meta))
+    {
         writer.wake_compactor();
     }
-    if writer.superversion.load().memtable.ranges().is_some() {
+    if writer.reader.superversion.load().memtable.ranges().is_some() {
         writer.schedule_range_delete_check(false);
     }
+}
+
+/// Starts a worker that calls `step`, and stores it in `slot`. The worker does not keep the store
+/// open.
+fn start_worker(
+    writer: &Arc<StoreWriter>,
+    slot: &OnceLock<Arc<dyn Worker>>,
+    name: &'static str,
+    priority: Priority,
+    step: fn(&StoreWriter) -> Step,
+) -> Weak<dyn Worker> {
+    let weak = Arc::downgrade(writer);
+    let step = move || match weak.upgrade() {
+        Some(writer) => step(&writer),
+        None => Step::Idle,
+    };
+    let worker =
+        slot.get_or_init(|| writer.reader.files.runtime.spawn(name, priority, Box::new(step)));
+    Arc::downgrade(worker)
 }
 
 impl StoreWriter {
@@ -410,8 +481,9 @@ impl StoreWriter {
     /// larger memory budget has left more writes than this handle should hold.
     fn flush_if_replayed_too_much(&self) {
         let mut write_state = self.write_state.lock();
-        let has_many_logs = !self.recovery.clean && write_state.memtable_logs.len() > LIVE_LOGS_MAX;
-        let size_max = self.options.memtable_size.max(self.options.memory_size / 2);
+        let has_many_logs =
+            !self.reader.recovery.clean && write_state.memtable_logs.len() > LIVE_LOGS_MAX;
+        let size_max = self.reader.options.memtable_size.max(self.reader.options.memory_size / 2);
         if !has_many_logs && write_state.memtable.memtable().size_bytes() <= size_max {
             return;
         }

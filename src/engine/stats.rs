@@ -38,7 +38,9 @@ impl LevelStats {
 impl<'a> std::iter::Sum<&'a TableMeta> for LevelStats {
     fn sum<I: Iterator<Item = &'a TableMeta>>(tables: I) -> LevelStats {
         let mut sums = LevelStats::default();
-        tables.for_each(|table| sums.add(table));
+        for table in tables {
+            sums.add(table);
+        }
         sums
     }
 }
@@ -209,8 +211,8 @@ impl Stats {
     #[must_use]
     pub fn write_amplification(&self) -> Option<f64> {
         let written = self.lifetime.flushed_bytes.saturating_add(self.lifetime.compacted_bytes_out);
-        let users = self.lifetime.user_bytes;
-        (users > 0).then(|| written as f64 / users as f64)
+        let user_bytes = self.lifetime.user_bytes;
+        (user_bytes > 0).then(|| written as f64 / user_bytes as f64)
     }
 }
 

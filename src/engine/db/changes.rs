@@ -69,7 +69,8 @@ pub struct Change {
 /// ```
 /// # fn main() -> beachdb::Result<()> {
 /// # let dir = tempfile::tempdir().unwrap();
-/// # let (db, copy) = (beachdb::Db::open(dir.path().join("a"))?, beachdb::Db::open(dir.path().join("b"))?);
+/// # let db = beachdb::Db::open(dir.path().join("a"))?;
+/// # let copy = beachdb::Db::open(dir.path().join("b"))?;
 /// db.put("tide", "low")?;
 /// let mut changes = db.changes()?;                  // from the very beginning
 /// for change in &mut changes {
@@ -107,8 +108,12 @@ pub struct Changes {
 /// SSTable data that is being emitted in chunks.
 enum TableChunks {
     Store(Box<Iter>),
-    /// The iterator of the current SSTable, and the remaining SSTables in reverse order.
-    Ingest(Option<Box<TableIter>>, Vec<TableMeta>),
+    Ingest {
+        /// The iterator of the current SSTable.
+        entries: Option<Box<TableIter>>,
+        /// The remaining SSTables, in reverse order.
+        tables: Vec<TableMeta>,
+    },
 }
 
 impl Db {
@@ -136,13 +141,15 @@ impl Db {
     /// As [`Db::changes_since`].
     pub fn changes(&self) -> Result<Changes> {
         let (mut changes, tables) = self.open_feed_after_tables()?;
-        let (memtable, seqno) = (Memtable::new().0, tables.seqno);
+        let (memtable, _) = Memtable::new();
+        let seqno = tables.seqno;
         let superversion = SuperVersion {
             memtable,
             immutables: Vec::new(),
             version: tables.version,
             frozen_at: Some(seqno),
         };
+
         // Read at time 0, so that expired values are included. They may have expired only because
         // of a clock update that is not durable yet.
         let at = ReadPoint { seqno, now_ms: 0 };
@@ -157,46 +164,57 @@ impl Db {
     /// # Errors
     /// As [`Db::changes_since`].
     pub fn position(&self) -> Result<ChangePosition> {
-        let read = || {
-            let (mut changes, tables) = self.open_feed_after_tables()?;
-            // Stop at the write that was the latest when this call began. Otherwise the loop might
-            // never catch up with a fast writer.
-            while changes.at.seqno < tables.written && changes.next_batch()?.is_some() {}
-            Ok(changes.at)
-        };
         // If no WALs are retained, a flush may remove a WAL while it is being read.
-        let mut attempts = std::iter::repeat_with(read).take(POSITION_ATTEMPTS_MAX);
-        attempts.find(|it| !matches!(it, Err(Error::BeginAgain(_)))).unwrap_or_else(read)
+        for _ in 0..POSITION_ATTEMPTS_MAX {
+            match self.read_position() {
+                Err(Error::BeginAgain(_)) => {}
+                result => return result,
+            }
+        }
+        self.read_position()
+    }
+
+    fn read_position(&self) -> Result<ChangePosition> {
+        let (mut changes, tables) = self.open_feed_after_tables()?;
+        // Stop at the write that was the latest when this call began. Otherwise the loop might
+        // never catch up with a fast writer.
+        while changes.at.seqno < tables.written {
+            if changes.next_batch()?.is_none() {
+                break;
+            }
+        }
+        Ok(changes.at)
     }
 
     /// Opens a feed that starts after the last write in the SSTables.
     fn open_feed_after_tables(&self) -> Result<(Changes, DurableTables)> {
         let tables = match &self.writer {
             Some(writer) => {
-                writer.check_process()?;
+                writer.reader.check_process()?;
                 // Versions are published under this lock.
                 let manifest = writer.manifest.lock();
-                let version = Arc::clone(&writer.superversion.load().version);
+                let version = Arc::clone(&writer.reader.superversion.load().version);
                 DurableTables::of(
                     manifest.state(),
                     manifest.position(),
                     version,
-                    writer.visible_seqno(),
+                    writer.reader.visible_seqno(),
                 )
             }
             None => self.reader.durable_tables()?,
         };
-        let (seqno, log) = (tables.seqno, tables.log);
+
+        let seqno = tables.seqno;
+        let log = tables.log;
         let history = log.id.0 ^ self.reader.files.store.0 ^ seqno.0;
         let position = ChangePosition { seqno, log: log.number, history, trail: Trail::default() };
         let mut changes = self.open_feed(position, tables.manifest)?;
-        let ingest = changes
-            .durable
-            .ingests
-            .iter()
-            .map(|it| it.id)
-            .find(|it| it.seqno == seqno && it.log == log.number);
-        changes.at.trail.checksum = ingest.map_or(0, |it| it.checksum);
+
+        // If the last write was an ingest, its checksum is part of the position.
+        let mut ingests = changes.durable.ingests.iter().map(|ingest| ingest.id);
+        if let Some(id) = ingests.find(|id| id.seqno == seqno && id.log == log.number) {
+            changes.at.trail.checksum = id.checksum;
+        }
         Ok((changes, tables))
     }
 
@@ -207,27 +225,29 @@ impl Db {
         if self.reader.has_plain_keys {
             return Err(Error::Outdated { path: self.reader.files.dir.clone() });
         }
+
         let notifier = self.writer.as_ref().map(|writer| Arc::clone(&writer.notifier));
         let by_path = notifier.is_none().then(|| Arc::clone(&self.reader.options.vfs));
         let dir = FeedDir { files: Arc::clone(&self.reader.files), by_path };
         let mut durable = DurableHistory::open(&dir, at.log, at.trail.last)?;
         durable.record_promises(&dir, None, manifest)?;
         let log = dir.log(at.log)?;
-        let (chunks, failure, batch_size_max, oversized_batch_size, awaits_sync) =
-            (None, None, usize::MAX, 0, false);
         let mut changes = Changes {
             dir,
             notifier,
             durable,
             log,
             at,
-            chunks,
-            failure,
-            batch_size_max,
-            oversized_batch_size,
-            awaits_sync,
+            chunks: None,
+            failure: None,
+            batch_size_max: usize::MAX,
+            oversized_batch_size: 0,
+            awaits_sync: false,
         };
         changes.load_writer_offsets()?;
+
+        // The position may lie beyond the history that has been read so far, so read on until the
+        // position is found.
         while let Some(error) = changes.validate_position()? {
             if !changes.durable.read_next_mark(&changes.dir)? {
                 return Err(error);
@@ -257,19 +277,31 @@ impl Changes {
         let runtime = Arc::clone(&self.dir.files.runtime);
         let began_us = runtime.monotonic_us();
         loop {
-            let (next, is_closed) = (self.next_write(), self.is_closed());
-            self.failure.clone().map_or(Ok(()), Err)?;
+            // Subscribe before reading, so that no write is missed.
+            let next_write = self.next_write();
+            let is_closed = self.is_closed();
+            if let Some(error) = &self.failure {
+                return Err(error.clone());
+            }
             if let Some(change) = self.next() {
                 return change.map(Some);
             }
-            let remaining =
-                timeout.saturating_sub(Duration::from_micros(runtime.monotonic_us() - began_us));
-            match next {
-                _ if is_closed => return Err(Error::Closed),
-                _ if remaining.is_zero() => return Ok(None),
-                Some(next) if !next.wait(remaining) => return Ok(None),
-                Some(_) => {}
-                None => runtime.sleep_us(POLL_INTERVAL_US),
+
+            let elapsed = Duration::from_micros(runtime.monotonic_us() - began_us);
+            let remaining = timeout.saturating_sub(elapsed);
+            if is_closed {
+                return Err(Error::Closed);
+            }
+            if remaining.is_zero() {
+                return Ok(None);
+            }
+
+            if let Some(next_write) = next_write {
+                if !next_write.wait(remaining) {
+                    return Ok(None);
+                }
+            } else {
+                runtime.sleep_us(POLL_INTERVAL_US);
             }
         }
     }
@@ -290,33 +322,46 @@ impl Changes {
             let is_forgotten = log < self.durable.logs_known_from;
             return Ok(Some(if is_forgotten { too_old() } else { replaced() }));
         };
-        let is_found = match (trail.last, trail.checksum) {
-            _ if history != self.history_id(log_state.id, seqno) => return Ok(Some(replaced())),
-            (0, 0) => true,
-            (0, _) if seqno < self.durable.ingests_known_from && !self.knows_ingest() => {
-                return Ok(Some(too_old()));
-            }
-            (0, _) => self.knows_ingest(),
-            _ => self.log.seek_past(trail)?,
+        if history != self.history_id(log_state.id, seqno) {
+            return Ok(Some(replaced()));
+        }
+
+        // The position follows a batch, an ingest, or the start of the WAL.
+        let is_found = if trail.last > 0 {
+            self.log.seek_past(trail)?
+        } else if trail.checksum == 0 || self.knows_ingest() {
+            true
+        } else if seqno < self.durable.ingests_known_from {
+            return Ok(Some(too_old()));
+        } else {
+            false
         };
+        if is_found {
+            return Ok(None);
+        }
+
         // The last batch that the consumer read may be missing, because its WAL was removed or the
         // batch was never synced. The position stays valid if that batch was the WAL's last write.
-        let may_be_gone = trail.last > 0 && !is_found && log_state.dropped_at.is_some();
-        let is_gone = may_be_gone
-            && (self.log.file.is_none()
-                || log_state.end.is_none_or(|end| trail.last < end)
-                    && self.dir.log(log)?.ends_abruptly_by(trail.last)?);
-        Ok(match log_state.dropped_at.filter(|_| is_gone) {
-            Some(flushed) if seqno < flushed => Some(too_old()),
-            flushed if is_found || flushed == Some(seqno) => None,
-            _ => Some(replaced()),
-        })
+        let Some(flushed) = log_state.dropped_at else { return Ok(Some(replaced())) };
+        if trail.last == 0 {
+            return Ok(Some(replaced()));
+        }
+        let is_before_end = log_state.end.is_none_or(|end| trail.last < end);
+        let is_gone = self.log.file.is_none()
+            || (is_before_end && self.dir.log(log)?.ends_abruptly_by(trail.last)?);
+        if is_gone && seqno == flushed {
+            Ok(None)
+        } else if is_gone && seqno < flushed {
+            Ok(Some(too_old()))
+        } else {
+            Ok(Some(replaced()))
+        }
     }
 
     /// Whether the history has the ingest that the current position follows.
     fn knows_ingest(&self) -> bool {
-        let id = (self.at.seqno, self.at.trail.checksum);
-        self.durable.ingests.iter().any(|it| (it.id.seqno, it.id.checksum) == id)
+        let mut ids = self.durable.ingests.iter().map(|ingest| ingest.id);
+        ids.any(|id| id.seqno == self.at.seqno && id.checksum == self.at.trail.checksum)
     }
 
     fn history_id(&self, log: FileId, seqno: SeqNo) -> u64 {
@@ -346,8 +391,10 @@ impl Changes {
     /// Reads the next batch and advances past it. Returns an empty batch for an ingest, whose
     /// chunks follow.
     fn next_batch(&mut self) -> Result<Option<WriteBatch>> {
-        (self.awaits_sync, self.oversized_batch_size) = (false, 0);
+        self.awaits_sync = false;
+        self.oversized_batch_size = 0;
         self.load_writer_offsets()?;
+
         loop {
             if let Some(batch) = self.next_durable_batch()? {
                 self.awaits_sync = false;
@@ -356,12 +403,16 @@ impl Changes {
             if self.oversized_batch_size > 0 {
                 return Ok(None);
             }
+
+            // A later sync mark may show that more of the WAL is durable.
             if self.durable.read_next_mark(&self.dir)? {
                 continue;
             }
             if self.notifier.is_some() {
                 return Ok(None);
             }
+
+            // The writer is in another process, so check that the WAL is still the same file.
             if self.durable.reopen_newest(&self.dir)? {
                 if self.log.number == self.durable.ahead.number {
                     self.log.file.clone_from(&self.durable.ahead.file);
@@ -372,6 +423,7 @@ impl Changes {
                 }
                 return Ok(None);
             }
+
             // The WAL is gone. That is fine only if it has just been flushed and removed.
             if !self.durable.read_next_mark(&self.dir)? {
                 return Err(replaced());
@@ -385,8 +437,12 @@ impl Changes {
         // A write can be durable a moment before it is visible.
         let is_visible = self.at.seqno < visible;
         loop {
-            let (log, offset, seqno) = (self.log.number, self.log.tail.offset, self.at.seqno);
+            let log = self.log.number;
+            let offset = self.log.tail.offset;
+            let seqno = self.at.seqno;
             let log_state = *self.durable.history.logs.get(&log).ok_or_else(too_old)?;
+
+            // Forget the ingests that were already emitted, and emit the next one if it is due.
             while self.durable.ingests.pop_front_if(|it| it.id.seqno <= seqno).is_some() {}
             if !is_visible && !self.durable.ingests.is_empty() {
                 break;
@@ -396,17 +452,17 @@ impl Changes {
                     return Err(too_old());
                 }
                 ingest.tables.reverse();
-                self.chunks = Some(TableChunks::Ingest(None, ingest.tables));
-                self.move_to(
-                    log_state.id,
-                    ingest.id.seqno,
-                    Trail { checksum: ingest.id.checksum, ..Trail::default() },
-                );
+                self.chunks = Some(TableChunks::Ingest { entries: None, tables: ingest.tables });
+                let trail = Trail { checksum: ingest.id.checksum, ..Trail::default() };
+                self.move_to(log_state.id, ingest.id.seqno, trail);
                 return Ok(Some(WriteBatch::new()));
             }
+
+            // Read the WAL's next frame.
             let is_over = log_state.end.is_some_and(|end| offset >= end);
             let is_synced = log_state.end.is_some() || (log, offset) < self.durable.synced;
-            let head = self.log.head()?.filter(|_| !is_over);
+            let head = self.log.head()?;
+            let head = if is_over { None } else { head };
             match head {
                 Some(head) if head.kind == FrameKind::Batch && !is_visible => break,
                 Some(head) if head.kind == FrameKind::Batch => {
@@ -440,6 +496,7 @@ impl Changes {
                 }
                 _ => {}
             }
+
             // This WAL has no more readable frames.
             let is_ended = is_over || head.is_some_and(|head| head.kind == FrameKind::End);
             let next = self.durable.history.logs.keys().copied().find(|number| *number > log);
@@ -467,23 +524,29 @@ impl Changes {
     /// Moves from a fully read WAL to the WAL `number`. That file is opened by name, so this checks
     /// that it is the expected WAL and not, for example, one from a restored copy.
     fn switch_log(&mut self, number: FileNumber) -> Result<()> {
-        let (next, previous, seqno) = (self.dir.log(number)?, self.log.number, self.at.seqno);
+        let next = self.dir.log(number)?;
+        let previous = self.log.number;
+        let seqno = self.at.seqno;
         let is_gone = self.notifier.is_none() && self.dir.reopen(&self.log)?.is_none();
         if is_gone {
             self.durable.read_until_dropped(&self.dir, previous)?;
         }
         let state_of = |log| self.durable.history.logs.get(&log).copied().ok_or_else(too_old);
-        let (log_state, next_state) = (state_of(previous)?, state_of(number)?);
+        let log_state = state_of(previous)?;
+        let next_state = state_of(number)?;
+
         let has_batch = self.at.trail.last > 0;
         // A batch beyond the end that recovery recorded is valid if the file still has it: it was
         // synced just before the crash, and recovery copied it to the next WAL. If the file is
         // gone, the batch may instead be from before a restore.
         let is_past_end = log_state.end.is_some_and(|end| self.at.trail.last >= end);
-        let is_abandoned = is_past_end && (is_gone || self.log.file.is_none())
-            || is_gone && log_state.dropped_at < Some(seqno);
-        if has_batch && is_abandoned || next.file.is_some() && next.tail.id != next_state.id {
+        let is_abandoned = (is_past_end && (is_gone || self.log.file.is_none()))
+            || (is_gone && log_state.dropped_at < Some(seqno));
+        let is_next_replaced = next.file.is_some() && next.tail.id != next_state.id;
+        if (has_batch && is_abandoned) || is_next_replaced {
             return Err(replaced());
         }
+
         // A flush drops all WALs of a memtable together, and records its last sequence number in
         // `dropped_at`. If the feed leaves the last of these WALs before it reaches that sequence
         // number, it has missed writes.
@@ -494,6 +557,7 @@ impl Changes {
         {
             return Err(too_old());
         }
+
         self.log = next;
         self.move_to(next_state.id, seqno, Trail::default());
         Ok(())
@@ -502,22 +566,24 @@ impl Changes {
     /// Reads the next chunk of SSTable data.
     fn read_chunk(&mut self) -> Result<WriteBatch> {
         let mut batch = WriteBatch::new();
-        while let Some(chunks) = self.chunks.as_mut().filter(|_| batch.size_bytes() < CHUNK_SIZE) {
+        while batch.size_bytes() < CHUNK_SIZE
+            && let Some(chunks) = &mut self.chunks
+        {
             match chunks {
                 TableChunks::Store(pairs) => match pairs.next().transpose()? {
-                    Some((key, value)) => drop(batch.put_with(
-                        StoredKey::from_stored(key),
-                        &value,
-                        value.attributes(),
-                    )),
+                    Some((key, value)) => {
+                        batch.put_with(StoredKey::from_stored(key), &value, value.attributes());
+                    }
                     None => self.chunks = None,
                 },
-                TableChunks::Ingest(Some(entries), _) if entries.valid() => {
+                TableChunks::Ingest { entries: Some(entries), .. } if entries.valid() => {
                     let (key, trailer) = entries.key();
-                    trailer.kind().map(|kind| batch.push(kind, key, entries.value()));
+                    if let Some(kind) = trailer.kind() {
+                        batch.push(kind, key, entries.value());
+                    }
                     entries.next()?;
                 }
-                TableChunks::Ingest(entries, tables) => match tables.pop() {
+                TableChunks::Ingest { entries, tables } => match tables.pop() {
                     Some(table) => {
                         *entries = Some(Box::new(open_ingested_table(&self.dir, &table)?))
                     }
@@ -549,7 +615,8 @@ impl Iterator for Changes {
         }
         let change = self.read_change();
         if let Err(error) = &change {
-            (self.failure, self.chunks) = (Some(error.clone()), None);
+            self.failure = Some(error.clone());
+            self.chunks = None;
         }
         change.transpose()
     }
@@ -586,7 +653,8 @@ fn open_ingested_table(dir: &FeedDir, meta: &TableMeta) -> Result<TableIter> {
             Err(error) if error.is_not_found() => {}
             table => {
                 let mut entries = TableIter::new(Arc::new(table?)).without_caching();
-                return entries.first().map(|()| entries);
+                entries.first()?;
+                return Ok(entries);
             }
         }
     }

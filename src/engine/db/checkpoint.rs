@@ -109,34 +109,41 @@ impl Db {
         source: TableSource<'_>,
     ) -> Result<Checkpoint> {
         self.reader.check_may_wait()?;
-        self.writer.iter().for_each(|writer| writer.wait_for_queued_writes());
+        if let Some(writer) = &self.writer {
+            writer.wait_for_queued_writes();
+        }
+
         let dir = or_current_dir(dir);
         prepare_dir(&*self.reader.options.vfs, dir)?;
         let own = &self.reader.files;
         let private = own.vfs.with_permissions_of(&own.path(filename::CURRENT));
-        // A hard link has the permissions of its original, so the directory must be as private as the store's.
-        private.iter().try_for_each(|vfs| vfs.create_dir_all(dir).map(drop))?;
+        if let Some(private) = &private {
+            // A hard link has the permissions of its original, so the directory must be as private
+            // as the store's.
+            private.create_dir_all(dir)?;
+        }
         // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
         let vfs = private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)?;
         let _lock = lock_dir(&*vfs, dir)?;
+
         // Get the store's unwritten time (a clock value that exists only in memory) before taking
         // the superversion. If that time is written between the two steps, the superversion
         // contains it.
         let time = self.reader.unwritten_time();
         let (superversion, seqno, _pin) = self.pin_current_state();
+
         let store = StoreId(self.reader.files.runtime.random_u64());
         let next = self.reader.files.next_number();
         let files = Arc::new(FileManager::new(&self.reader.options, (&vfs, dir), store, next));
-        let checkpoint = Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() };
-        let checkpoint = CheckpointBuilder {
+        let builder = CheckpointBuilder {
             reader: &self.reader,
             source,
             superversion,
             seqno,
             files,
-            checkpoint,
-        }
-        .run(time);
+            checkpoint: Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() },
+        };
+        let checkpoint = builder.run(time);
         if checkpoint.is_err() {
             // Ignore errors: if cleanup fails, the marker file stays and identifies the leftovers
             // as an unfinished checkpoint.
@@ -163,13 +170,17 @@ impl CheckpointBuilder<'_> {
     /// that keys stay expired if reads have already found them expired. It is `None` if not needed.
     fn run(mut self, time: Option<WriteBatch>) -> Result<Checkpoint> {
         create_marker(&*self.files.vfs, &self.files.dir)?;
+
         let mut tables = self.link_or_copy_tables()?;
         tables.extend(self.write_memtables()?);
-        if let Some(batch) = time {
-            tables.extend(self.write_last_batch(&batch)?.map(|table| (Level(0), table)));
+        if let Some(batch) = time
+            && let Some(table) = self.write_last_batch(&batch)?
+        {
+            tables.push((Level(0), table));
         }
         self.checkpoint.tables = tables.len() as u64;
         self.checkpoint.table_bytes = tables.iter().map(|(_, table)| table.size).sum();
+
         self.create_store_files(tables)?;
         self.remove_marker();
         Ok(self.checkpoint)
@@ -180,7 +191,9 @@ impl CheckpointBuilder<'_> {
         let mut tables = Vec::new();
         for (level, files) in (0u8..).map(Level).zip(&superversion.version.levels) {
             for table in files.iter() {
-                self.checkpoint.linked += u64::from(self.link_or_copy(table)?);
+                if self.link_or_copy(table)? {
+                    self.checkpoint.linked += 1;
+                }
                 tables.push((level, TableMeta::clone(&table.meta)));
             }
         }
@@ -192,17 +205,18 @@ impl CheckpointBuilder<'_> {
         let vfs = &*self.files.vfs;
         let number = table.meta.number;
         let to = self.files.table_path(number);
-        // If a compaction has replaced the SSTable in the meantime, the file has been renamed, so
-        // try both names.
-        let names = [filename::table(number), filename::table_obsolete(number)];
-        let own = names.map(|name| self.reader.files.path(name));
-        let linkable = match self.source {
-            TableSource::Links { earlier } => own
-                .into_iter()
-                .chain(earlier.map(|dir| dir.join(filename::table(number))))
-                .collect(),
-            TableSource::Copies => Vec::new(),
-        };
+
+        let mut linkable = Vec::new();
+        if let TableSource::Links { earlier } = self.source {
+            // If a compaction has replaced the SSTable in the meantime, the file has been renamed,
+            // so try both names.
+            linkable.push(self.reader.files.path(filename::table(number)));
+            linkable.push(self.reader.files.path(filename::table_obsolete(number)));
+            if let Some(earlier) = earlier {
+                linkable.push(earlier.join(filename::table(number)));
+            }
+        }
+
         let is_expected = |file: Arc<dyn File>| Table::check_file(&*file, &table.meta).is_ok();
         for from in linkable {
             match vfs.link(&from, &to) {
@@ -215,7 +229,9 @@ impl CheckpointBuilder<'_> {
                 Err(error) => return Err(error),
             }
         }
-        copy(&*table.open_file()?, vfs, &to).map(|()| false)
+
+        copy(&*table.open_file()?, vfs, &to)?;
+        Ok(false)
     }
 
     /// Writes the memtables to SSTables, oldest first.
@@ -225,10 +241,21 @@ impl CheckpointBuilder<'_> {
         // Rule 17 in docs/internals/durability.md: a checkpoint includes the writes that were only in the
         // memtables and the WAL.
         let memtables = immutables.chain([&self.superversion.memtable]);
-        let compression = self.reader.options.compression;
-        let write = |it| self.files.write_memtable(it, &[self.seqno], (0, &[]), compression);
-        let tables = memtables.filter_map(|memtable| write(memtable).transpose());
-        tables.map(|table| table.map(|table| (Level(0), table))).collect()
+
+        let mut tables = Vec::new();
+        for memtable in memtables {
+            if let Some(table) = self.write_memtable(memtable, self.seqno)? {
+                tables.push((Level(0), table));
+            }
+        }
+        Ok(tables)
+    }
+
+    /// Writes a memtable as a reader at `seqno` sees it. Returns `None` if that is nothing.
+    fn write_memtable(&self, memtable: &Arc<Memtable>, seqno: SeqNo) -> Result<Option<TableMeta>> {
+        // The SSTable belongs to no job, and replaces no WAL.
+        let job = 0;
+        self.files.write_memtable(memtable, &[seqno], job, &[], self.reader.options.compression)
     }
 
     /// Writes a batch to an SSTable of its own, with the sequence numbers that follow `seqno`.
@@ -236,15 +263,15 @@ impl CheckpointBuilder<'_> {
         let (memtable, mut writer) = Memtable::new();
         let count = writer.insert_batch(self.seqno.plus(1), batch.as_bytes());
         self.checkpoint.last_seqno = self.seqno.plus(count.map_err(Error::InvalidArgument)?);
-        let compression = self.reader.options.compression;
-        self.files.write_memtable(&memtable, &[self.checkpoint.last_seqno], (0, &[]), compression)
+        self.write_memtable(&memtable, self.checkpoint.last_seqno)
     }
 
     /// Creates the remaining files of a new store: an empty WAL, a manifest that lists all
     /// SSTables, and CURRENT. Then closes the WAL.
     fn create_store_files(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
         let files = &self.files;
-        let log = files.create_log(Fill::Zeros, 0, 0)?;
+        let (log, log_file) = files.create_log(Fill::Zeros, 0, 0)?;
+
         let order = if self.reader.has_plain_keys { COMPARATOR } else { STORE_ORDER };
         let mut timeline = Timeline::clone(&self.superversion.version.timeline);
         for memtable in self.superversion.memtables() {
@@ -259,7 +286,7 @@ impl CheckpointBuilder<'_> {
                 format_version: self.superversion.version.bottom_compression.format_version(),
             }),
             last_seqno: Some(self.checkpoint.last_seqno),
-            logs_added: vec![log.0],
+            logs_added: vec![log],
             tables_added: tables,
             ..Edit::default()
         };
@@ -267,7 +294,8 @@ impl CheckpointBuilder<'_> {
         // CURRENT.
         Manifest::create(files, first, self.reader.options.manifest_size)
             .map_err(WriteFailure::into_error)?;
-        let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), log);
+
+        let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), log, log_file);
         wal.mark()?;
         wal.close()?;
         wal.sync_written()

@@ -58,6 +58,7 @@ impl Transaction {
         let counter = counter_key(&stored);
         let counted = self.get(&counter)?.and_then(|it| parse_number(&it));
         let last = self.last_number(keyspace, prefix, counted)?;
+
         let next = entry_key(prefix, last + 1);
         self.put(&counter, (last + 1).to_string());
         self.put_with(keyspace.key_ref(&next), value, attributes);
@@ -77,7 +78,9 @@ impl Transaction {
         for (skipped, pair) in self.range(key(last + 1)..key(NUMBER_END)).rev().enumerate() {
             let (found, _) = pair?;
             let digits = &found[prefix.len()..];
-            if let Some(number) = parse_number(digits).filter(|_| digits.len() == Self::DIGITS) {
+            if digits.len() == Self::DIGITS
+                && let Some(number) = parse_number(digits)
+            {
                 return Ok(number);
             }
             // The entries of `room1` and `room10` are interleaved, so no seek can skip a neighbour.
@@ -98,7 +101,8 @@ impl Transaction {
             return Err(Error::InvalidArgument(format!("append log number {last} is too large")));
         }
         let counter = counter_key(&prefix.stored());
-        if self.get(&counter)?.and_then(|it| parse_number(&it)).unwrap_or(0) < last {
+        let counted = self.get(&counter)?.and_then(|it| parse_number(&it));
+        if counted.unwrap_or(0) < last {
             self.put(&counter, last.to_string());
         }
         Ok(())
@@ -120,26 +124,23 @@ impl Transaction {
     pub fn increment(&mut self, key: impl Key, by: i64) -> Result<i64> {
         let key = &StoredKey::from_stored(self.reader.stored(&key)?);
         let found = self.get(key)?;
-        let sum = Transaction::sum(Keyspace::split(&key.stored()).1, found.as_deref(), by)?;
-        self.put_with(
-            key,
-            sum.to_string(),
-            found.as_ref().map(Value::attributes).unwrap_or_default(),
-        );
+        let stored = key.stored();
+        let (_, user_key) = Keyspace::split(&stored);
+        let sum = Transaction::sum(user_key, found.as_deref(), by)?;
+
+        let attributes = found.as_ref().map(Value::attributes).unwrap_or_default();
+        self.put_with(key, sum.to_string(), attributes);
         Ok(sum)
     }
 
     /// Adds `by` to `old`, the integer stored under the user key `key`. An absent key counts as 0.
     pub(crate) fn sum(key: &[u8], old: Option<&[u8]>, by: i64) -> Result<i64> {
-        // Accept only the canonical decimal form: a value such as `007` is probably not a counter.
-        let number = |old: &[u8]| {
-            let number: i64 = str::from_utf8(old).ok()?.parse().ok()?;
-            (number.to_string().as_bytes() == old).then_some(number)
-        };
         let invalid = |what| Error::InvalidArgument(format!("{what} \"{}\"", key.escape_ascii()));
-        let old = old
-            .map_or(Some(0), number)
-            .ok_or_else(|| invalid("cannot increment the non-integer value of"))?;
+        let old = match old {
+            Some(digits) => parse_canonical(digits)
+                .ok_or_else(|| invalid("cannot increment the non-integer value of"))?,
+            None => 0,
+        };
         old.checked_add(by).ok_or_else(|| invalid("the sum would overflow the 64-bit value of"))
     }
 }
@@ -155,6 +156,12 @@ fn counter_key(stored_prefix: &[u8]) -> StoredKey {
 
 fn parse_number(digits: &[u8]) -> Option<u64> {
     str::from_utf8(digits).ok()?.parse().ok()
+}
+
+/// Parses only the canonical decimal form, because a value such as `007` is probably not a counter.
+fn parse_canonical(digits: &[u8]) -> Option<i64> {
+    let number: i64 = str::from_utf8(digits).ok()?.parse().ok()?;
+    (number.to_string().as_bytes() == digits).then_some(number)
 }
 
 #[cfg(test)]
@@ -174,7 +181,11 @@ mod tests {
     /// Appends `count` entries, and returns the number of the last entry.
     fn append(db: &Db, prefix: &'static str, count: usize) -> Result<u64> {
         let key = db.transact(move |tx| {
-            (0..count).try_fold(Vec::new(), |_, _| tx.append(prefix, "v", Attributes::default()))
+            let mut key = Vec::new();
+            for _ in 0..count {
+                key = tx.append(prefix, "v", Attributes::default())?;
+            }
+            Ok::<_, Error>(key)
         })?;
         Ok(parse_number(&key[prefix.len()..]).expect("the key ends with a number"))
     }
@@ -184,9 +195,11 @@ mod tests {
         for (first, second) in [("room10", "room1"), ("room1", "room10"), ("q:dead:", "q:")] {
             let db = open(&SimVfs::new())?;
             assert_eq!(append(&db, first, 300)?, 300);
+
             // The first append finds a loaded entry among the neighbour's entries.
             db.put(entry_key(second.as_bytes(), 3), "loaded")?;
             assert_eq!(append(&db, second, 2)?, 5, "{second}");
+
             for number in [6, 9] {
                 db.put(entry_key(second.as_bytes(), number), "loaded")?;
             }
@@ -209,11 +222,13 @@ mod tests {
         })?;
         db.flush()?;
         db.close()?;
+
         let db = open(&vfs)?;
         let blocks_read = || db.stats().reads.blocks_read;
         let before = blocks_read();
         assert_eq!(append(&db, "q10", 1)?, 2);
         let appended = blocks_read();
+
         assert_eq!(db.prefix("q1").count(), 2002);
         assert!(appended - before < blocks_read() - appended);
         Ok(())

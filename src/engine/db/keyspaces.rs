@@ -20,7 +20,6 @@ use std::sync::atomic::Ordering;
 use super::Db;
 use crate::engine::read::iter::Iter;
 use crate::engine::read::snapshot::Snapshot;
-use crate::engine::read::value::Value;
 use crate::engine::write::request::Durability;
 use crate::engine::write::transaction::Transaction;
 use crate::error::{Error, Result};
@@ -69,9 +68,11 @@ impl Db {
             if keyspace == Keyspace::DEFAULT {
                 return Ok(tx.last_seqno());
             }
+
             let last = last_number(tx)?.max(keyspace);
             tx.reader.last_keyspace.fetch_max(last.0, Ordering::Relaxed);
-            Ok(tx.put(name_key(name), keyspace.0.to_string()).last_seqno())
+            tx.put(name_key(name), keyspace.0.to_string());
+            Ok(tx.last_seqno())
         })
     }
 
@@ -99,7 +100,10 @@ impl Transaction {
     /// As [`Db::keyspace`].
     pub fn keyspace(&mut self, name: &str) -> Result<Keyspace> {
         Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
-        name.parse().or_else(|_| get_or_assign(self, name))
+        match name.parse() {
+            Ok(keyspace) => Ok(keyspace),
+            Err(_) => get_or_assign(self, name),
+        }
     }
 
     /// Writes a batch that contains keyspace names from another store. Fails if this store uses
@@ -128,13 +132,18 @@ impl Snapshot {
         if let Ok(keyspace) = name.parse() {
             // An unused number may later be assigned to a new keyspace.
             let is_taken = keyspace == Keyspace::DEFAULT
-                || self.prefix(keyspace).next().transpose()?.is_some()
+                || has_any(self.prefix(keyspace))?
                 || self.keyspace_names()?.contains_key(&keyspace);
-            let unknown = || Error::InvalidArgument(format!("no keyspace has the number {name}"));
-            return is_taken.then_some(keyspace).ok_or_else(unknown);
+            if !is_taken {
+                return Err(Error::InvalidArgument(format!("no keyspace has the number {name}")));
+            }
+            return Ok(keyspace);
         }
-        let number = self.get(name_key(name))?;
-        number.map_or(Ok(Keyspace::NONEXISTENT), |number| read_number(name, &number))
+
+        match self.get(name_key(name))? {
+            Some(number) => read_number(name, &number),
+            None => Ok(Keyspace::NONEXISTENT),
+        }
     }
 
     /// Returns the non-empty keyspaces with their names, the default keyspace first. A keyspace
@@ -144,12 +153,14 @@ impl Snapshot {
     /// As [`Db::get`].
     pub fn keyspaces(&self) -> Result<Vec<(String, Keyspace)>> {
         let mut found = Vec::new();
-        if self.iter().next().transpose()?.is_some() {
+        if has_any(self.iter())? {
             found.push((DEFAULT_NAME.to_owned(), Keyspace::DEFAULT));
         }
         if self.reader.has_plain_keys {
             return Ok(found);
         }
+
+        // Read the first key of each keyspace, and skip the rest.
         let mut names = self.keyspace_names()?;
         let mut cursor = self.cursor_of(KeyBounds::everything());
         cursor.seek(Keyspace::SYSTEM.end())?;
@@ -176,6 +187,7 @@ impl Snapshot {
         }
         let mut names = read_names(self.prefix(name_key("")))?;
         names.insert(Keyspace::DEFAULT, DEFAULT_NAME.to_owned());
+
         let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
         // Raise the cached highest keyspace number, but never initialize it from here: this
         // snapshot may be too old to contain the highest number.
@@ -190,14 +202,20 @@ fn name_key(name: &str) -> StoredKey {
     Keyspace::SYSTEM.key(format!("{NAME}{name}"))
 }
 
+/// Whether the iterator yields at least one pair.
+fn has_any(mut pairs: Iter) -> Result<bool> {
+    Ok(pairs.next().transpose()?.is_some())
+}
+
 /// Returns the keyspace with this name, and assigns a number if the name is new.
 fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if let Some(number) = tx.get(name_key(name))? {
         return read_number(name, &number);
     }
+
     let mut next = Keyspace(last_number(tx)?.0 + 1);
     // Skip numbers that already have keys. Such a keyspace has lost its name to corruption.
-    while next < Keyspace::NONEXISTENT && tx.prefix(next).next().transpose()?.is_some() {
+    while next < Keyspace::NONEXISTENT && has_any(tx.prefix(next))? {
         next.0 += 1;
     }
     if next >= Keyspace::NONEXISTENT {
@@ -205,6 +223,7 @@ fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
             "cannot create a keyspace: all keyspace numbers are in use".to_owned(),
         ));
     }
+
     if !tx.is_dry_run {
         tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
     }
@@ -219,18 +238,18 @@ fn check_new_name(tx: &mut Transaction, keyspace: Keyspace, name: &str) -> Resul
     };
     let mut names = read_names(tx.prefix(name_key("")))?;
     names.insert(Keyspace::DEFAULT, DEFAULT_NAME.to_owned());
-    let mut has_keys = |it: Keyspace| tx.prefix(it).next().transpose().map(|it| it.is_some());
+
     if let Some(own) = names.get(&keyspace) {
         return if own == name { Ok(()) } else { refuse(format!("it is named {own:?}")) };
     }
     if name.parse::<Keyspace>().is_ok() {
         return refuse(format!("the name {name:?} is reserved"));
     }
-    if keyspace <= Keyspace::SYSTEM || !has_keys(keyspace)? {
+    if keyspace <= Keyspace::SYSTEM || !has_any(tx.prefix(keyspace))? {
         return refuse("it has no keys".to_owned());
     }
     match names.iter().find(|(_, known)| *known == name) {
-        Some((other, _)) if has_keys(*other)? => refuse(format!(
+        Some((other, _)) if has_any(tx.prefix(*other))? => refuse(format!(
             "{name:?} is the name of {other}, which has keys; choose another name, or move those keys first"
         )),
         _ => Ok(()),
@@ -239,22 +258,23 @@ fn check_new_name(tx: &mut Transaction, keyspace: Keyspace, name: &str) -> Resul
 
 /// Returns the highest keyspace number assigned so far.
 fn last_number(tx: &mut Transaction) -> Result<Keyspace> {
-    match Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed)) {
-        Keyspace::DEFAULT => {
-            Ok(read_names(tx.prefix(name_key("")))?.into_keys().fold(Keyspace::SYSTEM, Ord::max))
-        }
-        last => Ok(last),
+    let cached = Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed));
+    if cached != Keyspace::DEFAULT {
+        return Ok(cached);
     }
+    let names = read_names(tx.prefix(name_key("")))?;
+    Ok(names.into_keys().max().unwrap_or(Keyspace::SYSTEM))
 }
 
 /// Decodes the system keyspace entries that map keyspace names to numbers.
 fn read_names(pairs: Iter) -> Result<BTreeMap<Keyspace, String>> {
-    let read = |pair: Result<(Vec<u8>, Value)>| {
+    let mut names = BTreeMap::new();
+    for pair in pairs {
         let (key, number) = pair?;
         let name = String::from_utf8_lossy(&key[NAME.len()..]).into_owned();
-        Ok((read_number(&name, &number)?, name))
-    };
-    pairs.map(read).collect()
+        names.insert(read_number(&name, &number)?, name);
+    }
+    Ok(names)
 }
 
 /// Reserves the keyspace number that `name` has in another store. Fails if this store uses the name
@@ -274,13 +294,16 @@ fn adopt_name(
         let own = read_number(&name, &number)?;
         return if own == keyspace { Ok(()) } else { conflict(&name, own) };
     }
+
     let last = last_number(tx)?;
     // Read the names only if a conflict is possible. A number above all assigned numbers cannot
     // conflict.
     if keyspace <= last && known.is_none() {
         *known = Some(read_names(tx.prefix(name_key("")))?);
     }
-    if let Some(other) = known.as_mut().and_then(|known| known.insert(keyspace, name.clone())) {
+    if let Some(known) = known
+        && let Some(other) = known.insert(keyspace, name.clone())
+    {
         return conflict(&other, keyspace);
     }
     tx.reader.last_keyspace.fetch_max(last.max(keyspace).0, Ordering::Relaxed);
@@ -288,9 +311,12 @@ fn adopt_name(
 }
 
 fn read_number(name: &str, digits: &[u8]) -> Result<Keyspace> {
-    let number = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
-    let number = number.filter(|it| (Keyspace::SYSTEM.0 + 1..Keyspace::NONEXISTENT.0).contains(it));
-    number.map(Keyspace).ok_or_else(|| {
-        Error::InvalidArgument(format!("the number of the keyspace {name:?} is invalid"))
-    })
+    let assignable = Keyspace::SYSTEM.0 + 1..Keyspace::NONEXISTENT.0;
+    if let Ok(digits) = str::from_utf8(digits)
+        && let Ok(number) = digits.parse()
+        && assignable.contains(&number)
+    {
+        return Ok(Keyspace(number));
+    }
+    Err(Error::InvalidArgument(format!("the number of the keyspace {name:?} is invalid")))
 }

@@ -20,15 +20,31 @@ impl MemtableSummary {
     const SCAN_ENTRIES_MAX: u64 = 20_000;
 
     fn of(memtable: &Arc<Memtable>) -> MemtableSummary {
-        let (entries, mut iter, mut keys) = (memtable.entries(), memtable.iter(), Vec::new());
+        let entries = memtable.entries();
+        let mut iter = memtable.iter();
+        let mut keys = Vec::new();
+
         iter.first();
-        keys.extend(iter.valid().then(|| iter.key().0.to_vec()));
-        for _ in 0..if entries <= Self::SCAN_ENTRIES_MAX { 3 } else { 0 } {
-            (0..entries / 4).for_each(|_| iter.next());
-            keys.extend(iter.valid().then(|| iter.key().0.to_vec()));
+        if iter.valid() {
+            keys.push(iter.key().0.to_vec());
         }
+
+        if entries <= Self::SCAN_ENTRIES_MAX {
+            for _quartile in 1..=3 {
+                for _ in 0..entries / 4 {
+                    iter.next();
+                }
+                if iter.valid() {
+                    keys.push(iter.key().0.to_vec());
+                }
+            }
+        }
+
         iter.last();
-        keys.extend(iter.valid().then(|| iter.key().0.to_vec()));
+        if iter.valid() {
+            keys.push(iter.key().0.to_vec());
+        }
+
         keys.dedup();
         MemtableSummary { entries, bytes: memtable.size_bytes(), keys }
     }

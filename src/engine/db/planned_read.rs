@@ -23,20 +23,20 @@ impl Options {
         plan: Option<&ReadPlan<'_>>,
     ) -> Result<(Db, Snapshot)> {
         // A keyspace that is given by its number exists if it has any key, which no plan covers.
-        let plan = plan.filter(|_| !keyspace.starts_with('#'));
+        let plan = if keyspace.starts_with('#') { None } else { plan };
         let (reader, cutoffs) = open_read_only(dir, self, plan)?;
         let db = Db::new(None, reader);
         let snapshot = db.snapshot();
-        match plan.and_then(|plan| plan.listing).filter(|_| !cutoffs.is_empty()) {
-            // After an error, the listing must still get as far as it would without a plan.
-            Some(listing)
-                if !ends_in_time(&snapshot, keyspace, listing, &cutoffs).unwrap_or(false) =>
-            {
-                Probe::RepeatedReplay.hit();
-                self.open_for(dir, keyspace, None)
-            }
-            _ => Ok((db, snapshot)),
+
+        // After an error, the listing must still get as far as it would without a plan.
+        if !cutoffs.is_empty()
+            && let Some(listing) = plan.and_then(|plan| plan.listing)
+            && !ends_in_time(&snapshot, keyspace, listing, &cutoffs).unwrap_or(false)
+        {
+            Probe::RepeatedReplay.hit();
+            return self.open_for(dir, keyspace, None);
         }
+        Ok((db, snapshot))
     }
 }
 
@@ -69,6 +69,7 @@ impl Snapshot {
         let Listing { from, to, count, is_reverse } = listing;
         let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
         let mut cursor = self.cursor_within((Bound::Included(keyspace.key(from)), to));
+
         for index in 0..count {
             match (is_reverse, index) {
                 (false, 0) => cursor.first()?,
@@ -118,7 +119,9 @@ mod tests {
             batch.put(key(number), "v").put("counter", number.to_string());
         }
         batch.put(few.key(key(2000)), "v");
-        (1000..1100).for_each(|number| _ = batch.delete(key(number)));
+        for number in 1000..1100 {
+            batch.delete(key(number));
+        }
         db.write(batch, Durability::Buffered)?;
 
         let plan = ReadPlan { keys: &[b"counter"], listing: None };

@@ -41,15 +41,20 @@ impl Db {
         (seqno, value): (SeqNo, Option<&Value>),
         snapshot: Option<&Snapshot>,
     ) -> bool {
+        let current = match snapshot {
+            Some(snapshot) => snapshot.seqno(),
+            None => self.reader.visible_seqno(),
+        };
         let expires_ms = value.and_then(|value| value.attributes().expires_ms);
-        seqno == snapshot.map_or_else(|| self.reader.visible_seqno(), Snapshot::seqno)
-            && expires_ms.is_none_or(|expires_ms| expires_ms > self.reader.read_ms())
+        seqno == current && expires_ms.is_none_or(|expires_ms| expires_ms > self.reader.read_ms())
     }
 
     /// Prefetches these stored keys in the memtables, so that the CPU cache misses of the following
     /// gets overlap.
     pub(crate) fn prefetch(&self, keys: &[&[u8]]) {
-        self.reader.superversion.load().memtables().for_each(|memtable| memtable.prefetch(keys));
+        for memtable in self.reader.superversion.load().memtables() {
+            memtable.prefetch(keys);
+        }
     }
 
     /// Writes a batch that the cluster has committed, without an fsync. Unlike [`Db::write`], it
@@ -79,7 +84,8 @@ impl Db {
     /// Runs `read` with disk reads disabled. A read that needs the disk fails with
     /// [`Error::NotInMemory`](crate::Error::NotInMemory).
     pub(crate) fn from_memory<T>(read: impl FnOnce() -> T) -> T {
-        crate::table::from_memory(read).0
+        let (result, _missing) = crate::table::from_memory(read);
+        result
     }
 
     /// Runs `read` without letting it read SSTable blocks larger than `size_max`. If it needs such
@@ -102,12 +108,12 @@ impl Db {
     /// Whether a buffered write of a batch of `size` bytes may have to wait for the disk.
     pub(crate) fn may_wait(&self, size: usize) -> bool {
         let Some(writer) = &self.writer else { return false };
-        let is_full = || {
-            let write_state = writer.write_state.lock();
-            write_state.memtable.memtable().size_bytes() >= self.reader.options.memtable_size
-                || !write_state.wal.has_room_for(Wal::record_size(size as u64))
-        };
-        writer.throttle.is_slowing() || is_full()
+        if writer.throttle.is_slowing() {
+            return true;
+        }
+        let write_state = writer.write_state.lock();
+        write_state.memtable.memtable().size_bytes() >= self.reader.options.memtable_size
+            || !write_state.wal.has_room_for(Wal::record_size(size as u64))
     }
 
     /// Whether a thread holds the write lock. A thread keeps it while it waits for an fsync of the
@@ -128,7 +134,8 @@ impl Db {
 
     /// Deletes the retained WALs to free space, and returns whether there were any.
     pub(crate) fn remove_retained_wals(&self) -> bool {
-        self.writer().is_ok_and(|writer| writer.retained_wals.remove_all(&writer.files))
+        let Ok(writer) = self.writer() else { return false };
+        writer.retained_wals.remove_all(&writer.reader.files)
     }
 
     /// Starts the compactions that an earlier process left pending. Otherwise they wait for the

@@ -16,11 +16,19 @@ use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
 use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::TableMeta;
-use crate::types::Level;
+use crate::types::{Level, SeqNo};
 
 /// The maximum number of deleted ranges that the space amplification estimate examines. The limit
 /// applies separately to each memtable, and once to all SSTables together.
 const SPANS_MAX: usize = 100;
+
+/// A copy of a key range that a range tombstone deletes.
+struct DeletedRange {
+    from: Vec<u8>,
+    /// The exclusive end; empty if the range has no end.
+    to: Vec<u8>,
+    seqno: SeqNo,
+}
 
 impl Db {
     /// Returns statistics on levels, memory, WALs and syncs. In a forked child, where nothing can
@@ -31,7 +39,9 @@ impl Db {
             return Stats::default();
         }
         let mut stats = self.reader.stats();
-        self.writer.iter().for_each(|writer| writer.add_stats(&mut stats));
+        if let Some(writer) = &self.writer {
+            writer.add_stats(&mut stats);
+        }
         stats
     }
 
@@ -53,12 +63,13 @@ impl Db {
     #[must_use]
     pub fn tables(&self) -> Vec<(Level, TableMeta)> {
         let superversion = self.reader.superversion.load();
-        let levels = (0u8..).zip(&superversion.version.levels);
-        levels
-            .flat_map(|(level, tables)| {
-                tables.iter().map(move |table| (Level(level), TableMeta::clone(&table.meta)))
-            })
-            .collect()
+        let mut tables = Vec::new();
+        for (level, files) in (0u8..).map(Level).zip(&superversion.version.levels) {
+            for file in files.iter() {
+                tables.push((level, TableMeta::clone(&file.meta)));
+            }
+        }
+        tables
     }
 
     /// The compression that the store remembers for its bottom level.
@@ -115,6 +126,7 @@ impl StoreReader {
             lifetime: *self.lifetime.lock(),
             ..Stats::default()
         };
+
         let mut memtables = 0;
         for memtable in superversion.memtables() {
             memtables += memtable.allocated_bytes();
@@ -122,11 +134,16 @@ impl StoreReader {
             stats.memtable_bytes += memtable.size_bytes();
         }
         stats.memory = self.tables.budget.memory(memtables);
+
         for (level, tables) in stats.levels.iter_mut().zip(&superversion.version.levels) {
-            tables.iter().for_each(|table| level.add(&table.meta));
+            for table in tables.iter() {
+                level.add(&table.meta);
+            }
         }
+
         let (snapshots, oldest) = self.snapshots.summary();
-        (stats.snapshots, stats.oldest_snapshot) = (snapshots as u64, oldest);
+        stats.snapshots = snapshots as u64;
+        stats.oldest_snapshot = oldest;
         stats
     }
 
@@ -135,27 +152,39 @@ impl StoreReader {
         let size = |run: &Tables| run.iter().map(|file| file.meta.size).sum::<u64>();
         let largest = version.runs().iter().max_by_key(|run| size(run))?;
         let all = version.tables().map(|file| file.meta.size).sum::<u64>() as f64;
+
+        // Assume that each tombstone deletes one entry of the largest run.
         let entries = largest.iter().map(|file| file.meta.entries).sum::<u64>().max(1);
         let tombstones = version.tables().map(|file| file.meta.tombstones).sum::<u64>();
-        let kept = entries.saturating_sub(tombstones) as f64 / entries as f64;
+        let kept_share = entries.saturating_sub(tombstones) as f64 / entries as f64;
+
         // Copy the ranges, so that the memtable's lock is not held while an SSTable's index is
         // read. Writers wait for that lock.
         let copied = |ranges: &RangeTombstones| {
-            let spans = ranges.spans().take(SPANS_MAX);
-            spans.map(|it| (it.from.to_vec(), it.to.to_vec(), it.seqno)).collect::<Vec<_>>()
+            let mut copies = Vec::new();
+            for span in ranges.spans().take(SPANS_MAX) {
+                copies.push(DeletedRange {
+                    from: span.from.to_vec(),
+                    to: span.to.to_vec(),
+                    seqno: span.seqno,
+                });
+            }
+            copies
         };
         let mut spans = version.ranges().map(copied).unwrap_or_default();
         for ranges in superversion.memtables().filter_map(|memtable| memtable.ranges()) {
             spans.extend(copied(&ranges.read()));
         }
+
         let mut deleted = 0;
-        for (from, to, seqno) in &spans {
+        for DeletedRange { from, to, seqno } in &spans {
             let to = (!to.is_empty()).then_some(&to[..]);
             let older = largest.iter().filter(|file| file.meta.max_seqno < *seqno);
             // Ignore an unreadable SSTable here. Reads of that SSTable report the error.
             deleted += size_between(older, Some(from), to).unwrap_or(0);
         }
-        let kept = size(largest).saturating_sub(deleted) as f64 * kept;
+
+        let kept = size(largest).saturating_sub(deleted) as f64 * kept_share;
         Some(all / kept.max(all / 1000.0))
     }
 }
@@ -166,12 +195,14 @@ impl StoreWriter {
             self.background_error.lock().as_ref().map(|error| error.to_string());
         stats.stalls = self.throttle.stats();
         stats.compacting_bytes = self.compactions.progress();
+
         let manifest = self.manifest.lock();
-        let logs = manifest.state().logs.values();
-        stats.logs = Some((
-            logs.len() as u64,
-            logs.map(|log| log.end.map_or(log.meta.size, |end| end.max(FIRST_FRAME))).sum(),
-        ));
+        let logs = &manifest.state().logs;
+        let log_sizes = logs.values().map(|log| match log.end {
+            Some(end) => end.max(FIRST_FRAME),
+            None => log.meta.size,
+        });
+        stats.logs = Some((logs.len() as u64, log_sizes.sum()));
         stats.manifest = Some(manifest.position());
         stats.lifetime = manifest.state().counters;
     }
@@ -185,22 +216,30 @@ fn size_between<'a>(
 ) -> Result<u64> {
     let mut size = 0;
     for file in files {
-        let (smallest, largest) = (&file.meta.smallest.user, &file.meta.largest.user);
-        let begins = from.is_none_or(|from| from <= smallest.as_slice());
-        let ends = to.is_none_or(|to| largest.as_slice() < to);
-        if begins && ends {
+        let smallest = file.meta.smallest.user.as_slice();
+        let largest = file.meta.largest.user.as_slice();
+        let is_inside =
+            from.is_none_or(|from| from <= smallest) && to.is_none_or(|to| largest < to);
+        if is_inside {
             size += file.meta.size;
             continue;
         }
-        if from.is_some_and(|from| largest.as_slice() < from)
-            || to.is_some_and(|to| smallest.as_slice() >= to)
-        {
+        let is_outside =
+            from.is_some_and(|from| largest < from) || to.is_some_and(|to| smallest >= to);
+        if is_outside {
             continue;
         }
+
+        // The range covers only a part of this SSTable, so look up the offsets in its index.
         let table = file.table()?;
-        let place = |user: &[u8]| table.place_of(user, Trailer::FIRST);
-        let start = from.map_or(Ok(0), |from| place(from).map(|place| place.start))?;
-        let end = to.map_or(Ok(file.meta.filter.offset), |to| place(to).map(|place| place.end))?;
+        let start = match from {
+            Some(from) => table.place_of(from, Trailer::FIRST)?.start,
+            None => 0,
+        };
+        let end = match to {
+            Some(to) => table.place_of(to, Trailer::FIRST)?.end,
+            None => file.meta.filter.offset,
+        };
         size += end.saturating_sub(start);
     }
     Ok(size)

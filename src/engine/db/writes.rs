@@ -26,7 +26,9 @@ impl Db {
 
     /// Like `writer`, for a call that covers all earlier writes, including the asynchronous ones.
     fn writer_after_queue(&self) -> Result<&StoreWriter> {
-        self.writer().inspect(|writer| writer.wait_for_queued_writes())
+        let writer = self.writer()?;
+        writer.wait_for_queued_writes();
+        Ok(writer)
     }
 
     /// Stores a key-value pair; durable ([`Durability::Sync`]) when it returns.
@@ -133,15 +135,26 @@ impl Db {
     #[doc(alias("async", "await", "future", "flush_async", "tokio"))]
     pub fn write_async(&self, batch: WriteBatch, durability: Durability) -> WriteFuture {
         let (future, complete) = WriteFuture::pending();
-        let queued = self.reader.check_origin(batch.origin).and_then(|()| {
-            if !batch.names_keyspace() {
-                return self.writer()?.submit_batch(batch, durability, Box::new(complete));
-            }
-            let work =
-                move |tx: &mut Transaction| tx.without_giving_way(|tx| tx.write_with_names(&batch));
-            self.submit(durability, work, complete)
-        });
-        queued.map_or_else(WriteFuture::failed, |()| future)
+        match self.submit_write(batch, durability, complete) {
+            Ok(()) => future,
+            Err(error) => WriteFuture::failed(error),
+        }
+    }
+
+    /// Queues a batch without blocking. `done` is called only if this returns `Ok`.
+    fn submit_write(
+        &self,
+        batch: WriteBatch,
+        durability: Durability,
+        done: impl FnOnce(Result<SeqNo>) + Send + 'static,
+    ) -> Result<()> {
+        self.reader.check_origin(batch.origin)?;
+        if !batch.names_keyspace() {
+            return self.writer()?.submit_batch(batch, durability, Box::new(done));
+        }
+        let work =
+            move |tx: &mut Transaction| tx.without_giving_way(|tx| tx.write_with_names(&batch));
+        self.submit(durability, work, done)
     }
 
     /// Runs a serializable transaction. If `work` returns `Ok`, its writes are committed atomically
@@ -284,15 +297,17 @@ impl Db {
         new: Option<&[u8]>,
     ) -> Result<bool> {
         let key = StoredKey::from_stored(self.reader.stored(&key)?);
-        let [old, new] = [old, new].map(|bytes| bytes.map(<[u8]>::to_vec));
+        let old = old.map(<[u8]>::to_vec);
+        let new = new.map(<[u8]>::to_vec);
         self.transact(move |tx| {
-            let is_old = tx.get(&key)?.as_deref() == old.as_deref();
+            if tx.get(&key)?.as_deref() != old.as_deref() {
+                return Ok(false);
+            }
             match &new {
-                Some(new) if is_old => tx.put(&key, new),
-                None if is_old => tx.delete(&key),
-                _ => tx,
+                Some(new) => tx.put(&key, new),
+                None => tx.delete(&key),
             };
-            Ok(is_old)
+            Ok(true)
         })
     }
 
@@ -439,13 +454,15 @@ impl Db {
     /// [`Db::wait_for_compactions`]. Those calls then return [`crate::Error::Poisoned`], and the
     /// store can be closed.
     pub fn stop_compactions(&self) {
-        self.writer.iter().for_each(|writer| writer.stop_compactions());
+        if let Some(writer) = &self.writer {
+            writer.stop_compactions();
+        }
     }
 
     /// Whether compactions have stopped because one of them found corruption.
     #[cfg(all(feature = "server", unix))]
     pub(crate) fn has_compaction_found_corruption(&self) -> bool {
-        self.writer.iter().any(|writer| writer.has_compaction_found_corruption())
+        self.writer.as_ref().is_some_and(|writer| writer.has_compaction_found_corruption())
     }
 
     /// Begins an ingest: ascending keys are written directly to SSTables, bypassing the WAL, and

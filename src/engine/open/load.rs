@@ -104,12 +104,13 @@ impl LoadedStore {
     /// Whether the store predates keyspaces and has keys that would be mistaken for
     /// keyspace-prefixed keys.
     pub(super) fn has_plain_keys(&self) -> bool {
+        if !self.predates_keyspaces() {
+            return false;
+        }
         let mut entries = self.memtable.iter();
         entries.last();
         let in_log = entries.valid() && Keyspace::has_prefix(entries.key().0);
-        let mut tables = self.state.tables();
-        self.predates_keyspaces()
-            && (in_log || tables.any(|(_, it)| Keyspace::has_prefix(&it.largest.user)))
+        in_log || self.state.tables().any(|(_, table)| Keyspace::has_prefix(&table.largest.user))
     }
 
     /// The unsynced tails that were dropped.
@@ -149,6 +150,7 @@ pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<Miss
             format!("it is missing, but the directory contains {name}"),
         )
     };
+
     let mut taken = None;
     let names = vfs.list(dir)?;
     // In a checkpoint, SSTables are created before CURRENT.
@@ -173,8 +175,12 @@ pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<Miss
             | FileName::Lock => {}
         }
     }
-    let vacant = if unfinished { MissingCurrent::Unfinished } else { MissingCurrent::Free };
-    Ok(taken.map_or(vacant, MissingCurrent::Taken))
+
+    Ok(match taken {
+        Some(name) => MissingCurrent::Taken(name),
+        None if unfinished => MissingCurrent::Unfinished,
+        None => MissingCurrent::Free,
+    })
 }
 
 /// Whether a WAL has been written to. A WAL that another process has just removed counts as unused.
@@ -251,13 +257,14 @@ fn load_state(
     manifest: &LoadedManifest,
     plan: Option<&ReadPlan<'_>>,
 ) -> Result<LoadedStore> {
-    let (state, store) = (&manifest.state, &manifest.store);
+    let state = &manifest.state;
+    let store = &manifest.store;
     let names = vfs.list(dir)?;
     check_tables_exist(dir, state, &names)?;
 
     // In a store from before keyspaces, a user key may look like a keyspace's prefix.
-    let mut replay =
-        Replay::new(state.last_seqno, plan.filter(|_| store.comparator == STORE_ORDER));
+    let plan = if store.comparator == STORE_ORDER { plan } else { None };
+    let mut replay = Replay::new(state.last_seqno, plan);
     let mut logs: Vec<OpenLog> = Vec::new();
     let mut gapless = true;
     for log in state.logs.values() {
@@ -266,14 +273,17 @@ fn load_state(
         })?;
         log.records_end = replay.records_end;
         // Once a WAL is incomplete, later WALs are not replayed (Rule 4 in docs/internals/durability.md).
-        gapless &= log.facts.ending().is_complete();
+        gapless = gapless && log.facts.ending().is_complete();
         logs.push(log);
     }
+
+    // Decide whether the ends of the manifest and the WALs are torn tails or corruption.
     let marks = logs.iter().filter_map(|log| log.facts.scan.manifest_promise).max();
     let manifest_tail = manifest.validate(marks)?;
     let facts: Vec<LogFacts> = logs.iter().map(|log| log.facts.clone()).collect();
     let verdict = validate::validate_logs(&facts, state.log_synced)?;
     check_unlisted_logs(vfs, dir, store.id, state, &names)?;
+
     let Replay { last_seqno, bytes: replayed_bytes, last_time_mark_ms, .. } = replay;
     let (memtable, memtable_writer, cutoffs) = replay.finish();
     Ok(LoadedStore {
@@ -343,11 +353,13 @@ fn read_manifest(
         let detail = format!("its header identifies it as manifest {}", header.number);
         return Err(Error::corruption(path, 0, detail));
     }
+
     let mut state = State::default();
     let scan = record::scan_log(&*file, &header, None, &mut |offset, kind, payload| {
         apply_edit(&mut state, kind, payload)
             .map_err(|reason| Error::corruption(&path, offset, reason))
     })?;
+
     // First check that the manifest reaches the synced offset recorded in its own frames. A
     // truncated manifest would list the wrong SSTables and WALs.
     validate::validate_manifest(&path, number, &scan, None)?;
@@ -360,7 +372,9 @@ fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<(), 
         return Err(format!("unexpected frame of kind {kind} in a manifest"));
     }
     let edit = Edit::decode(payload)?;
-    edit.tables_added.iter().try_for_each(|(_, table)| table.check())?;
+    for (_, table) in &edit.tables_added {
+        table.check()?;
+    }
     state.apply(&edit)
 }
 
@@ -412,17 +426,20 @@ fn open_log(
     let meta = log.meta;
     let path = dir.join(filename::log(meta.number));
     let file = open_referenced(vfs, &path, access, "the manifest")?;
+
     let size = file.size()?;
     // Rule 3 in docs/internals/durability.md: a WAL is at least as large as the manifest records.
     if let Some(detail) = identity::too_short(size, meta.size) {
         return Err(Error::corruption(path, size, detail));
     }
+
     let header = record::read_header(&*file, FileKind::Wal).map_err(foreign_as_corruption)?;
     // Rule 3 in docs/internals/durability.md: this file is the WAL that the manifest refers to.
     let other = identity::header_mismatch(&header, Some(store), Some(meta.id), Some(meta.number));
     if let Some(detail) = other {
         return Err(Error::corruption(path, 0, detail));
     }
+
     let scan = scan(&*file, &header, log.end)?;
     let facts = LogFacts { path, number: meta.number, recorded_end: log.end, scan };
     Ok(OpenLog { meta, file, facts, records_end: 0 })

@@ -23,10 +23,12 @@ pub(super) fn remove_orphans(
     flushed: FileNumber,
     mut names: Vec<String>,
 ) -> Result<()> {
-    let (state, manifest) = (manifest.state(), manifest.position().0);
+    let state = manifest.state();
+    let (current, _) = manifest.position();
     if set_orphans_aside(files, state, &names)? {
         names = files.vfs.list(&files.dir)?;
     }
+
     for name in names {
         let is_orphan = match filename::parse(&name) {
             FileName::Table(number) => state.tree.table(number).is_none(),
@@ -36,7 +38,7 @@ pub(super) fn remove_orphans(
             }
             // Older manifests are kept as history, but a newly created store has no history.
             FileName::Manifest(number) => {
-                number > manifest || number < manifest && state.lineage.is_none()
+                number > current || (number < current && state.lineage.is_none())
             }
             FileName::TableAside(_) => !filename::is_table_kept(&name),
             FileName::CurrentTemp | FileName::CheckpointTemp => true,
@@ -45,6 +47,7 @@ pub(super) fn remove_orphans(
         if !is_orphan {
             continue;
         }
+
         let path = files.path(&name);
         let removed = match filename::parse(&name) {
             FileName::Log(number) if number <= flushed => {
@@ -75,6 +78,7 @@ fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Re
             tables.push(TableMeta { number, ..table.meta().clone() });
         }
     }
+
     tables.sort_by_key(|table| table.max_seqno);
     rename_obsolete(&*files.vfs, &files.dir, &tables.iter().collect::<Vec<_>>());
     if tables.is_empty() {
@@ -82,5 +86,6 @@ fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Re
     }
     // Make the renames durable now, because new writes will reuse the sequence numbers of the
     // uncommitted entries in these files.
-    files.sync_dir().map(|()| true)
+    files.sync_dir()?;
+    Ok(true)
 }

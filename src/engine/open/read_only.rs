@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::load::{self, CaughtUp, Cutoffs, LoadedStore, ReadPlan};
-use super::{StoreDir, new_reader, no_store};
+use super::{StoreContents, new_reader, no_store};
 use crate::engine::counters::HandleCounters;
 use crate::engine::options::Options;
 use crate::engine::read::reader::StoreReader;
@@ -40,14 +40,17 @@ pub(crate) fn open_read_only(
     if !options.vfs.exists(dir)? {
         return Err(no_store(dir, "no such directory"));
     }
-    let vfs = options.vfs.hold_dir(dir).map_err(|error| match error.is_not_found() {
+    let vfs = match options.vfs.hold_dir(dir) {
+        Ok(vfs) => vfs,
         // Another process has just removed the directory.
-        true => no_store(dir, "no such directory"),
-        false => record::no_dir(&*options.vfs, dir, error),
-    })?;
+        Err(error) if error.is_not_found() => return Err(no_store(dir, "no such directory")),
+        Err(error) => return Err(record::no_dir(&*options.vfs, dir, error)),
+    };
+
     load_with_retries(&*vfs, &*options.runtime, dir, plan, |mut loaded| {
         let cutoffs = std::mem::take(&mut loaded.cutoffs);
-        Ok((Arc::new(reader_of((&vfs, dir), options, loaded)?), cutoffs))
+        let reader = reader_of(&vfs, dir, options, loaded)?;
+        Ok((Arc::new(reader), cutoffs))
     })
 }
 
@@ -77,8 +80,8 @@ impl DurableTables {
 impl StoreReader {
     /// Reads the store's current set of SSTables, without refreshing the handle.
     pub(crate) fn durable_tables(&self) -> Result<DurableTables> {
-        // The memtable is not used, so plan no reads.
         let files = &self.files;
+        // The memtable is not used, so plan no reads.
         let plan = ReadPlan::default();
         load_with_retries(&*files.vfs, &*files.runtime, &files.dir, Some(&plan), |loaded| {
             // The last edit may not be durable: the writer is still syncing it, or was killed
@@ -86,6 +89,7 @@ impl StoreReader {
             if loaded.manifest_promised < loaded.manifest_end && loaded.state.edits > 1 {
                 loaded.manifest_file.sync()?;
             }
+
             let version = Version::from_state(
                 &loaded.state,
                 &self.superversion.load().version,
@@ -101,22 +105,22 @@ impl StoreReader {
     /// The first refresh reloads everything. Most handles are never refreshed, so opening keeps no
     /// state for an incremental refresh.
     pub(crate) fn refresh(&self, last: &mut Option<LoadedStore>) -> Result<()> {
-        let dir = &self.files.dir;
-        *last = last.take().and_then(|loaded| self.catch_up(loaded));
-        if last.is_some() {
+        if let Some(loaded) = last.take()
+            && let Some(caught_up) = self.catch_up(loaded)
+        {
+            *last = Some(caught_up);
             return Ok(());
         }
-        *last =
-            load_with_retries(&*self.files.vfs, &*self.files.runtime, dir, None, |mut loaded| {
-                if loaded.store.id != self.files.store {
-                    let detail =
-                        "it was replaced by a different store after this handle was opened"
-                            .to_owned();
-                    return Err(Error::NoStore { path: dir.clone(), detail });
-                }
-                self.publish_loaded(&mut loaded)?;
-                Ok(loaded.with_fingerprints())
-            })?;
+
+        let files = &self.files;
+        *last = load_with_retries(&*files.vfs, &*files.runtime, &files.dir, None, |mut loaded| {
+            if loaded.store.id != files.store {
+                let detail = "it was replaced by a different store after this handle was opened";
+                return Err(no_store(&files.dir, detail));
+            }
+            self.publish_loaded(&mut loaded)?;
+            Ok(loaded.with_fingerprints())
+        })?;
         Ok(())
     }
 
@@ -130,9 +134,10 @@ impl StoreReader {
             }
             match loaded.catch_up(&*self.files.vfs, &self.files.dir) {
                 Ok(CaughtUp::Fully) => {
-                    let is_published =
-                        loaded.read_upto() == published || self.publish_loaded(&mut loaded).is_ok();
-                    return is_published.then_some(loaded);
+                    if loaded.read_upto() != published {
+                        self.publish_loaded(&mut loaded).ok()?;
+                    }
+                    return Some(loaded);
                 }
                 Ok(CaughtUp::Partly) => {}
                 Ok(CaughtUp::Lost) | Err(_) => return None,
@@ -149,8 +154,13 @@ impl StoreReader {
         // A checkpoint of this handle needs file numbers above those of its SSTables.
         self.files.raise_next(loaded.next_number());
         *self.lifetime.lock() = loaded.state.counters;
-        let (memtable, frozen_at) = (Arc::clone(&loaded.memtable), Some(loaded.last_seqno));
-        let superversion = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
+
+        let superversion = SuperVersion {
+            memtable: Arc::clone(&loaded.memtable),
+            immutables: Vec::new(),
+            version,
+            frozen_at: Some(loaded.last_seqno),
+        };
         let _held = self.clock.lock();
         self.clock.load(&superversion, loaded.last_seqno, false)?;
         self.replace_superversion(|_| superversion);
@@ -178,7 +188,8 @@ impl Recheck<'_> {
     /// the next check is due, and returns false.
     fn confirm(&mut self, suspected: SuspectedDamage) -> bool {
         if self.suspected.as_ref() != Some(&suspected) {
-            (self.suspected, self.checks) = (Some(suspected), 0);
+            self.suspected = Some(suspected);
+            self.checks = 0;
         }
         let Some(&us) = RECHECK_DELAYS_US.get(self.checks) else { return true };
         self.checks += 1;
@@ -207,6 +218,7 @@ fn load_with_retries<T>(
             }
             Ok(None)
         });
+
         match made {
             Ok(Some(made)) => return Ok(made),
             Ok(None) | Err(Error::Moved { .. }) => {}
@@ -232,17 +244,21 @@ fn load_read_only(vfs: &dyn Vfs, dir: &Path, plan: Option<&ReadPlan<'_>>) -> Res
 }
 
 fn reader_of(
-    held: StoreDir<'_>,
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
     options: &Options,
     mut loaded: LoadedStore,
 ) -> Result<StoreReader> {
     let next = loaded.next_number();
-    let files = Arc::new(FileManager::new(options, held, loaded.store.id, next));
-    let recovery = Recovery::of(&loaded, loaded.is_clean());
+    let files = Arc::new(FileManager::new(options, (vfs, dir), loaded.store.id, next));
     let counters = Arc::new(HandleCounters::default());
-    let state = (&loaded.state, loaded.has_plain_keys());
-    let memtable = Arc::clone(&loaded.memtable);
-    let reader = new_reader(options.clone(), files, counters, None, memtable, state, recovery)?;
+    let contents = StoreContents {
+        state: &loaded.state,
+        memtable: Arc::clone(&loaded.memtable),
+        has_plain_keys: loaded.has_plain_keys(),
+        recovery: Recovery::of(&loaded, loaded.is_clean()),
+    };
+    let reader = new_reader(options.clone(), files, counters, contents, None)?;
     loaded.memtable_writer.allow_dead_runs(reader.superversion.load().may_have_dead_runs());
     Ok(reader)
 }

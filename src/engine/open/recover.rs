@@ -17,6 +17,7 @@
 use std::sync::Arc;
 
 use super::load::{LoadedStore, OpenLog};
+use super::validate::promised_for;
 use crate::engine::counters::HandleCounters;
 use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure};
 use crate::engine::write::manifest::Manifest;
@@ -45,28 +46,36 @@ pub(super) fn recover(
     if loaded.manifest_tail.is_some() || loaded.manifest_promised < loaded.manifest_end {
         manifest.require_rollover();
     }
+
     let unsynced: u64 = loaded.logs.iter().map(|log| unsynced_size(loaded, log)).sum();
     let fill = if unsynced > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
     // Reserve room for one extra time record per old WAL. Copying may start in the middle of a WAL,
     // and the wall-clock time of the copied records must then be written again.
-    let log = files.create_log(fill, unsynced + TIME_MARK_SIZE * loaded.logs.len() as u64, 0)?;
-    let added = vec![log.0];
-    let mut wal = Wal::fresh(files, counters, log);
+    let needed = unsynced + TIME_MARK_SIZE * loaded.logs.len() as u64;
+    let (log, log_file) = files.create_log(fill, needed, 0)?;
+    let mut wal = Wal::fresh(files, counters, log, log_file);
+
     // A store that was closed cleanly needs a new WAL only because its format changes.
     let reason = if loaded.is_clean() { Reason::Rotate } else { Reason::Recovery };
     let mut edit = Edit { reason, ..Edit::default() };
     if unsynced > 0 {
-        let edit = Edit { logs_added: added, ..edit.clone() };
+        // Steps 1 and 2: add the new WAL to the manifest, and rewrite the records in it.
+        let edit = Edit { logs_added: vec![log], ..edit.clone() };
         manifest.append(edit).map_err(WriteFailure::into_error)?;
         rewrite_unsynced(&mut wal, loaded)?;
         // Rule 7 in docs/internals/durability.md: replayed writes are durable before they can be read.
         wal.sync_written()?;
     } else {
-        edit.logs_added = added;
+        // There is nothing to rewrite, so the edit of step 3 also adds the new WAL.
+        edit.logs_added = vec![log];
     }
+
+    // Step 3: end the old WALs.
     // Rule 4 in docs/internals/durability.md: the edit that adds the next WAL records where the old WALs end.
     end_logs(&mut edit, loaded);
     manifest.append(edit).map_err(WriteFailure::into_error)?;
+
+    // Step 4: write the sync mark.
     if unsynced > 0 {
         wal.record_synced();
     }
@@ -86,8 +95,7 @@ fn durable_end(loaded: &LoadedStore, log: &OpenLog) -> u64 {
     {
         return scan.valid_end;
     }
-    let by_manifest = by_manifest.filter(|(promised, _)| *promised == number);
-    scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto)).max(FIRST_FRAME)
+    scan.promised.max(promised_for(number, by_manifest)).max(FIRST_FRAME)
 }
 
 /// Returns the size of a WAL's replayed records that are not known to be synced.
@@ -101,15 +109,19 @@ fn unsynced_size(loaded: &LoadedStore, log: &OpenLog) -> u64 {
 /// Records the end of each WAL in the edit.
 fn end_logs(edit: &mut Edit, loaded: &LoadedStore) {
     for (index, log) in loaded.logs.iter().enumerate() {
+        if log.facts.recorded_end.is_some() {
+            continue;
+        }
         let number = log.meta.number;
-        match (log.facts.recorded_end, index < loaded.verdict.live) {
-            (Some(_), _) => {}
-            // This WAL has no records: the handle that created it wrote nothing.
-            (None, true) if log.records_end == 0 => edit.logs_dropped.push(number),
-            (None, true) => edit.logs_ended.push((number, durable_end(loaded, log))),
+        if index >= loaded.verdict.live {
             // This WAL follows an incomplete WAL, so record it as empty. Its file stays until the
             // next flush.
-            (None, false) => edit.logs_ended.push((number, FIRST_FRAME)),
+            edit.logs_ended.push((number, FIRST_FRAME));
+        } else if log.records_end == 0 {
+            // This WAL has no records: the handle that created it wrote nothing.
+            edit.logs_dropped.push(number);
+        } else {
+            edit.logs_ended.push((number, durable_end(loaded, log)));
         }
     }
 }
@@ -118,7 +130,8 @@ fn end_logs(edit: &mut Edit, loaded: &LoadedStore) {
 fn rewrite_unsynced(wal: &mut Wal, loaded: &LoadedStore) -> Result<()> {
     for log in loaded.logs.iter().filter(|log| unsynced_size(loaded, log) > 0) {
         let end = durable_end(loaded, log);
-        let (header, mut time) = (&log.facts.scan.header, None);
+        let header = &log.facts.scan.header;
+        let mut time = None;
         record::scan_log(&*log.file, header, None, &mut |offset, kind, payload| {
             if kind == FrameKind::Time {
                 time = TimePayload::decode(payload).ok();
@@ -126,14 +139,20 @@ fn rewrite_unsynced(wal: &mut Wal, loaded: &LoadedStore) -> Result<()> {
             if kind != FrameKind::Batch || offset < end || offset >= log.records_end {
                 return Ok(());
             }
+
             let Some((first, batch)) = payload.split_first_chunk() else {
                 let detail = "a batch record has no sequence number";
                 return Err(Error::corruption(log.file.path(), offset, detail));
             };
             let first = SeqNo(u64::from_le_bytes(*first));
-            time.into_iter().for_each(|time| wal.push_time(TimePayload { first, ..time }));
+            if let Some(time) = time {
+                wal.push_time(TimePayload { first, ..time });
+            }
             wal.push_batch(first, batch, usize::MAX);
-            if wal.pending_size() > CHUNK_SIZE { wal.write(&[]) } else { Ok(()) }
+            if wal.pending_size() > CHUNK_SIZE {
+                wal.write(&[])?;
+            }
+            Ok(())
         })?;
     }
     wal.write(&[])

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use crate::engine::stats::DroppedTail;
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::Error;
-use crate::record::{self, BadRegion, LogContinuity, LogEnding, LogScan};
+use crate::record::{self, LogContinuity, LogEnding, LogScan};
 use crate::types::FileNumber;
 
 /// The scan result and manifest data from which a WAL is validated.
@@ -30,9 +30,13 @@ pub(super) struct LogFacts {
 
 impl LogFacts {
     pub(super) fn ending(&self) -> LogEnding {
-        let LogScan { valid_end, promised, ended: is_ended, .. } = self.scan;
-        let (recorded_end, is_broken) = (self.recorded_end, self.scan.first_bad.is_some());
-        LogEnding { recorded_end, valid_end, is_ended, is_broken, promised }
+        LogEnding {
+            recorded_end: self.recorded_end,
+            valid_end: self.scan.valid_end,
+            is_ended: self.scan.ended,
+            is_broken: self.scan.first_bad.is_some(),
+            promised: self.scan.promised,
+        }
     }
 
     fn damage(&self, offset: u64, detail: impl Into<String>) -> Error {
@@ -65,14 +69,16 @@ pub(super) fn validate_logs(
             check_recorded_end(log, end)?;
             continue;
         }
-        let by_manifest = promised.filter(|(number, _)| *number == log.number);
-        let promised = log.scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto));
-        check_promised(log, promised)?;
+
+        let by_manifest = promised_for(log.number, promised);
+        check_promised(log, log.scan.promised.max(by_manifest))?;
         let continuity = record::continuity(&endings, index);
         if continuity == LogContinuity::Complete {
             continue;
         }
-        check_no_bit_flip(log.scan.first_bad.as_ref(), log)?;
+
+        // The WAL is incomplete. That is corruption unless a crash explains it.
+        check_no_bit_flip(log)?;
         if log.scan.ended {
             return Err(
                 log.damage(log.scan.valid_end, "unexpected bytes after the WAL's end frame")
@@ -85,20 +91,32 @@ pub(super) fn validate_logs(
             );
             return Err(log.damage(log.scan.valid_end, detail));
         }
+
         // This is the last live WAL. No data after this point is recorded as synced, in this WAL or
         // in later WALs.
         verdict.live = index + 1;
         verdict.closed = later.is_empty() && log.scan.closed.is_some();
-        verdict.dropped.extend(dropped_tail(log));
-        verdict
-            .dropped
-            .extend(later.iter().filter(|log| log.scan.has_frames()).map(dropped_whole_log));
+        if let Some(tail) = dropped_tail(log) {
+            verdict.dropped.push(tail);
+        }
         for log in later {
-            check_no_bit_flip(log.scan.first_bad.as_ref(), log)?;
+            check_no_bit_flip(log)?;
+            if log.scan.has_frames() {
+                verdict.dropped.push(dropped_whole_log(log));
+            }
         }
         return Ok(verdict);
     }
     Ok(verdict)
+}
+
+/// Returns the synced offset that `promise` records for the file `number`. Returns 0 if the promise
+/// is about another file.
+pub(super) fn promised_for(number: FileNumber, promise: Option<(FileNumber, u64)>) -> u64 {
+    match promise {
+        Some((file, upto)) if file == number => upto,
+        _ => 0,
+    }
 }
 
 /// Checks that a WAL with a recorded end is valid up to exactly that offset.
@@ -124,12 +142,14 @@ fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
     Err(log.damage(log.scan.valid_end, detail))
 }
 
-fn check_no_bit_flip(bad: Option<&BadRegion>, log: &LogFacts) -> Result<(), Error> {
+fn check_no_bit_flip(log: &LogFacts) -> Result<(), Error> {
     // Rule 1 in docs/internals/durability.md: a crash tears and loses sectors, but does not flip bits.
-    match bad.filter(|bad| bad.flipped.is_some()) {
-        Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
-        None => Ok(()),
+    if let Some(bad) = &log.scan.first_bad
+        && bad.flipped.is_some()
+    {
+        return Err(log.damage(bad.offset, &bad.detail));
     }
+    Ok(())
 }
 
 fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
@@ -159,8 +179,7 @@ pub(super) fn manifest_promised(
     scan: &LogScan,
     marks: Option<(FileNumber, u64)>,
 ) -> u64 {
-    let marked = marks.filter(|(marked, _)| *marked == number);
-    scan.promised.max(marked.map_or(0, |(_, upto)| upto))
+    scan.promised.max(promised_for(number, marks))
 }
 
 /// Checks that the manifest is intact up to its synced offset. That offset is recorded in the
@@ -173,19 +192,25 @@ pub(super) fn validate_manifest(
 ) -> Result<Option<DroppedTail>, Error> {
     // The WALs record which manifest was synced. If that is a later manifest, this one is out of
     // date (Rule 2 in docs/internals/durability.md).
-    if let Some((marked, _)) = marks.filter(|(marked, _)| *marked > number) {
+    if let Some((marked, _)) = marks
+        && marked > number
+    {
         let detail =
             format!("the manifest is out of date: a WAL refers to the newer manifest {marked}");
         return Err(Error::corruption(path, None, detail));
     }
+
     let promised = manifest_promised(number, scan, marks);
     if let Some(bad) = &scan.first_bad {
         if promised > bad.offset || bad.flipped.is_some() {
             return Err(Error::corruption(path, bad.offset, &bad.detail));
         }
-        let (offset, bytes) = (bad.offset, scan.size - bad.offset);
-        let reason = format!("torn tail: {}", bad.detail);
-        return Ok(Some(DroppedTail { path: path.to_owned(), offset, bytes, reason }));
+        return Ok(Some(DroppedTail {
+            path: path.to_owned(),
+            offset: bad.offset,
+            bytes: scan.size - bad.offset,
+            reason: format!("torn tail: {}", bad.detail),
+        }));
     }
     if promised > scan.valid_end {
         let detail = format!("it ends here, but was synced up to {promised:#x}");

@@ -89,11 +89,11 @@ impl StoreWriter {
     /// An empty batch writes no record, but with `Durability::Sync` it still syncs.
     fn write_empty_batch(&self, durability: Durability) -> Result<SeqNo> {
         self.wait_for_queued_writes();
-        let seqno = self.visible_seqno();
-        match durability {
-            Durability::Sync => self.sync().map(|()| seqno),
-            Durability::Buffered => Ok(seqno),
+        let seqno = self.reader.visible_seqno();
+        if durability == Durability::Sync {
+            self.sync()?;
         }
+        Ok(seqno)
     }
 
     /// Makes everything committed so far durable.
@@ -105,21 +105,26 @@ impl StoreWriter {
             if dirty_files.is_empty() {
                 break;
             }
-            dirty_files.iter().for_each(|file| file.write_back());
+            for file in &dirty_files {
+                file.write_back();
+            }
         }
+
         let mut write_state = self.write_state.lock();
         // Rule 6: another sync may have failed while this one waited.
         self.poison.check()?;
         if !write_state.wal.is_dirty() {
             return Ok(());
         }
+
         self.poison_on_error(write_state.wal.sync())?;
         self.report_sync(&mut write_state);
         self.notifier.notify_all();
         Ok(())
     }
 
-    /// Commits a group of requests, and returns the group's first sequence number.
+    /// Commits a group of requests, and returns the group's first sequence number. The numbered
+    /// steps are those of "Writes and group commit" in docs/internals/architecture.md.
     pub(super) fn commit_group(
         &self,
         group: &mut [&mut Request],
@@ -128,48 +133,53 @@ impl StoreWriter {
         let size = group.iter().map(|request| request.batch.size_bytes() as u64).sum();
         // Sleep before taking the lock, so that a throttled writer delays only the writers behind
         // it.
-        self.throttle.delay(&*self.files.runtime, &self.throttle.writers, size);
+        self.throttle.delay(&*self.reader.files.runtime, &self.throttle.writers, size);
         let mut write_state = self.write_state.lock();
         self.poison.check()?;
         self.report_background_error()?;
-        if write_state.memtable.memtable().size_bytes() >= self.options.memtable_size {
-            // Growing a WAL forces a sync, even if all writes are buffered. To avoid growing the
-            // new WAL, preallocate the size that the previous WAL needed.
-            let expected = write_state.wal.size_bytes() / 8 * 9;
-            self.rotate(&mut write_state, expected)?;
-        }
-        let memtable_bytes = write_state.memtable.memtable().allocated_bytes();
-        if self.tables.budget.needs_lent_memory(memtable_bytes + size) {
-            self.reserve_for_write(size);
-        }
-        let transaction = group.iter().position(|request| request.evaluate.is_some());
-        if transaction.is_some() {
-            let superversion = self.superversion.load_full();
-            let before = ReadPoint { seqno: write_state.last_seqno, now_ms: self.read_ms() };
-            let spare = &mut write_state.spare;
-            evaluate::evaluate_group(self, superversion, before, group, spare, local);
+        self.prepare_memtable(&mut write_state, size)?;
+
+        // Turn each transaction into a batch. The final size of the group is known only afterwards.
+        let first_transaction = group.iter().position(|request| request.evaluate.is_some());
+        if first_transaction.is_some() {
+            self.run_transactions(&mut write_state, group, local);
         }
         self.make_room(group.iter().map(|request| request.batch.size_bytes()).sum())?;
+
         let count: u64 = group.iter().map(|request| request.batch.len() as u64).sum();
         if count > SeqNo::MAX.0 - write_state.last_seqno.0 {
-            return Err(Error::InvalidArgument(
-                "the store has no sequence numbers left".to_owned(),
-            ));
+            let detail = "the store has no sequence numbers left";
+            return Err(Error::InvalidArgument(detail.to_owned()));
         }
         let first = write_state.last_seqno.plus(1);
-        let offset = self.retry_on_full_disk(|| append(self, &mut write_state, first, group))?;
-        if self.options.events.wants_writes() {
+
+        // Step 1: append one frame for each batch to the WAL.
+        let offset =
+            self.retry_on_full_disk(|| self.append_to_wal(&mut write_state, first, group))?;
+        if self.reader.options.events.wants_writes() {
             self.report_logged(write_state.wal.number(), offset, first, group);
         }
+
+        // Steps 2 and 3: call fsync once, and append a sync mark. `Wal::sync` does both.
         // Rule 11: a write with `Durability::Sync` becomes visible only after the WAL is synced.
         let is_durable = group.iter().any(|request| request.durability == Durability::Sync);
         if is_durable && write_state.wal.is_dirty() {
             self.poison_on_error(write_state.wal.sync())?;
         }
-        self.publish(&mut write_state, first, group)?;
-        if let Some(index) = transaction {
+
+        // Step 4: insert the operations into the memtable, where reads still ignore them.
+        self.insert_into_memtable(&mut write_state, first, group)?;
+
+        // Step 5: advance the visible sequence number once, so that no reader sees half a batch.
+        self.make_visible(&write_state, group);
+        self.reader.counters.writes.add(count);
+
+        // Keep a buffer for the next transaction.
+        if let Some(index) = first_transaction {
             write_state.spare = group[index].batch.take_buffer(SPARE_SIZE_MAX);
         }
+
+        // Wake the waiters, such as change feed consumers, after the write lock is released.
         let has_synced = self.report_sync(&mut write_state);
         drop(write_state);
         if count > 0 {
@@ -180,11 +190,129 @@ impl StoreWriter {
         Ok(first)
     }
 
+    /// Rotates the memtable if it is full, and reserves the memory for a write of `size` bytes.
+    #[inline]
+    fn prepare_memtable(&self, write_state: &mut WriteState, size: u64) -> Result<()> {
+        if write_state.memtable.memtable().size_bytes() >= self.reader.options.memtable_size {
+            // Growing a WAL forces a sync, even if all writes are buffered. To avoid growing the
+            // new WAL, preallocate the size that the previous WAL needed.
+            let expected = write_state.wal.size_bytes() / 8 * 9;
+            self.rotate(write_state, expected)?;
+        }
+
+        let memtable_bytes = write_state.memtable.memtable().allocated_bytes();
+        if self.reader.tables.budget.needs_lent_memory(memtable_bytes + size) {
+            self.reserve_for_write(size);
+        }
+        Ok(())
+    }
+
+    /// Runs a group's transactions on the latest state, and replaces each with its batch.
+    fn run_transactions(
+        &self,
+        write_state: &mut WriteState,
+        group: &mut [&mut Request],
+        local: LocalWork<'_>,
+    ) {
+        let superversion = self.reader.superversion.load_full();
+        let before = ReadPoint { seqno: write_state.last_seqno, now_ms: self.reader.read_ms() };
+        let spare = &mut write_state.spare;
+        evaluate::evaluate_group(&self.reader, superversion, before, group, spare, local);
+    }
+
+    /// Appends a group to the WAL, and returns the offset of its first record. Has no other effect,
+    /// so a failure leaves nothing else to undo.
+    fn append_to_wal(
+        &self,
+        write_state: &mut WriteState,
+        first: SeqNo,
+        group: &[&mut Request],
+    ) -> Result<u64, WriteFailure> {
+        let wal = &mut write_state.wal;
+        // Skip empty batches, which come from transactions that wrote nothing.
+        let batches = group.iter().map(|request| &request.batch).filter(|batch| !batch.is_empty());
+        let size: u64 =
+            batches.clone().map(|batch| Wal::record_size(batch.size_bytes() as u64)).sum();
+        if size == 0 {
+            return Ok(wal.size_bytes());
+        }
+        wal.reserve(size + TIME_MARK_SIZE, &self.manifest)?;
+
+        if let Some(time_ms) = wal.time_due() {
+            wal.push_time(TimePayload { first, time_ms });
+            write_state.memtable.memtable().times.lock().mark(first, time_ms);
+        }
+
+        let offset = wal.size_bytes();
+        let mut next = first;
+        let mut uncopied = Vec::new();
+        for batch in batches {
+            let bytes = batch.as_bytes();
+            wal.push_batch(next, bytes, ZERO_COPY_SIZE);
+            if bytes.len() >= ZERO_COPY_SIZE {
+                uncopied.push(bytes);
+            }
+            next = next.plus(batch.len() as u64);
+        }
+
+        // Rule 6: after a failed append, nothing more is appended.
+        wal.write(&uncopied).map_err(WriteFailure::of_append)?;
+        Ok(offset)
+    }
+
+    /// Inserts a group into the memtable, and advances `write_state.last_seqno` past it.
+    #[inline]
+    fn insert_into_memtable(
+        &self,
+        write_state: &mut WriteState,
+        first: SeqNo,
+        group: &mut [&mut Request],
+    ) -> Result<()> {
+        let memtable = &mut write_state.memtable;
+        memtable.expect_size(self.reader.options.memtable_size);
+
+        let mut next = first;
+        for request in group {
+            let inserted = match request.batch.take_if_huge() {
+                Some(batch) => memtable.adopt_batch(next, batch),
+                None => memtable.insert_batch(next, request.batch.as_bytes()),
+            };
+            let count = inserted.map_err(Error::InvalidArgument)?;
+            next = next.plus(count);
+        }
+
+        let has_range_deletes =
+            memtable.publish_ranges(Some(&|newer| self.reader.reader_before(newer)));
+        if has_range_deletes {
+            self.schedule_range_delete_check(true);
+        }
+        memtable.allow_dead_runs(false);
+        write_state.last_seqno = SeqNo(next.0 - 1);
+        Ok(())
+    }
+
+    /// Makes a group that is in the memtable visible to reads. If the group sets the store's time,
+    /// the time and the sequence number change together, under the clock's lock.
+    #[inline]
+    fn make_visible(&self, write_state: &WriteState, group: &[&mut Request]) {
+        let Some(time_ms) = group.iter().rev().find_map(|request| request.batch.time_ms()) else {
+            self.notifier.set_visible(write_state.last_seqno);
+            return;
+        };
+        let _clock_lock = self.reader.clock.lock();
+        self.reader.clock.set(time_ms, !write_state.wal.is_dirty());
+        self.notifier.set_visible(write_state.last_seqno);
+    }
+
     /// Emits the event for the last WAL sync, and returns whether there was an unreported sync.
     fn report_sync(&self, write_state: &mut WriteState) -> bool {
-        let Some((upto, us)) = write_state.wal.take_last_sync() else { return false };
-        let (log, seqno) = (write_state.wal.number(), write_state.last_seqno);
-        self.report(&Event::Synced { log, upto, seqno, us });
+        let Some(sync) = write_state.wal.take_last_sync() else { return false };
+        self.reader.report(&Event::Synced {
+            log: write_state.wal.number(),
+            upto: sync.upto,
+            seqno: write_state.last_seqno,
+            us: sync.us,
+        });
         true
     }
 
@@ -198,67 +326,39 @@ impl StoreWriter {
     ) {
         for request in group.iter().filter(|request| !request.batch.is_empty()) {
             let size = Wal::record_size(request.batch.size_bytes() as u64);
-            let (operations, excerpt) = (request.batch.len() as u64, request.batch.excerpt());
-            self.report(&Event::Logged { log, offset, size, first, operations, excerpt });
+            let operations = request.batch.len() as u64;
+            let excerpt = request.batch.excerpt();
+            self.reader.report(&Event::Logged { log, offset, size, first, operations, excerpt });
             offset += size;
             first = first.plus(operations);
         }
-    }
-
-    /// Puts a group into the memtable and makes it visible.
-    #[inline]
-    fn publish(
-        &self,
-        write_state: &mut WriteState,
-        first: SeqNo,
-        group: &mut [&mut Request],
-    ) -> Result<()> {
-        write_state.memtable.expect_size(self.options.memtable_size);
-        let mut next = first;
-        for request in group.iter_mut() {
-            let inserted = match request.batch.take_if_huge() {
-                Some(batch) => write_state.memtable.adopt_batch(next, batch),
-                None => write_state.memtable.insert_batch(next, request.batch.as_bytes()),
-            };
-            let count = inserted.map_err(Error::InvalidArgument)?;
-            next = next.plus(count);
-        }
-        if write_state.memtable.publish_ranges(Some(&|newer| self.reader_before(newer))) {
-            self.schedule_range_delete_check(true);
-        }
-        write_state.memtable.allow_dead_runs(false);
-        write_state.last_seqno = SeqNo(next.0 - 1);
-        let time_ms = group.iter().rev().find_map(|request| request.batch.time_ms());
-        let _held = time_ms.map(|time_ms| {
-            let held = self.clock.lock();
-            self.clock.set(time_ms, !write_state.wal.is_dirty());
-            held
-        });
-        self.notifier.set_visible(write_state.last_seqno);
-        self.counters.writes.add(next.0 - first.0);
-        Ok(())
     }
 
     /// Switches to a new memtable and a new WAL with room for `expected` bytes. The old memtable
     /// becomes immutable. Waits while the maximum number of immutable memtables is reached.
     pub(crate) fn rotate(&self, write_state: &mut WriteState, expected: u64) -> Result<()> {
         self.wait_for_memory()?;
+
         // Close the WALs of flushed memtables; those WALs no longer need a sync. The flush worker
         // cannot close them while this thread holds the write lock.
-        let superversion = self.superversion.load_full();
-        let logs = superversion
-            .immutables
-            .last()
-            .map_or(&write_state.memtable_logs, |oldest| &oldest.logs);
+        let superversion = self.reader.superversion.load_full();
+        let logs = match superversion.immutables.last() {
+            Some(oldest) => &oldest.logs,
+            None => &write_state.memtable_logs,
+        };
         if let Some(oldest) = logs.first() {
             write_state.wal.forget_before(*oldest);
         }
+
         self.retry_on_full_disk(|| write_state.wal.rotate(&self.manifest, expected))?;
+
         let (memtable, memtable_writer) = Memtable::new();
         let old = std::mem::replace(&mut write_state.memtable, memtable_writer);
         write_state.memtable.allow_dead_runs(superversion.may_have_dead_runs());
         let logs =
             std::mem::replace(&mut write_state.memtable_logs, vec![write_state.wal.number()]);
+
+        // Publish the new memtable and the immutable one in a single superversion.
         let memtable_bytes = old.memtable().size_bytes();
         let immutable = Arc::new(Immutable {
             memtable: Arc::clone(old.memtable()),
@@ -266,13 +366,14 @@ impl StoreWriter {
             last_seqno: write_state.last_seqno,
             is_growing: false,
         });
-        self.replace_superversion(|superversion| {
+        self.reader.replace_superversion(|superversion| {
             let mut immutables = vec![immutable];
             immutables.extend(superversion.immutables.iter().cloned());
             let version = Arc::clone(&superversion.version);
             SuperVersion { memtable, immutables, version, frozen_at: None }
         });
-        self.report(&Event::Rotated { log: write_state.wal.number(), memtable_bytes });
+
+        self.reader.report(&Event::Rotated { log: write_state.wal.number(), memtable_bytes });
         self.update_pressure();
         self.wake_flusher();
         Ok(())
@@ -289,36 +390,4 @@ impl Committer for StoreWriter {
     fn poison(&self, error: &Error) {
         self.poison.set(error);
     }
-}
-
-/// Appends a group to the WAL, and returns the offset of its first record. Has no other effect, so
-/// a failure leaves nothing else to undo.
-fn append(
-    writer: &StoreWriter,
-    WriteState { wal, memtable, .. }: &mut WriteState,
-    first: SeqNo,
-    group: &[&mut Request],
-) -> Result<u64, WriteFailure> {
-    // Skip empty batches, which come from transactions that wrote nothing.
-    let group = group.iter().filter(|request| !request.batch.is_empty());
-    let size = group.clone().map(|request| Wal::record_size(request.batch.size_bytes() as u64));
-    match size.sum::<u64>() {
-        0 => return Ok(wal.size_bytes()),
-        size => wal.reserve(size + TIME_MARK_SIZE, &writer.manifest)?,
-    }
-    if let Some(time_ms) = wal.time_due() {
-        wal.push_time(TimePayload { first, time_ms });
-        memtable.memtable().times.lock().mark(first, time_ms);
-    }
-    let offset = wal.size_bytes();
-    let (mut next, mut uncopied) = (first, Vec::new());
-    for request in group {
-        let batch = request.batch.as_bytes();
-        wal.push_batch(next, batch, ZERO_COPY_SIZE);
-        uncopied.extend((batch.len() >= ZERO_COPY_SIZE).then_some(batch));
-        next = next.plus(request.batch.len() as u64);
-    }
-    // Rule 6: after a failed append, nothing more is appended.
-    wal.write(&uncopied).map_err(WriteFailure::of_append)?;
-    Ok(offset)
 }

@@ -57,25 +57,34 @@ pub(super) fn evaluate_group(
     spare: &mut Option<WriteBatch>,
     mut local: LocalWork<'_>,
 ) {
+    let Some(last_transaction) = group.iter().rposition(|request| request.evaluate.is_some())
+    else {
+        return;
+    };
+    // The memtable with the group's earlier writes, created when the first of them is needed.
     let mut queued = None;
-    let count =
-        group.iter().rposition(|request| request.evaluate.is_some()).map_or(0, |last| last + 1);
-    for (index, request) in group[..count].iter_mut().enumerate() {
+
+    for (index, request) in group[..=last_transaction].iter_mut().enumerate() {
         if let Some(evaluate) = request.evaluate.take() {
-            let (superversion, batch) = (Arc::clone(&superversion), spare.take());
-            let turn = Turn { superversion, before, batch: batch.unwrap_or_default() };
+            let turn = Turn {
+                superversion: Arc::clone(&superversion),
+                before,
+                batch: spare.take().unwrap_or_default(),
+            };
             request.batch = match evaluate {
                 Evaluate::Anywhere(evaluate) => evaluate(turn),
                 Evaluate::OnThread => local.run(turn),
             };
         }
+
         // Make these writes readable for the group's later transactions. After the last
         // transaction, nothing reads them.
-        if index + 1 < count && !request.batch.is_empty() {
+        if index < last_transaction && !request.batch.is_empty() {
             let queued =
                 queued.get_or_insert_with(|| push_memtable(&mut superversion, before.seqno));
             insert(reader, queued, before.seqno.plus(1), &request.batch);
         }
+
         before.seqno = before.seqno.plus(request.batch.len() as u64);
         before.now_ms = request.batch.time_ms().unwrap_or(before.now_ms);
     }
@@ -83,10 +92,13 @@ pub(super) fn evaluate_group(
 
 type Panic = Box<dyn Any + Send>;
 
+/// The result that a transaction's closure returned, or its panic.
+type ClosureResult<T, E> = Result<Result<T, E>, Panic>;
+
 /// The outcome of one attempt to run a transaction.
 enum AttemptOutcome<T, E> {
-    /// The transaction finished. Holds its result and the number of bytes that it wrote.
-    Done(Result<Result<T, E>, Panic>, u64),
+    /// The transaction finished, and wrote `size` bytes.
+    Done { result: ClosureResult<T, E>, size: u64 },
     /// The transaction needs these blocks first, and wrote nothing.
     Missing(Vec<MissingPart>),
 }
@@ -108,16 +120,15 @@ impl StoreWriter {
         for attempt in 1.. {
             let (request, slot) = self.request(durability, work, attempt < ATTEMPTS_MAX);
             self.enqueue_write(request, LocalWork::NONE)?;
-            let end = slot.lock().take();
-            match end {
-                Some((AttemptOutcome::Done(done, size), _)) => return self.deliver(done, size),
-                Some((AttemptOutcome::Missing(missing), again)) => {
+            let Some((outcome, again)) = slot.lock().take() else { break };
+            match outcome {
+                AttemptOutcome::Done { result, size } => return self.deliver(result, size),
+                AttemptOutcome::Missing(missing) => {
                     // A get needs only one block, so a transaction that keeps finding blocks
                     // missing must be scanning a range. Double the readahead with each attempt.
                     self.fetch(&missing, 1 << (attempt - 1))?;
                     work = again;
                 }
-                None => break,
             }
         }
         Err(never_ran_error().into())
@@ -130,25 +141,32 @@ impl StoreWriter {
         work: impl FnOnce(&mut Transaction) -> Result<T, E>,
     ) -> Result<T, E> {
         self.poison.check()?;
-        let (mut work, mut outcome) = (Some(work), None);
+
+        // The queue takes an `FnMut`, so the closure is moved out of an `Option` when it runs.
+        let mut work = Some(work);
+        let mut outcome = None;
         let mut evaluate = |turn| {
             let Some(work) = work.take() else { return WriteBatch::new() };
             let (done, batch) = run(&self.reader, turn, work);
             outcome = Some((done, batch.size_bytes() as u64));
             batch
         };
-        let on_this_thread = Some(Evaluate::OnThread);
-        let request = Request { batch: WriteBatch::new(), durability, evaluate: on_this_thread };
+
+        let request =
+            Request { batch: WriteBatch::new(), durability, evaluate: Some(Evaluate::OnThread) };
         self.enqueue_write(request, LocalWork::of(&mut evaluate))?;
         let (done, size) = outcome.ok_or_else(never_ran_error)?;
         self.deliver(done, size)
     }
 
     /// Returns the result of a committed transaction that wrote `size` bytes, or resumes its panic.
-    fn deliver<T, E>(&self, done: Result<Result<T, E>, Panic>, size: u64) -> Result<T, E> {
+    fn deliver<T, E>(&self, done: ClosureResult<T, E>, size: u64) -> Result<T, E> {
         // A transaction is throttled by its size like any writer, but the size is known only now.
-        self.throttle.delay(&*self.files.runtime, &self.throttle.writers, size);
-        done.unwrap_or_else(|panic| resume_unwind(panic))
+        self.throttle.delay(&*self.reader.files.runtime, &self.throttle.writers, size);
+        match done {
+            Ok(result) => result,
+            Err(panic) => resume_unwind(panic),
+        }
     }
 
     /// Like `transact`, for a caller that never blocks; see [`crate::Db::submit`].
@@ -165,16 +183,21 @@ impl StoreWriter {
     {
         self.poison.check()?;
         let (request, slot) = self.request(durability, work, true);
+
         let callback = move |committed: Result<SeqNo>| {
-            let (end, _work) = slot.lock().take().unzip();
-            done(match (committed, end) {
-                (Err(error), _) => Err(error.into()),
-                (Ok(_), Some(AttemptOutcome::Done(Ok(result), _))) => result,
-                (Ok(_), Some(AttemptOutcome::Missing(..))) => Err(Error::NotInMemory.into()),
-                (Ok(_), _) => {
-                    Err(Error::InvalidArgument("the transaction panicked".to_owned()).into())
+            // `_work` keeps the closure alive until `done` has returned.
+            let (outcome, _work) = slot.lock().take().unzip();
+            if let Err(error) = committed {
+                return done(Err(error.into()));
+            }
+            match outcome {
+                Some(AttemptOutcome::Done { result: Ok(result), .. }) => done(result),
+                Some(AttemptOutcome::Missing(_)) => done(Err(Error::NotInMemory.into())),
+                Some(AttemptOutcome::Done { result: Err(_), .. }) | None => {
+                    let error = Error::InvalidArgument("the transaction panicked".to_owned());
+                    done(Err(error.into()));
                 }
-            });
+            }
         };
         self.queue.submit(request, Box::new(callback))
     }
@@ -193,37 +216,42 @@ impl StoreWriter {
     {
         // Use a weak reference, so that closing the store does not wait for another writer to drop
         // this request.
-        let (reader, slot) = (Arc::downgrade(&self.reader), Arc::new(Mutex::new(None)));
-        let end = Arc::clone(&slot);
+        let reader = Arc::downgrade(&self.reader);
+        let slot = Arc::new(Mutex::new(None));
+        let outcome = Arc::clone(&slot);
+
         let evaluate = Evaluate::Anywhere(Box::new(move |turn| {
             let Some(reader) = reader.upgrade() else { return WriteBatch::new() };
             let attempt = || run(&reader, turn, &mut work);
-            let ((done, batch), missing) = if from_memory {
+            let ((result, batch), missing) = if from_memory {
                 table::from_memory_if_cacheable(attempt)
             } else {
                 (attempt(), Vec::new())
             };
+
             if !missing.is_empty() {
                 // Discard the result, even if the closure succeeded.
-                *end.lock() = Some((AttemptOutcome::Missing(missing), work));
+                *outcome.lock() = Some((AttemptOutcome::Missing(missing), work));
                 return WriteBatch::new();
             }
-            *end.lock() = Some((AttemptOutcome::Done(done, batch.size_bytes() as u64), work));
+            let size = batch.size_bytes() as u64;
+            *outcome.lock() = Some((AttemptOutcome::Done { result, size }, work));
             batch
         }));
-        (Request { batch: WriteBatch::new(), durability, evaluate: Some(evaluate) }, slot)
+
+        let request = Request { batch: WriteBatch::new(), durability, evaluate: Some(evaluate) };
+        (request, slot)
     }
 
     /// Reads the missing parts into memory. For a missing data block, reads `count` consecutive
     /// blocks.
     fn fetch(&self, missing: &[MissingPart], count: usize) -> Result<()> {
-        let superversion = self.superversion.load_full();
+        let superversion = self.reader.superversion.load_full();
         for missing in missing {
-            let Some(file) = superversion.version.tables().find(|it| it.meta.id == missing.table)
-            else {
-                continue;
-            };
-            file.table()?.fetch(missing.part, count)?;
+            let mut tables = superversion.version.tables();
+            if let Some(file) = tables.find(|file| file.meta.id == missing.table) {
+                file.table()?.fetch(missing.part, count)?;
+            }
         }
         Ok(())
     }
@@ -235,9 +263,10 @@ fn run<T, E: From<Error>>(
     reader: &Arc<StoreReader>,
     turn: Turn,
     work: impl FnOnce(&mut Transaction) -> Result<T, E>,
-) -> (Result<Result<T, E>, Panic>, WriteBatch) {
+) -> (ClosureResult<T, E>, WriteBatch) {
     let mut transaction = Transaction::new(reader, &turn.superversion, turn.before);
     transaction.batch = turn.batch;
+
     let running = TransactionScope::begin(reader, &turn.superversion, turn.before);
     let done = catch_unwind(AssertUnwindSafe(|| {
         let done = work(&mut transaction)?;
@@ -247,9 +276,11 @@ fn run<T, E: From<Error>>(
         Ok(done)
     }));
     drop(running);
-    let writes = matches!(done, Ok(Ok(_)));
-    let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
-    if let now_ms @ 1.. = TransactionScope::relied_on_ms() {
+
+    let has_succeeded = matches!(done, Ok(Ok(_)));
+    let mut batch = if has_succeeded { transaction.batch } else { WriteBatch::new() };
+    let now_ms = TransactionScope::relied_on_ms();
+    if now_ms > 0 {
         // The transaction found an expired value, so persist the time of that read. Do so even if
         // the transaction failed, because its error may reveal the expiry to the caller.
         reader.add_time_to_batch(&mut batch, now_ms);

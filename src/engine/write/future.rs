@@ -36,7 +36,9 @@ impl WriteFuture {
             let waker = state.waker.take();
             // A waker may poll the future at once, so the lock must be free by then.
             drop(state);
-            waker.into_iter().for_each(Waker::wake);
+            if let Some(waker) = waker {
+                waker.wake();
+            }
         };
         (future, complete)
     }

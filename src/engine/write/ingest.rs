@@ -88,6 +88,7 @@ pub struct IngestWriter<'a> {
     /// The write delay that this ingest has accumulated but not yet slept. An ingest is throttled
     /// like any writer, since its data must be compacted too.
     pending_delay: PendingDelay,
+    /// The SSTable that is being written.
     open: Option<(FileNumber, TableWriter)>,
     /// The finished and synced SSTables. Dropping the writer removes these files and the unfinished
     /// SSTable, unless a manifest edit may refer to them.
@@ -102,8 +103,8 @@ impl<'a> IngestWriter<'a> {
         Ok(IngestWriter {
             store,
             job: store.next_job.fetch_add(1, Ordering::Relaxed),
-            started_us: store.files.runtime.monotonic_us(),
-            seqno: next_seqno_with_margin(store.visible_seqno(), 0)?,
+            started_us: store.reader.files.runtime.monotonic_us(),
+            seqno: next_seqno_with_margin(store.reader.visible_seqno(), 0)?,
             order: KeyOrderChecker::default(),
             pending_delay: PendingDelay::default(),
             open: None,
@@ -118,7 +119,7 @@ impl<'a> IngestWriter<'a> {
     /// [`Error::InvalidArgument`] when the key is out of order or a limit is exceeded: the pair is rejected,
     /// and the writer can be used further. After [`Error::Io`] nothing more can be added or committed.
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> Result<()> {
-        self.add(&self.store.stored(&key)?, ValueKind::Put, value.as_ref())
+        self.add(&self.store.reader.stored(&key)?, ValueKind::Put, value.as_ref())
     }
 
     /// Adds a key-value pair with attributes.
@@ -132,7 +133,7 @@ impl<'a> IngestWriter<'a> {
         attributes: Attributes,
     ) -> Result<()> {
         let (kind, value) = attributes.stored(value.as_ref());
-        self.add(&self.store.stored(&key)?, kind, &value)
+        self.add(&self.store.reader.stored(&key)?, kind, &value)
     }
 
     /// Deletes a key, whether or not it exists. Keys must come in ascending order.
@@ -140,7 +141,7 @@ impl<'a> IngestWriter<'a> {
     /// # Errors
     /// As [`IngestWriter::put`].
     pub fn delete(&mut self, key: impl Key) -> Result<()> {
-        self.add(&self.store.stored(&key)?, ValueKind::Delete, &[])
+        self.add(&self.store.reader.stored(&key)?, ValueKind::Delete, &[])
     }
 
     /// Makes the writer also accept keys in the system keyspace, for copying a whole store.
@@ -160,15 +161,18 @@ impl<'a> IngestWriter<'a> {
         self.check()?;
         self.finish_table()?;
         if self.finished.is_empty() {
-            return Ok(self.store.visible_seqno());
+            return Ok(self.store.reader.visible_seqno());
         }
-        self.store.check_may_wait()?;
+
+        self.store.reader.check_may_wait()?;
         self.store.wait_for_queued_writes();
         if self.uses_levels() {
             self.store.stall_on_l0();
         }
+
+        // Repeat until no concurrent write has overtaken the ingest's sequence number.
         loop {
-            let last = self.store.visible_seqno();
+            let last = self.store.reader.visible_seqno();
             if last >= self.seqno {
                 self.renumber(last)?;
             }
@@ -184,29 +188,35 @@ impl<'a> IngestWriter<'a> {
     }
 
     fn check(&self) -> Result<()> {
-        self.failed.clone().map_or(Ok(()), Err)
+        match &self.failed {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
     }
 
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         self.check()?;
         Keyspace::check_exists(key).map_err(|reason| Error::InvalidArgument(reason.to_owned()))?;
         self.order.check(key, value)?;
+
         let size = (key.len() + value.len()) as u64;
-        self.store.throttle.delay(&*self.store.files.runtime, &self.pending_delay, size);
-        self.append(key, kind, value).inspect_err(|error| {
-            self.store.retained_wals.free_on_full_disk(&self.store.files, error);
+        self.store.throttle.delay(&*self.store.reader.files.runtime, &self.pending_delay, size);
+
+        if let Err(error) = self.append(key, kind, value) {
+            self.store.retained_wals.free_on_full_disk(&self.store.reader.files, &error);
             self.failed = Some(error.clone());
-        })
+            return Err(error);
+        }
+        Ok(())
     }
 
     fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
-        let size_max = match self.uses_levels() {
-            true => self.store.options.table_size,
-            false => RUN_SIZE,
-        };
+        let size_max =
+            if self.uses_levels() { self.store.reader.options.table_size } else { RUN_SIZE };
         if self.open.as_ref().is_some_and(|(_, writer)| writer.counted_bytes() >= size_max) {
             self.finish_table()?;
         }
+
         if self.open.is_none() {
             self.open = Some(self.create_table()?);
         }
@@ -216,7 +226,7 @@ impl<'a> IngestWriter<'a> {
 
     /// Whether the strategy uses levels below L0.
     fn uses_levels(&self) -> bool {
-        matches!(self.store.options.strategy, Strategy::Hybrid | Strategy::Leveled)
+        matches!(self.store.reader.options.strategy, Strategy::Hybrid | Strategy::Leveled)
     }
 
     fn finish_table(&mut self) -> Result<()> {
@@ -233,6 +243,7 @@ impl<'a> IngestWriter<'a> {
         // margin thus grows until an attempt succeeds.
         let passed = last.0.saturating_sub(self.seqno.0).saturating_add(1);
         self.seqno = next_seqno_with_margin(last, passed.saturating_mul(2).max(MARGIN_MIN))?;
+
         for index in 0..self.finished.len() {
             let old = self.finished[index].clone();
             let (number, writer) = self.create_table()?;
@@ -244,14 +255,14 @@ impl<'a> IngestWriter<'a> {
     }
 
     fn create_table(&self) -> Result<(FileNumber, TableWriter)> {
-        let compression = self.store.options.compression;
+        let compression = self.store.reader.options.compression;
         let options = WriterOptions { compression, ..WriterOptions::default() };
         // The SSTable's real level is chosen only at commit.
-        self.store.files.create_table((Origin::Ingest, self.job), Level(0), &[], options)
+        self.store.reader.files.create_table((Origin::Ingest, self.job), Level(0), &[], options)
     }
 
     fn rewrite(&self, old: &TableMeta, mut writer: TableWriter) -> Result<TableMeta> {
-        let files = &self.store.files;
+        let files = &self.store.reader.files;
         let path = files.path(filename::table_temp(old.number));
         let table = Table::open(&*files.vfs, &path, old, None)?;
         for_each_entry(Arc::new(table), &mut |key, kind, value| {
@@ -261,22 +272,30 @@ impl<'a> IngestWriter<'a> {
     }
 
     fn remove(&self, number: FileNumber) {
-        self.store.files.remove_table(number);
+        self.store.reader.files.remove_table(number);
     }
 
     /// Adds the SSTables to the tree. All memtables must be empty, and no writer may be active.
     fn install(mut self, write_state: &mut WriteState) -> Result<SeqNo> {
         let store = self.store;
-        let (tables, bytes) =
-            (self.finished.len() as u64, self.finished.iter().map(|it| it.size).sum());
+        let tables = self.finished.len() as u64;
+        let bytes = self.finished.iter().map(|table| table.size).sum();
+
         // Reserve WAL space now. A sync mark is written after the edit is durable, and must not
         // fail because the disk is full.
         store.retry_on_full_disk(|| write_state.wal.reserve(0, &store.manifest))?;
         store.handle_failure(self.publish(write_state))?;
-        let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
-        store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
+
+        let us = store.reader.files.runtime.monotonic_us().saturating_sub(self.started_us);
+        store.reader.report(&Event::Ingested {
+            job: self.job,
+            tables,
+            bytes,
+            seqno: self.seqno,
+            us,
+        });
         store.notifier.notify_all();
-        store.retained_wals.trim_ingested(&store.files, tables as usize, FileNumber(0));
+        store.retained_wals.trim_ingested(&store.reader.files, tables as usize, FileNumber(0));
         store.compactions.tree_changed();
         store.update_pressure();
         store.wake_compactor();
@@ -287,14 +306,17 @@ impl<'a> IngestWriter<'a> {
     /// Gives the SSTables their final names. This must wait until all older writes are in SSTables,
     /// because a repair without a manifest treats any SSTable with a final name as committed.
     fn name_tables(&self) -> Result<()> {
-        self.finished.iter().try_for_each(|table| self.store.files.name_table(table.number))?;
-        self.store.files.sync_dir()
+        for table in &self.finished {
+            self.store.reader.files.name_table(table.number)?;
+        }
+        self.store.reader.files.sync_dir()
     }
 
     fn publish(&mut self, write_state: &mut WriteState) -> Result<(), WriteFailure> {
         let store = self.store;
         // Rule 10: an SSTable gets its final name only when all older writes are in SSTables.
         self.name_tables().map_err(WriteFailure::Refused)?;
+
         let _installing = store.installing.lock();
         let mut manifest = store.manifest.lock();
         manifest.roll_over_after_failure()?;
@@ -302,17 +324,21 @@ impl<'a> IngestWriter<'a> {
         // new SSTables. A job that compacts them before their sequence number is visible would drop
         // versions that readers still need.
         let _held = store.compactions.pause();
+
         let edit = self.edit(&manifest);
         let edit = match manifest.append(edit) {
             Ok(edit) => edit,
             Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
         };
-        store.retained_wals.keep_ingested(&store.files, &std::mem::take(&mut self.finished));
+
+        store.retained_wals.keep_ingested(&store.reader.files, &std::mem::take(&mut self.finished));
         let version = store.version_after(&edit)?;
         store.check_version(&manifest, &version)?;
+
+        // Publish the superversion first, and the sequence number last.
         let (memtable, memtable_writer) = Memtable::new();
         write_state.memtable = memtable_writer;
-        store.replace_superversion(|superversion| SuperVersion {
+        store.reader.replace_superversion(|superversion| SuperVersion {
             memtable,
             immutables: superversion.immutables.clone(),
             version,
@@ -326,22 +352,29 @@ impl<'a> IngestWriter<'a> {
     fn edit(&self, manifest: &Manifest) -> Edit {
         let state = manifest.state();
         let running = self.store.compactions.running();
-        let level = |table: &TableMeta| match self.uses_levels() {
-            true => target_level::level_for(&state.tree, table, running.as_ref()),
-            false => Level(0),
-        };
         let mut counters = state.counters;
-        self.finished.iter().for_each(|table| count_new_table(&mut counters, table));
-        let (mut timeline, now_ms) = (Timeline::default(), self.store.files.runtime.now_ms());
+        let mut tables_added = Vec::new();
+        for table in &self.finished {
+            let level = if self.uses_levels() {
+                target_level::level_for(&state.tree, table, running.as_ref())
+            } else {
+                Level(0)
+            };
+            tables_added.push((level, table.clone()));
+            count_new_table(&mut counters, table);
+        }
+
+        let mut timeline = Timeline::default();
         // The ingest's write time also applies to the sequence numbers that it skipped.
-        timeline.mark(state.last_seqno.plus(1), now_ms);
+        timeline.mark(state.last_seqno.plus(1), self.store.reader.files.runtime.now_ms());
         timeline.end_at(self.seqno);
+
         Edit {
             reason: Reason::Ingest,
             timeline,
             job: self.job,
             last_seqno: Some(self.seqno),
-            tables_added: self.finished.iter().map(|it| (level(it), it.clone())).collect(),
+            tables_added,
             counters: Some(counters),
             ..Edit::default()
         }
@@ -374,16 +407,20 @@ impl fmt::Debug for IngestWriter<'_> {
 
 impl Drop for IngestWriter<'_> {
     fn drop(&mut self) {
-        let open = self.open.take().map(|(number, _)| number);
-        let finished = std::mem::take(&mut self.finished);
-        let numbers = finished.iter().map(|table| table.number).chain(open);
-        let numbers: Vec<FileNumber> = numbers.collect();
-        if !numbers.is_empty() {
-            numbers.into_iter().for_each(|number| self.remove(number));
-            // The sequence number of these SSTables will be reused, so a crash must not bring them
-            // back.
-            let _ = self.store.files.sync_dir();
+        let mut numbers: Vec<FileNumber> = self.finished.iter().map(|table| table.number).collect();
+        if let Some((number, _)) = self.open.take() {
+            numbers.push(number);
         }
+        if numbers.is_empty() {
+            return;
+        }
+
+        for number in numbers {
+            self.remove(number);
+        }
+        // The sequence number of these SSTables will be reused, so a crash must not bring them
+        // back.
+        let _ = self.store.reader.files.sync_dir();
     }
 }
 
@@ -393,18 +430,21 @@ impl StoreWriter {
         let mut writer = IngestWriter::new(self)?;
         let tables = paths.iter().map(|path| self.open_external(path));
         let mut tables = tables.collect::<Result<Vec<_>>>()?;
+
         tables.sort_by(|(one, _), (other, _)| {
             one.meta().smallest.user.cmp(&other.meta().smallest.user)
         });
         for pair in tables.windows(2) {
             let [(one, _), (other, _)] = pair else { continue };
             if one.meta().largest.user >= other.meta().smallest.user {
-                let (one, other) = (one.path().display(), other.path().display());
+                let one = one.path().display();
+                let other = other.path().display();
                 return Err(Error::InvalidArgument(format!(
                     "cannot ingest {one} and {other}: their key ranges overlap"
                 )));
             }
         }
+
         for (table, properties) in tables {
             let path = table.path().to_owned();
             let mut entries = 0;
@@ -424,7 +464,7 @@ impl StoreWriter {
     }
 
     fn open_external(&self, path: &Path) -> Result<(Arc<Table>, Properties)> {
-        let (table, properties) = Table::open_file(&*self.files.vfs, path)?;
+        let (table, properties) = Table::open_file(&*self.reader.files.vfs, path)?;
         table.verify_parts()?;
         if properties.entries != properties.distinct_keys {
             let detail = format!("{} has several versions of a key", path.display());

@@ -20,7 +20,7 @@ use crate::format::filename::{self, FileName};
 use crate::format::frame::FrameKind;
 use crate::format::state::State;
 use crate::record::Writer;
-use crate::types::{FileId, FileNumber};
+use crate::types::FileNumber;
 use crate::vfs::{Access, File};
 
 /// Total size, in bytes, of old manifests to keep for the history tools.
@@ -52,7 +52,7 @@ impl Manifest {
     ) -> Result<Manifest, WriteFailure> {
         let first = stamp_edit(files, first);
         let mut manifest =
-            write_new_manifest(files, (&first, &[]), size_max).map_err(WriteFailure::Refused)?;
+            write_new_manifest(files, &first, &[], size_max).map_err(WriteFailure::Refused)?;
         manifest.install()?;
         Ok(manifest)
     }
@@ -110,11 +110,13 @@ impl Manifest {
                 Err(poison) => return Err(poison),
             }
         }
+
         // Fill in the next file number only now, because a rollover uses up a number.
         let edit = stamp_edit(&self.files, edit);
         let contradicted =
             |reason: String| WriteFailure::Poison(contradiction(&self.files, &reason));
         self.state.check(&edit).map_err(contradicted)?;
+
         let before = self.writer.trace();
         let written = write_edit(&mut self.writer, self.synced_upto, &edit, &[]);
         // Rule 8: an edit is durable before anything relies on it.
@@ -124,6 +126,7 @@ impl Manifest {
             return Err(WriteFailure::Refused(error));
         }
         check_not_replaced(&*self.file, before).map_err(WriteFailure::Poison)?;
+
         self.state.apply(&edit).map_err(contradicted)?;
         self.record_synced();
         Ok(edit)
@@ -135,7 +138,10 @@ impl Manifest {
         if let Some(error) = &self.rollover_error {
             return Err(WriteFailure::Poison(error.clone()));
         }
-        if self.broken { self.roll_over() } else { Ok(()) }
+        if self.broken {
+            self.roll_over()?;
+        }
+        Ok(())
     }
 
     /// Whether a new manifest that holds only the current state would be less than half as large as
@@ -163,10 +169,14 @@ impl Manifest {
     pub(crate) fn start_without_history(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         self.roll_over_after_failure()?;
         self.start_next(hints)?;
+
         // Remove the oldest first, so that a crash leaves no gap between the remaining manifests.
         let older = manifests_before(&self.files, self.number).map_err(WriteFailure::Refused)?;
-        let remove = |number| self.files.vfs.remove(&self.files.path(filename::manifest(number)));
-        older.into_iter().try_for_each(remove).map_err(WriteFailure::Refused)
+        for number in older {
+            let path = self.files.path(filename::manifest(number));
+            self.files.vfs.remove(&path).map_err(WriteFailure::Refused)?;
+        }
+        Ok(())
     }
 
     /// Switches to a new manifest. Its first edit holds the whole state, followed by `hints`:
@@ -174,6 +184,7 @@ impl Manifest {
     fn start_next(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         // If another process has replaced the manifest, this handle must not change CURRENT either.
         check_not_replaced(&*self.file, None).map_err(WriteFailure::Poison)?;
+
         let mut state = self.state.clone();
         state.lineage = Some(Lineage {
             previous: self.number,
@@ -181,8 +192,9 @@ impl Manifest {
             rollovers: self.state.lineage.map_or(0, |past| past.rollovers).saturating_add(1),
         });
         let first = stamp_edit(&self.files, Edit { reason: Reason::Rollover, ..state.to_edit() });
-        let mut next = write_new_manifest(&self.files, (&first, hints), self.size_max)
+        let mut next = write_new_manifest(&self.files, &first, hints, self.size_max)
             .map_err(WriteFailure::Refused)?;
+
         if let Err(failure) = next.install() {
             match &failure {
                 WriteFailure::Refused(_) => remove_uninstalled(&self.files, next.number),
@@ -211,22 +223,28 @@ impl Manifest {
 /// Writes a durable manifest with one edit. CURRENT does not point to it yet.
 fn write_new_manifest(
     files: &Arc<FileManager>,
-    (first, hints): (&Edit, &[u8]),
+    first: &Edit,
+    hints: &[u8],
     size_max: u64,
 ) -> Result<Manifest> {
     let mut state = State::default();
     state.apply(first).map_err(|reason| contradiction(files, &reason))?;
+
     let (number, id, file) =
         files.create_manifest(BottomCompression::of(&state).format_version())?;
-    let written = write_first(files, (id, &file), state, (first, hints));
-    if written.is_err() {
+    // Creating the manifest itself used up a file number.
+    let first = Edit { next_file: Some(files.next_number()), ..first.clone() };
+    state.next_file = files.next_number();
+
+    let mut writer = Writer::new(Arc::clone(&file), id, FIRST_FRAME);
+    if let Err(error) = write_first_edit(files, &*file, &mut writer, &first, hints) {
         remove_uninstalled(files, number);
+        return Err(error);
     }
-    let (writer, state) = written?;
+
     let synced_upto = writer.end();
-    let files = Arc::clone(files);
     Ok(Manifest {
-        files,
+        files: Arc::clone(files),
         number,
         file,
         writer,
@@ -244,22 +262,19 @@ fn remove_uninstalled(files: &FileManager, number: FileNumber) {
     let _ = files.vfs.remove(&files.path(filename::manifest(number)));
 }
 
-/// Makes a new manifest's first edit and its name durable; returns the writer for further edits, and the state.
-fn write_first(
+/// Makes a new manifest's first edit and its name durable.
+fn write_first_edit(
     files: &FileManager,
-    (id, file): (FileId, &Arc<dyn File>),
-    mut state: State,
-    (first, hints): (&Edit, &[u8]),
-) -> Result<(Writer, State)> {
-    // Creating the manifest itself used up a file number.
-    let first = Edit { next_file: Some(files.next_number()), ..first.clone() };
-    state.next_file = files.next_number();
-    let mut writer = Writer::new(Arc::clone(file), id, FIRST_FRAME);
-    write_edit(&mut writer, 0, &first, hints)?;
+    file: &dyn File,
+    writer: &mut Writer,
+    first: &Edit,
+    hints: &[u8],
+) -> Result<()> {
+    write_edit(writer, 0, first, hints)?;
     // Rule 8: a manifest is complete and durable before CURRENT points to it.
     file.sync()?;
     files.sync_dir()?;
-    Ok((writer, state))
+    Ok(())
 }
 
 fn write_edit(writer: &mut Writer, synced_upto: u64, edit: &Edit, hints: &[u8]) -> Result<()> {
@@ -292,12 +307,14 @@ pub(super) fn manifests_before(
     files: &FileManager,
     current: FileNumber,
 ) -> Result<Vec<FileNumber>> {
-    let number = |name: &String| match filename::parse(name) {
-        FileName::Manifest(number) if number < current => Some(number),
-        _ => None,
-    };
-    let mut older: Vec<FileNumber> =
-        files.vfs.list(&files.dir)?.iter().filter_map(number).collect();
+    let mut older = Vec::new();
+    for name in files.vfs.list(&files.dir)? {
+        if let FileName::Manifest(number) = filename::parse(&name)
+            && number < current
+        {
+            older.push(number);
+        }
+    }
     older.sort_unstable();
     Ok(older)
 }

@@ -47,6 +47,7 @@ impl WriteNotifier {
         if !self.is_closed() {
             waiters.waiting.insert(number, None);
         }
+
         self.has_waiters.store(true, Ordering::SeqCst);
         fence(Ordering::SeqCst);
         NextWrite { notifier: Arc::clone(self), number }
@@ -86,8 +87,11 @@ impl WriteNotifier {
         self.has_waiters.store(false, Ordering::SeqCst);
         let waiting = std::mem::take(&mut waiters.waiting);
         drop(waiters);
+
         self.notified.notify_all();
-        waiting.into_values().flatten().for_each(Waker::wake);
+        for waker in waiting.into_values().flatten() {
+            waker.wake();
+        }
     }
 }
 

@@ -28,9 +28,16 @@ const TREES_MAX: usize = 10_000;
 #[derive(Default)]
 struct TreeHistory {
     past: Vec<PastTree>,
-    /// The current state, and the XOR of its SSTable ids ([`PastTree::tables`]). It is `None` from
-    /// an edit that cannot be applied until the start of the next manifest.
-    state: Option<(State, u64)>,
+    /// The tree after the last edit. It is `None` from an edit that cannot be applied until the
+    /// start of the next manifest.
+    current: Option<ReplayedTree>,
+}
+
+#[derive(Default)]
+struct ReplayedTree {
+    state: State,
+    /// The XOR of the ids of the SSTables in `state` ([`PastTree::tables`]).
+    tables: u64,
 }
 
 impl TreeHistory {
@@ -39,20 +46,28 @@ impl TreeHistory {
             self.past = earlier;
         }
         // Only the first edit of a manifest has the store info.
-        let before =
-            if edit.store.is_some() { Some(Default::default()) } else { self.state.take() };
-        self.state = before.and_then(|(mut state, tables): (State, u64)| {
-            let removed =
-                edit.tables_removed.iter().filter_map(|(_, number)| state.tree.table(*number));
-            let changed = removed.map(|it| it.1).chain(edit.tables_added.iter().map(|it| &it.1));
-            let tables = changed.fold(tables, |sum, table| sum ^ table.id.0);
-            state.apply(edit).ok().map(|()| (state, tables))
-        });
-        let Some((state, tables)) = &self.state else { return };
-        let (tables, upto) = (*tables, state.last_seqno);
-        if self.past.last().is_none_or(|last| (last.tables, last.upto) != (tables, upto)) {
+        if edit.store.is_some() {
+            self.current = Some(ReplayedTree::default());
+        }
+        let Some(ReplayedTree { mut state, mut tables }) = self.current.take() else { return };
+
+        for (_, number) in &edit.tables_removed {
+            if let Some((_, table)) = state.tree.table(*number) {
+                tables ^= table.id.0;
+            }
+        }
+        for (_, table) in &edit.tables_added {
+            tables ^= table.id.0;
+        }
+        if state.apply(edit).is_err() {
+            return;
+        }
+
+        let upto = state.last_seqno;
+        if self.past.last().is_none_or(|last| last.tables != tables || last.upto != upto) {
             self.past.push(PastTree { edit: state.edits, time_ms: edit.time_ms, tables, upto });
         }
+        self.current = Some(ReplayedTree { state, tables });
     }
 }
 
@@ -63,8 +78,9 @@ impl StoreWriter {
     pub(super) fn purge_manifests(&self, flushed: SeqNo) -> Result<()> {
         // First look for a deleted key. That needs reads from the store, which take time, so this
         // pass does not hold the manifest lock.
-        let (current, mut has_deleted_key) = (self.manifest.lock().position(), false);
-        self.for_each_edit(current, |edit, _| {
+        let (current, end) = self.manifest.lock().position();
+        let mut has_deleted_key = false;
+        self.for_each_edit(current, end, |edit, _| {
             for (_, table) in &edit.tables_added {
                 has_deleted_key = has_deleted_key || self.mentions_deleted_key(table);
             }
@@ -72,16 +88,22 @@ impl StoreWriter {
         if !has_deleted_key {
             return Ok(());
         }
+
+        // Then collect the history that must outlive the old manifests.
         let mut manifest = self.manifest.lock();
         self.poison.check()?;
-        let (mut logs, mut trees) = (LogHistory::default(), TreeHistory::default());
-        self.for_each_edit(manifest.position(), |edit, encoded| {
+        let mut logs = LogHistory::default();
+        let mut trees = TreeHistory::default();
+        let (current, end) = manifest.position();
+        self.for_each_edit(current, end, |edit, encoded| {
             logs.apply(edit, encoded);
             trees.apply(edit, PastTree::decode_all(encoded));
         })?;
         let mut hints = Vec::new();
         logs.encode_hints(flushed, &mut hints);
-        PastTree::encode_all(&trees.past[trees.past.len().saturating_sub(TREES_MAX)..], &mut hints);
+        let oldest_kept = trees.past.len().saturating_sub(TREES_MAX);
+        PastTree::encode_all(&trees.past[oldest_kept..], &mut hints);
+
         self.handle_failure(manifest.start_without_history(&hints))?;
         drop(manifest);
         self.handle_failure(self.try_write_mark())
@@ -90,8 +112,8 @@ impl StoreWriter {
     /// Whether the manifest's metadata for this SSTable contains a key that is not in the store. A
     /// key that cannot be read counts as deleted.
     fn mentions_deleted_key(&self, table: &TableMeta) -> bool {
-        let superversion = self.superversion.load_full();
-        let (seqno, _pin) = self.pin_latest(&superversion);
+        let superversion = self.reader.superversion.load_full();
+        let (seqno, _pin) = self.reader.pin_latest(&superversion);
         let is_deleted =
             |key: &[u8]| !matches!(get(&superversion, key, seqno, &mut NoObserver), Ok(Some(_)));
         !table.ranges.tombstones.is_empty()
@@ -103,19 +125,18 @@ impl StoreWriter {
     /// decoded and the encoded edit. Stops at offset `end` of the manifest `current`.
     fn for_each_edit(
         &self,
-        (current, end): (FileNumber, u64),
+        current: FileNumber,
+        end: u64,
         mut visit: impl FnMut(&Edit, &[u8]),
     ) -> Result<()> {
-        let older =
-            manifests_before(&self.files, current)?.into_iter().map(|number| (number, None));
-        for (number, end) in older.chain([(current, Some(end))]) {
-            let path = self.files.path(filename::manifest(number));
-            let Some(file) = open_if_exists(&*self.files.vfs, &path)? else { continue };
-            let Some(header) =
-                record::none_if_damaged(record::read_header(&*file, FileKind::Manifest))?
-            else {
-                continue;
-            };
+        let older = manifests_before(&self.reader.files, current)?;
+        for number in older.into_iter().chain([current]) {
+            let path = self.reader.files.path(filename::manifest(number));
+            let Some(file) = open_if_exists(&*self.reader.files.vfs, &path)? else { continue };
+            let header = record::read_header(&*file, FileKind::Manifest);
+            let Some(header) = record::none_if_damaged(header)? else { continue };
+
+            let end = (number == current).then_some(end);
             let mut frames = Scanner::new(&*file, header.id, FIRST_FRAME, end)?;
             while let Some(item) = frames.next()? {
                 if let ScanItem::Frame { payload, .. } = item

@@ -124,9 +124,11 @@ impl CommitQueue {
         if state.is_closed {
             return Err(Error::Closed);
         }
+
         state.waiting.push_back(queued);
         state.submitted += 1;
-        if !std::mem::replace(&mut state.has_leader, true) {
+        if !state.has_leader {
+            state.has_leader = true;
             drop(state);
             self.pass_leadership();
         }
@@ -163,7 +165,9 @@ impl CommitQueue {
             if size > GROUP_SIZE_MAX || group.len() == FOLLOWERS_MAX || queued.needs_this_thread() {
                 break;
             }
-            group.extend(state.take_first());
+            if let Some(follower) = state.take_first() {
+                group.push(follower);
+            }
         }
         group
     }
@@ -173,11 +177,14 @@ impl CommitQueue {
         let mut state = self.state.lock();
         state.committed = state.taken;
         self.leader_changed.notify_all();
+
         match state.take_first() {
             Some(queued) if queued.is_submitted => {
                 state.worker_leader = Some(queued);
                 drop(state);
-                self.worker.get().into_iter().for_each(|worker| worker.wake());
+                if let Some(worker) = self.worker.get() {
+                    worker.wake();
+                }
             }
             Some(queued) => queued.make_leader(),
             None => state.has_leader = false,
@@ -226,6 +233,7 @@ impl QueuedWriter {
     fn ask(&self, turn: Turn) -> WriteBatch {
         *self.state.lock() = QueuedState::Asked(Some(turn));
         self.notify();
+
         let mut state = self.state.lock();
         loop {
             match &mut *state {
@@ -264,13 +272,15 @@ impl QueuedWriter {
         // group, run it on this thread.
         while worker.get().is_some_and(|worker| worker.help()) {}
         spin_until(|| self.is_notified.load(Ordering::Acquire));
+
         let mut state = self.state.lock();
         loop {
             match &mut *state {
                 QueuedState::Waiting(_) | QueuedState::Answered(_) => self.changed.wait(&mut state),
                 QueuedState::Asked(turn) => {
                     // The leader is the only other user of the lock, and it waits for the answer.
-                    *state = QueuedState::Answered(turn.take().map(|turn| local.run(turn)));
+                    let batch = turn.take().map(|turn| local.run(turn));
+                    *state = QueuedState::Answered(batch);
                     self.changed.notify_one();
                 }
                 QueuedState::Leading(request) => {

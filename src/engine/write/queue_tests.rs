@@ -53,6 +53,7 @@ impl Committer for Store {
         if self.is_poisoned.load(Ordering::Acquire) {
             return Err(Error::Poisoned("poisoned".to_owned()));
         }
+
         let before = SeqNo(self.visible.load(Ordering::Relaxed));
         let mut keys = Vec::new();
         for request in group {
@@ -66,12 +67,14 @@ impl Committer for Store {
             }
             keys.extend(request.batch.ops().map(|op| op.key().to_vec()));
         }
+
         if keys.iter().any(|key| key == PANICS.as_bytes()) {
             resume_unwind(Box::new(()));
         }
         if keys.iter().any(|key| key == REFUSED.as_bytes()) {
             return Err(Error::InvalidArgument("refused".to_owned()));
         }
+
         let last = before.0 + keys.len() as u64;
         self.log.keys.lock().unwrap().extend(keys);
         self.visible.store(last, Ordering::Release);
@@ -101,12 +104,14 @@ impl Store {
             assert_eq!(before.replace(turn.before.seqno), None, "the closure runs twice");
             request(key).batch
         };
+
         let empty = Request {
             batch: WriteBatch::new(),
             evaluate: Some(Evaluate::OnThread),
             ..request(key)
         };
         let result = self.queue.write(self, empty, LocalWork::of(&mut work));
+
         self.check(key, &result);
         assert!(result.iter().all(|seqno| before == Some(SeqNo(seqno.0 - 1))));
         result
@@ -146,6 +151,7 @@ fn in_every_order(threads: [fn(&Store); 3]) {
         version: Arc::default(),
         frozen_at: None,
     });
+
     let mut builder = loom::model::Builder::new();
     builder.preemption_bound = Some(by_tier(1, 3));
     builder.check(move || {
@@ -156,13 +162,17 @@ fn in_every_order(threads: [fn(&Store); 3]) {
             is_poisoned: AtomicBool::new(false),
             superversion: Arc::clone(&superversion),
         });
+
         let spawn = |run: fn(&Store)| {
             let store = Arc::clone(&store);
             thread::spawn(move || run(&store))
         };
         let others = [spawn(threads[1]), spawn(threads[2])];
         threads[0](&store);
-        others.into_iter().for_each(|thread| thread.join().unwrap());
+        for thread in others {
+            thread.join().unwrap();
+        }
+
         assert!(store.queue.close() && store.queue.is_closed(), "the leadership was not released");
     });
 }
@@ -190,17 +200,17 @@ fn a_borrowing_transaction_runs_once_on_its_own_thread() {
 fn a_failed_commit_fails_only_its_own_group() {
     in_every_order([
         |store| assert!(store.write(REFUSED).is_err()),
-        |store| drop(store.write("b")),
-        |store| drop(store.transact("c")),
+        |store| _ = store.write("b"),
+        |store| _ = store.transact("c"),
     ]);
 }
 
 #[test]
 fn a_panicking_leader_passes_the_leadership_on() {
     in_every_order([
-        |store| drop(store.write("a")),
+        |store| _ = store.write("a"),
         |store| assert!(store.write(PANICS).is_err()),
-        |store| drop(store.write("c")),
+        |store| _ = store.write("c"),
     ]);
 }
 

@@ -49,10 +49,11 @@ impl Savepoints {
         let is_discarded = self.rollbacks.get(since).is_some_and(|it| it.count < count);
         // A savepoint before the first write means the same in every transaction.
         let is_foreign = id.transaction != self.current.transaction && count > 0;
-        if is_foreign || is_discarded && count < end {
+        if is_foreign || (is_discarded && count < end) {
             self.has_invalid = true;
             return false;
         }
+
         if count < end {
             self.discard_after(count);
         }
@@ -61,13 +62,17 @@ impl Savepoints {
 
     /// Discards the savepoints after the first `count` operations.
     pub(super) fn discard_after(&mut self, count: u32) {
-        self.rollbacks.truncate(self.rollbacks.partition_point(|it| it.count < count));
+        let kept = self.rollbacks.partition_point(|rollback| rollback.count < count);
+        self.rollbacks.truncate(kept);
         self.rollbacks.push(Rollback { index: self.current.rollbacks, count });
         self.current.rollbacks += 1;
     }
 
     pub(super) fn check(&self) -> Result<()> {
+        if !self.has_invalid {
+            return Ok(());
+        }
         let detail = "cannot roll back to a savepoint that belongs to another transaction, or that an earlier rollback discarded";
-        if self.has_invalid { Err(Error::InvalidArgument(detail.to_owned())) } else { Ok(()) }
+        Err(Error::InvalidArgument(detail.to_owned()))
     }
 }

@@ -67,6 +67,7 @@ impl Stalls {
         self.us.add(us);
     }
 
+    /// Returns the number of stalls and their total time in microseconds, as in [`StallStats`].
     fn get(&self) -> (u64, u64) {
         (self.count.get(), self.us.get())
     }
@@ -86,8 +87,11 @@ impl Throttle {
     }
 
     pub(crate) fn stats(&self) -> StallStats {
-        let (debt, memory) = (self.debt_stalls.get(), self.memory_stalls.get());
-        StallStats { debt, memory, stop: self.stops.get() }
+        StallStats {
+            debt: self.debt_stalls.get(),
+            memory: self.memory_stalls.get(),
+            stop: self.stops.get(),
+        }
     }
 
     pub(crate) fn is_slowing(&self) -> bool {
@@ -95,18 +99,15 @@ impl Throttle {
     }
 
     /// Delays the writer of `bytes` according to the pressure.
-    pub(super) fn delay(
-        &self,
-        runtime: &dyn Runtime,
-        PendingDelay(owed_ns): &PendingDelay,
-        bytes: u64,
-    ) {
-        let (debt, memory) =
-            (self.debt.load(Ordering::Relaxed), self.memory.load(Ordering::Relaxed));
+    pub(super) fn delay(&self, runtime: &dyn Runtime, pending: &PendingDelay, bytes: u64) {
+        let debt = self.debt.load(Ordering::Relaxed);
+        let memory = self.memory.load(Ordering::Relaxed);
         let pressure = debt.max(memory);
         if pressure == 0 {
             return;
         }
+
+        let PendingDelay(owed_ns) = pending;
         let ps_per_byte = PS_PER_BYTE * pressure * pressure / (ONE * ONE);
         let cost = bytes.saturating_mul(ps_per_byte) / 1000;
         let owed = owed_ns.load(Ordering::Relaxed).saturating_add_unsigned(cost);
@@ -115,14 +116,17 @@ impl Throttle {
             owed_ns.store(owed, Ordering::Relaxed);
             return;
         }
+
         let started = runtime.monotonic_us();
         runtime.sleep_us(us);
         let slept = runtime.monotonic_us().saturating_sub(started).max(us);
+
         // Sleeps take longer than requested, and the excess counts towards the next delay. The
         // remaining delay of a huge batch is capped at one sleep, so that delays stay short.
         let left = owed.saturating_sub_unsigned(slept.saturating_mul(1000));
         let most = SLEEP_US_MAX as i64 * 1000;
         owed_ns.store(left.clamp(-most, most), Ordering::Relaxed);
+
         let stalls = if debt >= memory { &self.debt_stalls } else { &self.memory_stalls };
         stalls.add(slept);
     }
@@ -138,17 +142,19 @@ fn pressure(part: u64, limit: u64) -> u64 {
 impl StoreWriter {
     /// Recomputes the pressure, after each change of the tree and as a job makes progress.
     pub(super) fn update_pressure(&self) {
-        let superversion = self.superversion.load();
-        let debt = self.debt(&superversion.version);
+        let superversion = self.reader.superversion.load();
+        let debt = self.reader.debt(&superversion.version);
         let left = debt.bytes.saturating_sub(self.compactions.progress());
         let before = self.throttle.is_slowing();
         self.throttle.set_debt(left, debt.limit);
+
         // One immutable memtable causes no pressure, a second one does.
         let waiting = superversion.immutables.iter().map(|it| it.memtable.size_bytes()).sum();
-        self.throttle.set_memory(waiting, self.options.memtable_size.saturating_mul(7) / 2);
+        self.throttle.set_memory(waiting, self.reader.options.memtable_size.saturating_mul(7) / 2);
+
         let slowed = self.throttle.is_slowing();
         if slowed != before {
-            self.report(&Event::Slowed { slowed });
+            self.reader.report(&Event::Slowed { slowed });
         }
     }
 }
@@ -158,7 +164,8 @@ mod tests {
     use super::*;
     use crate::runtime::inline::InlineRuntime;
 
-    /// There is no pressure up to half the limit. From there it rises linearly, even beyond the limit, up to a maximum.
+    /// There is no pressure up to half the limit. From there it rises linearly, even beyond the
+    /// limit, up to a maximum.
     #[test]
     fn pressure_begins_at_half_the_limit() {
         assert_eq!([0, 499, 500].map(|part| pressure(part, 1000)), [0, 0, 0]);
@@ -176,10 +183,12 @@ mod tests {
         let throttle = Throttle::default();
         throttle.delay(&runtime, &throttle.writers, 1 << 20);
         assert_eq!(throttle.debt_stalls.count.get(), 0);
+
         throttle.set_debt(750, 1000);
         for _ in 0..10_000 {
             throttle.delay(&runtime, &throttle.writers, 1000);
         }
+
         // The delay is 15 nanoseconds per byte. The test's clock ticks in milliseconds, and
         // oversleeping counts towards later delays.
         let (count, us) = throttle.debt_stalls.get();

@@ -12,7 +12,10 @@ const SPINS_MAX: u32 = 100;
 
 /// Spins until `is_done` returns true, but only briefly.
 pub(super) fn spin_until(is_done: impl Fn() -> bool) {
-    for _ in (0..SPINS_MAX).take_while(|_| !is_done()) {
+    for _ in 0..SPINS_MAX {
+        if is_done() {
+            return;
+        }
         std::hint::spin_loop();
     }
 }

@@ -150,7 +150,8 @@ impl Transaction {
     /// # Errors
     /// [`crate::Error::NotInMemory`] if a disk read is needed; otherwise as [`crate::Db::get`].
     pub fn get_in_memory(&mut self, key: impl Key) -> Result<Option<Value>> {
-        table::from_memory(|| self.get(key)).0
+        let (found, _missing) = table::from_memory(|| self.get(key));
+        found
     }
 
     /// Lets `work` read from disk while all other writers wait. The transaction keeps its place in
@@ -236,12 +237,11 @@ impl Transaction {
     /// proportional to the writes made since the last call of `mark`.
     #[inline]
     pub(crate) fn inner_mark(&self) -> UndoMark {
-        let (count, origin) = (self.batch.end().count, self.batch.origin);
         UndoMark {
             id: self.savepoints.current(),
-            count,
+            count: self.batch.end().count,
             is_refused: self.batch.check().is_err(),
-            origin,
+            origin: self.batch.origin,
         }
     }
 
@@ -256,12 +256,16 @@ impl Transaction {
         if !self.savepoints.roll_back(mark.id, mark.count, self.batch.end().count) {
             return self;
         }
+
         let own = self.own.get_mut();
         if mark.count < self.marked.count {
-            (own.older, self.marked) = (None, BatchPosition::default());
+            own.older = None;
+            self.marked = BatchPosition::default();
         }
         if mark.count < self.batch.end().count {
-            if own.newer.take().is_some_and(|newer| Arc::strong_count(&newer.superversion) > 1) {
+            if let Some(newer) = own.newer.take()
+                && Arc::strong_count(&newer.superversion) > 1
+            {
                 // An iterator is still using both memtables. Drop `older` too, so that the iterator
                 // does not see new entries that reuse the undone sequence numbers.
                 own.older = None;
@@ -269,6 +273,7 @@ impl Transaction {
             self.settled = self.marked;
             self.batch.truncate(self.marked, mark.count);
         }
+
         self.batch.origin = mark.origin;
         if !mark.is_refused {
             self.batch.clear_error();
@@ -279,7 +284,9 @@ impl Transaction {
     /// Removes the writes made so far from the transaction, and returns them. The transaction does
     /// not commit them, so the caller can pass them through a consensus protocol first.
     pub fn take_batch(&mut self) -> WriteBatch {
-        (self.own, self.marked, self.settled) = Default::default();
+        self.own = Mutex::default();
+        self.marked = BatchPosition::default();
+        self.settled = BatchPosition::default();
         self.savepoints.discard_after(0);
         std::mem::take(&mut self.batch)
     }
@@ -311,14 +318,18 @@ impl Transaction {
 
     /// Returns a superversion that includes the transaction's writes so far.
     fn superversion<'t>(&'t self, own: &'t mut OwnMemtables) -> &'t Arc<SuperVersion> {
-        let (mut superversion, mut from) = (&self.base, BatchPosition::default());
-        for (own, to) in [(&mut own.older, self.settled), (&mut own.newer, self.batch.end())] {
-            if from != to {
-                let own =
-                    own.get_or_insert_with(|| OwnWrites::over(superversion, self.before, from));
-                own.extend(&self.reader, self.before, &self.batch, to);
-                (superversion, from) = (&own.superversion, to);
+        let mut superversion = &self.base;
+        let mut from = BatchPosition::default();
+        // Stack `older` and then `newer` on the base, and bring each up to date.
+        for (slot, to) in [(&mut own.older, self.settled), (&mut own.newer, self.batch.end())] {
+            if from == to {
+                continue;
             }
+            let writes =
+                slot.get_or_insert_with(|| OwnWrites::over(superversion, self.before, from));
+            writes.extend(&self.reader, self.before, &self.batch, to);
+            superversion = &writes.superversion;
+            from = to;
         }
         superversion
     }

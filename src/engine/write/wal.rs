@@ -63,9 +63,8 @@ pub(crate) struct Wal {
     checked_frame: Option<WrittenFrame>,
     /// The number of syncs of this WAL, which decides whether zero-filling pays off.
     syncs: u64,
-    /// The WAL's end offset at its last sync, and the sync's duration in microseconds; `None` once
-    /// reported.
-    last_sync: Option<(u64, u64)>,
+    /// The last sync; `None` once reported.
+    last_sync: Option<CompletedSync>,
     /// Older WALs whose bytes may not be on stable storage, oldest first.
     unsynced: Vec<(FileNumber, Arc<dyn File>)>,
     /// The next WAL, left over from a rotation that failed. The manifest already lists it, but
@@ -77,6 +76,15 @@ pub(crate) struct Wal {
     touched: bool,
     /// Whether an acknowledged write may not be on stable storage.
     dirty: bool,
+}
+
+/// A successful fsync of the WAL.
+#[derive(Debug)]
+pub(super) struct CompletedSync {
+    /// The WAL's end offset at the time of the sync.
+    pub(super) upto: u64,
+    /// The duration of the sync, in microseconds.
+    pub(super) us: u64,
 }
 
 /// The state of an existing WAL, from which writing resumes.
@@ -99,22 +107,25 @@ impl Wal {
     pub(crate) fn fresh(
         files: &Arc<FileManager>,
         counters: &Arc<HandleCounters>,
-        (meta, file): (LogMeta, Arc<dyn File>),
+        meta: LogMeta,
+        file: Arc<dyn File>,
     ) -> Wal {
         let at = ResumeState { end: FIRST_FRAME, ..ResumeState::default() };
-        Wal::resume(files, counters, (meta, file), at)
+        Wal::resume(files, counters, meta, file, at)
     }
 
     /// Continues writing in an existing WAL file.
     pub(crate) fn resume(
         files: &Arc<FileManager>,
         counters: &Arc<HandleCounters>,
-        (meta, file): (LogMeta, Arc<dyn File>),
+        meta: LogMeta,
+        file: Arc<dyn File>,
         at: ResumeState,
     ) -> Wal {
         if at.synced_upto > 0 {
             *files.promises.log.lock() = Some((meta.number, at.synced_upto));
         }
+
         Wal {
             files: Arc::clone(files),
             counters: Arc::clone(counters),
@@ -142,7 +153,7 @@ impl Wal {
     }
 
     /// The last sync, if it has not been reported yet.
-    pub(super) fn take_last_sync(&mut self) -> Option<(u64, u64)> {
+    pub(super) fn take_last_sync(&mut self) -> Option<CompletedSync> {
         self.last_sync.take()
     }
 
@@ -169,6 +180,7 @@ impl Wal {
         if self.has_room_for(size) {
             return Ok(());
         }
+
         let needed = self.writer.end() + size + TAIL_ROOM;
         let fill = self.fill();
         let step = match fill {
@@ -176,6 +188,7 @@ impl Wal {
             Fill::Reserve => self.files.log_growth(self.meta.size),
         };
         let target_size = needed.max(self.meta.size + step).next_multiple_of(4096);
+
         let grown = match self.file.allocate(target_size, fill) {
             Ok(()) => target_size,
             // The disk is nearly full, but the space that this write needs may still be available.
@@ -186,11 +199,13 @@ impl Wal {
             }
             Err(error) => return Err(WriteFailure::Refused(error)),
         };
+
         // Rule 3: the manifest relies on the file size, so the size must be durable first.
         if let Err(error) = self.file.sync() {
             self.revoke_close();
             return Err(WriteFailure::Poison(error));
         }
+
         let edit = Edit {
             reason: Reason::Grow,
             logs_grown: vec![(self.meta.number, grown)],
@@ -215,20 +230,23 @@ impl Wal {
     #[inline]
     pub(super) fn time_due(&self) -> Option<u64> {
         let is_marked = |now_ms: u64, margin_ms: u64| {
-            self.last_time_mark_ms
-                .is_some_and(|at| now_ms.wrapping_add(margin_ms).wrapping_sub(at) < MARK_MS)
+            let Some(marked_ms) = self.last_time_mark_ms else { return false };
+            now_ms.wrapping_add(margin_ms).wrapping_sub(marked_ms) < MARK_MS
         };
+
         // Check the coarse clock first. The exact clock would slow a buffered write by several
         // percent.
         if is_marked(self.files.runtime.rough_ms(), ROUGH_CLOCK_LAG_MS) {
             return None;
         }
-        Some(self.files.runtime.now_ms()).filter(|now_ms| !is_marked(*now_ms, 0))
+        let now_ms = self.files.runtime.now_ms();
+        if is_marked(now_ms, 0) { None } else { Some(now_ms) }
     }
 
     /// Adds a time mark, unless the last time mark has the same time.
     pub(crate) fn push_time(&mut self, time: TimePayload) {
-        if self.last_time_mark_ms.replace(time.time_ms) != Some(time.time_ms) {
+        if self.last_time_mark_ms != Some(time.time_ms) {
+            self.last_time_mark_ms = Some(time.time_ms);
             self.writer.push(FrameKind::Time, self.synced_upto, &[&time.encode()]);
         }
     }
@@ -249,7 +267,8 @@ impl Wal {
     /// pages to disk before it syncs.
     pub(crate) fn files_to_write_back(&self) -> Vec<Arc<dyn File>> {
         let size = self.writer.end() - self.synced_upto;
-        if !self.dirty || size < WRITE_BACK_SIZE && self.unsynced.is_empty() {
+        let has_much_unsynced = size >= WRITE_BACK_SIZE || !self.unsynced.is_empty();
+        if !self.dirty || !has_much_unsynced {
             return Vec::new();
         }
         let older = self.unsynced.iter().map(|(_, file)| file);
@@ -265,6 +284,7 @@ impl Wal {
         if due.load(Ordering::Relaxed) && due.swap(false, Ordering::AcqRel) {
             self.push_mark();
         }
+
         self.write_pushed(uncopied)?;
         self.dirty = true;
         Ok(())
@@ -279,13 +299,13 @@ impl Wal {
             self.last_time_mark_ms = None;
             return Err(error);
         }
+
         self.touched = true;
         self.counters.wal_bytes.add(size);
         if self.writer.end() - self.checked_upto > IN_PLACE_CHECK_BYTES {
-            self.check_not_replaced()
-        } else {
-            Ok(())
+            self.check_not_replaced()?;
         }
+        Ok(())
     }
 
     /// Checks that the WAL file has not been removed or replaced. A write must not be acknowledged
@@ -327,16 +347,19 @@ impl Wal {
     /// Makes everything written durable, older WALs first, but does not advance `synced_upto`.
     pub(crate) fn sync_written(&mut self) -> Result<()> {
         let started = self.files.runtime.monotonic_us();
+
         // Rule 4: a record in a new WAL is durable only once the older WALs are synced.
         for (_, file) in &self.unsynced {
             file.sync()?;
         }
         self.unsynced.clear();
+
         // Rule 11: a write is durable only after its WAL has been synced.
         self.file.sync()?;
+
         let us = self.files.runtime.monotonic_us().saturating_sub(started);
         self.counters.sync(us);
-        self.last_sync = Some((self.writer.end(), us));
+        self.last_sync = Some(CompletedSync { upto: self.writer.end(), us });
         self.syncs += 1;
         self.check_not_replaced()
     }
@@ -395,12 +418,18 @@ impl Wal {
             self.next = Some((meta, file));
             return Err(WriteFailure::of_append(error));
         }
+
         self.unsynced.push((self.meta.number, Arc::clone(&self.file)));
         self.writer = Writer::new(Arc::clone(&file), meta.id, FIRST_FRAME);
-        (self.meta, self.file) = (meta, file);
-        (self.synced_upto, self.syncs, self.last_time_mark_ms) = (0, 0, None);
-        (self.checked_upto, self.checked_frame) = (FIRST_FRAME, None);
+        self.meta = meta;
+        self.file = file;
+        self.synced_upto = 0;
+        self.syncs = 0;
+        self.last_time_mark_ms = None;
+        self.checked_upto = FIRST_FRAME;
+        self.checked_frame = None;
         *self.files.promises.log.lock() = None;
+
         self.mark().map_err(WriteFailure::Poison)
     }
 
@@ -411,14 +440,17 @@ impl Wal {
         expected: u64,
     ) -> Result<(LogMeta, Arc<dyn File>), WriteFailure> {
         manifest.lock().roll_over_after_failure()?;
+
         let fill = self.fill();
         let expected =
             if fill == Fill::Reserve { self.files.within_free_space(expected) } else { 0 };
-        let next = self.files.create_log(fill, 0, expected).map_err(WriteFailure::Refused)?;
-        let edit = Edit { reason: Reason::Rotate, logs_added: vec![next.0], ..Edit::default() };
+        let (meta, file) =
+            self.files.create_log(fill, 0, expected).map_err(WriteFailure::Refused)?;
+
+        let edit = Edit { reason: Reason::Rotate, logs_added: vec![meta], ..Edit::default() };
         // If the append fails, keep the new file: the edit may be durable anyway.
         manifest.lock().append(edit)?;
-        Ok(next)
+        Ok((meta, file))
     }
 
     fn end(&mut self) -> Result<()> {

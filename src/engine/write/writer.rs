@@ -2,11 +2,10 @@
 //!
 //! Lock order, for code that takes more than one lock: `queue` (inside [`super::queue`]),
 //! `write_state` (the write lock), the lock of the retained WALs in `retained_wals`, `installing`,
-//! `manifest`, `superversion_lock`, the state of `compactions`, the list of `snapshots`. The locks of the synced
-//! offsets, which sync marks record, are taken last, one at a time. Readers take none of these
-//! locks: they load `superversion`, then `visible`.
+//! `manifest`, `superversion_lock`, the state of `compactions`, the list of `snapshots`. The locks
+//! of the synced offsets, which sync marks record, are taken last, one at a time. Readers take none
+//! of these locks: they load `superversion`, then `visible`.
 
-use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -32,8 +31,7 @@ use crate::format::edit::{self, Edit};
 use crate::runtime::Worker;
 use crate::types::{FileNumber, SeqNo};
 
-/// The write side of a store. It dereferences to its [`StoreReader`], and uses the reader's fields
-/// and methods as its own.
+/// The write side of a store. The state that it shares with readers is in its [`StoreReader`].
 pub(crate) struct StoreWriter {
     pub(crate) queue: CommitQueue,
     /// The write lock, held by the current writer.
@@ -59,15 +57,6 @@ pub(crate) struct StoreWriter {
     pub(super) next_job: AtomicU64,
     /// Declared last, so that the store stays locked until the files above are closed.
     pub(crate) reader: Arc<StoreReader>,
-}
-
-impl Deref for StoreWriter {
-    type Target = StoreReader;
-
-    #[inline]
-    fn deref(&self) -> &StoreReader {
-        &self.reader
-    }
 }
 
 /// The live WAL and the active memtable, guarded by the write lock.
@@ -111,7 +100,8 @@ impl Poison {
         if !self.is_set() {
             return Ok(());
         }
-        self.check_failure().and(Err(Error::Closed))
+        self.check_failure()?;
+        Err(Error::Closed)
     }
 
     /// Whether writing has stopped because of a failure, rather than because the store is being
@@ -122,7 +112,10 @@ impl Poison {
     }
 
     pub(super) fn check_failure(&self) -> Result<()> {
-        self.reason.lock().clone().map_or(Ok(()), |reason| Err(Error::Poisoned(reason)))
+        match &*self.reason.lock() {
+            Some(reason) => Err(Error::Poisoned(reason.clone())),
+            None => Ok(()),
+        }
     }
 }
 
@@ -150,7 +143,8 @@ impl StoreWriter {
         manifest: Manifest,
         write_state: WriteState,
     ) -> StoreWriter {
-        let (edits, options) = (manifest.state().edits, &reader.options);
+        let edits = manifest.state().edits;
+        let options = &reader.options;
         let notifier = Arc::new(WriteNotifier::new(&reader.visible));
         StoreWriter {
             queue: CommitQueue::default(),
@@ -186,18 +180,19 @@ impl StoreWriter {
             if worker.help() {
                 continue;
             }
-            let mut tree = self.superversion_lock.lock();
+
+            let mut tree = self.reader.superversion_lock.lock();
             if !done() {
                 // The timeout only guards against a dead worker, which must not hang its waiters.
-                self.tree_changed.wait_for(&mut tree, std::time::Duration::from_millis(100));
+                self.reader.tree_changed.wait_for(&mut tree, std::time::Duration::from_millis(100));
             }
         }
     }
 
     /// Wakes the threads that wait for a worker.
     pub(super) fn notify_waiting(&self) {
-        let _tree = self.superversion_lock.lock();
-        self.tree_changed.notify_all();
+        let _tree = self.reader.superversion_lock.lock();
+        self.reader.tree_changed.notify_all();
     }
 
     /// Appends an edit and publishes the resulting version. The manifest stays locked in between, so
@@ -212,12 +207,14 @@ impl StoreWriter {
         // Build the version before locking the manifest. With many range tombstones this is slow,
         // and a writer that grows the WAL needs the manifest.
         let version = self.version_after(&edit)?;
+
         let mut manifest = self.manifest.lock();
         let mut counters = manifest.state().counters;
         count(&mut counters);
         manifest.append(Edit { counters: Some(counters), ..edit })?;
         self.check_version(&manifest, &version)?;
-        self.replace_superversion(|superversion| SuperVersion {
+
+        self.reader.replace_superversion(|superversion| SuperVersion {
             memtable: Arc::clone(&superversion.memtable),
             immutables: (superversion.immutables.iter())
                 .filter(|other| !without.is_some_and(|flushed| Arc::ptr_eq(other, flushed)))
@@ -226,7 +223,9 @@ impl StoreWriter {
             version,
             frozen_at: None,
         });
-        drop((manifest, installing));
+        drop(manifest);
+        drop(installing);
+
         self.compactions.tree_changed();
         self.update_pressure();
         self.wake_compactor();
@@ -235,7 +234,7 @@ impl StoreWriter {
 
     /// Builds the version that results from an edit. The caller must hold `installing`.
     pub(super) fn version_after(&self, edit: &Edit) -> Result<Arc<Version>, WriteFailure> {
-        let version = self.superversion.load().version.apply(edit, &self.tables);
+        let version = self.reader.superversion.load().version.apply(edit, &self.reader.tables);
         let version = version.map_err(WriteFailure::Poison)?;
         // Build the range tombstone index now, so that no reader has to wait for it.
         version.ranges();
@@ -248,27 +247,25 @@ impl StoreWriter {
         manifest: &Manifest,
         version: &Version,
     ) -> Result<(), WriteFailure> {
-        let (actual, expected) = (version.tables().count(), manifest.state().tree.count());
+        let actual = version.tables().count();
+        let expected = manifest.state().tree.count();
         if actual == expected {
             return Ok(());
         }
         let reason =
             format!("the new version has {actual} SSTables, but the manifest lists {expected}");
-        Err(WriteFailure::Poison(contradiction(&self.files, &reason)))
+        Err(WriteFailure::Poison(contradiction(&self.reader.files, &reason)))
     }
 
     /// Appends a sync mark to the WAL, to record that the last manifest edit is durable. If a
     /// writer is active, or the WAL has no room for the mark, the next write appends it instead.
     /// The WAL is not grown here, because a full disk must not make a cleanup fail.
     pub(super) fn try_write_mark(&self) -> Result<(), WriteFailure> {
-        match self.write_state.try_lock() {
-            Some(mut write_state)
-                if !self.poison.has_failed() && write_state.wal.has_room_to_mark() =>
-            {
-                write_state.wal.mark().map_err(WriteFailure::Poison)
-            }
-            _ => Ok(()),
+        let Some(mut write_state) = self.write_state.try_lock() else { return Ok(()) };
+        if self.poison.has_failed() || !write_state.wal.has_room_to_mark() {
+            return Ok(());
         }
+        write_state.wal.mark().map_err(WriteFailure::Poison)
     }
 
     /// Turns a failure into the caller's error, and poisons the store if the outcome is unknown.
@@ -295,7 +292,7 @@ impl StoreWriter {
         loop {
             match step() {
                 Err(WriteFailure::Refused(error))
-                    if self.retained_wals.free_on_full_disk(&self.files, &error) => {}
+                    if self.retained_wals.free_on_full_disk(&self.reader.files, &error) => {}
                 result => return self.handle_failure(result),
             }
         }

@@ -20,9 +20,11 @@ use crate::types::{FileNumber, SeqNo};
 /// changed.
 const LARGE_DIR_FILES: usize = 256;
 
-/// A manifest edit, with the file and offset at which it ends.
+/// A manifest edit, with its place in the manifests.
 struct PositionedEdit {
-    end: (FileNumber, u64),
+    manifest: FileNumber,
+    /// The offset at which the edit ends.
+    end: u64,
     trail: Trail,
     edit: Edit,
     encoded: Vec<u8>,
@@ -47,9 +49,11 @@ pub(super) struct DurableHistory {
     pub(super) logs_known_from: FileNumber,
     /// All WAL data before this file number and offset is on stable storage.
     pub(super) synced: (FileNumber, u64),
-    /// The manifest file and offset up to which edits have been read.
-    manifest: (FileNumber, u64),
-    /// The number of edits in the store's history, up to the position in `manifest`.
+    /// The manifest whose edits are being read.
+    manifest: FileNumber,
+    /// The offset in `manifest` up to which edits have been read.
+    manifest_offset: u64,
+    /// The number of edits in the store's history, up to `manifest_offset`.
     edits: u64,
     last_edits: Trail,
     /// The WAL reader that runs ahead of the feed to find the next sync mark (a frame that records
@@ -79,6 +83,7 @@ impl DurableHistory {
         {
             oldest = older;
         }
+
         let mut durable = DurableHistory { ahead: dir.log(log)?, ..DurableHistory::default() };
         durable.ahead.tail.offset = durable.ahead.tail.offset.max(offset);
         durable.start_at(oldest);
@@ -93,7 +98,9 @@ impl DurableHistory {
         log: Option<(FileNumber, u64)>,
         manifest: (FileNumber, u64),
     ) -> Result<()> {
-        self.read_manifests(dir, manifest.0, |durable| durable.manifest < manifest)?;
+        let (number, _) = manifest;
+        let is_behind = |durable: &Self| (durable.manifest, durable.manifest_offset) < manifest;
+        self.read_manifests(dir, number, is_behind)?;
         self.synced = self.synced.max(log.unwrap_or_default());
         Ok(())
     }
@@ -117,10 +124,9 @@ impl DurableHistory {
         should_continue: impl Fn(&Self) -> bool,
     ) -> Result<()> {
         loop {
-            match self
-                .roll_over(dir, manifest)
-                .and_then(|()| self.read_edits(dir, &should_continue))
-            {
+            let read =
+                self.roll_over(dir, manifest).and_then(|()| self.read_edits(dir, &should_continue));
+            match read {
                 Err(Error::BeginAgain(_)) if self.skip_removed_manifests(dir)? => {}
                 read => return read,
             }
@@ -128,14 +134,16 @@ impl DurableHistory {
     }
 
     fn roll_over(&mut self, dir: &FeedDir, mut number: FileNumber) -> Result<()> {
+        // Follow the lineage back to the manifest that is being read, and then read forwards.
         let mut later = Vec::new();
-        while number > self.manifest.0 {
+        while number > self.manifest {
             let first = first_edit(dir, number)?.ok_or_else(too_old)?;
             let lineage =
                 first.edit.lineage.filter(|it| it.previous < number).ok_or_else(too_old)?;
             later.push((first, lineage.edits));
             number = lineage.previous;
         }
+
         for (first, edits) in later.into_iter().rev() {
             // A manifest may end with a failed edit, which the next manifest does not include.
             self.read_edits(dir, |durable| durable.edits < edits)?;
@@ -149,7 +157,9 @@ impl DurableHistory {
     fn skip_removed_manifests(&mut self, dir: &FeedDir) -> Result<bool> {
         let current = current_manifest(dir)?;
         let mut next = first_edit(dir, current)?;
-        while let Some(first) = next.filter(|it| it.end.0 > self.manifest.0) {
+        while let Some(first) = next
+            && first.manifest > self.manifest
+        {
             if DroppedLog::decode_all(&first.encoded).is_some() {
                 // Start again from the WALs that this edit lists. The edits that tracked the other
                 // WALs have been removed.
@@ -166,7 +176,7 @@ impl DurableHistory {
         if !should_continue(self) {
             return Ok(());
         }
-        let mut manifest = dir.manifest(self.manifest.0)?;
+        let mut manifest = dir.manifest(self.manifest)?;
         if !manifest.seek_past(self.last_edits)? {
             return Err(if manifest.file.is_some() { replaced() } else { too_old() });
         }
@@ -183,19 +193,27 @@ impl DurableHistory {
         self.ingests_known_from = self.history.flushed;
     }
 
-    fn apply_edit(&mut self, PositionedEdit { end, trail, edit, encoded }: PositionedEdit) {
-        (self.manifest, self.last_edits) = (end, trail);
+    fn apply_edit(&mut self, positioned: PositionedEdit) {
+        let PositionedEdit { manifest, end, trail, edit, encoded } = positioned;
+        self.manifest = manifest;
+        self.manifest_offset = end;
+        self.last_edits = trail;
         self.edits = edit.lineage.map_or(self.edits, |it| it.edits).saturating_add(1);
-        let (flushed, last_ingest) = (self.history.flushed, self.history.last_ingest);
+
+        let flushed = self.history.flushed;
+        let last_ingest = self.history.last_ingest;
         self.history.apply(&edit, &encoded);
-        if let Some(id) = self.history.last_ingest.filter(|id| Some(*id) != last_ingest) {
-            let after = (edit.reason == Reason::Ingest).then_some(flushed);
-            let tables = edit.tables_added.into_iter().filter(|_| after.is_some());
-            self.ingests.push_back(PastIngest {
-                id,
-                after,
-                tables: tables.map(|it| it.1).collect(),
-            });
+
+        if let Some(id) = self.history.last_ingest
+            && Some(id) != last_ingest
+        {
+            let ingest = if edit.reason == Reason::Ingest {
+                let tables = edit.tables_added.into_iter().map(|(_, table)| table).collect();
+                PastIngest { id, after: Some(flushed), tables }
+            } else {
+                PastIngest { id, after: None, tables: Vec::new() }
+            };
+            self.ingests.push_back(ingest);
         }
     }
 
@@ -203,7 +221,8 @@ impl DurableHistory {
     /// was found.
     pub(super) fn read_next_mark(&mut self, dir: &FeedDir) -> Result<bool> {
         loop {
-            let (log, offset) = (self.ahead.number, self.ahead.tail.offset);
+            let log = self.ahead.number;
+            let offset = self.ahead.tail.offset;
             let Some(head) = self.ahead.head()? else {
                 let Some(next) = self.next_log(dir)? else { return Ok(false) };
                 // The current WAL may have received its last frames in the meantime.
@@ -212,18 +231,23 @@ impl DurableHistory {
                         dir.reopen(&self.ahead)?;
                         self.check_manifest(dir)?;
                     }
-                    (self.ahead, self.is_ended, self.listed_at) = (next, false, None);
+                    self.ahead = next;
+                    self.is_ended = false;
+                    self.listed_at = None;
                 }
                 continue;
             };
             if std::mem::take(&mut self.has_paused) {
                 dir.reopen(&self.ahead)?;
             }
+
             let mut promise = None;
             if matches!(head.kind, FrameKind::Mark | FrameKind::Close) {
-                let record =
-                    self.ahead.payload(&head)?.map(|it| LogRecord::decode(head.kind, offset, it));
-                promise = record.and_then(|record| record.ok()?.manifest_promise());
+                if let Some(payload) = self.ahead.payload(&head)?
+                    && let Ok(record) = LogRecord::decode(head.kind, offset, payload)
+                {
+                    promise = record.manifest_promise();
+                }
                 // The sync mark is incomplete. If a later WAL exists, a crash tore the frame.
                 // Otherwise the writer is still writing it.
                 if promise.is_none() && self.next_log(dir)?.is_none() {
@@ -231,12 +255,10 @@ impl DurableHistory {
                 }
             }
             if let Some(manifest) = promise {
-                self.record_promises(
-                    dir,
-                    (head.synced_upto > 0).then_some((log, head.synced_upto)),
-                    manifest,
-                )?;
+                let synced = (head.synced_upto > 0).then_some((log, head.synced_upto));
+                self.record_promises(dir, synced, manifest)?;
             }
+
             self.is_ended = head.kind == FrameKind::End;
             self.ahead.advance(&head);
             if promise.is_some() {
@@ -248,10 +270,10 @@ impl DurableHistory {
     /// Fails unless the manifest still contains the edits that were read last, or has been replaced
     /// by a later manifest.
     fn check_manifest(&self, dir: &FeedDir) -> Result<()> {
-        let mut manifest = dir.manifest(self.manifest.0)?;
+        let mut manifest = dir.manifest(self.manifest)?;
         let is_same = match manifest.file {
             Some(_) => manifest.seek_past(self.last_edits)?,
-            None => current_manifest(dir)? > self.manifest.0,
+            None => current_manifest(dir)? > self.manifest,
         };
         if is_same { Ok(()) } else { Err(replaced()) }
     }
@@ -264,20 +286,31 @@ impl DurableHistory {
         if self.was_newest && !self.is_ended && dir.by_path.is_none() {
             return Ok(None);
         }
-        let number = |name: &String| match filename::parse(name) {
-            FileName::Log(it) | FileName::OldLog(it) if it > self.ahead.number => Some(it),
-            _ => None,
-        };
+
         // Each new WAL is recorded in the manifest, so an unchanged manifest means no new WAL.
-        let manifest = self.listed_at.map(|_| manifest_end(dir)).transpose()?;
-        if manifest.is_some() && manifest == self.listed_at {
-            return Ok(None);
+        // Without an earlier listing, the manifest is not read. The placeholder matches no
+        // manifest, so the next call lists the directory again.
+        let mut manifest = (FileNumber(0), 0);
+        if let Some(listed_at) = self.listed_at {
+            manifest = manifest_end(dir)?;
+            if manifest == listed_at {
+                return Ok(None);
+            }
         }
+
         let names = dir.vfs().list(&dir.files.dir)?;
-        let mut later: Vec<_> = names.iter().filter_map(number).collect();
+        let mut later = Vec::new();
+        for name in &names {
+            if let FileName::Log(number) | FileName::OldLog(number) = filename::parse(name)
+                && number > self.ahead.number
+            {
+                later.push(number);
+            }
+        }
         later.sort_unstable();
         let may_skip = dir.by_path.is_some() && names.len() > LARGE_DIR_FILES && later.is_empty();
-        self.listed_at = may_skip.then(|| manifest.unwrap_or_default());
+        self.listed_at = may_skip.then_some(manifest);
+
         for number in later {
             let mut log = dir.log(number)?;
             if log.head()?.is_some() {
@@ -299,7 +332,8 @@ impl DurableHistory {
         if file.is_some() != self.ahead.file.is_some() {
             return Ok(false);
         }
-        (self.ahead.file, self.has_paused) = (file, true);
+        self.ahead.file = file;
+        self.has_paused = true;
         Ok(true)
     }
 }
@@ -311,7 +345,11 @@ fn current_manifest(dir: &FeedDir) -> Result<FileNumber> {
 /// The current manifest and its size.
 fn manifest_end(dir: &FeedDir) -> Result<(FileNumber, u64)> {
     let current = current_manifest(dir)?;
-    Ok((current, dir.manifest(current)?.file.map_or(Ok(0), |file| file.size())?))
+    let size = match dir.manifest(current)?.file {
+        Some(file) => file.size()?,
+        None => 0,
+    };
+    Ok((current, size))
 }
 
 /// A manifest's first edit; `None` if the manifest is gone.
@@ -322,17 +360,22 @@ fn first_edit(dir: &FeedDir, number: FileNumber) -> Result<Option<PositionedEdit
 /// Given the first edit of a manifest, returns the first edit of the previous manifest. Returns
 /// `None` if there is no such file.
 fn previous_first_edit(dir: &FeedDir, first: &PositionedEdit) -> Result<Option<PositionedEdit>> {
-    let lineage = first.edit.lineage.filter(|it| it.previous < first.end.0);
-    lineage.map_or(Ok(None), |lineage| first_edit(dir, lineage.previous))
+    match first.edit.lineage {
+        Some(lineage) if lineage.previous < first.manifest => first_edit(dir, lineage.previous),
+        _ => Ok(None),
+    }
 }
 
 fn next_edit(manifest: &mut FeedFile) -> Result<Option<PositionedEdit>> {
     let Some(head) = manifest.head()? else { return Ok(None) };
-    let decode = |payload: &[u8]| Some((Edit::decode(payload).ok()?, payload.to_vec()));
-    let Some((edit, encoded)) = manifest.payload(&head)?.and_then(decode) else { return Ok(None) };
+    let Some(payload) = manifest.payload(&head)? else { return Ok(None) };
+    let Ok(edit) = Edit::decode(payload) else { return Ok(None) };
+    let encoded = payload.to_vec();
+
     manifest.advance(&head);
     Ok(Some(PositionedEdit {
-        end: (manifest.number, manifest.tail.offset),
+        manifest: manifest.number,
+        end: manifest.tail.offset,
         trail: manifest.trail(),
         edit,
         encoded,

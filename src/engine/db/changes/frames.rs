@@ -42,17 +42,21 @@ pub(super) struct FeedDir {
 
 impl FeedDir {
     pub(super) fn vfs(&self) -> &dyn Vfs {
-        let exists = |vfs: &&dyn Vfs| vfs.exists(&self.files.dir).unwrap_or(false);
-        self.by_path.as_deref().filter(exists).unwrap_or(&*self.files.vfs)
+        if let Some(vfs) = &self.by_path
+            && vfs.exists(&self.files.dir).unwrap_or(false)
+        {
+            return &**vfs;
+        }
+        &*self.files.vfs
     }
 
     /// Opens a live or retained WAL. If the file is gone, the reader yields no frames.
     pub(super) fn log(&self, number: FileNumber) -> Result<FeedFile> {
         let live = self.open(number, &self.files.log_path(number), FileKind::Wal)?;
-        match live.file {
-            None => self.open(number, &self.files.path(filename::old_log(number)), FileKind::Wal),
-            Some(_) => Ok(live),
+        if live.file.is_some() {
+            return Ok(live);
         }
+        self.open(number, &self.files.path(filename::old_log(number)), FileKind::Wal)
     }
 
     /// Opens a WAL again by its name. Returns `None` if it is gone.
@@ -63,7 +67,7 @@ impl FeedDir {
         let mut again = self.log(log.number)?;
         let is_same = again.file.is_none()
             || log.file.is_none()
-            || again.tail.id == log.tail.id && again.seek_past(log.trail())?;
+            || (again.tail.id == log.tail.id && again.seek_past(log.trail())?);
         if is_same { Ok(again.file) } else { Err(replaced()) }
     }
 
@@ -78,7 +82,8 @@ impl FeedDir {
             && let Some(header) = record::none_if_damaged(record::read_header(&*file, kind))?
             && header.store == self.files.store
         {
-            (opened.file, opened.tail.id) = (Some(file), header.id);
+            opened.file = Some(file);
+            opened.tail.id = header.id;
         }
         Ok(opened)
     }
@@ -99,12 +104,14 @@ pub(super) struct FeedFile {
 impl FeedFile {
     /// Returns the header of the current frame, if it has been written yet.
     pub(super) fn head(&mut self) -> Result<Option<Head>> {
-        self.file.as_deref().map_or(Ok(None), |file| self.tail.head(file))
+        let Some(file) = self.file.as_deref() else { return Ok(None) };
+        self.tail.head(file)
     }
 
     /// Returns the payload of the current frame, if it has been written completely.
     pub(super) fn payload(&mut self, head: &Head) -> Result<Option<&[u8]>> {
-        self.file.as_deref().map_or(Ok(None), |file| self.tail.payload(file, head))
+        let Some(file) = self.file.as_deref() else { return Ok(None) };
+        self.tail.payload(file, head)
     }
 
     /// Returns the fingerprint of the most recently read frames.
@@ -124,17 +131,26 @@ impl FeedFile {
         if trail.last == 0 {
             return Ok(true);
         }
-        (self.tail.offset, self.recent, self.recent_sum) = (trail.first, VecDeque::new(), 0);
+
+        self.restart_at(trail.first);
         while self.tail.offset <= trail.last
             && let Some(head) = self.head()?
         {
             self.advance(&head);
         }
+
         let is_found = self.trail() == trail;
         if !is_found {
-            (self.tail.offset, self.recent, self.recent_sum) = (trail.last, VecDeque::new(), 0);
+            self.restart_at(trail.last);
         }
         Ok(is_found)
+    }
+
+    /// Moves to `offset`, and forgets the frames that were read so far.
+    fn restart_at(&mut self, offset: u64) {
+        self.tail.offset = offset;
+        self.recent.clear();
+        self.recent_sum = 0;
     }
 
     /// Whether this WAL's frames stop at or before `offset`, without an end frame.
@@ -151,7 +167,8 @@ impl FeedFile {
 
     /// Moves past the current frame.
     pub(super) fn advance(&mut self, head: &Head) {
-        let (offset, checksum) = (self.tail.offset, self.tail.advance(head));
+        let offset = self.tail.offset;
+        let checksum = self.tail.advance(head);
         while let Some((_, old)) = self.recent.pop_front_if(|(at, _)| *at + TRAIL_SIZE < offset) {
             self.recent_sum = self.recent_sum.wrapping_sub(old);
         }

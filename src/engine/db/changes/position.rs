@@ -36,7 +36,10 @@ impl fmt::Display for ChangePosition {
         write!(f, "{}-{}-{last}-{history:016x}{checksum:08x}", seqno.0, log.0)?;
         // The suffix is omitted if the fingerprint covers one frame, as in all positions from
         // earlier BeachDB versions.
-        if first == last { Ok(()) } else { write!(f, "-{first}") }
+        if first != last {
+            write!(f, "-{first}")?;
+        }
+        Ok(())
     }
 }
 
@@ -44,25 +47,36 @@ impl FromStr for ChangePosition {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<ChangePosition> {
-        let read = || {
-            let (seqno, log, last, ids, first) = match text.splitn(6, '-').collect::<Vec<_>>()[..] {
-                [seqno, log, last, ids] => (seqno, log, last, ids, last),
-                [seqno, log, last, ids, first] => (seqno, log, last, ids, first),
-                _ => return None,
-            };
-            let number = |it: &str| it.parse().ok().filter(|it| *it <= SeqNo::MAX.0);
-            let ids = u128::from_str_radix(ids, 16).ok()?;
-            let (seqno, log) = (SeqNo(number(seqno)?), FileNumber(number(log)?));
-            let trail = Trail { first: number(first)?, last: number(last)?, checksum: ids as u32 };
-            let position = ChangePosition { seqno, log, history: (ids >> 32) as u64, trail };
-            (trail.last.checked_sub(trail.first)? <= TRAIL_SIZE).then_some(position)
-        };
-        let invalid = || {
-            Error::InvalidArgument(format!(
-                "{:?} is not a valid change feed position",
-                &text[..text.floor_char_boundary(100)]
-            ))
-        };
-        read().filter(|it| it.to_string() == text).ok_or_else(invalid)
+        // Accept only the canonical form, which is the text that `Display` writes.
+        if let Some(position) = parse(text)
+            && position.to_string() == text
+        {
+            return Ok(position);
+        }
+        let excerpt = &text[..text.floor_char_boundary(100)];
+        Err(Error::InvalidArgument(format!("{excerpt:?} is not a valid change feed position")))
     }
+}
+
+fn parse(text: &str) -> Option<ChangePosition> {
+    let parts: Vec<&str> = text.splitn(6, '-').collect();
+    let [seqno, log, last, ids, ref suffix @ ..] = parts[..] else { return None };
+    let first = match suffix {
+        [] => last,
+        [first] => first,
+        _ => return None,
+    };
+
+    let number = |digits: &str| digits.parse().ok().filter(|number| *number <= SeqNo::MAX.0);
+    let ids = u128::from_str_radix(ids, 16).ok()?;
+    let trail = Trail { first: number(first)?, last: number(last)?, checksum: ids as u32 };
+    if trail.last.checked_sub(trail.first)? > TRAIL_SIZE {
+        return None;
+    }
+    Some(ChangePosition {
+        seqno: SeqNo(number(seqno)?),
+        log: FileNumber(number(log)?),
+        history: (ids >> 32) as u64,
+        trail,
+    })
 }

@@ -5,7 +5,6 @@
 //! or a restored copy, the whole store must be reloaded.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use super::replay::{replay_batch, replay_time};
 use super::{LoadedStore, apply_edit, check_tables_exist, check_unlisted_logs, open_log};
@@ -57,23 +56,21 @@ impl LoadedStore {
         if !is_current || !is_same || !self.dropped().is_empty() {
             return Ok(CaughtUp::Lost);
         }
-        let (file, state) = (Arc::clone(&self.manifest_file), &mut self.state);
-        let mut is_whole =
-            read_frames(&*file, manifest.id, &mut self.manifest_end, |_, kind, payload| {
-                apply_edit(state, kind, payload)
-            })?;
+
+        let on_edit = |_, kind, payload: &[u8]| apply_edit(&mut self.state, kind, payload);
+        let is_manifest_whole =
+            read_frames(&*self.manifest_file, manifest.id, &mut self.manifest_end, on_edit)?;
         self.names = vfs.list(dir)?;
         check_tables_exist(dir, &self.state, &self.names)?;
         check_unlisted_logs(vfs, dir, self.store.id, &self.state, &self.names)?;
+
         // An ingest uses a sequence number without writing a WAL record, so the manifest may be
         // ahead.
         self.last_seqno = self.last_seqno.max(self.state.last_seqno);
-        is_whole &= match self.read_logs(vfs, dir)? {
-            Some(is_whole) => is_whole,
-            None => return Ok(CaughtUp::Lost),
-        };
+        let Some(are_logs_whole) = self.read_logs(vfs, dir)? else { return Ok(CaughtUp::Lost) };
+
         self.fingerprints = self.compute_fingerprints()?;
-        Ok(if is_whole { CaughtUp::Fully } else { CaughtUp::Partly })
+        Ok(if is_manifest_whole && are_logs_whole { CaughtUp::Fully } else { CaughtUp::Partly })
     }
 
     /// Replays the data appended to the WALs, and returns whether that data was complete. Returns
@@ -83,6 +80,7 @@ impl LoadedStore {
             return Ok(None);
         }
         let manifest = (self.manifest_header.number, self.manifest_end);
+
         // Collect the sequence numbers at which live superversions read. `publish_ranges` keeps an
         // overwritten range tombstone only if one of these readers still needs it.
         self.published.retain(|superversion| superversion.strong_count() > 0);
@@ -91,25 +89,34 @@ impl LoadedStore {
             .iter()
             .filter_map(|superversion| superversion.upgrade()?.frozen_at)
             .collect();
-        let reader_before =
-            |newer| readers[..readers.partition_point(|it| *it < newer)].last().copied();
+        let reader_before = |newer| {
+            let older_count = readers.partition_point(|reader| *reader < newer);
+            readers[..older_count].last().copied()
+        };
+
         for (index, now) in self.state.logs.values().enumerate() {
             if index == self.logs.len() {
-                let none = |file: &dyn File, header: &_, _| {
+                // This WAL is new. Only open it here, since the code below reads its frames.
+                let scan_nothing = |file: &dyn File, header: &_, _| {
                     record::scan_log(file, header, Some(FIRST_FRAME), &mut |_, _, _| Ok(()))
                 };
-                self.logs.push(open_log(vfs, dir, self.store.id, now.clone(), Access::Read, none)?);
+                let log =
+                    open_log(vfs, dir, self.store.id, now.clone(), Access::Read, scan_nothing)?;
+                self.logs.push(log);
             }
             let log = &mut self.logs[index];
-            if (log.meta.id, log.facts.recorded_end) != (now.meta.id, now.end) {
+            if log.meta.id != now.meta.id || log.facts.recorded_end != now.end {
                 return Ok(None);
             }
             if log.facts.ending().is_complete() {
                 continue;
             }
-            let (writer, last_seqno) = (&mut self.memtable_writer, &mut self.last_seqno);
+
+            let writer = &mut self.memtable_writer;
+            let last_seqno = &mut self.last_seqno;
             let scan = &mut log.facts.scan;
-            let (mut marked, mut has_ended) = (None, false);
+            let mut marked = None;
+            let mut has_ended = false;
             let on_frame = |at, kind, payload: &[u8]| {
                 match kind {
                     FrameKind::Batch => {
@@ -120,7 +127,9 @@ impl LoadedStore {
                         let record = LogRecord::decode(kind, at, payload)?;
                         marked = marked.max(record.manifest_promise());
                     }
-                    FrameKind::Time => drop(replay_time(writer, payload)?),
+                    FrameKind::Time => {
+                        replay_time(writer, payload)?;
+                    }
                     FrameKind::End => has_ended = true,
                     FrameKind::Edit | FrameKind::Gap => {
                         return Err(format!("unexpected frame of kind {kind} in a live WAL"));
@@ -130,6 +139,7 @@ impl LoadedStore {
             };
             let is_whole = read_frames(&*log.file, scan.header.id, &mut scan.valid_end, on_frame)?;
             scan.ended = has_ended;
+
             // Retry if a frame is incomplete. Also retry if the WAL refers to synced manifest edits
             // that have not been read yet, because the WAL's later records must be applied after
             // those edits (Rule 2 in docs/internals/durability.md).
@@ -155,7 +165,8 @@ impl LoadedStore {
                 return Ok(Vec::new());
             }
             let size = end.min(FINGERPRINT_SIZE);
-            let (mut header, mut last) = ([0; FIRST_FRAME as usize], vec![0; size as usize]);
+            let mut header = [0; FIRST_FRAME as usize];
+            let mut last = vec![0; size as usize];
             file.read_at(&mut header, 0)?;
             file.read_at(&mut last, end - size)?;
             fingerprints.push(crc32(&[&header, &last]));
@@ -200,9 +211,12 @@ mod tests {
             let options = Options::new()
                 .vfs(Arc::new(SimVfs::new()))
                 .runtime(Arc::new(InlineRuntime::new(1)));
-            let (db, key) = (options.clone().open("db")?, |number: u64| format!("job:{number:08}"));
-            let (reader, mut snapshots) = (options.open_read_only("db")?, Vec::new());
+            let key = |number: u64| format!("job:{number:08}");
+            let db = options.clone().open("db")?;
+            let reader = options.open_read_only("db")?;
             reader.refresh()?;
+
+            let mut snapshots = Vec::new();
             for number in 1..=count {
                 let mut batch = WriteBatch::new();
                 batch.put(key(number), "v").delete_range(key(0)..key(number));
@@ -212,6 +226,7 @@ mod tests {
                     snapshots.push((reader.snapshot(), key(number)));
                 }
             }
+
             for (snapshot, only) in &snapshots {
                 let keys = snapshot.iter().map(|pair| pair.map(|(key, _)| key));
                 assert_eq!(keys.collect::<Result<Vec<_>>>()?, [only.as_bytes()]);
@@ -219,8 +234,10 @@ mod tests {
             let superversion = reader.reader.superversion.load();
             Ok(superversion.memtable.ranges().map_or(0, |ranges| ranges.read().iter().count()))
         };
+
         let count = by_tier(40, 400);
-        let (few, many) = (spans(count)?, spans(10 * count)?);
+        let few = spans(count)?;
+        let many = spans(10 * count)?;
         assert!(few > 0 && many <= 10 * few, "{few} tombstones, then {many}");
         Ok(())
     }

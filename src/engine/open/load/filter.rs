@@ -69,8 +69,13 @@ pub(super) struct ReplayFilter<'a> {
 impl<'a> ReplayFilter<'a> {
     pub(super) fn new(plan: &'a ReadPlan<'a>) -> ReplayFilter<'a> {
         debug_assert!(plan.keys.is_sorted());
-        let (exact, range_deletes, listed, cutoffs) = Default::default();
-        ReplayFilter { plan, exact, range_deletes, listed, cutoffs }
+        ReplayFilter {
+            plan,
+            exact: Versions::new(),
+            range_deletes: Vec::new(),
+            listed: BTreeMap::new(),
+            cutoffs: Cutoffs::new(),
+        }
     }
 
     /// Adds the operations of a batch, numbered from `first` on.
@@ -79,15 +84,17 @@ impl<'a> ReplayFilter<'a> {
             let op = op?;
             let (keyspace, key) = Keyspace::split(op.key());
             let trailer = Trailer::new(first.plus(index), op.kind());
-            let entry = || (op.key().to_vec(), (trailer, op.value().to_vec()));
+            let version = || (trailer, op.value().to_vec());
+
             if op.kind() == ValueKind::DeleteRange {
-                self.range_deletes.push(entry());
+                self.range_deletes.push((op.key().to_vec(), version()));
             } else if keyspace == Keyspace::SYSTEM || self.plan.keys.binary_search(&key).is_ok() {
-                self.exact.extend([entry()]);
-            } else if let Some(listing) = self.plan.listing.filter(|it| it.contains(key))
+                self.exact.insert(op.key().to_vec(), version());
+            } else if let Some(listing) = self.plan.listing
+                && listing.contains(key)
                 && self.cutoffs.get(&keyspace).is_none_or(|cutoff| listing.precedes(key, cutoff))
             {
-                self.listed.entry(keyspace).or_default().extend([entry()]);
+                self.listed.entry(keyspace).or_default().insert(op.key().to_vec(), version());
                 self.trim(keyspace, listing);
             }
         }
@@ -97,11 +104,17 @@ impl<'a> ReplayFilter<'a> {
     /// Drops the last key of a keyspace's listing, if it has too many.
     fn trim(&mut self, keyspace: Keyspace, listing: Listing<'_>) {
         // Some of the keys may be deleted or expired, so keep twice as many as will be listed.
-        let is_full =
-            |it: &&mut Versions| it.len() > listing.count.saturating_mul(2).min(LISTED_MAX);
-        let Some(versions) = self.listed.get_mut(&keyspace).filter(is_full) else { return };
+        let kept_max = listing.count.saturating_mul(2).min(LISTED_MAX);
+        let Some(versions) = self.listed.get_mut(&keyspace) else { return };
+        if versions.len() <= kept_max {
+            return;
+        }
+
         let last = if listing.is_reverse { versions.pop_first() } else { versions.pop_last() };
-        self.cutoffs.extend(last.map(|(key, _)| (keyspace, Keyspace::split(&key).1.to_vec())));
+        if let Some((key, _)) = last {
+            let (_, user_key) = Keyspace::split(&key);
+            self.cutoffs.insert(keyspace, user_key.to_vec());
+        }
     }
 
     /// Inserts the collected operations in the order in which they were written.
@@ -109,11 +122,13 @@ impl<'a> ReplayFilter<'a> {
         let mut entries = self.range_deletes;
         entries.extend(self.exact.into_iter().chain(self.listed.into_values().flatten()));
         entries.sort_unstable_by_key(|(_, (trailer, _))| trailer.seqno());
+
         for (key, (trailer, value)) in entries {
             memtable.insert_entry(&key, trailer, &value);
             // The memtable has no readers yet, so no overwritten range tombstone has to be kept.
             memtable.publish_ranges(Some(&|_| None));
         }
+
         if !self.cutoffs.is_empty() {
             Probe::CutOffReplay.hit();
         }

@@ -29,8 +29,9 @@ pub(super) struct Replay<'a> {
 impl<'a> Replay<'a> {
     /// Starts to replay the operations after `last_seqno`, or only those that `plan` needs.
     pub(super) fn new(last_seqno: SeqNo, plan: Option<&'a ReadPlan<'a>>) -> Replay<'a> {
+        let (_, memtable_writer) = Memtable::new();
         Replay {
-            memtable_writer: Memtable::new().1,
+            memtable_writer,
             filter: plan.map(ReplayFilter::new),
             last_seqno,
             bytes: 0,
@@ -41,9 +42,12 @@ impl<'a> Replay<'a> {
 
     /// Returns the memtable, its writer, and the keys from which a planned listing is incomplete.
     pub(super) fn finish(mut self) -> (Arc<Memtable>, MemtableWriter, Cutoffs) {
-        let cutoffs = self.filter.map(|filter| filter.insert_into(&mut self.memtable_writer));
+        let cutoffs = match self.filter {
+            Some(filter) => filter.insert_into(&mut self.memtable_writer),
+            None => Cutoffs::new(),
+        };
         let memtable = Arc::clone(self.memtable_writer.memtable());
-        (memtable, self.memtable_writer, cutoffs.unwrap_or_default())
+        (memtable, self.memtable_writer, cutoffs)
     }
 
     /// Scans a WAL. If all earlier WALs were complete (`gapless`), also replays it up to the first
@@ -55,30 +59,43 @@ impl<'a> Replay<'a> {
         end: Option<u64>,
         gapless: bool,
     ) -> Result<LogScan> {
-        (self.records_end, self.last_time_mark_ms) = (0, None);
+        self.records_end = 0;
+        self.last_time_mark_ms = None;
         let scan = record::scan_log(file, header, end, &mut |offset, kind, payload| {
-            let result = match kind {
-                FrameKind::Batch if gapless => {
-                    self.records_end = offset + frame::frame_size(payload.len()) as u64;
-                    self.batch(payload)
-                }
-                FrameKind::Time if gapless => replay_time(&self.memtable_writer, payload)
-                    .map(|at| self.last_time_mark_ms = Some(at)),
-                FrameKind::Batch
-                | FrameKind::Time
-                | FrameKind::Mark
-                | FrameKind::Close
-                | FrameKind::End => Ok(()),
-                FrameKind::Edit | FrameKind::Gap => {
-                    Err(format!("unexpected frame of kind {kind} in a live WAL"))
-                }
-            };
-            result.map_err(|reason| Error::corruption(file.path(), offset, reason))
+            self.frame(offset, kind, payload, gapless)
+                .map_err(|reason| Error::corruption(file.path(), offset, reason))
         })?;
         if gapless {
             self.bytes += scan.valid_end - FIRST_FRAME;
         }
         Ok(scan)
+    }
+
+    fn frame(
+        &mut self,
+        offset: u64,
+        kind: FrameKind,
+        payload: &[u8],
+        gapless: bool,
+    ) -> Result<(), String> {
+        match kind {
+            FrameKind::Batch if gapless => {
+                self.records_end = offset + frame::frame_size(payload.len()) as u64;
+                self.batch(payload)?;
+            }
+            FrameKind::Time if gapless => {
+                self.last_time_mark_ms = Some(replay_time(&self.memtable_writer, payload)?);
+            }
+            FrameKind::Batch
+            | FrameKind::Time
+            | FrameKind::Mark
+            | FrameKind::Close
+            | FrameKind::End => {}
+            FrameKind::Edit | FrameKind::Gap => {
+                return Err(format!("unexpected frame of kind {kind} in a live WAL"));
+            }
+        }
+        Ok(())
     }
 
     fn batch(&mut self, payload: &[u8]) -> Result<(), String> {
@@ -108,7 +125,8 @@ pub(super) fn replay_batch(
     payload: &[u8],
 ) -> Result<(), String> {
     let BatchPayload { first, batch } = next_batch(last_seqno, payload)?;
-    writer.insert_batch(first, batch).map(drop)
+    writer.insert_batch(first, batch)?;
+    Ok(())
 }
 
 /// Validates a record's batch, and advances `last_seqno` past it.

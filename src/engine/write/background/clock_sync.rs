@@ -23,41 +23,48 @@ impl StoreWriter {
     }
 
     fn write_time(&self) -> Result<()> {
-        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
-        if self.clock.relied_ms.load(Ordering::SeqCst) <= written_ms {
+        let written_ms = self.reader.clock.written_ms.load(Ordering::Acquire);
+        if self.reader.clock.relied_ms.load(Ordering::SeqCst) <= written_ms {
             return Ok(());
         }
+
         let mut batch = WriteBatch::new();
-        self.add_time_to_batch(&mut batch, self.now_ms());
+        self.reader.add_time_to_batch(&mut batch, self.reader.now_ms());
         let mut time = Request { batch, durability: Durability::Buffered, evaluate: None };
-        self.commit_group(&mut [&mut time], LocalWork::NONE).map(drop)
+        self.commit_group(&mut [&mut time], LocalWork::NONE)?;
+        Ok(())
     }
 
     /// One step of the clock worker. It has two tasks, each due one second after it was scheduled:
     /// persisting the store's time, and checking whether range deletes justify a flush.
     pub(crate) fn clock_step(&self) -> Step {
         let panic_guard = PoisonOnPanic(self);
-        let step = match (self.time_step(), self.range_delete_step()) {
+        let time_step = self.time_step();
+        let range_delete_step = self.range_delete_step();
+        let step = match (time_step, range_delete_step) {
             (Step::After(one), Step::After(other)) => Step::After(one.min(other)),
-            (step, Step::Idle) | (_, step) => step,
+            (step, Step::Idle) => step,
+            (_, step) => step,
         };
         std::mem::forget(panic_guard);
         step
     }
 
     fn time_step(&self) -> Step {
-        let due_us = self.clock.due_us.load(Ordering::SeqCst);
+        let due_us = self.reader.clock.due_us.load(Ordering::SeqCst);
         if due_us == 0 {
             return Step::Idle;
         }
-        let wait_us = due_us.saturating_sub(self.files.runtime.monotonic_us());
+        let wait_us = due_us.saturating_sub(self.reader.files.runtime.monotonic_us());
         if wait_us > 0 {
             return Step::After(wait_us);
         }
-        self.clock.due_us.store(0, Ordering::SeqCst);
-        if self.check_may_wait().is_err() {
+
+        self.reader.clock.due_us.store(0, Ordering::SeqCst);
+        if self.reader.check_may_wait().is_err() {
             return Step::Idle;
         }
+
         // Do not report a full disk. Until the time is written, expired values are guaranteed to
         // stay expired only for this handle. The next write tries again, when there may be room.
         if let Err(error) = self.persist_time()
@@ -72,28 +79,29 @@ impl StoreWriter {
     /// Persists the latest time at which a read found an expired value. Does nothing if that time
     /// is already durable.
     fn persist_time(&self) -> Result<()> {
-        let durable_ms = self.clock.durable_ms.load(Ordering::Acquire);
-        let is_durable = self.clock.relied_ms.load(Ordering::SeqCst) <= durable_ms;
+        let durable_ms = self.reader.clock.durable_ms.load(Ordering::Acquire);
+        let is_durable = self.reader.clock.relied_ms.load(Ordering::SeqCst) <= durable_ms;
         // If a background error is waiting to be reported, do nothing. The next write reports the
         // error, and also writes the time.
         if is_durable || self.has_background_error() {
             return Ok(());
         }
+
         self.write_time()?;
-        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
+        let written_ms = self.reader.clock.written_ms.load(Ordering::Acquire);
         self.sync()?;
-        self.clock.durable_ms.fetch_max(written_ms, Ordering::AcqRel);
+        self.reader.clock.durable_ms.fetch_max(written_ms, Ordering::AcqRel);
         Ok(())
     }
 
     /// Stops the clock worker when the store is closed. Writes the time one last time if that is
     /// still due.
     pub(crate) fn stop_clock(&self) {
-        if let Some(worker) = self.clock.worker.get() {
+        if let Some(worker) = self.reader.clock.worker.get() {
             worker.stop();
         }
         // Ignore errors, so that a full disk does not make closing fail here.
         let _ = self.persist_time();
-        self.clock.durable_ms.store(u64::MAX, Ordering::Release);
+        self.reader.clock.durable_ms.store(u64::MAX, Ordering::Release);
     }
 }

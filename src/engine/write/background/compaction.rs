@@ -40,25 +40,39 @@ const L0_STALL_TABLES: usize = 128;
 const EXPIRY_WAIT_MAX_MS: u64 = 60_000;
 const EXPIRY_WAIT_MIN_MS: u64 = 1000;
 
+/// The next action of the compaction worker.
+enum NextWork {
+    /// A pick, and the version that it applies to.
+    Run(Pick, Arc<Version>),
+    /// No job is due, and the worker returns this step.
+    Wait(Step),
+}
+
 impl StoreWriter {
     /// One step of the compaction worker: one job, if one is due.
     pub(crate) fn compaction_step(&self) -> Step {
-        self.tables.collect_garbage();
-        if self.check_may_wait().is_err() || self.poison.is_set() || self.compactions.is_closing() {
+        self.reader.tables.collect_garbage();
+        if self.reader.check_may_wait().is_err()
+            || self.poison.is_set()
+            || self.compactions.is_closing()
+        {
             return Step::Idle;
         }
-        let next = self.next_job();
-        if !matches!(next, Ok((Pick::Job(_), _)))
+
+        // Loading new SSTables into the cache comes after a job, but before a garbage scan.
+        let next = self.next_work();
+        if !matches!(next, NextWork::Run(Pick::Job(_), _))
             && let Some(step) = self.warm_up_step()
         {
             return step;
         }
-        let (next, version) = match next {
-            Ok(next) => next,
-            Err(none) => return none,
+        let (pick, version) = match next {
+            NextWork::Run(pick, version) => (pick, version),
+            NextWork::Wait(step) => return step,
         };
+
         let panic_guard = PoisonOnPanic(self);
-        let done = match &next {
+        let done = match &pick {
             Pick::Job(job) => self.run_job(job, &version).map(|()| Step::Worked),
             Pick::EstimateGarbage(tables) => {
                 self.estimate_garbage(&version, tables).map_err(WriteFailure::Refused)
@@ -67,29 +81,30 @@ impl StoreWriter {
         // Drop the version before removing obsolete files: it may hold the last references to the
         // job's inputs.
         drop(version);
-        self.tables.collect_garbage();
+        self.reader.tables.collect_garbage();
         let step = self.job_ended(done);
         std::mem::forget(panic_guard);
         step
     }
 
-    /// Picks the next job, and returns it with the version that it applies to. If no job is due,
-    /// returns `Err` with the worker's next step. The compaction state is locked during the pick,
-    /// so that no change to the tree is missed.
-    fn next_job(&self) -> Result<(Pick, Arc<Version>), Step> {
+    /// Picks the next job. The compaction state is locked during the pick, so that no change to the
+    /// tree is missed.
+    fn next_work(&self) -> NextWork {
         let mut state = self.compactions.state.lock();
         if state.pauses > 0 || state.stopped {
-            return Err(Step::Idle);
+            return NextWork::Wait(Step::Idle);
         }
-        let now_us = self.files.runtime.monotonic_us();
+        let now_us = self.reader.files.runtime.monotonic_us();
         let wait = state.retry_at_us.saturating_sub(now_us);
         if wait > 0 {
-            return Err(Step::After(wait));
+            return NextWork::Wait(Step::After(wait));
         }
-        let version = Arc::clone(&self.superversion.load().version);
+
+        let version = Arc::clone(&self.reader.superversion.load().version);
         let until_idle = state.idle_from_us.map(|at| at.saturating_sub(now_us));
         let is_idle = self.compactions.is_awaited() || until_idle == Some(0);
-        let (limits, shape) = (self.picker_inputs(is_idle), version.shape());
+        let limits = self.reader.picker_inputs(is_idle);
+        let shape = version.shape();
         if let Some(next) = self.pick_next(&mut state, &shape, &limits) {
             if let Pick::Job(job) = &next {
                 state.running = Some(job_range(job, &version));
@@ -97,26 +112,37 @@ impl StoreWriter {
                     state.garbage_estimates.remove(input);
                 }
             }
-            return Ok((next, version));
+            return NextWork::Run(next, version);
         }
-        if !std::mem::replace(&mut state.up_to_date, true) {
+
+        if !state.up_to_date {
+            state.up_to_date = true;
             drop(state);
             self.notify_waiting();
             // No required compaction is left. Run again to pick optional compactions.
-            return Err(Step::Worked);
+            return NextWork::Wait(Step::Worked);
         }
+
         // The worker is not woken when a snapshot is released. Poll if a snapshot is holding a job
         // back.
         let later = PickerInputs { oldest_snapshot: SeqNo::MAX, ..limits };
         let is_held = limits.oldest_snapshot < SeqNo::MAX
             && self.pick_next(&mut state, &shape, &later).is_some();
         drop(state);
-        let has_more =
-            || picker::pick(self.options.strategy, &shape, &self.picker_inputs(true)).is_some();
-        let until_idle = until_idle.filter(|_| !is_idle && has_more());
         let until_held = is_held.then_some(EXPIRY_WAIT_MIN_MS * 1000);
+
+        // Wake up when the store becomes idle only if a job would be due then.
+        let has_idle_job = until_idle.is_some()
+            && !is_idle
+            && picker::pick(self.reader.options.strategy, &shape, &self.reader.picker_inputs(true))
+                .is_some();
+        let until_idle = if has_idle_job { until_idle } else { None };
+
         let waits = [until_held, until_idle, self.until_expiry(&version, limits.now_ms)];
-        Err(waits.into_iter().flatten().min().map_or(Step::Idle, Step::After))
+        match waits.into_iter().flatten().min() {
+            Some(wait_us) => NextWork::Wait(Step::After(wait_us)),
+            None => NextWork::Wait(Step::Idle),
+        }
     }
 
     fn pick_next(
@@ -125,10 +151,12 @@ impl StoreWriter {
         shape: &TreeShape<'_>,
         limits: &PickerInputs,
     ) -> Option<Pick> {
-        let strategy = self.options.strategy;
+        let strategy = self.reader.options.strategy;
         if strategy.is_fifo() {
             // The FIFO strategy only drops SSTables, and never rewrites them.
-            state.manual.drain(..).for_each(|manual| manual.done.store(true, Ordering::Release));
+            for manual in state.manual.drain(..) {
+                manual.done.store(true, Ordering::Release);
+            }
         }
         while let Some(manual) = state.manual.front() {
             let limits = PickerInputs { now_ms: limits.now_ms.min(manual.now_ms), ..*limits };
@@ -140,12 +168,14 @@ impl StoreWriter {
             manual.done.store(true, Ordering::Release);
             state.manual.pop_front();
         }
+
         if let Some(size) = state.size_max {
             return tiered::pick_small(shape, size).map(Pick::Job);
         }
         if let Some(job) = picker::pick(strategy, shape, limits) {
             return Some(Pick::Job(job));
         }
+
         // Optional compactions may run if no compaction was due at the last check, if the store is
         // idle, or if a caller is waiting for all compactions. Even if none of these holds, one
         // optional job may run, and closing the handle waits for it. Otherwise a series of
@@ -154,10 +184,14 @@ impl StoreWriter {
         if !may_run_optional && state.ran_optional_job {
             return None;
         }
-        let optional = picker::pick_optional(strategy, shape, limits, &state.garbage_estimates);
-        optional
-            .filter(|next| may_run_optional || matches!(next, Pick::Job(_)))
-            .inspect(|_| state.ran_optional_job |= !may_run_optional)
+        let optional = picker::pick_optional(strategy, shape, limits, &state.garbage_estimates)?;
+        if !may_run_optional {
+            if !matches!(optional, Pick::Job(_)) {
+                return None;
+            }
+            state.ran_optional_job = true;
+        }
+        Some(optional)
     }
 
     /// Returns how many microseconds to wait until half of the data in some SSTable has expired.
@@ -165,14 +199,13 @@ impl StoreWriter {
     /// account. A later expiry time may already have passed; such values can be removed only after
     /// a snapshot is released.
     fn until_expiry(&self, version: &Version, horizon_ms: u64) -> Option<u64> {
-        let deadlines = version.tables().map(|it| it.meta.expiry.half_ms);
-        match deadlines.filter(|it| *it > horizon_ms && *it < u64::MAX).min() {
-            Some(next_ms) if self.options.clock == Clock::System => {
-                let wait_ms = next_ms.saturating_sub(self.now_ms());
-                Some(wait_ms.clamp(EXPIRY_WAIT_MIN_MS, EXPIRY_WAIT_MAX_MS) * 1000)
-            }
-            _ => None,
+        if self.reader.options.clock != Clock::System {
+            return None;
         }
+        let deadlines = version.tables().map(|file| file.meta.expiry.half_ms);
+        let next_ms = deadlines.filter(|ms| *ms > horizon_ms && *ms < u64::MAX).min()?;
+        let wait_ms = next_ms.saturating_sub(self.reader.now_ms());
+        Some(wait_ms.clamp(EXPIRY_WAIT_MIN_MS, EXPIRY_WAIT_MAX_MS) * 1000)
     }
 
     fn job_ended(&self, done: Result<Step, WriteFailure>) -> Step {
@@ -187,30 +220,36 @@ impl StoreWriter {
             }
             Err(failure) => failure,
         };
+
+        // A job that was interrupted on purpose has not failed.
         if self.compactions.is_closing() && matches!(failure, WriteFailure::Refused(_)) {
             return Step::Idle;
         }
         if cancelled && matches!(failure, WriteFailure::Refused(Error::Poisoned(_))) {
             return Step::Worked;
         }
+
         let damaged = matches!(&failure, WriteFailure::Refused(Error::Corruption(_)));
         state.failures = state.failures.saturating_add(1);
         let wait = retry_us(state.failures);
-        state.retry_at_us = self.files.runtime.monotonic_us().saturating_add(wait);
+        state.retry_at_us = self.reader.files.runtime.monotonic_us().saturating_add(wait);
         drop(state);
+
         self.background_failed(failure);
         // Set `stopped` only after the error is recorded, so that waiting threads get the actual
         // error first.
-        self.compactions.state.lock().stopped |= damaged;
+        if damaged {
+            self.compactions.state.lock().stopped = true;
+        }
         Step::After(wait)
     }
 
     fn run_job(&self, job: &Job, version: &Version) -> Result<(), WriteFailure> {
         let id = self.next_job.fetch_add(1, Ordering::Relaxed);
         let inputs = inputs_of(job, version);
-        let started = self.files.runtime.monotonic_us();
+        let started = self.reader.files.runtime.monotonic_us();
         let numbers: Vec<_> = inputs.iter().map(|file| file.meta.number).collect();
-        self.report(&Event::CompactionBegun {
+        self.reader.report(&Event::CompactionBegun {
             job: id,
             cause: job.cause,
             action: job.action,
@@ -218,6 +257,8 @@ impl StoreWriter {
             bytes: inputs.iter().map(|file| file.meta.size).sum(),
             output: job.output,
         });
+
+        // Do the job's file work, and find the SSTables that replace the inputs.
         let merged = match job.action {
             Action::Merge => {
                 // Replace a broken manifest before creating files that an edit will refer to.
@@ -227,7 +268,7 @@ impl StoreWriter {
             Action::Drop => {
                 // Sync earlier renames first. A crash must not bring obsolete SSTables back once
                 // the tombstones that deleted their entries are gone.
-                self.files.sync_dir().map_err(WriteFailure::Refused)?;
+                self.reader.files.sync_dir().map_err(WriteFailure::Refused)?;
                 None
             }
             Action::Move => None,
@@ -237,13 +278,14 @@ impl StoreWriter {
             (None, Action::Move) => {
                 inputs.iter().map(|file| TableMeta::clone(&file.meta)).collect()
             }
-            (None, _) if job.cause == Cause::Expired && self.options.strategy.is_fifo() => {
+            (None, _) if job.cause == Cause::Expired && self.reader.options.strategy.is_fifo() => {
                 self.manifest.lock().roll_over_after_failure()?;
                 let kept = self.copy_own_records(id, job, &inputs, version);
                 Vec::from_iter(kept.map_err(WriteFailure::Refused)?)
             }
             (None, _) => Vec::new(),
         };
+
         let tables: Vec<_> = added.iter().map(|table| table.number).collect();
         let edit = Edit {
             reason: if job.action == Action::Move { Reason::Move } else { Reason::Compaction },
@@ -259,17 +301,19 @@ impl StoreWriter {
         };
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, None)?;
+
         if job.action != Action::Move {
-            self.tables.retire(&inputs);
+            self.reader.tables.retire(&inputs);
         }
         if job.action == Action::Merge {
             self.replace_cached_blocks(&inputs, &tables);
             self.queue_warm_up(&tables);
         }
-        self.counters.compacted(job.action, inputs.len() as u64, merged.as_ref());
-        let us = self.files.runtime.monotonic_us().saturating_sub(started);
+
+        self.reader.counters.compacted(job.action, inputs.len() as u64, merged.as_ref());
+        let us = self.reader.files.runtime.monotonic_us().saturating_sub(started);
         let merged = merged.unwrap_or_default();
-        self.report(&Event::CompactionEnded {
+        self.reader.report(&Event::CompactionEnded {
             job: id,
             inputs: numbers,
             tables,
@@ -285,18 +329,24 @@ impl StoreWriter {
     /// Merges the inputs into new SSTables, and makes the files and their names durable.
     fn merge(&self, id: u64, job: &Job, version: &Version) -> Result<Merged> {
         let mut outputs = Vec::new();
-        let merged = self.merge_into(id, job, version, &mut outputs);
-        // Rule 8: SSTables have their final names before an edit refers to them.
-        let merged = merged.and_then(|merged| {
-            merged.tables.iter().try_for_each(|table| self.files.name_table(table.number))?;
-            self.files.sync_dir().map(|()| merged)
+        let merged = self.merge_into(id, job, version, &mut outputs).and_then(|merged| {
+            // Rule 8: SSTables have their final names before an edit refers to them.
+            for table in &merged.tables {
+                self.reader.files.name_table(table.number)?;
+            }
+            self.reader.files.sync_dir()?;
+            Ok(merged)
         });
+
         if merged.is_err() {
-            outputs.into_iter().for_each(|number| self.files.remove_table(number));
+            for number in outputs {
+                self.reader.files.remove_table(number);
+            }
         }
         merged
     }
 
+    /// Runs the merge, and adds the number of each file that it creates to `outputs`.
     fn merge_into(
         &self,
         id: u64,
@@ -306,67 +356,74 @@ impl StoreWriter {
     ) -> Result<Merged> {
         let runs = runs_of(job, version)?;
         // Rule 13: for each snapshot, the newest version that it sees is kept.
-        let snapshots = self.snapshots.seqnos();
+        let snapshots = self.reader.snapshots.seqnos();
         // Rule 14: a tombstone must be kept if an SSTable outside the job may hold an older version
         // of its key.
         let (in_l0, levels) = older_tables(job, version);
         let older = OlderTables::new(in_l0, levels.iter().map(Vec::as_slice).collect());
-        let below = usize::from(job.output.0) + 1;
+
         // A job with a single output SSTable needs no split boundaries.
         let is_single_output = job.output == Level(0) || job.cause == Cause::SmallTables;
-        let below = version.levels.get(below).filter(|_| !is_single_output);
-        let boundaries: Vec<&TableMeta> =
-            below.map_or_else(Vec::new, |tables| tables.iter().map(|file| &*file.meta).collect());
-        let writer = WriterOptions {
-            compression: self.options.compression,
+        let mut boundaries: Vec<&TableMeta> = Vec::new();
+        if !is_single_output && let Some(below) = version.levels.get(usize::from(job.output.0) + 1)
+        {
+            boundaries.extend(below.iter().map(|file| &*file.meta));
+        }
+
+        let options = WriterOptions {
+            compression: self.reader.options.compression,
             sync_bytes: Some(SYNC_BYTES),
             ..WriterOptions::default()
         };
         let inputs: Vec<FileNumber> = job.inputs.iter().map(|(_, number)| *number).collect();
         let mut create = || {
             let origin = (Origin::Compaction, id);
-            let mut table = self.files.create_table(origin, job.output, &inputs, writer.clone())?;
-            table.1.timeline = Arc::clone(&self.superversion.load().version.timeline);
+            let (number, mut writer) =
+                self.reader.files.create_table(origin, job.output, &inputs, options.clone())?;
+            writer.timeline = Arc::clone(&self.reader.superversion.load().version.timeline);
             #[cfg(feature = "zstd")]
             if job.output == Level::MAX
                 && version.bottom_compression == crate::format::BottomCompression::Zstd
             {
-                table.1.use_zstd(self.options.table_size);
+                writer.use_zstd(self.reader.options.table_size);
             }
-            outputs.push(table.0);
-            Ok(table.1)
+            outputs.push(number);
+            Ok(writer)
         };
+
         let mut on_progress = |merged: &Merged, key: &[u8]| {
             self.compactions.progress.fetch_add(run::PAUSE_SIZE, Ordering::Relaxed);
-            self.report(&Event::Merging {
+            self.reader.report(&Event::Merging {
                 job: id,
                 key: key.to_vec(),
                 dropped_shadowed: merged.dropped_shadowed,
                 dropped_tombstones: merged.dropped_tombstones,
             });
             self.update_pressure();
-            match self.compactions.is_cancelled() || self.poison.is_set() {
-                true => Err(stopped_error()),
-                false => Ok(()),
+            if self.compactions.is_cancelled() || self.poison.is_set() {
+                return Err(stopped_error());
             }
+            Ok(())
         };
-        let table_size = if is_single_output { u64::MAX } else { self.options.table_size };
+
         // `applied_upto` is the sequence number up to which range tombstones have been applied to
         // the output. Compute it from the range tombstones of all SSTables, including the
         // tombstones that have nothing left to delete.
-        let applied = version.tables().flat_map(|table| &*table.meta.ranges.tombstones);
-        let applied = applied.map(|tombstone| tombstone.seqno);
+        let tombstones = version.tables().flat_map(|table| &*table.meta.ranges.tombstones);
+        let seqnos = tombstones.map(|tombstone| tombstone.seqno);
         let oldest = snapshots.first().copied().unwrap_or(SeqNo::MAX);
+        let applied_upto = seqnos.filter(|seqno| *seqno <= oldest).max().unwrap_or_default();
+
         let plan = MergePlan {
             runs,
-            applied_upto: applied.filter(|it| *it <= oldest).max().unwrap_or_default(),
+            applied_upto,
             snapshots: &snapshots,
-            now_ms: self.horizon_ms(),
+            now_ms: self.reader.horizon_ms(),
             older,
             ranges: version.ranges(),
             is_needed: &|tombstone| version.is_needed(tombstone),
             below: &boundaries,
-            table_size,
+            table_size: if is_single_output { u64::MAX } else { self.reader.options.table_size },
         };
         run::run(plan, &mut create, &mut on_progress)
     }
@@ -375,30 +432,38 @@ impl StoreWriter {
     /// covers all data that was written before the call.
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
         self.flush()?;
-        let (is_full, flushed) =
-            (from.is_none() && to.is_none(), self.manifest.lock().state().last_seqno);
+        let is_full = from.is_none() && to.is_none();
+        let flushed = self.manifest.lock().state().last_seqno;
         if is_full {
             // The retained WALs still hold the deleted data that a full compaction must remove from
             // the disk.
-            self.retained_wals.remove_all(&self.files);
+            self.retained_wals.remove_all(&self.reader.files);
         }
-        let upto = self.visible_seqno();
-        let (now_ms, done) = (self.horizon_ms(), AtomicBool::new(false));
-        let manual = Arc::new(ManualCompaction { from, to, upto, now_ms, done });
+
+        let manual = Arc::new(ManualCompaction {
+            from,
+            to,
+            upto: self.reader.visible_seqno(),
+            now_ms: self.reader.horizon_ms(),
+            done: AtomicBool::new(false),
+        });
         {
             let mut state = self.compactions.state.lock();
             state.up_to_date = false;
             state.retry_at_us = 0;
             state.manual.push_back(Arc::clone(&manual));
         }
+
         let done = || manual.done.load(Ordering::Acquire);
         let waited = self.wait_for_compactor(done);
         if !done() {
             self.compactions.state.lock().manual.retain(|other| !Arc::ptr_eq(other, &manual));
         }
         waited?;
-        if is_full {
-            self.purge_manifests(flushed).inspect_err(|error| self.record_failed_job(error))?;
+
+        if is_full && let Err(error) = self.purge_manifests(flushed) {
+            self.record_failed_job(&error);
+            return Err(error);
         }
         Ok(())
     }
@@ -422,7 +487,7 @@ impl StoreWriter {
     /// needed because the normal write delay is proportional to the bytes written, so it does not
     /// slow down a caller that ingests tiny SSTables.
     pub(crate) fn stall_on_l0(&self) {
-        let count = || self.superversion.load().version.levels[0].len();
+        let count = || self.reader.superversion.load().version.levels[0].len();
         if count() < L0_STALL_TABLES {
             return;
         }
@@ -452,6 +517,7 @@ impl StoreWriter {
             state.retry_at_us = 0;
         }
         drop(state);
+
         let damaged = || self.compactions.state.lock().stopped;
         let closing = || self.compactions.is_closing();
         let failed = || self.has_background_error() || self.poison.is_set() || damaged();
@@ -467,7 +533,7 @@ impl StoreWriter {
             self.poison.check()?;
             if damaged() {
                 let detail = "a compaction found corruption; run `beach check` to locate it";
-                return Err(Error::corruption(&self.files.dir, None, detail));
+                return Err(Error::corruption(&self.reader.files.dir, None, detail));
             }
         }
     }
@@ -523,9 +589,11 @@ fn older_tables<'a>(
         let metas = tables.iter().map(|file| &*file.meta);
         metas.filter(|meta| !numbers.contains(&meta.number) && meta.min_seqno <= newest).collect()
     };
+
     let l0 = &version.levels[0];
     let first = l0.iter().position(|file| numbers.contains(&file.meta.number));
     let in_l0 = outside(&l0[first.unwrap_or(l0.len())..]);
+
     let shallowest = job.inputs.iter().map(|(level, _)| usize::from(level.0)).min();
     let from = shallowest.unwrap_or(Level::COUNT).max(1);
     (in_l0, version.levels[from..].iter().map(|tables| outside(tables)).collect())
@@ -566,15 +634,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path())?;
         db.put("a", "1")?;
+
         db.stop_compactions();
         assert!(matches!(db.compact::<&str, _>(..), Err(Error::Poisoned(_))));
         assert!(matches!(db.wait_for_compactions(), Err(Error::Poisoned(_))));
+
         for n in 0..10 {
             db.put("a", n.to_string())?;
             db.flush()?;
         }
         assert_eq!(db.tables().len(), 11);
         assert_eq!(&*db.get("a")?.unwrap(), b"9");
+
         db.close()?;
         let db = Db::open(dir.path())?;
         assert!(db.recovery().clean);

@@ -20,7 +20,7 @@ use crate::format::key::{self, Trailer};
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::table::{Origin, TableMeta};
 use crate::runtime::Step;
-use crate::table::{Compression, WriterOptions};
+use crate::table::{Compression, TableWriter, WriterOptions};
 use crate::types::{FileNumber, Level, SeqNo};
 
 /// Maximum number of immutable memtables.
@@ -44,15 +44,17 @@ impl StoreWriter {
     /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
     /// retried after a while, or as soon as a write has reported the failure.
     pub(crate) fn flush_step(&self) -> Step {
-        if self.check_may_wait().is_err() || self.poison.is_set() {
+        if self.reader.check_may_wait().is_err() || self.poison.is_set() {
             return Step::Idle;
         }
-        let superversion = self.superversion.load();
+
+        let superversion = self.reader.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
         let Some(oldest) = superversion.immutables.last().cloned() else {
             return self.pending_mark_step().unwrap_or_else(|| self.retained_wals.shrink());
         };
         drop(superversion);
+
         let panic_guard = PoisonOnPanic(self);
         let step = match self.flush_one(&oldest) {
             Ok(()) => {
@@ -74,7 +76,9 @@ impl StoreWriter {
             self.record_failed_job(&error);
             // Deleting the retained WALs may free enough space for the retry, and then no write has
             // to fail.
-            if self.poison.is_set() || !self.retained_wals.free_on_full_disk(&self.files, &error) {
+            if self.poison.is_set()
+                || !self.retained_wals.free_on_full_disk(&self.reader.files, &error)
+            {
                 *self.background_error.lock() = Some(error);
             }
         }
@@ -82,22 +86,23 @@ impl StoreWriter {
     }
 
     pub(super) fn record_failed_job(&self, error: &Error) {
-        self.counters.background_errors.add(1);
-        self.report(&Event::JobFailed { error: error.to_string() });
+        self.reader.counters.background_errors.add(1);
+        self.reader.report(&Event::JobFailed { error: error.to_string() });
     }
 
     fn flush_one(&self, immutable: &Arc<Immutable>) -> Result<(), WriteFailure> {
         let job = self.next_job.fetch_add(1, Ordering::Relaxed);
-        let started = self.files.runtime.monotonic_us();
+        let started = self.reader.files.runtime.monotonic_us();
         let entries = immutable.memtable.entries();
-        self.report(&Event::FlushBegun { job, entries });
+        self.reader.report(&Event::FlushBegun { job, entries });
+
         let mut table = None;
         if entries > 0 {
             // Replace a broken manifest before creating a file that an edit will refer to.
             self.manifest.lock().roll_over_after_failure()?;
             table = self.write_table(job, immutable).map_err(WriteFailure::Refused)?;
         }
-        let counted = table.clone();
+
         let mut timeline = immutable.memtable.timeline(immutable.last_seqno);
         timeline.thin(TIMED_RUNS_MAX);
         let edit = Edit {
@@ -107,40 +112,52 @@ impl StoreWriter {
             // Rule 6: sequence numbers are never reused, so the manifest records the last one.
             last_seqno: Some(immutable.last_seqno),
             logs_dropped: immutable.logs.clone(),
-            tables_added: table.into_iter().map(|table| (Level(0), table)).collect(),
+            tables_added: table.iter().map(|table| (Level(0), table.clone())).collect(),
             ..Edit::default()
         };
-        let count = |counters: &mut Counters| count_flush(counters, counted.as_ref());
+        let count = |counters: &mut Counters| count_flush(counters, table.as_ref());
+
         self.compactions.state.lock().idle_from_us = Some(started + IDLE_AFTER_US);
         let keeping = self.retained_wals.rename_lock.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, Some(immutable))?;
-        self.clock.flushed(&immutable.memtable);
-        self.retained_wals.keep(&self.files, &immutable.logs, self.queue.is_closed());
+        self.reader.clock.flushed(&immutable.memtable);
+        self.retained_wals.keep(&self.reader.files, &immutable.logs, self.queue.is_closed());
         drop(keeping);
+
         self.notifier.notify_all();
-        self.report(&Event::FlushEnded {
+        self.reader.report(&Event::FlushEnded {
             job,
-            table: counted.as_ref().map(|table| (table.number, table.size)),
-            us: self.files.runtime.monotonic_us().saturating_sub(started),
+            table: table.as_ref().map(|table| (table.number, table.size)),
+            us: self.reader.files.runtime.monotonic_us().saturating_sub(started),
         });
-        counted.inspect(|table| self.queue_warm_up(&[table.number]));
+        if let Some(table) = &table {
+            self.queue_warm_up(&[table.number]);
+        }
         self.after_flush(immutable)
     }
 
     /// Writes the SSTable, and makes the file and its name durable.
     fn write_table(&self, job: u64, immutable: &Immutable) -> Result<Option<TableMeta>> {
-        let (source, compression) = ((job, &*immutable.logs), self.flush_compression(immutable));
+        let compression = self.flush_compression(immutable);
         // Rule 13: versions that a snapshot sees are kept. Later snapshots see everything in the memtable.
-        let mut readers = self.snapshots.seqnos();
+        let mut readers = self.reader.snapshots.seqnos();
         readers.retain(|reader| *reader < immutable.last_seqno);
         readers.push(immutable.last_seqno);
+
         let memtable = &immutable.memtable;
-        let table = self.files.write_memtable(memtable, &readers, source, compression)?;
+        let table = self.reader.files.write_memtable(
+            memtable,
+            &readers,
+            job,
+            &immutable.logs,
+            compression,
+        )?;
         let kept = table.as_ref().map_or(0, |table| table.entries);
-        self.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept));
+        self.reader.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept));
+
         // Rule 8: an SSTable has its final name before an edit refers to it.
-        self.files.sync_dir()?;
+        self.reader.files.sync_dir()?;
         Ok(table)
     }
 
@@ -151,27 +168,31 @@ impl StoreWriter {
     fn flush_compression(&self, immutable: &Immutable) -> Compression {
         let memtable = &immutable.memtable;
         if memtable.raw_value_bytes() >= memtable.entries() * LARGE_VALUE_SIZE {
-            return self.options.compression;
+            return self.reader.options.compression;
         }
+
         let mut entries = immutable.memtable.iter();
         entries.first();
         if !entries.valid() {
             return Compression::None;
         }
-        let from = entries.key().0.to_vec();
+        let smallest = entries.key().0.to_vec();
         entries.last();
-        let superversion = self.superversion.load();
+        let (largest, _) = entries.key();
+
+        let superversion = self.reader.superversion.load();
         let shape = superversion.version.shape();
-        match picker::flush_compresses(self.options.strategy, &shape, &from, entries.key().0) {
-            true => self.options.compression,
-            false => Compression::None,
+        if picker::flush_compresses(self.reader.options.strategy, &shape, &smallest, largest) {
+            self.reader.options.compression
+        } else {
+            Compression::None
         }
     }
 
     /// Counts a flush, and appends a sync mark to the WAL. The mark records that the flush's
     /// manifest edit is durable.
     fn after_flush(&self, immutable: &Immutable) -> Result<(), WriteFailure> {
-        self.counters.flushes.add(1);
+        self.reader.counters.flushes.add(1);
         // Do not block: a writer that holds the write lock may be waiting for this very flush.
         let Some(mut write_state) = self.write_state.try_lock() else {
             self.has_pending_mark.store(true, Ordering::Relaxed);
@@ -190,17 +211,21 @@ impl StoreWriter {
     /// writer has written the mark since. Change feed consumers in other processes wait for this
     /// mark. Returns `None` if no mark is pending.
     fn pending_mark_step(&self) -> Option<Step> {
-        let is_due = self.files.promises.mark_due.load(Ordering::Acquire);
-        if !(self.has_pending_mark.swap(false, Ordering::Relaxed) && is_due) {
+        let is_due = self.reader.files.promises.mark_due.load(Ordering::Acquire);
+        let was_pending = self.has_pending_mark.swap(false, Ordering::Relaxed);
+        if !was_pending || !is_due {
             return None;
         }
+
         let Some(mut write_state) = self.write_state.try_lock() else {
             self.has_pending_mark.store(true, Ordering::Relaxed);
             return Some(Step::After(MARK_RETRY_US));
         };
         let marked = if self.poison.is_set() { Ok(()) } else { write_state.wal.mark() };
         drop(write_state);
-        marked.unwrap_or_else(|error| self.background_failed(WriteFailure::Poison(error)));
+        if let Err(error) = marked {
+            self.background_failed(WriteFailure::Poison(error));
+        }
         Some(Step::Worked)
     }
 
@@ -220,17 +245,16 @@ impl StoreWriter {
     pub(crate) fn begin_flush(&self, write_state: &mut WriteState) -> Result<()> {
         self.report_background_error()?;
         if write_state.memtable.memtable().is_empty() {
-            Ok(())
-        } else {
-            self.rotate(write_state, 0)
+            return Ok(());
         }
+        self.rotate(write_state, 0)
     }
 
     /// Waits until there is room for another immutable memtable. The first one always has room.
     pub(crate) fn wait_for_memory(&self) -> Result<()> {
-        self.stall_until(|| match self.superversion.load().immutables.len() {
+        self.stall_until(|| match self.reader.superversion.load().immutables.len() {
             0 => true,
-            count => count < IMMUTABLES_MAX && self.tables.budget.has_room_for_memtable(),
+            count => count < IMMUTABLES_MAX && self.reader.tables.budget.has_room_for_memtable(),
         })
     }
 
@@ -242,9 +266,10 @@ impl StoreWriter {
         if size < HUGE_SIZE {
             return Ok(());
         }
-        let budget = self.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
+
+        let budget = self.reader.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
         self.stall_until(|| {
-            let superversion = self.superversion.load();
+            let superversion = self.reader.superversion.load();
             let taken: u64 = superversion.memtables().map(|memtable| memtable.size_bytes()).sum();
             superversion.immutables.is_empty() || taken + size as u64 <= budget
         })?;
@@ -255,25 +280,26 @@ impl StoreWriter {
     /// Takes the memory for a write of `size` bytes from the block cache, if that is necessary.
     #[cold]
     pub(crate) fn reserve_for_write(&self, size: u64) {
-        let _tree = self.superversion_lock.lock();
-        self.tables.budget.reserve_for_memtables(&self.superversion.load(), size);
+        let _tree = self.reader.superversion_lock.lock();
+        self.reader.tables.budget.reserve_for_memtables(&self.reader.superversion.load(), size);
     }
 
     fn stall_until(&self, has_room: impl Fn() -> bool) -> Result<()> {
         if has_room() {
             return Ok(());
         }
-        let started = self.files.runtime.monotonic_us();
+
+        let started = self.reader.files.runtime.monotonic_us();
         let waited = self.wait_for_flushed(has_room);
-        let us = self.files.runtime.monotonic_us().saturating_sub(started);
+        let us = self.reader.files.runtime.monotonic_us().saturating_sub(started);
         self.throttle.stops.add(us);
-        self.report(&Event::Stopped { us });
+        self.reader.report(&Event::Stopped { us });
         waited
     }
 
     /// Waits until every immutable memtable is flushed, or reports why that fails.
     pub(crate) fn wait_for_flushes(&self) -> Result<()> {
-        self.wait_for_flushed(|| self.superversion.load().immutables.is_empty())
+        self.wait_for_flushed(|| self.reader.superversion.load().immutables.is_empty())
     }
 
     fn wait_for_flushed(&self, flushed: impl Fn() -> bool) -> Result<()> {
@@ -293,7 +319,9 @@ impl StoreWriter {
 
 fn count_flush(counters: &mut Counters, table: Option<&TableMeta>) {
     counters.flushes = counters.flushes.saturating_add(1);
-    table.into_iter().for_each(|table| count_new_table(counters, table));
+    if let Some(table) = table {
+        count_new_table(counters, table);
+    }
 }
 
 /// Adds an SSTable from a flush or an ingest to the counters.
@@ -314,80 +342,144 @@ impl FileManager {
         &self,
         memtable: &Arc<Memtable>,
         readers: &[SeqNo],
-        (job, logs): (u64, &[FileNumber]),
+        job: u64,
+        logs: &[FileNumber],
         compression: Compression,
     ) -> Result<Option<TableMeta>> {
-        let options = WriterOptions { compression, ..WriterOptions::default() };
-        let upto = readers.last().copied().unwrap_or(SeqNo::MAX);
-        // Clone the `Arc` so that the lock is released at once. Holding the lock would block the
-        // next range delete.
-        let ranges = memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
-        let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
-        let (mut table, mut number) = (None, None);
-        let mut write = |user: &[u8], trailer: Trailer, value: &[u8]| {
-            if trailer.seqno() > upto {
-                return Ok(());
-            }
-            if table.is_none() {
-                let origin = (Origin::Flush, job);
-                let (made, mut writer) =
-                    self.create_table(origin, Level(0), logs, options.clone())?;
-                writer.timeline = Arc::new(memtable.timeline(upto));
-                if ranges.is_some() {
-                    // Record the sequence number up to which range tombstones have been applied to
-                    // this SSTable. The tombstones of later memtables have not been applied.
-                    let oldest = readers.first().copied().unwrap_or_default();
-                    writer.applied_upto = oldest.min(memtable.max_seqno());
-                }
-                (number, table) = (Some(made), Some(writer));
-            }
-            table.as_mut().map_or(Ok(()), |table| table.add(user, trailer, value))
+        let mut flush = MemtableFlush {
+            files: self,
+            memtable,
+            readers,
+            upto: readers.last().copied().unwrap_or(SeqNo::MAX),
+            job,
+            logs,
+            compression,
+            has_ranges: false,
+            number: None,
+            writer: None,
         };
-        let written = (|| {
-            let mut entries = memtable.iter();
-            entries.first();
-            // The key and sequence number of the previous entry. If the current entry has the same
-            // key, the previous entry is a newer version of it.
-            let (mut newer_user, mut newer) = (Vec::new(), None::<SeqNo>);
-            while entries.valid() || tombstones.peek().is_some() {
-                let entry = entries.valid().then(|| entries.key());
-                let comes_first = |it: &RangeTombstone| {
-                    entry.is_none_or(|entry| key::compare((&it.from, it.trailer()), entry).is_lt())
-                };
-                if let Some(it) = tombstones.next_if(comes_first) {
-                    write(&it.from, it.trailer(), &it.to)?;
-                    continue;
-                }
-                let Some((user, trailer)) = entry else { break };
-                let seqno = trailer.seqno();
-                // Rule 13: a version is kept if it is the newest version that some reader sees.
-                let newer_version = newer.filter(|newer| newer_user == user && *newer <= upto);
-                let is_hidden = newer_version.is_some_and(|newer| {
-                    let first = readers.partition_point(|reader| *reader < seqno);
-                    readers.get(first).is_none_or(|reader| *reader >= newer)
-                });
-                let is_deleted = |it: &RangeTombstones| it.hide_version(user, seqno, readers);
-                if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
-                    write(user, trailer, entries.value())?;
-                }
-                if newer_user != user {
-                    newer_user.clear();
-                    newer_user.extend_from_slice(user);
-                }
-                newer = Some(seqno);
-                entries.next();
-            }
-            Ok(())
-        })();
-        let written = written.and_then(|()| {
-            let Some(table) = table else { return Ok(None) };
-            let table = table.finish()?;
-            self.name_table(table.number).map(|()| Some(table))
-        });
-        if let (Err(_), Some(number)) = (&written, number) {
+        let written = flush.add_entries().and_then(|()| flush.finish());
+
+        // Close the file before a failed SSTable is removed.
+        let number = flush.number;
+        drop(flush);
+        if written.is_err()
+            && let Some(number) = number
+        {
             self.remove_table(number);
         }
         written
+    }
+}
+
+/// The state of [`FileManager::write_memtable`].
+struct MemtableFlush<'a> {
+    files: &'a FileManager,
+    memtable: &'a Arc<Memtable>,
+    readers: &'a [SeqNo],
+    /// The sequence number of the last reader. Newer entries are left out.
+    upto: SeqNo,
+    job: u64,
+    logs: &'a [FileNumber],
+    compression: Compression,
+    /// Whether the memtable had range tombstones when the flush began.
+    has_ranges: bool,
+    /// The SSTable's file number. The file is created for the first entry that is kept.
+    number: Option<FileNumber>,
+    writer: Option<TableWriter>,
+}
+
+impl MemtableFlush<'_> {
+    /// Merges the memtable's entries and range tombstones in key order, and adds those that a
+    /// reader still needs.
+    fn add_entries(&mut self) -> Result<()> {
+        // Clone the `Arc` so that the lock is released at once. Holding the lock would block the
+        // next range delete.
+        let ranges = self.memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
+        self.has_ranges = ranges.is_some();
+        let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
+        let mut entries = self.memtable.iter();
+        entries.first();
+
+        // The key and sequence number of the previous entry. If the current entry has the same
+        // key, the previous entry is a newer version of it.
+        let mut previous_key = Vec::new();
+        let mut previous_seqno = None;
+        loop {
+            let entry = entries.valid().then(|| entries.key());
+            let comes_first = |tombstone: &RangeTombstone| {
+                let start = (&*tombstone.from, tombstone.trailer());
+                entry.is_none_or(|entry| key::compare(start, entry).is_lt())
+            };
+            if let Some(tombstone) = tombstones.next_if(comes_first) {
+                self.add(&tombstone.from, tombstone.trailer(), &tombstone.to)?;
+                continue;
+            }
+            let Some((user_key, trailer)) = entry else { return Ok(()) };
+
+            // Rule 13: a version is kept if it is the newest version that some reader sees.
+            let seqno = trailer.seqno();
+            let is_same_key = previous_key == user_key;
+            let is_hidden =
+                is_same_key && previous_seqno.is_some_and(|newer| self.is_hidden_by(seqno, newer));
+            let is_deleted =
+                |ranges: &RangeTombstones| ranges.hide_version(user_key, seqno, self.readers);
+            if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
+                self.add(user_key, trailer, entries.value())?;
+            }
+
+            if !is_same_key {
+                previous_key.clear();
+                previous_key.extend_from_slice(user_key);
+            }
+            previous_seqno = Some(seqno);
+            entries.next();
+        }
+    }
+
+    /// Whether every reader that could see the version `seqno` of a key sees the version `newer`.
+    fn is_hidden_by(&self, seqno: SeqNo, newer: SeqNo) -> bool {
+        if newer > self.upto {
+            return false;
+        }
+        let first = self.readers.partition_point(|reader| *reader < seqno);
+        self.readers.get(first).is_none_or(|reader| *reader >= newer)
+    }
+
+    /// Adds an entry to the SSTable, unless it is newer than every reader.
+    fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
+        if trailer.seqno() > self.upto {
+            return Ok(());
+        }
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            None => self.create_table()?,
+        };
+        writer.add(user_key, trailer, value)
+    }
+
+    fn create_table(&mut self) -> Result<&mut TableWriter> {
+        let options = WriterOptions { compression: self.compression, ..WriterOptions::default() };
+        let origin = (Origin::Flush, self.job);
+        let (number, mut writer) = self.files.create_table(origin, Level(0), self.logs, options)?;
+        self.number = Some(number);
+
+        writer.timeline = Arc::new(self.memtable.timeline(self.upto));
+        if self.has_ranges {
+            // Record the sequence number up to which range tombstones have been applied to this
+            // SSTable. The tombstones of later memtables have not been applied.
+            let oldest = self.readers.first().copied().unwrap_or_default();
+            writer.applied_upto = oldest.min(self.memtable.max_seqno());
+        }
+        Ok(self.writer.insert(writer))
+    }
+
+    /// Finishes the SSTable and gives it its final name. Returns `None` if no entry was added.
+    fn finish(&mut self) -> Result<Option<TableMeta>> {
+        let Some(writer) = self.writer.take() else { return Ok(None) };
+        let table = writer.finish()?;
+        self.files.name_table(table.number)?;
+        Ok(Some(table))
     }
 }
 
@@ -401,10 +493,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path())?;
         db.put("", "the empty key")?;
-        (0..2).try_for_each(|number| db.put("tide", number.to_string()).map(drop))?;
+        for number in 0..2 {
+            db.put("tide", number.to_string())?;
+        }
         let snapshot = db.snapshot();
-        (2..5).try_for_each(|number| db.put("tide", number.to_string()).map(drop))?;
+        for number in 2..5 {
+            db.put("tide", number.to_string())?;
+        }
+
         db.flush()?;
+
         assert_eq!(db.tables()[0].1.entries, 3);
         assert_eq!(db.stats().dropped_shadowed, 3);
         let seen = [snapshot.get("tide")?, db.get("tide")?, db.get("")?];

@@ -28,25 +28,31 @@ impl StoreWriter {
         version: &Version,
         tables: &BTreeSet<FileNumber>,
     ) -> Result<Step> {
-        let began = self.files.runtime.monotonic_us();
-        let (shape, limits) = (version.shape(), self.picker_inputs(self.compactions.is_awaited()));
-        let files = version.tables().filter(|file| tables.contains(&file.meta.number));
-        let found = files.map(|file| {
+        let began = self.reader.files.runtime.monotonic_us();
+        let shape = version.shape();
+        let limits = self.reader.picker_inputs(self.compactions.is_awaited());
+
+        let mut found = Vec::new();
+        for file in version.tables().filter(|file| tables.contains(&file.meta.number)) {
             let newest = newest_pending_range_tombstone(&shape, &limits, &file.meta);
-            let ranges = version.ranges().filter(|_| newest.is_some());
-            let deleted = ranges.map(|ranges| deleted_bytes(file, ranges, limits.oldest_snapshot));
+            let deleted = match version.ranges() {
+                Some(ranges) if newest.is_some() => {
+                    deleted_bytes(file, ranges, limits.oldest_snapshot)
+                }
+                _ => Ok(0),
+            };
             let properties = none_if_damaged(read_properties(file))?;
-            let waste = TableGarbage {
+            let garbage = TableGarbage {
                 shadowed: properties.as_ref().map_or(0, older_versions),
                 has_other_compression: properties
                     .is_some_and(|it| has_other_compression(&it, version.bottom_compression)),
-                deleted: deleted.map_or(Ok(0), zero_if_corrupt)?,
+                deleted: zero_if_corrupt(deleted)?,
                 ranges_upto: newest.unwrap_or_default(),
             };
-            Ok((file.meta.number, waste))
-        });
-        let found = found.collect::<Result<Vec<_>>>()?;
-        let took = self.files.runtime.monotonic_us().saturating_sub(began);
+            found.push((file.meta.number, garbage));
+        }
+
+        let took = self.reader.files.runtime.monotonic_us().saturating_sub(began);
         let mut state = self.compactions.state.lock();
         state.garbage_estimates.extend(found);
         Ok(if state.up_to_date { Step::After(took * TIME_SHARE) } else { Step::Worked })
@@ -95,6 +101,7 @@ pub(super) fn deleted_bytes(
     let table = file.table()?;
     let meta = &file.meta;
     let applied = meta.ranges.applied_upto.max(meta.min_seqno);
+
     let mut from = meta.smallest.user.clone();
     let mut deleted = 0;
     table.for_each_place(|to, place| {

@@ -13,8 +13,8 @@ use crate::format::key::Trailer;
 use crate::format::keyspace::Keyspace;
 use crate::format::table::{Origin, TableMeta};
 use crate::runtime::probe::Probe;
-use crate::table::{TableIter, WriterOptions};
-use crate::types::{SeqNo, ValueKind};
+use crate::table::{TableIter, TableWriter, WriterOptions};
+use crate::types::{FileNumber, SeqNo, ValueKind};
 
 /// The newest version of each key.
 type Records = BTreeMap<Vec<u8>, (Trailer, Vec<u8>)>;
@@ -40,22 +40,41 @@ impl StoreWriter {
         if records.is_empty() {
             return Ok(None);
         }
+
         let numbers: Vec<_> = inputs.iter().map(|file| file.meta.number).collect();
-        let options =
-            WriterOptions { compression: self.options.compression, ..WriterOptions::default() };
-        let (number, mut writer) =
-            self.files.create_table((Origin::Compaction, id), job.output, &numbers, options)?;
-        writer.timeline = Arc::clone(&version.timeline);
-        let write = || {
-            records
-                .iter()
-                .try_for_each(|(key, (trailer, value))| writer.add(key, *trailer, value))?;
-            let table = writer.finish()?;
-            self.files.name_table(number)?;
-            self.files.sync_dir().map(|()| Some(table))
+        let options = WriterOptions {
+            compression: self.reader.options.compression,
+            ..WriterOptions::default()
         };
+        let (number, mut writer) = self.reader.files.create_table(
+            (Origin::Compaction, id),
+            job.output,
+            &numbers,
+            options,
+        )?;
+        writer.timeline = Arc::clone(&version.timeline);
         Probe::KeptOwnRecords.hit();
-        write().inspect_err(|_| self.files.remove_table(number))
+        let written = self.write_own_records(writer, number, &records);
+        if written.is_err() {
+            self.reader.files.remove_table(number);
+        }
+        written.map(Some)
+    }
+
+    /// Fills the new SSTable `number`, and makes the file and its name durable.
+    fn write_own_records(
+        &self,
+        mut writer: TableWriter,
+        number: FileNumber,
+        records: &Records,
+    ) -> Result<TableMeta> {
+        for (key, (trailer, value)) in records {
+            writer.add(key, *trailer, value)?;
+        }
+        let table = writer.finish()?;
+        self.reader.files.name_table(number)?;
+        self.reader.files.sync_dir()?;
+        Ok(table)
     }
 }
 
@@ -65,8 +84,11 @@ fn read_own_records(inputs: &[Arc<TableFile>]) -> Result<Records> {
     for file in inputs.iter().filter(|file| may_have_own_records(&file.meta)) {
         let mut entries = TableIter::new(file.table()?);
         entries.seek(&Keyspace::SYSTEM.stored(b""), Trailer::FIRST)?;
-        while entries.valid() && *entries.key().0 < *end {
+        while entries.valid() {
             let (key, trailer) = entries.key();
+            if *key >= *end {
+                break;
+            }
             if trailer.kind() != Some(ValueKind::DeleteRange) {
                 records.entry(key.to_vec()).or_insert_with(|| (trailer, entries.value().to_vec()));
             }

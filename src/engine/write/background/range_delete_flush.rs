@@ -33,9 +33,10 @@ impl StoreWriter {
     /// arrived for a while.
     pub(crate) fn schedule_range_delete_check(&self, written_here: bool) {
         self.range_delete_check.written_here.fetch_or(written_here, Ordering::Relaxed);
-        let due_us = self.files.runtime.monotonic_us() + QUIET_US;
-        if self.range_delete_check.due_us.swap(due_us, Ordering::SeqCst) == 0 {
-            self.clock.worker.get().into_iter().for_each(|worker| worker.wake());
+        let due_us = self.reader.files.runtime.monotonic_us() + QUIET_US;
+        let was_scheduled = self.range_delete_check.due_us.swap(due_us, Ordering::SeqCst) != 0;
+        if !was_scheduled && let Some(worker) = self.reader.clock.worker.get() {
+            worker.wake();
         }
     }
 
@@ -46,20 +47,23 @@ impl StoreWriter {
         if due_us == 0 {
             return Step::Idle;
         }
-        if let wait_us @ 1.. = due_us.saturating_sub(self.files.runtime.monotonic_us()) {
+        let wait_us = due_us.saturating_sub(self.reader.files.runtime.monotonic_us());
+        if wait_us > 0 {
             return Step::After(wait_us);
         }
+
         self.range_delete_check.due_us.store(0, Ordering::SeqCst);
-        if self.check_may_wait().is_err() || !self.range_deletes_justify_flush() {
+        if self.reader.check_may_wait().is_err() || !self.range_deletes_justify_flush() {
             return Step::Idle;
         }
+
         let mut write_state = self.write_state.lock();
         if self.poison.is_set() || write_state.memtable.memtable().ranges().is_none() {
             return Step::Idle;
         }
         // Never wait for the flush worker. Retry later if it is busy, or if the disk has no room
         // for another WAL.
-        let is_flushing = !self.superversion.load().immutables.is_empty();
+        let is_flushing = !self.reader.superversion.load().immutables.is_empty();
         if is_flushing || self.rotate(&mut write_state, 0).is_err() {
             self.schedule_range_delete_check(false);
         }
@@ -75,14 +79,15 @@ impl StoreWriter {
     /// Whether the memtable's range deletes hide at least `FREED_MIN` bytes, and at least a quarter
     /// of the memtable's size.
     fn range_deletes_justify_flush(&self) -> bool {
-        let superversion = self.superversion.load_full();
+        let superversion = self.reader.superversion.load_full();
         let Some(ranges) = superversion.memtable.ranges() else { return false };
         let size = superversion.memtable.size_bytes();
         let threshold = FREED_MIN.max(size / 4);
-        if size + superversion.version.tables().map(|file| file.meta.size).sum::<u64>() < threshold
-        {
+        let table_bytes: u64 = superversion.version.tables().map(|file| file.meta.size).sum();
+        if size + table_bytes < threshold {
             return false;
         }
+
         // Clone the `Arc` so that the lock is released at once. Holding the lock would block the
         // next range delete.
         let ranges = Arc::clone(&ranges.read());
@@ -100,11 +105,16 @@ impl StoreWriter {
 
 /// Size of the keys and values in a memtable that its range deletes hide.
 fn deleted_in_memory(memtable: &Arc<Memtable>, ranges: &RangeTombstones) -> u64 {
-    let (mut entries, mut size) = (memtable.iter(), 0);
+    let mut entries = memtable.iter();
+    let mut size = 0;
     for span in ranges.spans() {
         entries.seek(span.from, Trailer::FIRST);
-        while entries.valid() && (span.to.is_empty() || entries.key().0 < span.to) {
+        while entries.valid() {
             let (key, trailer) = entries.key();
+            // An empty `to` means that the span has no end.
+            if !span.to.is_empty() && key >= span.to {
+                break;
+            }
             if trailer.seqno() < span.seqno {
                 size += (key.len() + entries.value().len()) as u64;
             }

@@ -38,23 +38,30 @@ const RELEASE_SIZE_MIN: u64 = 8 << 20;
 /// The new SSTables that wait to be loaded.
 #[derive(Debug, Default)]
 pub(crate) struct WarmUpQueue {
-    /// Each SSTable with the position of its next block. The newest SSTable is first.
-    tables: Mutex<VecDeque<(Weak<TableFile>, usize)>>,
+    /// The newest SSTable is first.
+    tables: Mutex<VecDeque<QueuedTable>>,
     /// Whether the handle belongs to a server, which expects reads before it has seen any.
     pub(crate) expects_reads: AtomicBool,
+}
+
+#[derive(Debug)]
+struct QueuedTable {
+    file: Weak<TableFile>,
+    /// The index of the first block that has not been loaded yet.
+    next_block: usize,
 }
 
 impl StoreWriter {
     /// Returns the live SSTables with these numbers.
     fn live_tables(&self, numbers: &[FileNumber]) -> Vec<Arc<TableFile>> {
-        let superversion = self.superversion.load();
+        let superversion = self.reader.superversion.load();
         let tables = superversion.version.tables();
         tables.filter(|file| numbers.contains(&file.meta.number)).cloned().collect()
     }
 
     /// Returns how many data blocks readers have asked for.
     fn block_reads(&self) -> u64 {
-        let stats = &self.tables.budget.stats;
+        let stats = &self.reader.tables.budget.stats;
         stats.get(TableCounter::CacheHit) + stats.get(TableCounter::CacheMiss)
     }
 
@@ -73,11 +80,12 @@ impl StoreWriter {
         } else {
             return;
         };
+
         let files = self.live_tables(numbers);
         let mut queue = self.warm_up.tables.lock();
-        queue.retain(|(file, _)| file.strong_count() > 0);
+        queue.retain(|queued| queued.file.strong_count() > 0);
         for file in files.iter().filter(|file| file.meta.raw_bytes >= size_min) {
-            queue.push_front((Arc::downgrade(file), 0));
+            queue.push_front(QueuedTable { file: Arc::downgrade(file), next_block: 0 });
         }
         drop(queue);
         self.wake_compactor();
@@ -85,33 +93,39 @@ impl StoreWriter {
 
     /// Loads some blocks of the newest queued SSTable. Returns `None` if the queue is empty.
     pub(super) fn warm_up_step(&self) -> Option<Step> {
-        let (queued, first) = self.warm_up.tables.lock().pop_front()?;
-        let budget = &self.tables.budget;
-        let size_max = budget.warm_up_limit();
-        // Nothing tells which blocks will be read, so an SSTable is loaded only if all of it fits.
-        let fits = |file: &Arc<TableFile>| {
-            first > 0 || budget.cache.size().saturating_add(file.meta.raw_bytes) <= size_max
-        };
-        let load = |file: Arc<TableFile>| {
-            let table = file.table()?;
-            let end = table.block_count().min(first + STEP_BLOCKS);
-            if table.warm_up(first..end, size_max)? && end < table.block_count() {
-                self.warm_up.tables.lock().push_front((Arc::downgrade(&file), end));
-            }
-            Ok(())
-        };
-        self.report_io_error(queued.upgrade().filter(fits).map_or(Ok(()), load));
+        let queued = self.warm_up.tables.lock().pop_front()?;
+        self.report_io_error(self.load_blocks(queued));
         Some(Step::Worked)
+    }
+
+    /// Loads the next blocks of an SSTable, and queues it again if there is more to load.
+    fn load_blocks(&self, queued: QueuedTable) -> Result<()> {
+        let budget = &self.reader.tables.budget;
+        let size_max = budget.warm_up_limit();
+        let Some(file) = queued.file.upgrade() else { return Ok(()) };
+        let first = queued.next_block;
+        // It is unknown which blocks will be read, so an SSTable is loaded only if all of it fits.
+        if first == 0 && budget.cache.size().saturating_add(file.meta.raw_bytes) > size_max {
+            return Ok(());
+        }
+
+        let table = file.table()?;
+        let end = table.block_count().min(first + STEP_BLOCKS);
+        if table.warm_up(first..end, size_max)? && end < table.block_count() {
+            self.warm_up.tables.lock().push_front(QueuedTable { next_block: end, ..queued });
+        }
+        Ok(())
     }
 
     /// Replaces the cached blocks of a compaction's inputs with the blocks of its outputs that hold
     /// the same keys.
     pub(super) fn replace_cached_blocks(&self, inputs: &[Arc<TableFile>], outputs: &[FileNumber]) {
-        let cache = &self.tables.budget.cache;
+        let cache = &self.reader.tables.budget.cache;
         let size_before = cache.size();
         if size_before == 0 {
             return;
         }
+
         let inputs: Vec<_> =
             inputs.iter().filter_map(|file| file.table_if_open().as_ref().cloned()).collect();
         let mut hot: Vec<_> = inputs.iter().flat_map(|table| table.hot_blocks()).collect();
@@ -124,7 +138,10 @@ impl StoreWriter {
                 self.report_io_error(replaced);
             }
         }
-        inputs.iter().for_each(|table| table.forget_blocks());
+
+        for table in &inputs {
+            table.forget_blocks();
+        }
         if size_before.saturating_sub(cache.size()) >= RELEASE_SIZE_MIN {
             heap::release_free_pages();
         }

@@ -25,7 +25,8 @@ const DISPLAY_KEY_SIZE_MAX: usize = 64;
 /// ```
 /// # fn main() -> beachdb::Result<()> {
 /// # let dir = tempfile::tempdir().unwrap();
-/// # let (tides, sand) = (dir.path().join("tides.sst"), dir.path().join("sand"));
+/// # let tides = dir.path().join("tides.sst");
+/// # let sand = dir.path().join("sand");
 /// use beachdb::{Db, TableBuilder};
 ///
 /// let mut table = TableBuilder::create(&tides)?;
@@ -115,7 +116,10 @@ impl TableBuilder {
         self.order.check(key, value)?;
         // The entry gets its sequence number when it is ingested.
         let added = writer.add(key, Trailer::new(SeqNo::ZERO, kind), value);
-        added.inspect_err(|_| self.writer = None)
+        if added.is_err() {
+            self.writer = None;
+        }
+        added
     }
 }
 
@@ -140,8 +144,13 @@ impl Options {
     pub fn build_table(&self, path: impl AsRef<Path>) -> Result<TableBuilder> {
         let path = path.as_ref().to_owned();
         let file = self.vfs.create(&path)?;
-        let (store, number) = (StoreId::default(), FileNumber::default());
-        let origin = TableOrigin::new(store, number, Level(0), Origin::Ingest, &*self.runtime);
+        let origin = TableOrigin::new(
+            StoreId::default(),
+            FileNumber::default(),
+            Level(0),
+            Origin::Ingest,
+            &*self.runtime,
+        );
         let options = WriterOptions { compression: self.compression, ..WriterOptions::default() };
         Ok(TableBuilder {
             vfs: Arc::clone(&self.vfs),
@@ -171,17 +180,26 @@ impl KeyOrderChecker {
             let detail = format!("value has {} bytes, limit is {VALUE_SIZE_MAX}", value.len());
             return Err(Error::InvalidArgument(detail));
         }
-        let is_reserved = |(keyspace, _)| keyspace == Keyspace::SYSTEM && !self.allows_system_keys;
-        if Keyspace::parse(key).is_none_or(is_reserved) {
+
+        let is_reserved = match Keyspace::parse(key) {
+            Some((keyspace, _)) => keyspace == Keyspace::SYSTEM && !self.allows_system_keys,
+            None => true,
+        };
+        if is_reserved {
             let detail = "the data has keys reserved for a store's internal use: ingest SSTables made by TableBuilder, or load a dump";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
-        if let Some(last) = self.last.as_ref().filter(|last| key <= last.as_slice()) {
-            let (key, last) = (display_key(key), display_key(last));
+
+        if let Some(last) = &self.last
+            && key <= last.as_slice()
+        {
+            let key = display_key(key);
+            let last = display_key(last);
             let detail =
                 format!("key {key} is not greater than the previous key {last}: keys must ascend");
             return Err(Error::InvalidArgument(detail));
         }
+
         let last = self.last.get_or_insert_default();
         last.clear();
         last.extend_from_slice(key);
@@ -191,7 +209,7 @@ impl KeyOrderChecker {
 
 /// The key in quotes, truncated.
 fn display_key(stored: &[u8]) -> String {
-    let key = Keyspace::split(stored).1;
+    let (_, key) = Keyspace::split(stored);
     let cut = &key[..key.len().min(DISPLAY_KEY_SIZE_MAX)];
     let more = if cut.len() < key.len() { "…" } else { "" };
     format!("\"{}{more}\"", cut.escape_ascii())

@@ -22,12 +22,15 @@ pub(super) fn level_for(tree: &Tree, table: &TableMeta, running: Option<&JobRang
         }
         _ => tree.overlapping(*level, table).next().is_none(),
     };
+
     let deepest = (0..=Level::MAX.0).map(Level).take_while(is_clear).last().unwrap_or(Level(0));
-    let busy = running.filter(|span| touches(&span.smallest, &span.largest));
-    match busy {
-        Some(span) if deepest <= span.output => Level(0),
-        _ => deepest,
+    if let Some(job) = running
+        && touches(&job.smallest, &job.largest)
+        && deepest <= job.output
+    {
+        return Level(0);
     }
+    deepest
 }
 
 #[cfg(test)]

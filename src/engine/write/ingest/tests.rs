@@ -19,11 +19,13 @@ fn a_superversion_from_before_an_ingest_sees_no_later_write() -> Result<()> {
     let db = open();
     db.put("a", "before")?;
     db.flush()?;
+
     let superversion = db.reader.superversion.load_full();
     let mut writer = db.ingest_writer()?;
     writer.put("b", "ingested")?;
     writer.commit()?;
     db.put("c", "behind")?;
+
     let seqno = db.reader.seqno_of(&superversion);
     let found = |key: &str| {
         get(&superversion, key.as_bytes(), seqno, &mut NoObserver).expect("a read").is_some()
@@ -43,12 +45,14 @@ fn an_overtaken_ingest_skips_ahead_to_a_higher_seqno() -> Result<()> {
     writer.put("k", "v")?;
     assert_eq!(writer.seqno, SeqNo(1));
     writer.finish_table()?;
+
     writer.renumber(SeqNo(40))?;
     assert_eq!(writer.seqno, SeqNo(1041));
     writer.renumber(SeqNo(9040))?;
     assert_eq!(writer.seqno, SeqNo(9041 + 16_000));
     assert_eq!(writer.finished.len(), 1);
     assert_eq!(writer.finished[0].max_seqno, writer.seqno);
+
     assert_eq!(next_seqno_with_margin(SeqNo(SeqNo::MAX.0 - 1), 0)?, SeqNo::MAX);
     assert!(matches!(
         next_seqno_with_margin(SeqNo(SeqNo::MAX.0 - 1), 1),
@@ -72,11 +76,13 @@ fn no_compaction_starts_before_the_seqno_of_an_ingest_is_visible() -> Result<()>
         db.put("k", value)?;
         db.flush()?;
     }
+
     let mut writer = db.ingest_writer()?;
     writer.put("k", "ingested")?;
     writer.finish_table()?;
     assert!(writer.publish(&mut store.write_state.lock()).is_ok());
     assert_eq!(db.tables().len(), 4);
+
     store.wake_compactor();
     runtime.run_until_idle();
     assert_eq!((db.tables().len(), db.stats().dropped_shadowed), (1, 3));

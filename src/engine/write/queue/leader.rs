@@ -100,11 +100,13 @@ impl<'c, C: Committer> LeaderGuard<'c, C> {
             self.finish();
             return committed.map(|first| last_seqno_of(first, &own));
         }
+
         let mut requests: Vec<Request> =
             self.followers.iter().filter_map(|queued| queued.take_request()).collect();
         let mut group: Vec<&mut Request> = std::iter::once(&mut own).chain(&mut requests).collect();
         let committed = self.store.commit(&mut group, local);
         let followers = self.finish();
+
         let first = match committed {
             Ok(first) => first,
             Err(error) => {
@@ -115,6 +117,8 @@ impl<'c, C: Committer> LeaderGuard<'c, C> {
                 return Err(error);
             }
         };
+
+        // The batches got their sequence numbers in the order of the group.
         let own_last = last_seqno_of(first, &own);
         let mut last = own_last;
         for (queued, request) in followers.iter().zip(&requests) {
@@ -138,6 +142,7 @@ impl<C: Committer> Drop for LeaderGuard<'_, C> {
         if self.finished {
             return;
         }
+
         let error = Error::Poisoned("a write panicked".to_owned());
         self.store.poison(&error);
         for queued in &self.followers {

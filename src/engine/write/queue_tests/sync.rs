@@ -54,8 +54,9 @@ impl Condvar {
     }
 
     pub(super) fn wait<T>(&self, guard: &mut Guard<'_, T>) {
-        guard.0 =
-            guard.0.take().map(|guard| self.0.wait(guard).unwrap_or_else(PoisonError::into_inner));
+        if let Some(held) = guard.0.take() {
+            guard.0 = Some(self.0.wait(held).unwrap_or_else(PoisonError::into_inner));
+        }
     }
 
     pub(super) fn notify_one(&self) {

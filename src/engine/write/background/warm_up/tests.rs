@@ -17,22 +17,26 @@ fn key(number: u32) -> String {
 
 impl Store {
     fn open(options: Options) -> Result<Store> {
-        let (dir, runtime) = (tempfile::tempdir().unwrap(), InlineRuntime::new(1));
+        let dir = tempfile::tempdir().unwrap();
+        let runtime = InlineRuntime::new(1);
         let db = options.runtime(Arc::new(runtime.clone())).open(dir.path())?;
         Ok(Store { db, runtime, _dir: dir })
     }
 
     /// Writes values of 1,000 bytes, four of which fill a block.
     fn put(&self, numbers: Range<u32>) -> Result<()> {
-        numbers.into_iter().try_for_each(|number| {
+        for number in numbers {
             let mut batch = WriteBatch::new();
             batch.put(key(number), format!("{number:01000}"));
-            self.db.write(batch, Durability::Buffered).map(drop)
-        })
+            self.db.write(batch, Durability::Buffered)?;
+        }
+        Ok(())
     }
 
     fn settle(&self) -> Result<()> {
-        self.db.flush().map(|_| self.runtime.run_until_idle())
+        self.db.flush()?;
+        self.runtime.run_until_idle();
+        Ok(())
     }
 
     /// Checks the values of these keys, and returns how many of the gets missed the block cache.
@@ -55,6 +59,7 @@ fn a_flush_warms_the_cache_only_if_the_handle_serves_reads() -> Result<()> {
     store.put(0..2000)?;
     store.settle()?;
     assert_eq!(store.cached_bytes(), 0);
+
     assert!(store.misses(0..2000)? > 400);
     store.put(2000..4000)?;
     store.settle()?;
@@ -70,10 +75,13 @@ fn a_compaction_keeps_the_hot_keys_cached() -> Result<()> {
     store.settle()?;
     store.put(1..4000)?;
     store.settle()?;
+
     let cold = store.misses(3000..3400)?;
     store.misses(3000..3400)?;
+
     store.db.compact::<&str, _>(..)?;
     store.settle()?;
+
     let warm = store.misses(3000..3400)?;
     assert!(cold >= 100 && warm <= 2, "{cold} misses before and {warm} after");
     Ok(())
@@ -85,10 +93,12 @@ fn a_bulk_load_does_not_evict_the_working_set() -> Result<()> {
     store.put(0..1000)?;
     store.db.compact::<&str, _>(..)?;
     store.misses(0..1000)?;
+
     for start in (1000..9000).step_by(200) {
         store.put(start..start + 200)?;
         store.settle()?;
     }
+
     let stats = store.db.stats();
     assert!(stats.memory.block_cache_bytes > 2 << 20, "the load did not use the free space");
     assert_eq!(stats.reads.cache_evicted, 0);
@@ -103,10 +113,12 @@ fn the_cache_borrows_from_idle_memtables_and_repays_when_writes_return() -> Resu
     let store = Store::open(Options::new().memory_size(BUDGET).memtable_size(BUDGET / 4))?;
     store.put(0..2800)?;
     store.db.compact::<&str, _>(..)?;
+
     for _ in 0..6 {
         store.misses(0..2800)?;
     }
     assert_eq!(store.misses(0..2800)?, 0);
+
     for start in (0..900).step_by(50) {
         store.put(start..start + 50)?;
         let memory = store.db.stats().memory;
