@@ -12,7 +12,8 @@ pub(super) mod manifest;
 pub(super) mod notifier;
 mod purge;
 mod queue;
-#[cfg(all(test, feature = "full-tests"))]
+#[cfg(test)]
+#[cfg(feature = "full-tests")]
 #[cfg(unix)] // Wine cannot unwind the stacks of loom's coroutines.
 mod queue_tests;
 pub(super) mod request;
