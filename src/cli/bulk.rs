@@ -69,6 +69,7 @@ impl RecordSum {
     pub(crate) fn add(&mut self, record: &Record) {
         let Record { keyspace, key, value, attributes } = record;
         self.records += 1;
+
         let (_, attributes) = attributes.stored(&[]);
         let attributes = Some(&*attributes).filter(|stored| !stored.is_empty());
         let keyspace = keyspace.as_ref().map(String::as_bytes);
@@ -104,7 +105,10 @@ pub(crate) struct Total {
 impl Total {
     /// Parses the two fields of an end line.
     fn parse(records: &str, crc32: &str) -> Option<Total> {
-        let crc32 = (crc32.len() == 8).then(|| u32::from_str_radix(crc32, 16).ok())??;
+        if crc32.len() != 8 {
+            return None;
+        }
+        let crc32 = u32::from_str_radix(crc32, 16).ok()?;
         Some(Total { records: records.parse().ok()?, crc32 })
     }
 }
@@ -162,9 +166,12 @@ fn line_range_text(number: u64, lines: Option<u64>) -> String {
 /// Lists the first few of these names for a message.
 fn list_first_names(names: &[impl AsRef<str>]) -> String {
     const SHOWN_MAX: usize = 20;
-    let shown = names.iter().take(SHOWN_MAX).map(|name| excerpt(name.as_ref()));
-    let more = names.len().checked_sub(SHOWN_MAX).filter(|more| *more > 0);
-    shown.chain(more.map(|more| format!("and {more} more"))).collect::<Vec<_>>().join(", ")
+    let mut shown: Vec<_> =
+        names.iter().take(SHOWN_MAX).map(|name| excerpt(name.as_ref())).collect();
+    if names.len() > SHOWN_MAX {
+        shown.push(format!("and {} more", names.len() - SHOWN_MAX));
+    }
+    shown.join(", ")
 }
 
 /// An item of a dump, in any format.
@@ -198,8 +205,14 @@ pub(crate) struct DumpReader {
     is_format_explicit: bool,
     /// With `--key`: the hashes of up to `SEEN_MAX` keys, used to detect duplicates.
     seen: HashSet<u64>,
-    /// With `--key`: the number of rows that repeated an earlier key, and the first such key.
-    repeated: Option<(u64, Vec<u8>)>,
+    /// With `--key`: the rows that repeated an earlier key.
+    repeated: Option<RepeatedKeys>,
+}
+
+/// The rows that have the same key as an earlier row.
+struct RepeatedKeys {
+    count: u64,
+    first_key: Vec<u8>,
 }
 
 /// The maximum number of keys that are remembered to detect rows that overwrite earlier rows.
@@ -228,6 +241,7 @@ impl DumpReader {
     ) -> Result<DumpReader, InputError> {
         let mut lines = Lines::open(input, options.charset)?;
         lines.expect_text(DUMP)?;
+
         let wrapped = line_of_wrapped_json(lines.buffered()?);
         let form = InputForm::of(&mut lines, format, &options).map_err(|problem| match wrapped {
             Some(line) => {
@@ -238,21 +252,19 @@ impl DumpReader {
             }
             None => problem,
         })?;
-        let (checksum, has_header, ended) = (RecordSum::default(), false, false);
-        let (skipped, first_and_last_key, is_unlike_scan_output, is_format_explicit) =
-            (0, None, false, format.is_some());
+
         Ok(DumpReader {
             lines,
             form,
             options,
-            checksum,
-            has_header,
-            ended,
-            skipped,
-            first_and_last_key,
-            is_unlike_scan_output,
+            checksum: RecordSum::default(),
+            has_header: false,
+            ended: false,
+            skipped: 0,
+            first_and_last_key: None,
+            is_unlike_scan_output: false,
             has_empty_key: false,
-            is_format_explicit,
+            is_format_explicit: format.is_some(),
             seen: HashSet::new(),
             repeated: None,
         })
@@ -261,14 +273,19 @@ impl DumpReader {
     /// Returns a hint about how another program's file was interpreted, if the user may have
     /// intended something else.
     pub(crate) fn interpretation_hint(&self) -> Option<String> {
-        if let Some((count, first)) = &self.repeated {
-            let (rows, first) = (plural(*count, "row"), excerpt(first));
+        if let Some(repeated) = &self.repeated {
+            let rows = plural(repeated.count, "row");
+            let first = excerpt(&repeated.first_key);
             let least = if self.seen.len() == SEEN_MAX { "at least " } else { "" };
             return Some(format!(
                 "{least}{rows} replaced an earlier row with the same key; the first duplicate key was {first}"
             ));
         }
-        let [first, _] = self.first_and_last_key.as_ref().filter(|_| self.is_unlike_scan_output)?;
+
+        if !self.is_unlike_scan_output {
+            return None;
+        }
+        let [first, _] = self.first_and_last_key.as_ref()?;
         Some(format!(
             "every line, including the first ({}), was read as KEY<TAB>VALUE with backslash escapes and literal quotes; see --key and --escapes",
             excerpt(first)
@@ -291,12 +308,7 @@ impl DumpReader {
                     self.check_scan_order(&record)?;
                 }
                 if self.options.key.is_some() {
-                    let hash = xxhash_rust::xxh3::xxh3_64(&record.key);
-                    if self.seen.contains(&hash) {
-                        self.repeated.get_or_insert_with(|| (0, record.key.clone())).0 += 1;
-                    } else if self.seen.len() < SEEN_MAX {
-                        self.seen.insert(hash);
-                    }
+                    self.note_key(&record.key);
                 }
                 self.checksum.add(&record);
                 Ok(Some(record))
@@ -316,6 +328,19 @@ impl DumpReader {
         }
     }
 
+    /// Remembers a key, or counts it if an earlier row had the same key.
+    fn note_key(&mut self, key: &[u8]) {
+        let hash = xxhash_rust::xxh3::xxh3_64(key);
+        if self.seen.contains(&hash) {
+            match &mut self.repeated {
+                Some(repeated) => repeated.count += 1,
+                None => self.repeated = Some(RepeatedKeys { count: 1, first_key: key.to_vec() }),
+            }
+        } else if self.seen.len() < SEEN_MAX {
+            self.seen.insert(hash);
+        }
+    }
+
     /// Updates `is_unlike_scan_output` for a TSV record, and rejects a misplaced empty key unless
     /// the format is explicit. The output of `scan` is sorted, so an empty key can only come first.
     /// Anywhere else, it is a blank row that a spreadsheet left below the data.
@@ -328,19 +353,21 @@ impl DumpReader {
             let what = "the line has neither key nor value; --lenient skips such a line, --format tsv stores it";
             return Err(self.lines.error(what));
         }
-        if key.is_empty()
-            && std::mem::replace(&mut self.has_empty_key, true)
-            && !self.is_format_explicit
-        {
-            let what = "a second line has an empty key; --lenient skips it, --format tsv lets it overwrite the first";
-            return Err(self.lines.error(what));
+        if key.is_empty() {
+            if self.has_empty_key && !self.is_format_explicit {
+                let what = "a second line has an empty key; --lenient skips it, --format tsv lets it overwrite the first";
+                return Err(self.lines.error(what));
+            }
+            self.has_empty_key = true;
         }
+
         // Look for signs that a spreadsheet saved the file, or that it has a header row.
         let is_quoted = |cell: &[u8]| matches!(cell, [b'"', .., b'"']);
         let is_header = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
         self.is_unlike_scan_output |=
             self.lines.had_carriage_return() || is_quoted(key) || is_quoted(value);
         self.is_unlike_scan_output |= is_header && self.first_and_last_key.is_none();
+
         match &mut self.first_and_last_key {
             Some([_, last]) => {
                 self.is_unlike_scan_output |= key <= last;
@@ -379,7 +406,8 @@ impl Iterator for DumpReader {
 
     fn next(&mut self) -> Option<Result<Record, InputError>> {
         loop {
-            let (lines, options) = (&mut self.lines, &self.options);
+            let lines = &mut self.lines;
+            let options = &self.options;
             let json = |text: &[u8]| match options.key {
                 Some(_) => ndjson::parse_keyed(text, options).map(DumpItem::Record),
                 None => ndjson::parse(text),
@@ -392,14 +420,13 @@ impl Iterator for DumpReader {
                     })
                 }),
                 InputForm::Tsv => lines.next_parsed(|line| {
-                    // `scan` escapes bytes that are not UTF-8, so its output never contains them.
-                    if !self.has_header && !self.is_format_explicit && str::from_utf8(line).is_err()
-                    {
-                        return Err(format!(
-                            "{NOT_UTF8}; --format tsv stores the bytes as they are"
-                        ));
-                    }
                     if !self.has_header && !self.is_format_explicit {
+                        // `scan` escapes bytes that are not UTF-8, so its output never contains them.
+                        if str::from_utf8(line).is_err() {
+                            return Err(format!(
+                                "{NOT_UTF8}; --format tsv stores the bytes as they are"
+                            ));
+                        }
                         rows::check_not_utf16(line.split(|byte| *byte == b'\t'))?;
                     }
                     let has_escapes = options.escapes != Some(false);
@@ -411,6 +438,7 @@ impl Iterator for DumpReader {
                 InputForm::Sheet(table) => table.next(lines).map(|row| row.map(DumpItem::Record)),
             };
             let Some(item) = item else { return self.end() };
+
             // Every line of a dump has a line ending. A line without one is truncated, even if it
             // parses.
             let may_be_truncated =
@@ -418,9 +446,11 @@ impl Iterator for DumpReader {
             if may_be_truncated && self.has_header && !self.ended && self.lines.is_unterminated() {
                 return self.end();
             }
-            let accepted = match self.ended {
-                true => Err(self.error("unexpected data after the dump's end line".to_owned())),
-                false => item.and_then(|item| self.accept(item)),
+
+            let accepted = if self.ended {
+                Err(self.error("unexpected data after the dump's end line".to_owned()))
+            } else {
+                item.and_then(|item| self.accept(item))
             };
             match accepted {
                 Ok(Some(record)) => return Some(Ok(record)),
@@ -449,6 +479,7 @@ impl InputForm {
         if is_array && matches!(format, None | Some(Format::Ndjson)) {
             return Ok(InputForm::Json(Documents::default()));
         }
+
         let first = lines.peek()?;
         let found = first.and_then(detect);
         let is_json = match options.key {
@@ -463,9 +494,11 @@ impl InputForm {
             }
             return Ok(InputForm::Ndjson);
         }
+
         if options.key.is_some() {
             return Ok(InputForm::Sheet(Sheet::open(lines, options, format)?));
         }
+
         let no_dump = |why| {
             let detail = format!(
                 "{why}; if it is a dump, give its --format; for a CSV or TSV file with a header, name the key column with --key COLUMN"
@@ -510,8 +543,11 @@ fn line_of_wrapped_json(start: &[u8]) -> Option<u64> {
     let mut lines = (1..).zip(start.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii));
     let (_, first) = lines.find(|(_, line)| !line.is_empty())?;
     let is_wrapped = ["```", "//", "/*", "#"].iter().any(|it| first.starts_with(it.as_bytes()));
-    let json = lines.take(20).find(|(_, line)| matches!(line, [b'{' | b'[', ..]));
-    json.filter(|_| is_wrapped).map(|(number, _)| number)
+    if !is_wrapped {
+        return None;
+    }
+    let (number, _) = lines.take(20).find(|(_, line)| matches!(line, [b'{' | b'[', ..]))?;
+    Some(number)
 }
 
 #[cfg(test)]

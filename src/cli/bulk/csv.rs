@@ -37,6 +37,7 @@ pub(super) fn next(
             Ok(cells) => cells,
             Err(problem) => return Some(Err(problem)),
         };
+
         if let Some(columns) = columns {
             // Spreadsheets leave rows of separators under the data.
             if !columns.contains(&"t") && cells.iter().all(Vec::is_empty) {
@@ -44,6 +45,7 @@ pub(super) fn next(
             }
             return Some(read_item(columns, cells).map_err(|why| lines.error(why)));
         }
+
         let named = match parse_header(&cells) {
             Ok(named) => columns.insert(named),
             Err(why) => return Some(Err(lines.error(why))),
@@ -66,6 +68,7 @@ fn parse_header(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
             Some(name) => columns.push(name),
         }
     }
+
     let one_of = |names: [&str; 2]| names.iter().any(|name| columns.contains(name));
     if one_of(["key", "key_b64"]) && one_of(["value", "value_b64"]) {
         Ok(columns)
@@ -91,11 +94,13 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
     if !columns.contains(&"t") && cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
         return Err(NOT_UTF8.to_owned());
     }
+
     if columns.contains(&APOSTROPHE_COLUMN) {
         for cell in cells.iter_mut().filter(|cell| cell.starts_with(b"'")) {
             cell.remove(0);
         }
     }
+
     let mut cell = |name: &str| {
         let index = columns.iter().position(|column| *column == name)?;
         Some(std::mem::take(&mut cells[index]))
@@ -109,8 +114,11 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
             let keyspace = text("keyspace")?;
             let expires_ms =
                 text("expires_ms")?.map(|it| it.parse().map_err(|_| unreadable_cell("expires_ms")));
-            let tag =
-                text("tag")?.map_or(Ok(0), |it| it.parse().map_err(|_| unreadable_cell("tag")))?;
+            let tag = match text("tag")? {
+                Some(digits) => digits.parse().map_err(|_| unreadable_cell("tag"))?,
+                None => 0,
+            };
+
             let key = decode_cell_pair("key", cell("key"), cell("key_b64"))?;
             if key.is_empty() && !columns.contains(&"t") {
                 return Err("the key is empty".to_owned());
@@ -124,7 +132,10 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
         }
         Some(b"summary") => {
             let mut text = |name| String::from_utf8(cell(name).unwrap_or_default()).ok();
-            let total = text("key").zip(text("value")).and_then(|(a, b)| Total::parse(&a, &b));
+            let total = match (text("key"), text("value")) {
+                (Some(records), Some(crc32)) => Total::parse(&records, &crc32),
+                _ => None,
+            };
             Ok(DumpItem::End(
                 total.ok_or("invalid end line: expected a record count and a CRC-32")?,
             ))
@@ -159,12 +170,13 @@ pub(super) fn write_record(
     record: &Record,
     style: DumpStyle,
 ) -> io::Result<u64> {
-    let [(key, key_b64), (value, value_b64)] =
-        [&record.key, &record.value].map(|bytes| plain_or_base64(bytes, style));
+    let (key, key_b64) = plain_or_base64(&record.key, style);
+    let (value, value_b64) = plain_or_base64(&record.value, style);
     let keyspace = record.keyspace.as_deref().unwrap_or_default();
     // The keyspace name has no Base64 column, so it is escaped instead when the output is a
     // terminal.
     let keyspace = if style.is_for_terminal { printable(keyspace) } else { keyspace.into() };
+
     let mut count = 0;
     out.write_all(b"entry")?;
     for cell in [key, value, &key_b64, &value_b64, &keyspace] {
@@ -177,6 +189,7 @@ pub(super) fn write_record(
             out.write_all(quote(cell).as_bytes())?;
         }
     }
+
     let Attributes { expires_ms, tag } = record.attributes;
     let expires_ms = expires_ms.map_or(String::new(), |at| at.to_string());
     let tag = if tag == 0 { String::new() } else { tag.to_string() };

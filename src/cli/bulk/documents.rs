@@ -31,6 +31,7 @@ impl Documents {
     }
 
     fn read(&mut self, lines: &mut Lines) -> Result<Option<Vec<u8>>, InputError> {
+        // Skip to the opening brace of the next object.
         let mut text = Vec::new();
         loop {
             text.clear();
@@ -55,9 +56,13 @@ impl Documents {
                 }
             }
         }
+
+        // Read up to the matching closing brace.
         text.clear();
         text.push(b'{');
-        let (mut depth, mut in_string, mut is_escaped) = (1, false, false);
+        let mut depth = 1;
+        let mut in_string = false;
+        let mut is_escaped = false;
         let is_whole = lines.read_through(&mut text, |byte| {
             match byte {
                 _ if is_escaped => is_escaped = false,
@@ -73,6 +78,7 @@ impl Documents {
         if is_whole {
             return Ok(Some(text));
         }
+
         // The input ended inside the object, for example because of a stray quote or brace. The
         // error covers all lines from the start of the object.
         let lines = text.split_inclusive(|byte| *byte == b'\n').count() as u64;

@@ -52,6 +52,7 @@ impl Lines {
         {
             return Err(InputError::in_line(1, UTF_32));
         }
+
         Ok(Lines {
             input: charset::utf8(input, charset).map_err(InputError::Io)?,
             pushed_back: Cursor::default(),
@@ -110,9 +111,12 @@ impl Lines {
         // In English UTF-16 text, every second byte is zero.
         let zeros: Vec<bool> = head.iter().take(6).map(|byte| *byte == 0).collect();
         let is_utf16 = zeros.len() == 6 && zeros.windows(2).all(|pair| pair[0] != pair[1]);
-        recognise(head).or(is_utf16.then_some(UTF_16_WITHOUT_BOM)).map_or(Ok(()), |what| {
-            Err(InputError::WrongFileType { expected, detail: format!("it looks like {what}") })
-        })
+        let what = match recognise(head) {
+            Some(what) => what,
+            None if is_utf16 => UTF_16_WITHOUT_BOM,
+            None => return Ok(()),
+        };
+        Err(InputError::WrongFileType { expected, detail: format!("it looks like {what}") })
     }
 
     /// Returns the buffered bytes that have not been consumed yet.
@@ -163,7 +167,9 @@ impl Lines {
         // Reading from memory does not fail.
         let _ = self.pushed_back.read_to_end(&mut text);
         self.pushed_back = Cursor::new(text);
-        (self.number, self.peeked, self.is_unterminated) = (number, false, false);
+        self.number = number;
+        self.peeked = false;
+        self.is_unterminated = false;
     }
 
     /// Appends input to `text`, up to and including the first byte for which `is_last` is true.
@@ -175,7 +181,8 @@ impl Lines {
     ) -> Result<bool, InputError> {
         // Unlike in `next_line`, `number` here is the line being read, not the last complete line.
         self.number = self.number.max(1);
-        let (start, first) = (text.len(), self.number);
+        let start = text.len();
+        let first = self.number;
         let found = self.read_until(text, |bytes| bytes.iter().position(|byte| is_last(*byte)));
         self.number += text[start..].iter().filter(|byte| **byte == b'\n').count() as u64;
         match found.map_err(InputError::Io)? {
@@ -240,7 +247,9 @@ impl Lines {
         if std::mem::take(&mut self.is_in_overlong_line) {
             self.position += self.source().skip_until(b'\n').map_err(InputError::Io)? as u64;
         }
-        let (mut line, start) = (std::mem::take(&mut self.line), self.position);
+
+        let mut line = std::mem::take(&mut self.line);
+        let start = self.position;
         // Use `skip_until` to find the line feed, because it searches many bytes at a time.
         let line_end = |bytes: &[u8]| {
             let last = { bytes }.skip_until(b'\n').ok()?.checked_sub(1)?;
@@ -248,6 +257,7 @@ impl Lines {
         };
         let found = self.read_until(&mut line, line_end).map_err(InputError::Io)?;
         self.line = line;
+
         self.is_unterminated = found == Ok(false);
         self.is_in_overlong_line = found.is_err();
         let has_line = self.position > start || found.is_err();
@@ -263,7 +273,9 @@ impl Lines {
         text: &mut Vec<u8>,
         mut find: impl FnMut(&[u8]) -> Option<usize>,
     ) -> io::Result<Result<bool, String>> {
-        let (mut size_max, mut counted) = (LINE_SIZE_MAX, 0);
+        let mut size_max = LINE_SIZE_MAX;
+        // `size_max` includes the overhead of the escapes in this many bytes of `text`.
+        let mut counted = 0;
         loop {
             let source = self.source();
             let bytes = source.fill_buf()?;
@@ -272,6 +284,7 @@ impl Lines {
             }
             let end = find(bytes);
             let size = end.map_or(bytes.len(), |end| end + 1);
+
             if text.len() + size > size_max {
                 size_max = ESCAPED_SIZE_MAX.min(size_max + escape_overhead(&text[counted..]));
                 counted = text.len();
@@ -282,6 +295,7 @@ impl Lines {
             if text.try_reserve(size).is_err() {
                 return Ok(Err("does not fit into memory".to_owned()));
             }
+
             text.extend_from_slice(&bytes[..size]);
             source.consume(size);
             self.position += size as u64;
@@ -292,10 +306,8 @@ impl Lines {
     }
 
     fn source(&mut self) -> &mut dyn BufRead {
-        match self.pushed_back.position() < self.pushed_back.get_ref().len() as u64 {
-            true => &mut self.pushed_back,
-            false => &mut self.input,
-        }
+        let has_pushed_back = self.pushed_back.position() < self.pushed_back.get_ref().len() as u64;
+        if has_pushed_back { &mut self.pushed_back } else { &mut self.input }
     }
 }
 

@@ -38,26 +38,33 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
 /// Parses another program's JSON object into a record. Numbers keep their original spelling.
 pub(super) fn parse_keyed(text: &[u8], options: &SheetArgs) -> Result<Record, String> {
     let RawFields(mut fields) = RawFields::parse(text)?;
-    let mut take = |field_name: &Option<String>| {
-        let Some(field_name) = field_name else { return Ok(None) };
-        let place = fields.iter().position(|(name, _)| name == field_name);
-        let place = place.ok_or_else(|| {
-            let names: Vec<&str> = fields.iter().map(|(name, _)| &**name).collect();
-            let advice = fields.iter().find(|(_, value)| is_nested(value)).map_or("", |_| NESTED);
-            format!("no field {field_name:?}; the fields are: {}{advice}", list_first_names(&names))
-        })?;
-        Ok::<_, String>(Some(fields.remove(place).1))
-    };
-    let (key, value) = (take(&options.key)?, take(&options.value)?);
+    let key = options.key.as_ref().map(|name| take_field(&mut fields, name)).transpose()?;
+    let value = options.value.as_ref().map(|name| take_field(&mut fields, name)).transpose()?;
+
     let is_key =
         |key: &&RawValue| !matches!(key.get().as_bytes(), [b'{' | b'[' | b'n', ..] | b"\"\"");
-    let advice = key.filter(|key| is_nested(key)).map_or("", |_| NESTED);
+    let advice = if key.is_some_and(is_nested) { NESTED } else { "" };
     let key = key.filter(is_key).map(plain).ok_or_else(|| {
         let name = options.key.as_deref().unwrap_or_default();
         format!("no key: the field {name:?} is neither text nor a number{advice}")
     })?;
+
     let value = value.map_or_else(|| compact_object(&fields, text.len()), plain);
     Ok(Record { key, value, ..Record::default() })
+}
+
+/// Removes a field and returns its value. If the field is missing, the error lists the others.
+fn take_field<'a>(
+    fields: &mut Vec<(String, &'a RawValue)>,
+    field_name: &str,
+) -> Result<&'a RawValue, String> {
+    if let Some(index) = fields.iter().position(|(name, _)| name == field_name) {
+        let (_, value) = fields.remove(index);
+        return Ok(value);
+    }
+    let names: Vec<&str> = fields.iter().map(|(name, _)| &**name).collect();
+    let advice = if fields.iter().any(|(_, value)| is_nested(value)) { NESTED } else { "" };
+    Err(format!("no field {field_name:?}; the fields are: {}{advice}", list_first_names(&names)))
 }
 
 const NESTED: &str = "; each record must be a top-level object, so extract nested records with jq, or use orient=\"records\" in pandas";
@@ -71,7 +78,9 @@ fn compact_object(fields: &[(String, &RawValue)], size: usize) -> Vec<u8> {
     let mut object = Vec::with_capacity(size);
     object.push(b'{');
     for (index, (name, value)) in fields.iter().enumerate() {
-        object.extend((index > 0).then_some(b','));
+        if index > 0 {
+            object.push(b',');
+        }
         // Writing to memory does not fail.
         let _ = serde_json::to_writer(&mut object, name);
         object.push(b':');
@@ -83,9 +92,12 @@ fn compact_object(fields: &[(String, &RawValue)], size: usize) -> Vec<u8> {
 
 /// Returns the unquoted text of a string, or the compact JSON of any other value.
 fn plain(value: &RawValue) -> Vec<u8> {
-    let is_string = value.get().starts_with('"');
-    let text = is_string.then(|| serde_json::from_str::<String>(value.get()).ok()).flatten();
-    text.map_or_else(|| json::compact(value.get().as_bytes()), String::into_bytes)
+    if value.get().starts_with('"')
+        && let Ok(text) = serde_json::from_str::<String>(value.get())
+    {
+        return text.into_bytes();
+    }
+    json::compact(value.get().as_bytes())
 }
 
 /// Writes an object and a newline. `line` is a buffer that the caller reuses.

@@ -69,6 +69,7 @@ pub(super) fn next(
     if added.is_ok() && row.is_open() && lines.is_rereading() {
         added = Err(UNCLOSED_ABOVE);
     }
+
     let mut continuations = Vec::new();
     while added.is_ok() && row.is_open() {
         added = match lines.continue_line()? {
@@ -84,6 +85,7 @@ pub(super) fn next(
             None => Err(NEVER_CLOSED),
         };
     }
+
     match added {
         Ok(()) => Ok(Some(row.cells)),
         Err(why) => {
@@ -96,28 +98,27 @@ pub(super) fn next(
 /// Rejects a row that is being reread after an unclosed quote, unless it has exactly one cell per
 /// column.
 pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Result<(), String> {
-    match lines.is_rereading() && cells != columns {
-        true => Err(UNCLOSED_ABOVE.to_owned()),
-        false => Ok(()),
+    if lines.is_rereading() && cells != columns {
+        return Err(UNCLOSED_ABOVE.to_owned());
     }
+    Ok(())
 }
 
 /// The message for a row that does not have one cell for each column.
 pub(super) fn cell_count_error(cells: usize, columns: usize) -> String {
-    let (cells, columns) = (plural(cells as u64, "cell"), plural(columns as u64, "column"));
+    let cells = plural(cells as u64, "cell");
+    let columns = plural(columns as u64, "column");
     format!("the row has {cells}, but the header has {columns}")
 }
 
 /// Rejects cells that look like UTF-16. Text files have no NUL bytes, but UTF-16 that is read as
 /// UTF-8 has a NUL next to each separator and line ending.
 pub(super) fn check_not_utf16<'c>(cells: impl IntoIterator<Item = &'c [u8]>) -> Result<(), String> {
-    match cells.into_iter().any(|cell| cell.starts_with(b"\0") || cell.ends_with(b"\0")) {
-        true => {
-            Err("the row has NUL bytes, like UTF-16 text that was appended to a UTF-8 file"
-                .to_owned())
-        }
-        false => Ok(()),
+    if cells.into_iter().any(|cell| cell.starts_with(b"\0") || cell.ends_with(b"\0")) {
+        let why = "the row has NUL bytes, like UTF-16 text that was appended to a UTF-8 file";
+        return Err(why.to_owned());
     }
+    Ok(())
 }
 
 impl Row {
@@ -169,6 +170,8 @@ impl Row {
             };
             cell.extend_from_slice(&rest[..end]);
             rest = &rest[end + 1..];
+
+            // A doubled quote stands for one quote, and any other quote closes the cell.
             match rest.strip_prefix(b"\"") {
                 Some(remainder) => {
                     cell.push(b'"');
@@ -201,10 +204,12 @@ impl Row {
     /// Checks that the row has room for one more cell of this size.
     fn check_room(&mut self, size: usize) -> Result<(), &'static str> {
         self.size += size;
-        match (self.cells.len(), self.size) {
-            (FIELDS_MAX.., _) => Err(TOO_MANY_CELLS),
-            (_, total) if total > LINE_SIZE_MAX => Err(ROW_TOO_LONG),
-            _ => Ok(()),
+        if self.cells.len() >= FIELDS_MAX {
+            return Err(TOO_MANY_CELLS);
         }
+        if self.size > LINE_SIZE_MAX {
+            return Err(ROW_TOO_LONG);
+        }
+        Ok(())
     }
 }

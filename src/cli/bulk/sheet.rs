@@ -58,6 +58,7 @@ impl Sheet {
         let has_escapes = options.escapes == Some(true);
         let quotes =
             if options.no_quotes || has_escapes { Quotes::Literal } else { Quotes::Lenient };
+
         let is_tsv = format == Some(Format::Tsv);
         let mut separators = match options.separator.or(is_tsv.then_some(b'\t')) {
             Some(separator) => vec![separator],
@@ -68,7 +69,9 @@ impl Sheet {
             separators = vec![*separator];
             lines.next_line()?;
         }
-        let (separator, names, is_padded) = find_header(lines, options, &separators, quotes)?;
+
+        let Header { separator, names, is_padded } =
+            find_header(lines, options, &separators, quotes)?;
         let key = options.key.as_ref().and_then(|key| find(&names, key)).unwrap_or_default();
         let value = options.value.as_ref().and_then(|value| find(&names, value));
         let is_used = |at: usize| value.is_none() || at == key || Some(at) == value;
@@ -76,6 +79,7 @@ impl Sheet {
         if let Some(at) = twice {
             return Err(lines.error(format!("two columns are called \"{}\"", excerpt(&names[at]))));
         }
+
         let columns = names.into_iter().map(|name| {
             let field = [&serde_json::to_vec(&name).unwrap_or_default(), &b":"[..]].concat();
             Column { name, field }
@@ -107,7 +111,8 @@ impl Sheet {
     }
 
     fn record(&self, mut row: Cells) -> Result<Record, String> {
-        let (cells, columns) = (row.len(), self.columns.len());
+        let cells = row.len();
+        let columns = self.columns.len();
         rows::check_not_utf16(row.iter().map(Vec::as_slice))?;
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
             return Err(rows::cell_count_error(cells, columns));
@@ -126,6 +131,7 @@ impl Sheet {
         if self.repeats_header(&row) {
             return Err("this line repeats the header; --lenient skips such lines".to_owned());
         }
+
         row.truncate(columns);
         for cell in &mut row {
             if self.is_padded {
@@ -139,6 +145,7 @@ impl Sheet {
                 return Err(NOT_UTF8.to_owned());
             }
         }
+
         // The cell may be missing, because some programs omit empty cells at the end of a row.
         let key = row.get_mut(self.key).map(std::mem::take).unwrap_or_default();
         let value = match self.value {
@@ -165,15 +172,20 @@ impl Sheet {
     /// Converts the row to a JSON object of strings. Omits the key, and empty cells in unnamed
     /// columns.
     fn object(&self, row: &Cells) -> Result<Vec<u8>, String> {
-        let (mut object, mut is_nameless) = (vec![b'{'], false);
+        let mut object = vec![b'{'];
+        let mut has_nameless_cell = false;
         for (at, column) in self.columns.iter().enumerate() {
             let cell = row.get(at).map(Vec::as_slice).unwrap_or_default();
             if at == self.key || (column.name.is_empty() && cell.is_empty()) {
                 continue;
             }
-            if column.name.is_empty() && std::mem::replace(&mut is_nameless, true) {
-                return Err("two cells are in columns without a name".to_owned());
+            if column.name.is_empty() {
+                if has_nameless_cell {
+                    return Err("two cells are in columns without a name".to_owned());
+                }
+                has_nameless_cell = true;
             }
+
             if object.len() > 1 {
                 object.push(b',');
             }
@@ -203,7 +215,9 @@ fn json_size(cell: &[u8]) -> usize {
 /// The indexes of all names that occur more than once.
 fn repeated<N: Hash + Eq>(names: &[N]) -> impl Iterator<Item = usize> {
     let mut counts = HashMap::new();
-    names.iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
+    for name in names {
+        *counts.entry(name).or_insert(0) += 1;
+    }
     (0..names.len()).filter(move |at| counts[&names[*at]] > 1)
 }
 
@@ -233,13 +247,24 @@ fn is_footer(cell: &[u8]) -> bool {
 /// Returns the index of the column with this name. Case is ignored unless several columns would
 /// then match.
 fn find(names: &[String], column_name: &str) -> Option<usize> {
+    if let Some(exact) = names.iter().position(|name| name == column_name) {
+        return Some(exact);
+    }
     let mut alike = (0..names.len()).filter(|at| names[*at].eq_ignore_ascii_case(column_name));
-    let only = alike.next().filter(|_| alike.next().is_none());
-    names.iter().position(|name| name == column_name).or(only)
+    match (alike.next(), alike.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
 }
 
-/// A parsed header: its separator, its column names, and whether a space follows each separator.
-type ColumnNames = (u8, Vec<String>, bool);
+/// A line that was parsed as a header with one separator.
+#[derive(Clone)]
+struct Header {
+    separator: u8,
+    names: Vec<String>,
+    /// Whether a space follows each separator.
+    is_padded: bool,
+}
 
 /// Finds the header line and its separator.
 ///
@@ -251,43 +276,50 @@ fn find_header(
     requested: &SheetArgs,
     separators: &[u8],
     quotes: Quotes,
-) -> Result<ColumnNames, InputError> {
+) -> Result<Header, InputError> {
     let missing = |names: &[String]| {
         let requested = [&requested.key, &requested.value].into_iter().flatten();
         requested.into_iter().find(|name| find(names, name).is_none()).cloned()
     };
     let filled = |names: &[String]| names.iter().filter(|name| !name.trim().is_empty()).count();
-    let (mut above, mut later) = ((0, Vec::new()), None);
+
+    // The most likely header among the lines that lack a requested column.
+    let mut above_line = 0;
+    let mut above_names = Vec::new();
+    let mut later = None;
     for _ in 0..HEADER_LINES_MAX {
         let readings = read_header(lines, separators, quotes, |names| missing(names).is_none())?;
         let Some(readings) = readings else { break };
         let number = lines.number();
-        let found = readings.iter().find(|(_, names, _)| missing(names).is_none());
-        match (found, filled(&above.1)) {
+        let found = readings.iter().find(|header| missing(&header.names).is_none());
+        match (found, filled(&above_names)) {
             (Some(header), 0) => return Ok(header.clone()),
-            (Some(header), 1) if filled(&header.1) > 1 => return Ok(header.clone()),
+            (Some(header), 1) if filled(&header.names) > 1 => return Ok(header.clone()),
             (Some(_), 2..) => {
                 later = Some(number);
                 break;
             }
             _ => {}
         }
-        let best = readings.into_iter().map(|(_, names, _)| names).max_by_key(|it| filled(it));
+
+        let best = readings.into_iter().map(|header| header.names).max_by_key(|it| filled(it));
         let best = best.unwrap_or_default();
-        if filled(&best).min(2) > filled(&above.1) {
-            above = (number, best);
+        if filled(&best).min(2) > filled(&above_names) {
+            above_line = number;
+            above_names = best;
         }
     }
-    let (number, names) = above;
-    if number == 0 {
+
+    if above_line == 0 {
         return Err(InputError::in_line(1, "the input contains no text"));
     }
-    let (missing, names) = (missing(&names).unwrap_or_default(), list_first_names(&names));
+    let missing = missing(&above_names).unwrap_or_default();
+    let names = list_first_names(&above_names);
     let advice = later.map_or(String::new(), |line| {
         format!("; if line {line} names the columns, add --skip {}", line - 1)
     });
     let why = format!("no column {missing:?}; the columns are: {names}{advice}");
-    Err(InputError::in_line(number, why))
+    Err(InputError::in_line(above_line, why))
 }
 
 /// Parses the next line as a header, once with each separator. A quoted name may span lines.
@@ -296,15 +328,19 @@ fn read_header(
     separators: &[u8],
     quotes: Quotes,
     is_header: impl Fn(&[String]) -> bool,
-) -> Result<Option<Vec<ColumnNames>>, InputError> {
+) -> Result<Option<Vec<Header>>, InputError> {
     let mut rows: Vec<Row> = separators.iter().map(|it| Row::new(*it, quotes)).collect();
-    let (mut parse_error, mut number, mut size) = (None, 0, 0);
+    let mut parse_error = None;
+    // The number of the header's first line, or 0 until that line has been read.
+    let mut number = 0;
+    let mut size = 0;
     for _ in 0..HEADER_LINES_MAX {
         let line = match number {
             0 => lines.next_line()?,
             _ => lines.continue_line()?,
         };
         let Some(line) = line else { break };
+
         size += line.len();
         if size > HEADER_SIZE_MAX {
             let limit = HEADER_SIZE_MAX >> 20;
@@ -318,13 +354,19 @@ fn read_header(
         if number == 0 && line.contains(&b'\r') {
             return Err(lines.error(BARE_RETURN));
         }
+
+        // Rule out each separator with which the line does not parse.
         rows.retain_mut(|row| {
             let added = if number == 0 || row.is_open() { row.add(line) } else { Ok(()) };
-            added.map_err(|why| parse_error = Some(why)).is_ok()
+            if let Err(why) = added {
+                parse_error = Some(why);
+            }
+            added.is_ok()
         });
         if let Some(why @ rows::TOO_MANY_CELLS) = parse_error {
             return Err(lines.error(why));
         }
+
         if number == 0 {
             number = lines.number();
         }
@@ -333,18 +375,20 @@ fn read_header(
             break;
         }
     }
-    rows.retain(|row| !row.is_open());
-    match rows.is_empty() && number > 0 {
-        true => {
-            let why = parse_error.unwrap_or(rows::NEVER_CLOSED).to_owned();
-            Err(InputError::in_line(number, why))
-        }
-        false => {
-            let readings =
-                rows.iter().map(|row| (row.separator, names(row), is_padded(row))).collect();
-            Ok(Some(readings).filter(|_| number > 0))
-        }
+
+    if number == 0 {
+        return Ok(None);
     }
+    rows.retain(|row| !row.is_open());
+    if rows.is_empty() {
+        return Err(InputError::in_line(number, parse_error.unwrap_or(rows::NEVER_CLOSED)));
+    }
+    let readings = rows.iter().map(|row| Header {
+        separator: row.separator,
+        names: names(row),
+        is_padded: is_padded(row),
+    });
+    Ok(Some(readings.collect()))
 }
 
 /// Returns the column names in a header row. They are trimmed, because people often put a space
@@ -366,19 +410,22 @@ mod tests {
     use super::*;
 
     /// A name that counts how often it is compared or hashed.
-    struct Counted<'a>(usize, &'a Cell<usize>);
+    struct Counted<'a> {
+        name: usize,
+        calls: &'a Cell<usize>,
+    }
 
     impl Hash for Counted<'_> {
         fn hash<H: Hasher>(&self, hasher: &mut H) {
-            self.1.set(self.1.get() + 1);
-            self.0.hash(hasher);
+            self.calls.set(self.calls.get() + 1);
+            self.name.hash(hasher);
         }
     }
 
     impl PartialEq for Counted<'_> {
         fn eq(&self, other: &Self) -> bool {
-            self.1.set(self.1.get() + 1);
-            self.0 == other.0
+            self.calls.set(self.calls.get() + 1);
+            self.name == other.name
         }
     }
 
@@ -389,11 +436,13 @@ mod tests {
     fn ten_times_the_columns_take_about_ten_times_the_work() {
         let work = |columns: usize| {
             let calls = Cell::new(0);
-            let names: Vec<_> = (0..columns).chain([7]).map(|n| Counted(n, &calls)).collect();
+            let names: Vec<_> =
+                (0..columns).chain([7]).map(|name| Counted { name, calls: &calls }).collect();
             assert_eq!(repeated(&names).collect::<Vec<_>>(), [7, columns]);
             calls.get()
         };
-        let (few, many) = (work(1000), work(10_000));
+        let few = work(1000);
+        let many = work(10_000);
         assert!(many < 15 * few, "{few} and {many}");
     }
 }

@@ -32,17 +32,18 @@ fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader, InputError> 
 
 /// Reads the whole input and returns its records and its error messages.
 fn read(input: &[u8]) -> (Vec<(String, String)>, Vec<String>) {
-    let mut found = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut problems = Vec::new();
     for item in open(input, None).unwrap() {
         match item {
-            Ok(record) => found.0.push((
+            Ok(record) => records.push((
                 record.key.escape_ascii().to_string(),
                 record.value.escape_ascii().to_string(),
             )),
-            Err(problem) => found.1.push(problem.to_string()),
+            Err(problem) => problems.push(problem.to_string()),
         }
     }
-    found
+    (records, problems)
 }
 
 fn entries(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -129,6 +130,7 @@ fn truncated_json_yields_only_whole_objects() {
         let input = Box::new(io::Cursor::new(text.as_bytes().to_vec()));
         DumpReader::open(input, None, options).map_or_else(|why| vec![Err(why)], Iterator::collect)
     };
+
     let array = format!("[{}]", objects.join(","));
     for text in [objects.join("\n"), array.replace(',', ",\n  "), array] {
         let whole: Vec<Record> = read(&text).into_iter().collect::<Result<_, _>>().unwrap();
@@ -205,9 +207,11 @@ fn files_from_other_programs_are_detected_and_read() {
     ] {
         assert_eq!(read(input.as_bytes()), (two.clone(), vec![]), "{input}");
     }
+
     assert_eq!(read(b"{a}\t1\n"), (entries(&[("{a}", "1")]), vec![]));
     assert_eq!(read(b"#a\t\n"), (entries(&[("#a", "")]), vec![]));
     assert_eq!(read(b"key,value\na,\"1\r\n2\n\"\"3\"\n").0, entries(&[("a", "1\\r\\n2\\n\\\"3")]));
+
     for no_dump in [&b""[..], b"\r\n", b"just words\n", b"id,name\n1,x\n", b"a\0\t\0b\0\n\0"] {
         assert!(
             matches!(open(no_dump, None), Err(InputError::WrongFileType { .. })),
@@ -286,6 +290,7 @@ fn operations_are_parsed_strictly() {
     );
     assert_eq!(parse(r#"{"op":"del","key":"a"}"#), Ok(Operation::Delete(None, b"a".to_vec())));
     assert_eq!(parse(r#"{"op":"commit"}"#), Ok(Operation::Commit(Default::default())));
+
     // Python writes a time as a float, and many programs write a missing time as `null`.
     let ending =
         |at: &str| parse(&format!(r#"{{"op":"put","key":"a","value":"","expires_ms":{at}}}"#));
@@ -294,6 +299,7 @@ fn operations_are_parsed_strictly() {
         assert_eq!(ending(at), Ok(Operation::Put(record, None)));
     }
     assert!(ending("1.5").is_err());
+
     for (line, why) in [
         (r#"{"op":"put","key":"a"}"#, "missing field \"value\""),
         (r#"{"op":"del"}"#, "missing field \"key\""),

@@ -12,10 +12,12 @@ use crate::text::excerpt;
 /// Parses a line. A record contains a tab, but the header and the end line do not, so a key cannot
 /// be mistaken for either. Unless `has_escapes` is set, key and value are taken literally.
 pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> {
-    if let (false, Some(tab)) = (has_escapes, line.iter().position(|byte| *byte == b'\t')) {
-        let (key, value) = (line[..tab].to_vec(), line[tab + 1..].to_vec());
+    if !has_escapes && let Some(tab) = line.iter().position(|byte| *byte == b'\t') {
+        let key = line[..tab].to_vec();
+        let value = line[tab + 1..].to_vec();
         return Ok(DumpItem::Record(Record { key, value, ..Record::default() }));
     }
+
     let mut cells = line.split(|byte| *byte == b'\t');
     match (cells.next(), cells.next(), cells.next(), cells.next()) {
         (Some(key), Some(value), more, None) => {
@@ -24,8 +26,9 @@ pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> 
                 value: Encoding::Escape.decode(value).map_err(|why| format!("value: {why}"))?,
                 ..Record::default()
             };
-            more.map_or(Some(()), |more| parse_extra_cell(&mut record, more))
-                .ok_or(TOO_MANY_TABS)?;
+            if let Some(more) = more {
+                parse_extra_cell(&mut record, more).ok_or(TOO_MANY_TABS)?;
+            }
             Ok(DumpItem::Record(record))
         }
         (Some(line), None, ..) => parse_header_or_end_line(line),
@@ -64,21 +67,23 @@ pub(super) fn write_record(
     append_cell(line, &record.key, style);
     line.push(b'\t');
     append_cell(line, &record.value, style);
+
     let Attributes { expires_ms, tag } = record.attributes;
     let more = [
         expires_ms.map(|at| format!("expires_ms={at}")),
         (tag > 0).then(|| format!("tag={tag}")),
         // A keyspace name cannot contain a tab, so it is not escaped in a file. On a terminal it is
         // escaped, because it may contain characters that reverse the writing direction.
-        record.keyspace.as_ref().map(|name| match style.is_for_terminal {
-            true => format!("keyspace={}", printable(name)),
-            false => format!("keyspace={name}"),
+        record.keyspace.as_ref().map(|name| {
+            let name = if style.is_for_terminal { printable(name) } else { name.into() };
+            format!("keyspace={name}")
         }),
     ];
     for (index, field) in more.iter().flatten().enumerate() {
         line.push(if index == 0 { b'\t' } else { b' ' });
         line.extend_from_slice(field.as_bytes());
     }
+
     line.push(b'\n');
     out.write_all(line)
 }

@@ -69,7 +69,8 @@ impl DumpWriter {
     /// Writes the end line. Without it, the dump counts as truncated.
     pub(crate) fn finish(&self, stale: Option<bool>, out: &mut dyn Write) -> io::Result<Total> {
         let total = self.checksum.total();
-        let (records, crc32) = (total.records, format!("{:08x}", total.crc32));
+        let records = total.records;
+        let crc32 = format!("{:08x}", total.crc32);
         match self.format {
             Format::Ndjson => {
                 let summary = fields!("summary", records, crc32, stale, complete: true);
