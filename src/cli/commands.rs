@@ -55,18 +55,23 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
             "no command given; beach --help lists the commands".to_owned(),
         ));
     };
+
     let row = Command::of(verb).row();
     if args.store.keyspace.is_some() && !row.uses(GlobalOption::Keyspace) {
         let what = "--keyspace or --in does not apply to this command";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    args.ignored.iter().for_each(|ignored| out.warn(ignored));
+    for ignored in &args.ignored {
+        out.warn(ignored);
+    }
+
     if !row.shares_store() {
         store::release()?;
     }
     if let Some(program) = &args.dump_program {
         return dump::run(program, out);
     }
+
     let kind = StoreKind::of(args, &row)?;
     out.source.engine = kind.engine();
     warn_of_options_for_other_stores(args, &row, kind, out);
@@ -80,12 +85,16 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
 
 /// Warns about the options that the command would use on another kind of store.
 fn warn_of_options_for_other_stores(args: &Args, row: &Row, kind: StoreKind, out: &mut Output) {
-    let Some(dir) = args.store.dir_if_given().filter(|_| row.route != Route::NoStore) else {
+    if row.route == Route::NoStore {
         return;
-    };
+    }
+    let Some(dir) = args.store.dir_if_given() else { return };
+
     let is_given = |option| row.uses(option) && args.gives(option);
     if !kind.is_foreign() {
-        ignored::of_native_store(args).filter(|it| row.uses(it.option)).for_each(|it| out.warn(it));
+        for ignored in ignored::of_native_store(args).filter(|it| row.uses(it.option)) {
+            out.warn(ignored);
+        }
     }
     if is_given(GlobalOption::OldLogs) && row.writes_through_server() && store::is_served(dir) {
         let context = "while a server has the store open; give it to `beach serve`";

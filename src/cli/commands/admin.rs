@@ -42,7 +42,10 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliRes
     store::warn_of_missing_parent(target, out);
     let made = store::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
-    let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);
+
+    let tables = made.tables;
+    let linked = made.linked;
+    let bytes = made.table_bytes;
     out.hint(format_args!(
         "{} holds {} of {}, {linked} of them shared with {}",
         target.display(),
@@ -70,19 +73,23 @@ pub(super) fn stats(
         Some(_) => return Err(CommandError::needs_the_program()),
         None => {}
     }
-    if let Some((store, _)) = foreign::open(args, kind, out)? {
-        return foreign_stats(&store, out);
+    if let Some(opened) = foreign::open(args, kind, out)? {
+        return foreign_stats(&opened.store, out);
     }
+
     let db = store::open_reader(args, out)?;
-    let (figures, stats) = (stats_fields(&db), db.stats());
+    let figures = stats_fields(&db);
+    let stats = db.stats();
     let mut table = table_of(&figures);
-    let (write, space) = (stats.write_amplification(), stats.space_amplification);
+    let write = stats.write_amplification();
+    let space = stats.space_amplification;
     table.row(format_args!("read amplification\t{}", stats.read_amplification));
     table.row(format_args!("write amplification\t{}", lsm::ratio(write)));
     table.row(format_args!("space amplification max\t{}", lsm::ratio(space)));
     let compression = db.bottom_compression().name();
     table.row(format_args!("compression\t{compression}"));
     out.table(&table)?;
+
     let costs = amplification(&stats);
     out.end(Status::Done, fields!(..figures, ..costs, compression))
 }
@@ -110,8 +117,10 @@ fn foreign_stats(store: &ForeignStore, out: &mut Output) -> CliResult {
 fn table_of(values: &impl Serialize) -> TextTable {
     let mut table = TextTable::new("figure\tvalue");
     for (name, number) in json!(values).as_object().into_iter().flatten() {
-        let bytes = number.as_u64().filter(|_| name.ends_with("bytes"));
-        let shown = bytes.map_or(number.to_string(), size);
+        let shown = match number.as_u64() {
+            Some(bytes) if name.ends_with("bytes") => size(bytes),
+            _ => number.to_string(),
+        };
         table.row(format_args!("{}\t{shown}", figure_label(name)));
     }
     table
@@ -129,11 +138,14 @@ fn amplification(stats: &Stats) -> impl Serialize + use<> {
 }
 
 fn stats_fields(db: &Db) -> impl Serialize + use<> {
-    let (stats, recovery) = (db.stats(), db.recovery());
+    let stats = db.stats();
+    let recovery = db.recovery();
     let tables = db.tables();
     let levels = lsm::levels_of(&tables);
-    let (total, life) = (lsm::total(&tables), stats.lifetime);
+    let total = lsm::total(&tables);
+    let life = stats.lifetime;
     let top = levels.iter().find(|level| level.level == Level(0));
+
     fields!(
         last_seq: stats.last_seqno,
         memtable_entries: stats.memtable_entries,

@@ -16,15 +16,19 @@ use crate::operation::{BatchEnd, Conditions, PendingBatch};
 pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
     let (input, _) = input::open(&options.file)?;
     let writer = Executor::new(args, store::durability(options.no_sync))?;
-    let (batch, conditions) = (writer.new_batch(), Conditions::default());
+    let batch = writer.new_batch();
+    let conditions = Conditions::default();
     let mut applier =
         Applier { options, writer, batch, conditions, operations: 0, batches: 0, unmet: 0 };
+
     let applied = applier.run(input, store::OtherKeyspaces::new(args), out);
     let Applier { writer, operations, batches, unmet, .. } = applier;
     let closed = writer.close(applied.is_err(), options.no_sync, out);
     let seq = applied?;
     closed?;
-    let (done, together) = (plural(operations, "operation"), plural(batches, "batch"));
+
+    let done = plural(operations, "operation");
+    let together = plural(batches, "batch");
     out.hint(format_args!("applied {done} in {together}"));
     let status = if unmet > 0 { Status::Negative } else { Status::Done };
     out.end(status, fields!(operations, batches, seq, unmet))
@@ -56,33 +60,37 @@ impl Applier<'_> {
         let input_error = |why| to_command_error(&options.file, why);
         let mut lines = Lines::open(input, None).map_err(input_error)?;
         lines.expect_text("list of operations in NDJSON").map_err(input_error)?;
-        let (mut needs_commit, mut is_partial) = (options.require_commit, false);
+
+        let mut needs_commit = options.require_commit;
+        let mut is_partial = false;
         while let Some(operation) = lines.next_parsed(parse_operation) {
-            let (operation, line) = (operation.map_err(input_error)?, lines.number());
+            let operation = operation.map_err(input_error)?;
+            let line = lines.number();
             let is_commit = matches!(operation, Operation::Commit(_));
             if let Operation::Commit(commit) = &operation {
-                (needs_commit, is_partial) =
-                    (needs_commit || commit.is_from_feed, commit.is_partial);
+                needs_commit |= commit.is_from_feed;
+                is_partial = commit.is_partial;
             }
-            self.conditions.record(line, &operation).map_err(|why| {
-                input_error(
-                    lines.error(format!(
-                        "{why}: put it first, or right after {{\"op\":\"commit\"}}"
-                    )),
-                )
-            })?;
+
+            if let Err(why) = self.conditions.record(line, &operation) {
+                let why = format!("{why}: put it first, or right after {{\"op\":\"commit\"}}");
+                return Err(input_error(lines.error(why)));
+            }
             other_keyspaces.check(operation.keyspace(), out);
             self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;
+
             // Conditions guard all operations up to the next commit, so such a batch must not be
             // split.
             let may_split = self.conditions.is_empty() && !needs_commit;
-            if is_commit || may_split && (1..=self.batch.count()).contains(&options.batch) {
+            let is_full = options.batch > 0 && self.batch.count() >= options.batch;
+            if is_commit || (may_split && is_full) {
                 self.commit(line, out)?;
             }
             if is_commit {
                 self.conditions = Conditions::default();
             }
         }
+
         let truncated = |why: String| Err(input_error(InputError::Damaged(why)));
         match self.batch.count() {
             0 if is_partial => {
@@ -91,7 +99,8 @@ impl Applier<'_> {
             }
             0 => {}
             count if needs_commit => {
-                let (count, line) = (plural(count, "operation"), lines.number());
+                let count = plural(count, "operation");
+                let line = lines.number();
                 return truncated(format!(
                     "the input ends in line {line} without a commit; the unfinished batch of {count} was not written"
                 ));
@@ -103,7 +112,8 @@ impl Applier<'_> {
 
     /// Writes the batch and reports the result. An empty batch is acknowledged too, since a client may wait for that.
     fn commit(&mut self, line: u64, out: &mut Output) -> CliResult<()> {
-        let (count, ack) = (self.batch.count(), self.options.ack);
+        let count = self.batch.count();
+        let ack = self.options.ack;
         let is_json = ack || out.is_json();
         match self.writer.commit(self.batch.take(), out)? {
             BatchEnd::Written(results) => {
@@ -116,6 +126,7 @@ impl Applier<'_> {
                         None => out.line(result.number.unwrap_or_default())?,
                     }
                 }
+
                 if ack {
                     let seq = self.writer.seqno(out)?;
                     out.ndjson(fields!("ack", line, seq))?;

@@ -16,7 +16,8 @@ use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
 pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
-    let (store, dir) = (args.store.dir()?, backup_args.destination.path());
+    let store = args.store.dir()?;
+    let dir = backup_args.destination.path();
     store::warn_of_missing_parent(dir, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {
@@ -27,20 +28,28 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
             Ok((backups, made))
         })
     })?;
+
     // Print the path first, because the backup exists even if removing old backups fails.
     out.name_line(made.path.display())?;
     out.flush_stdout()?;
-    let remove_old = |count| backups.remove_old(count as usize);
-    let (removed, old) = backup_args.keep.map_or(Ok((0, Vec::new())), remove_old)?;
+    let (removed, old) = match backup_args.keep {
+        Some(count) => backups.remove_old(count as usize)?,
+        None => (0, Vec::new()),
+    };
     for why in made.remains.iter().chain(&old) {
         match why {
             Error::InvalidArgument(why) => out.warn(why),
             other => out.warn(other),
         }
     }
+
     let is_shared = made.shared_tables > 0;
-    let (made, path, new) = (made.checkpoint, ByteString::of(&made.path), made.new_tables);
-    let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);
+    let path = ByteString::of(&made.path);
+    let new = made.new_tables;
+    let made = made.checkpoint;
+    let tables = made.tables;
+    let linked = made.linked;
+    let bytes = made.table_bytes;
     out.hint(format_args!(
         "the backup holds {} of {}, {new} of them new",
         plural(tables, "SSTable"),
@@ -52,6 +61,7 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
     if removed > 0 {
         out.hint(format_args!("removed {}", plural(removed as u64, "old backup")));
     }
+
     let seq = made.last_seqno;
     out.end(
         Status::Done,
@@ -69,14 +79,17 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
             newer.display()
         ));
     }
+
     store::warn_of_missing_parent(target, out);
     let restored = check::with_progress(out.bytes_bar("restore", None), |options| {
         backup::restore(&backup, target, options)
     });
     let restored = restored.map_err(|error| with_restore_advice(error, &backup, target))?;
     OsVfs::hand_over_store(target, &backup);
+
     let made = restored.checkpoint;
-    let (tables, bytes) = (made.tables, made.table_bytes);
+    let tables = made.tables;
+    let bytes = made.table_bytes;
     out.line(format_args!(
         "restored {} from {}, made {}: {} of {}, last seqno {}",
         target.display(),
@@ -86,7 +99,8 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
         size(bytes),
         made.last_seqno,
     ))?;
-    let (path, made_ms) = (ByteString::of(&backup), restored.made_ms);
+    let path = ByteString::of(&backup);
+    let made_ms = restored.made_ms;
     out.end(
         Status::Done,
         fields!(path, made_ms, store: made.store, seq: made.last_seqno, tables, bytes),

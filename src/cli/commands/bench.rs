@@ -34,6 +34,7 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
     if let Some(address) = options.load.server {
         return load::run(address, &options.settings, &options.load, out);
     }
+
     let options = &options.settings;
     options.check()?;
     let earlier = options.compare.as_deref().map(EarlierRun::read).transpose()?;
@@ -43,11 +44,13 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
         let dir = dir.display();
         out.hint(format!("working in {dir}, removed afterwards; --db DIR uses another disk"));
     }
+
     let setup = print::setup(options, &dir);
     if let Some(earlier) = &earlier {
         earlier.warn_of_other_setup(&setup, out);
     }
     out.report(fields!("setup", ..setup))?;
+
     let mut session = Session {
         bench: open(args, options, &dir)?,
         shutdown: ShutdownGuard::begin(),
@@ -57,6 +60,7 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
     for workload in &options.workloads {
         session.run(*workload, out)?;
     }
+
     let verdict = if options.no_verify { None } else { Some(session.bench.verify()?) };
     session.bench.close()?;
     if let Some(Verification::Mismatch(what)) = verdict {
@@ -64,6 +68,7 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
             "the store's content differs from the data written: {what}"
         )));
     }
+
     print::tables(&session.rows, out)?;
     if let Some(earlier) = &earlier {
         earlier.print(&session.rows, out)?;
@@ -104,7 +109,8 @@ fn clear_dir(dir: &Path) -> Result<()> {
 fn open(args: &Args, settings: &Settings, dir: &Path) -> CliResult<Bench> {
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
     let options = settings.options().runtime(Arc::clone(&runtime));
-    let (dir, wait) = (dir.to_owned(), args.store.wait);
+    let dir = dir.to_owned();
+    let wait = args.store.wait;
     let opener = move |fresh: bool| {
         if fresh {
             clear_dir(&dir)?;
@@ -149,8 +155,11 @@ impl Session {
             failed: None,
         };
         let report = self.bench.run(workload, like, &mut watcher)?;
-        watcher.failed.map_or(Ok(()), Err)?;
+        if let Some(failure) = watcher.failed {
+            return Err(failure);
+        }
         self.shutdown.check()?;
+
         let row = WorkloadRun { name, report };
         if workload == Workload::Stats {
             let levels = (0..).map(Level).zip(row.report.stats.after.levels);

@@ -20,6 +20,7 @@ pub(super) fn cert(options: &CertArgs, out: &mut Output) -> CliResult {
     if let Some(existing) = [&certificate, &key].into_iter().find(|path| path.exists()) {
         return Err(CommandError::Usage(format!("{} already exists", existing.display())));
     }
+
     let generate = || {
         let mut params = CertificateParams::new(options.names.clone())?;
         params.distinguished_name = DistinguishedName::new();
@@ -31,12 +32,14 @@ pub(super) fn cert(options: &CertArgs, out: &mut Output) -> CliResult {
         generate().map_err(|error: rcgen::Error| CommandError::Usage(error.to_string()))?;
     write_secret(&key, &secret)?;
     write_secret(&certificate, &text)?;
+
     if !out.is_json() {
         let serve = ShellCommand::new("beach --db shop serve").option("--tls-cert", &certificate);
         out.hint(format_args!("try: {}", serve.option("--tls-key", &key)));
         let client = ShellCommand::new("redis-cli -p 7379 --tls --cacert").path(&certificate);
         out.hint(format_args!("and: {client} ping"));
     }
-    let (certificate, key) = (ByteString::of(&certificate), ByteString::of(&key));
+    let certificate = ByteString::of(&certificate);
+    let key = ByteString::of(&key);
     out.end(Status::Done, fields!(certificate: certificate, key: key))
 }

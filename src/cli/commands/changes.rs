@@ -22,8 +22,10 @@ pub(super) fn changes(
     let mut has_synced = false;
     #[cfg(all(feature = "server", unix))]
     let mut monitor = crate::cli::store::staleness::FeedMonitor::default();
+
     loop {
-        let (change, mut lines) = (feed.changes.next().transpose()?, Vec::new());
+        let change = feed.changes.next().transpose()?;
+        let mut lines = Vec::new();
         match &change {
             Some(change) => feed.add(change, &mut lines),
             None if feed.changes.awaits_sync && !has_synced => {
@@ -34,6 +36,7 @@ pub(super) fn changes(
             None => feed.add_position(&mut lines),
         }
         out.bytes(&lines)?;
+
         if change.is_none() {
             out.flush_stdout()?;
             #[cfg(all(feature = "server", unix))]
@@ -45,6 +48,7 @@ pub(super) fn changes(
             has_synced = false;
         }
     }
+
     if feed.changes.awaits_sync {
         out.hint("later writes are not durable yet; they appear in the change feed after the next fsync or flush");
     }

@@ -26,18 +26,18 @@ pub(super) fn check(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    if let Some((store, _)) = foreign::open(args, kind, out)? {
-        let survey = foreign::survey(&store, out)?;
-        survey.findings.iter().try_for_each(|found| finding::print(out, found))?;
+    if let Some(opened) = foreign::open(args, kind, out)? {
+        let survey = foreign::survey(&opened.store, out)?;
+        for found in &survey.findings {
+            finding::print(out, found)?;
+        }
         let has_unread_log = survey.findings.iter().any(|it| it.code == Code::LogUnread);
         return end(&survey.report, None, has_unread_log, out);
     }
+
     let dir = args.store.dir()?;
     let mut report = check_store(dir, out)?;
-    let covered = match with_coverage {
-        true => Some(report_coverage(dir, &mut report, out)?),
-        false => None,
-    };
+    let covered = if with_coverage { Some(report_coverage(dir, &mut report, out)?) } else { None };
     let status = end(&report, covered, false, out)?;
     if report.damaged > 0 && !out.is_json() {
         out.flush_stdout()?;
@@ -57,12 +57,17 @@ fn report_coverage(
 ) -> CliResult<coverage::Bytes> {
     let mut table =
         TextTable::new("file\tbytes\tfield\tpadding\tallocated\ttorn\tother\tunexplained");
-    let sum = coverage(&OsVfs, dir, &mut |file, findings| {
-        let (path, size, bytes) = (ByteString::of(&file.path), file.bytes.total(), &file.bytes);
+    let sum = coverage(&OsVfs, dir, &mut |file, findings| -> CliResult<()> {
+        let path = ByteString::of(&file.path);
+        let size = file.bytes.total();
+        let bytes = &file.bytes;
         out.report(fields!("coverage", path, kind: file.kind, size, ..bytes))?;
         table.row(row(&file.path.file_name().unwrap_or_default().to_string_lossy(), &file.bytes));
         report.damaged += findings.len() as u64;
-        findings.iter().try_for_each(|found| finding::print(out, found))
+        for found in &findings {
+            finding::print(out, found)?;
+        }
+        Ok(())
     })?;
     table.row(row("all", &sum));
     out.table(&table)?;
@@ -105,6 +110,7 @@ fn end(
         out.error(error);
         status = status.combine(Status::of(error));
     }
+
     let color = if report.is_sound() && !has_unread_log { GREEN } else { RED };
     out.colored_line(color, &line(report, has_unread_log), "")?;
     // If some files could not be read, the output is incomplete and has no summary.

@@ -60,6 +60,7 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
     let join = status.members.iter().find(|it| it.node == status.node).map(|it| &it.address);
     let not_ready = "this server has not caught up yet; give the store of another member";
     let join = join.ok_or_else(|| CommandError::Usage(not_ready.to_owned()))?;
+
     let listen = status.listen.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 7379)));
     let is_local = parse_address(join).is_ok_and(|it| it.ip().is_loopback());
     let [listen, peer_listen] = if is_local {
@@ -79,6 +80,7 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
         let peer_port = split_address(join).map_or(7381, |(_, port)| port);
         [listen, format!("HOST:{peer_port}")]
     };
+
     let dir = args.store.dir()?.with_file_name(format!("n{node}"));
     let mut command = ShellCommand::beach(&dir)
         .arg("serve")
@@ -89,6 +91,7 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
         command = command.option(option, value);
     }
     let command = command.option("--join", join).to_string();
+
     out.line(&command)?;
     if !is_local {
         out.hint("run this command on the new server's machine, with its name or address for HOST, and with a certificate that is valid for it");
@@ -113,24 +116,41 @@ fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
         out.hint("no leader responds, so the members' progress is unknown");
         (false, local)
     };
+
     let mut rows = TextTable::new("node\taddress\trole\thealth\tversion\tlast entry\tlast heard");
-    for it in &status.members {
-        let role = match (status.leader == Some(it.node), it.votes) {
-            (true, _) => "leads",
-            (false, true) => "follows",
-            (false, false) => "catches up",
+    for member in &status.members {
+        let node = member.node;
+        let address = &member.address;
+        let role = if status.leader == Some(node) {
+            "leads"
+        } else if member.votes {
+            "follows"
+        } else {
+            "catches up"
         };
-        let is_asked = it.node == status.node;
-        let last = it.last.or(is_asked.then_some(status.last));
+        let is_asked = node == status.node;
+        let last = member.last.or(is_asked.then_some(status.last));
         let last = last.map_or_else(|| "-".to_owned(), |last| last.to_string());
-        let heard = it.silent_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms ago"));
-        let (health, version) =
-            (<&str>::from(it.health), it.version.as_deref().unwrap_or("unknown"));
-        let (node, address) = (it.node, &it.address);
+        let heard = member.silent_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms ago"));
+        let health = <&str>::from(member.health);
+        let version = member.version.as_deref().unwrap_or("unknown");
+
         rows.row(format_args!("{node}\t{address}\t{role}\t{health}\t{version}\t{last}\t{heard}"));
-        out.report(fields!("member", node, address, role, health, version: &it.version, last: it.last, silent_ms: it.silent_ms, impairments: &it.impairments, clock_ahead_ms: it.clock_ahead_ms))?;
+        out.report(fields!(
+            "member",
+            node,
+            address,
+            role,
+            health,
+            version: &member.version,
+            last: member.last,
+            silent_ms: member.silent_ms,
+            impairments: &member.impairments,
+            clock_ahead_ms: member.clock_ahead_ms,
+        ))?;
     }
     out.table(&rows)?;
+
     for member in &status.members {
         for impairment in &member.impairments {
             out.line(format_args!(
@@ -144,6 +164,7 @@ fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
     if let Some(bytes) = log_bytes {
         out.line(format_args!("the Raft log of server {} takes {}", status.node, size(bytes)))?;
     }
+
     let DetailedStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
     let lead = leader.map_or_else(|| "no leader".to_owned(), |it| format!("server {it} leads"));
     out.line(format_args!(

@@ -31,6 +31,14 @@ struct Selection {
     pattern: Option<Vec<u8>>,
 }
 
+/// An option of `rewind` that selects keys.
+struct RewindOption<'a> {
+    name: &'static str,
+    /// The words that precede the argument in a description of the selected keys.
+    description: &'static str,
+    argument: &'a [u8],
+}
+
 /// Runs `del`.
 pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult {
     let selection = Selection::of(args, options, out)?;
@@ -43,6 +51,7 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
         let (outcome, seq) = kv::write(args, operations, IfMissing::Fail, false, out)?;
         return end_conditional(key, true, matches!(outcome, Outcome::Written(_)), seq, out);
     }
+
     let has_hint = !out.is_quiet() && (selection.range.is_some() || selection.pattern.is_some());
     let mut undo_point = None;
     let mut seq = None;
@@ -55,12 +64,16 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
         seq = executor.seqno_for_summary(out)?;
         Ok(outcome)
     })?;
-    let count =
-        if let Outcome::Written(count) = outcome { count.map(i64::unsigned_abs) } else { None };
+
+    let count = match outcome {
+        Outcome::Written(count) => count.map(i64::unsigned_abs),
+        Outcome::Unmet => None,
+    };
     if has_hint {
         print_hint(args, &selection, count, undo_point, out)?;
     }
-    out.end(Status::Done, fields!(seq, deleted: count.filter(|_| selection.pattern.is_some())))
+    let deleted = if selection.pattern.is_some() { count } else { None };
+    out.end(Status::Done, fields!(seq, deleted))
 }
 
 impl Selection {
@@ -69,6 +82,7 @@ impl Selection {
             let pattern = Some(safe_pattern(args, pattern, out)?);
             return Ok(Selection { pattern, ..Selection::default() });
         }
+
         let decode = |key: &OsString| key_to_write(args, "KEY", key);
         let keys = options.keys.iter().map(decode).collect::<CliResult<Vec<_>>>()?;
         let old =
@@ -76,6 +90,7 @@ impl Selection {
         if old.is_some() && keys.len() != 1 {
             return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
         }
+
         let ends = [&options.prefix, &options.range.from, &options.range.to];
         if ends.into_iter().flatten().any(|end| end.is_empty()) {
             let what = "--prefix, --from or --to is empty, which would select every key or none";
@@ -88,16 +103,15 @@ impl Selection {
 
     /// Returns the deletes. With `checks_range`, their result is whether the range had a key.
     fn operations(&self, checks_range: bool) -> impl Iterator<Item = Operation> {
-        let check = self.range.clone().filter(|_| checks_range).map(Operation::AnyKey);
+        let check = if checks_range { self.range.clone().map(Operation::AnyKey) } else { None };
         let keys = self.keys.iter().map(|key| Operation::Delete(None, key.clone()));
         let range = self.range.clone().map(|range| Operation::DeleteRange(None, range));
         let matches = self.pattern.clone().map(Operation::DeleteMatching);
         check.into_iter().chain(keys).chain(range).chain(matches)
     }
 
-    /// Returns the options of `rewind` that select the range or the pattern. Each has a description
-    /// and its argument.
-    fn rewind_options(&self) -> Vec<(&'static str, &'static str, &[u8])> {
+    /// Returns the options of `rewind` that select the range or the pattern.
+    fn rewind_options(&self) -> Vec<RewindOption<'_>> {
         let from = self.range.as_ref().and_then(|range| range.from.as_deref());
         let to = self.range.as_ref().and_then(|range| range.to.as_deref());
         let options = match from {
@@ -110,7 +124,10 @@ impl Selection {
                 ("--match", "matching", self.pattern.as_deref()),
             ],
         };
-        options.into_iter().filter_map(|(name, text, key)| Some((name, text, key?))).collect()
+        let given = options.into_iter().filter_map(|(name, description, argument)| {
+            Some(RewindOption { name, description, argument: argument? })
+        });
+        given.collect()
     }
 }
 
@@ -137,9 +154,10 @@ fn list(args: &Args, selection: &Selection, out: &mut Output) -> CliResult {
     let is_in_range = |key: &&Vec<u8>| selection.range.as_ref().is_some_and(|it| it.contains(key));
     let keys: BTreeSet<_> = selection.keys.iter().filter(|key| !is_in_range(key)).collect();
     let ranges = keys.into_iter().map(|key| KeyRange::key(key)).chain(selection.range.clone());
+
     let mut count = 0;
     for range in ranges.chain(selection.pattern.as_deref().map(range::of_pattern)) {
-        source.for_each((keyspace, range), false, out, |key, value, _, out| {
+        source.for_each(keyspace, range, false, out, |key, value, _, out| {
             if selection.old.as_ref().is_none_or(|old| old == value)
                 && selection.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
             {
@@ -150,6 +168,7 @@ fn list(args: &Args, selection: &Selection, out: &mut Output) -> CliResult {
             Ok(true)
         })?;
     }
+
     out.flush_stdout()?;
     out.hint(format_args!("would delete {}; nothing was deleted", plural(count, "key")));
     let is_unmet = selection.old.is_some() && count == 0;
@@ -169,48 +188,55 @@ fn print_hint(
         out.hint("the range is empty, because it does not end after its start");
         return Ok(());
     }
+
     let options = selection.rewind_options();
     let described =
-        options.iter().map(|(_, text, key)| format!("{text} \"{}\"", out.data.encode(key)));
+        options.iter().map(|it| format!("{} \"{}\"", it.description, out.data.encode(it.argument)));
     let place = args.store.keyspace.as_ref().map(|name| format!(" in the keyspace {name}"));
     let which = described.collect::<Vec<_>>().join(" and ") + &place.unwrap_or_default();
     let deleted = match count {
         Some(count) if selection.pattern.is_some() => format!("deleted {}", plural(count, "key")),
-        Some(0) if options.iter().any(|(.., key)| key.contains(&b'*')) => {
+        Some(0) if options.iter().any(|it| it.argument.contains(&b'*')) => {
             format!("found no keys {which}; for a pattern, use --match")
         }
         Some(0) => format!("found no keys {which}"),
         _ => format!("deleted all keys {which}"),
     };
-    match undo_point {
-        _ if count == Some(0) => out.hint(deleted),
-        None => out.hint(format_args!(
+
+    if count == Some(0) {
+        out.hint(deleted);
+        return Ok(());
+    }
+    let Some(seqno) = undo_point else {
+        out.hint(format_args!(
             "{deleted}; this member lags behind its leader, so to restore them, use `rewind --to-time` on the leader"
-        )),
-        Some(seqno) => match undo_command(args, selection, seqno)?.to_string() {
-            command if command.len() > COMMAND_SIZE_MAX => {
-                out.hint(format_args!("{deleted}; to restore them, rewind them with --to-seq {seqno}"));
-            }
-            command => {
-                out.hint(format_args!("{deleted}; to restore them, run:"));
-                out.hint(format_args!("  {command}"));
-            }
-        },
+        ));
+        return Ok(());
+    };
+
+    let command = undo_command(args, selection, seqno)?.to_string();
+    if command.len() > COMMAND_SIZE_MAX {
+        out.hint(format_args!("{deleted}; to restore them, rewind them with --to-seq {seqno}"));
+    } else {
+        out.hint(format_args!("{deleted}; to restore them, run:"));
+        out.hint(format_args!("  {command}"));
     }
     Ok(())
 }
 
 fn undo_command(args: &Args, selection: &Selection, seqno: SeqNo) -> CliResult<ShellCommand> {
     let beach = ShellCommand::beach(args.store.dir()?);
-    let mut rewind =
-        args.store.keyspace.iter().fold(beach.clone(), |it, name| it.option("--in", name));
+    let mut rewind = beach.clone();
+    if let Some(name) = &args.store.keyspace {
+        rewind = rewind.option("--in", name);
+    }
     let options = selection.rewind_options();
-    if options.iter().any(|(.., key)| Encoding::Escape.encode(key).as_bytes() != *key) {
+    if options.iter().any(|it| Encoding::Escape.encode(it.argument).as_bytes() != it.argument) {
         rewind = rewind.words("--enc escape");
     }
     rewind = rewind.words("rewind");
-    for (name, _, key) in options {
-        rewind = rewind.option(name, Encoding::Escape.encode(key));
+    for RewindOption { name, argument, .. } in options {
+        rewind = rewind.option(name, Encoding::Escape.encode(argument));
     }
     Ok(rewind.words(format_args!("--to-seq {seqno}")).pipe(beach.words("apply --batch 1000")))
 }

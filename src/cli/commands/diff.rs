@@ -27,8 +27,11 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
         crate::cli::store::catch_up(dir, args.store.wait, out)?;
     }
     if [&options.a, &options.b].iter().all(|it| it.is_dir() && dialect_of(&OsVfs, it).is_none()) {
-        ignored::of_native_store(args).for_each(|ignored| out.warn(ignored));
+        for ignored in ignored::of_native_store(args) {
+            out.warn(ignored);
+        }
     }
+
     let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
     catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);
     catalogs[1].hint_if_unknown_keyspace(args, options.b.display(), out);
@@ -37,6 +40,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let default = (range != KeyRange::default()).then(|| "default".to_owned());
     let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
+
     let mut inspection = Inspection::begin("diff", true, out);
     // An expired key cannot be migrated, so it is no difference.
     let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(args, out)? };
@@ -57,10 +61,12 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
             show_difference(item, options.as_ops, &mut inspection, out)
         })?;
     }
+
     foreign::warn_of_values(&settings, out)?;
     out.summary(totals)?;
     let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
-    Ok(inspection.end().combine(answer).combine(foreign::warn_left_out(totals.left_out, out)?))
+    let status = inspection.end().combine(answer);
+    Ok(status.combine(foreign::warn_left_out(totals.left_out, out)?))
 }
 
 /// Converts the expiry times in a difference to the system clock, which `apply` expects.
@@ -94,16 +100,25 @@ fn passes(keyspace_name: Option<&String>, catalogs: &[Catalog; 2]) -> CliResult<
     if let Some(name) = keyspace_name {
         return Ok(vec![one(name)?]);
     }
-    let (mut names, mut numbers) = (BTreeMap::new(), BTreeMap::new());
-    // A keyspace without a name is matched by its number.
-    let agree = all().filter(|(name, _)| !name.starts_with('#')).all(|(name, number)| {
-        names.entry(*number).or_insert(name) == &name
-            && numbers.entry(name).or_insert(number) == &number
-    });
+
+    // Check whether the two sides give the same number to each name. A keyspace without a name is
+    // matched by its number.
+    let mut names = BTreeMap::new();
+    let mut numbers = BTreeMap::new();
+    let mut agree = true;
+    for (name, number) in all().filter(|(name, _)| !name.starts_with('#')) {
+        let known_name = *names.entry(*number).or_insert(name);
+        let known_number = *numbers.entry(name).or_insert(number);
+        if known_name != name || known_number != number {
+            agree = false;
+            break;
+        }
+    }
     if agree || catalogs.iter().any(|it| it.keyspaces.is_none()) {
         let names = names.into_iter().map(|(number, name)| (number, name.clone())).collect();
         return Ok(vec![Pass { keyspaces: None, names }]);
     }
+
     let names: BTreeSet<&String> = all().map(|(name, _)| name).collect();
     names.into_iter().map(one).collect()
 }
@@ -126,9 +141,10 @@ fn show_difference(
         }
         DiffItem::Key { key, old: Some((old, before)), new: Some((new, after)) } => {
             let changed = fields!(..key: out.data.key_fields(key), old: ByteString(old), new: ByteString(new));
-            let (old_expires_ms, old_tag) =
-                (before.expires_ms, Some(before.tag).filter(|it| *it > 0));
+            let old_expires_ms = before.expires_ms;
+            let old_tag = (before.tag > 0).then_some(before.tag);
             out.report(fields!("changed", ..changed, ..after, old_expires_ms, old_tag))?;
+
             let values = [old, new].map(|value| out.data.value_of(Keyspace::split(key).1, value));
             let shown = format!("~ {}\t{}", out.data.key(key), values.join(" -> "));
             let more = if old == new { ", other attributes" } else { "" };
@@ -141,6 +157,7 @@ fn show_difference(
             let pair =
                 fields!(..key: out.data.key_fields(key), value: ByteString(value), ..attributes);
             out.report(fields!(t: kind, ..pair))?;
+
             let value = out.data.value_of(Keyspace::split(key).1, value);
             let shown = format!("{sign} {}\t{value}", out.data.key(key));
             out.colored_line(color, &shown, "")

@@ -18,12 +18,20 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::du::{
     Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign,
 };
+use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::VersionQuery;
+use crate::inspect::view::StoreView;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 
 /// How many of the largest prefixes `du` shows by default.
 const PREFIXES_SHOWN: usize = 20;
+
+/// The store whose disk space is counted.
+enum CountedStore {
+    Native(Box<StoreView>),
+    Foreign(Box<ForeignStore>),
+}
 
 pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Output) -> CliResult {
     let cut = prefix_cut(args, options)?;
@@ -32,11 +40,16 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Outpu
     let mut largest = limit.map(LargestPrefixes::new);
     let streams = cut.is_some() && largest.is_none();
     let dir = args.store.dir()?;
+
     // Open the store before anything is printed.
-    let ((_, now_ms), store) = match foreign::open(args, kind, out)? {
-        Some((store, chosen)) => (chosen, Ok(store)),
-        None => (store::catalog(args, dir, out)?, Err(store::view(dir)?)),
+    let (store, now_ms) = match foreign::open(args, kind, out)? {
+        Some(opened) => (CountedStore::Foreign(Box::new(opened.store)), opened.now_ms),
+        None => {
+            let (_, now_ms) = store::catalog(args, dir, out)?;
+            (CountedStore::Native(Box::new(store::view(dir)?)), now_ms)
+        }
     };
+
     let query = VersionQuery { now_ms, ..VersionQuery::default() };
     let mut inspection = Inspection::begin("du", streams, out);
     if streams {
@@ -49,15 +62,18 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Outpu
         DuItem::Prefix(sum) if Keyspace::split(&sum.prefix).0 == Keyspace::SYSTEM => Ok(()),
         DuItem::Prefix(sum) if streams => print_prefix(sum, out),
         DuItem::Prefix(sum) => {
-            largest.iter_mut().for_each(|largest| largest.add(sum));
+            if let Some(largest) = &mut largest {
+                largest.add(sum);
+            }
             Ok(())
         }
     };
     let total = match store {
-        Ok(store) => du_foreign(&store, cut, &mut show)?,
-        Err(view) => count(&OsVfs, &view, cut, query, &mut show)?,
+        CountedStore::Foreign(store) => du_foreign(&store, cut, &mut show)?,
+        CountedStore::Native(view) => count(&OsVfs, &view, cut, query, &mut show)?,
     };
     let status = inspection.end();
+
     if let Some(largest) = largest {
         print_largest(largest, by_separator, out)?;
     }
@@ -72,6 +88,7 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Outpu
         compaction_frees: total.sums.compaction_frees(),
         damaged: total.damaged,
     ))?;
+
     // Omit the overview after a list of prefixes, whose lines are meant for `sort` and similar
     // tools.
     if !streams && limit.is_none() {
@@ -112,11 +129,13 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
     let (largest, (prefixes, others)) = largest.finish();
     let mut table = TextTable::new("size\tkeys\tlive\tdead\t% dead\tprefix");
     let mut row = |sum: &PrefixSum, name: String| {
-        let (all, live) = (sum.bytes(), sum.live.bytes);
+        let all = sum.bytes();
+        let live = sum.live.bytes;
         let percent = (all - live) as f64 * 100.0 / all.max(1) as f64;
         let [all, live, dead] = [all, live, all - live].map(size);
         table.row(format_args!("{all}\t{}\t{live}\t{dead}\t{percent:.0}\t{name}", sum.live.count));
     };
+
     for sum in &largest {
         let is_whole = by_separator && Keyspace::split(&sum.prefix).1.is_empty();
         row(sum, out.data.key(&sum.prefix) + if is_whole { "(no separator)" } else { "" });
@@ -152,6 +171,7 @@ fn print_uses(
     }
     row("all files", all, total.files);
     out.table(&table)?;
+
     if let Some(bytes) = raft_log_bytes {
         out.lines(format_args!("\nthe Raft log in {CLUSTER_LOG}/ takes another {}", size(bytes)))?;
     }

@@ -64,6 +64,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
             }
         })?,
     };
+
     print_steps(&trace, out)?;
     // If the get failed, return its error only now, after printing the steps that led to it.
     let value = value?;
@@ -79,6 +80,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
         let client = ShellCommand::new("redis-cli -s").path(&dir.join("SOCKET"));
         out.hint(format_args!("its slow commands: {client} slowlog get"));
     }
+
     out.end(
         if value.is_some() { Status::Done } else { Status::Negative },
         fields!(
@@ -107,7 +109,9 @@ fn print_steps(trace: &Trace, out: &mut Output) -> CliResult<()> {
             ),
             None => ("-".to_owned(), "-"),
         };
-        let (place, outcome, us) = (place(&step.place), outcome(step), us(step.ns));
+        let place = place(&step.place);
+        let outcome = outcome(step);
+        let us = us(step.ns);
         let read = step.bytes_read;
         table.row(format_args!("{number}\t{place}\t{outcome}\t{block}\t{from}\t{read} B\t{us}"));
     }
@@ -175,7 +179,10 @@ fn bytes_read(trace: &Trace) -> u64 {
 }
 
 fn report_step(step: u64, taken: &TraceStep, out: &mut Output) -> CliResult<()> {
-    let (mut immutable, mut level, mut path, mut tables) = (None, None::<Level>, None, None);
+    let mut immutable = None;
+    let mut level: Option<Level> = None;
+    let mut path = None;
+    let mut tables = None;
     let place = match &taken.place {
         TracePlace::Memtable => "memtable",
         TracePlace::Immutable(number) => {
@@ -183,14 +190,17 @@ fn report_step(step: u64, taken: &TraceStep, out: &mut Output) -> CliResult<()> 
             "immutable"
         }
         TracePlace::Table { level: at, path: name, .. } => {
-            (level, path) = (Some(*at), Some(ByteString::of(name)));
+            level = Some(*at);
+            path = Some(ByteString::of(name));
             "table"
         }
         TracePlace::Level(at, count) => {
-            (level, tables) = (Some(*at), Some(*count));
+            level = Some(*at);
+            tables = Some(*count);
             "level"
         }
     };
+
     out.report(fields!(
         "step",
         step,

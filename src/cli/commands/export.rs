@@ -25,14 +25,15 @@ pub(super) fn dump(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let (format, has_bom) = (options.format, options.bom);
+    let format = options.format;
     if args.common.json && format != Format::Ndjson {
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
     let path = options.out.as_deref().filter(|path| *path != Path::new("-"));
     let is_for_terminal = path.is_none() && out.is_terminal();
-    let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal };
+    let style = DumpStyle { is_for_spreadsheet: options.bom, is_for_terminal };
     let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
+
     let mut source = PairSource::open(args, kind, out)?;
     let keyspaces = match args.store.keyspace {
         // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
@@ -43,22 +44,26 @@ pub(super) fn dump(
             }
             vec![(None, Keyspace::DEFAULT)]
         }
-        None => (source.keyspaces()?.into_iter())
-            .map(|(name, it)| (Some(name).filter(|_| it != Keyspace::DEFAULT), it))
-            .collect(),
+        None => {
+            let all = source.keyspaces()?.into_iter();
+            all.map(|(name, it)| ((it != Keyspace::DEFAULT).then_some(name), it)).collect()
+        }
     };
+
     let destination = Destination::open(path, args.store.dir()?)?;
     let mut exporter = Exporter::start(destination, format, style, out)?;
     for (name, keyspace) in keyspaces {
         warn_if_unknown(args, keyspace, out);
         let mut record = Record { keyspace: name, ..Record::default() };
-        source.for_each((keyspace, range.clone()), false, out, |key, value, attributes, out| {
+        source.for_each(keyspace, range.clone(), false, out, |key, value, attributes, out| {
             key.clone_into(&mut record.key);
             value.clone_into(&mut record.value);
             record.attributes = attributes;
-            exporter.write(&record, out).map(|()| true)
+            exporter.write(&record, out)?;
+            Ok(true)
         })?;
     }
+
     // The dump of a corrupt foreign store also gets a valid end line, so that it can be loaded.
     exporter.finish(out)?;
     source.end(out)
@@ -67,7 +72,9 @@ pub(super) fn dump(
 /// Warns if the keyspace of `--in` does not exist. A misspelt name gives a valid but empty dump, so
 /// the warning is printed even with `-q`.
 fn warn_if_unknown(args: &Args, keyspace: Keyspace, out: &mut Output) {
-    if let Some(name) = args.store.keyspace.as_ref().filter(|_| keyspace == Keyspace::NONEXISTENT) {
+    if keyspace == Keyspace::NONEXISTENT
+        && let Some(name) = &args.store.keyspace
+    {
         out.warn(format_args!("the dump is empty, because the store has no keyspace {name}"));
     }
 }
@@ -94,6 +101,7 @@ impl Destination {
             let what = format!("{path} is in the store's directory; write the dump elsewhere");
             return Err(CommandError::Usage(what));
         }
+
         // A write to a named pipe can block, and a signal must then end the command at once.
         let signals = (path.is_file() || !path.exists()).then(ShutdownGuard::begin);
         let file = AtomicFile::create(path, NewPermissions::OfStore(store));
@@ -111,7 +119,9 @@ impl Destination {
         match self {
             Destination::Stdout => write(out).map_err(CommandError::output),
             Destination::File { file, path, signals } => {
-                signals.iter().try_for_each(ShutdownGuard::check)?;
+                if let Some(signals) = signals {
+                    signals.check()?;
+                }
                 write(file).map_err(|error| CommandError::file("write", path)(error))
             }
         }
@@ -164,6 +174,7 @@ impl Exporter {
         }
         out.flush_stdout()?;
         drop(self.progress);
+
         if let count @ 1.. = self.writer.formulas() {
             out.warn(format_args!(
                 "a spreadsheet would run {} of this dump as a formula; add --bom for a dump that is safe to open there",

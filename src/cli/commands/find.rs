@@ -26,6 +26,14 @@ use view::FindView;
 
 pub(crate) use view::short_place;
 
+/// The inputs, besides the version itself, that determine how a version is printed.
+#[derive(Clone, Copy)]
+struct PrintContext<'a> {
+    timeline: &'a Timeline,
+    /// Whether values are shown instead of their sizes.
+    values: bool,
+}
+
 pub(super) fn find(
     args: &Args,
     options: &FindArgs,
@@ -40,9 +48,17 @@ pub(super) fn find(
     {
         return view.find(&given, options, out);
     }
+
     let dir = args.store.dir()?;
-    let (foreign, chosen) = foreign::open(args, kind, out)?.unzip();
-    let (keyspace, now_ms) = chosen.map_or_else(|| store::catalog(args, dir, out), Ok)?;
+    let (foreign, keyspace, now_ms) = match foreign::open(args, kind, out)? {
+        Some(opened) => (Some(opened.store), opened.keyspace, opened.now_ms),
+        None => {
+            let (keyspace, now_ms) = store::catalog(args, dir, out)?;
+            (None, keyspace, now_ms)
+        }
+    };
+
+    // Read the keys with the pattern's literal prefix. A decoded key can match any stored key.
     let decoder = out.data.key_decoder();
     let head = match (options.is_pattern, decoder) {
         (false, _) => given.clone(),
@@ -55,6 +71,7 @@ pub(super) fn find(
     let fits = |key: &[u8]| {
         !options.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
     };
+
     let mut table =
         options.view.is_pretty(out).then(|| FindView::new(out, options, foreign.is_some()));
     let mut inspection = Inspection::begin("find", true, out);
@@ -64,12 +81,14 @@ pub(super) fn find(
         match item {
             FindItem::Progress(progress) => inspection.progress(progress),
             FindItem::Finding(finding) => {
-                table.iter_mut().try_for_each(|table| table.flush(out))?;
+                if let Some(table) = &mut table {
+                    table.flush(out)?;
+                }
                 inspection.finding(finding, out)
             }
             FindItem::Version(version, state, maker) => {
                 out.data.begin_version(version, state);
-                let context = (timeline, options.values);
+                let context = PrintContext { timeline, values: options.values };
                 match &mut table {
                     Some(table) => table.print(out, version, state, timeline),
                     None if out.is_json() => report_version(version, state, maker, context, out),
@@ -78,6 +97,7 @@ pub(super) fn find(
             }
         }
     };
+
     let found = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
         find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default(), out))
@@ -88,8 +108,13 @@ pub(super) fn find(
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
         find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline, out))
     };
-    let merged_count = found.as_ref().map_or(Ok(0), |_| merged.finish(table.as_mut(), out))?;
-    table.iter_mut().try_for_each(|table| table.flush(out))?;
+
+    // Print the rows that were held back, even if the search failed.
+    let merged_count = if found.is_ok() { merged.finish(table.as_mut(), out)? } else { 0 };
+    if let Some(table) = &mut table {
+        table.flush(out)?;
+    }
+
     let mut totals = found?;
     totals.returned += merged_count;
     out.summary(fields!(..totals, undecoded: out.data.undecoded_count()))?;
@@ -114,13 +139,15 @@ fn version_line(
     version: &KeyVersion<'_>,
     state: VersionFate,
     maker: Option<&TableProducer>,
-    (timeline, values): (&Timeline, bool),
+    PrintContext { timeline, values }: PrintContext<'_>,
 ) -> String {
     let key = out.data.key(version.key);
-    let (seqno, kind) = (version.seqno, version.kind);
-    let value = match values && !kind.is_tombstone() {
-        true => out.data.value_of(Keyspace::split(version.key).1, version.value),
-        false => format!("{} bytes", version.value_size),
+    let seqno = version.seqno;
+    let kind = version.kind;
+    let value = if values && !kind.is_tombstone() {
+        out.data.value_of(Keyspace::split(version.key).1, version.value)
+    } else {
+        format!("{} bytes", version.value_size)
     };
     let place = long_place(&version.place);
     let by = range_delete(version, state, timeline).map_or(String::new(), |by| {
@@ -128,6 +155,7 @@ fn version_line(
         format!("{hidden} {by}")
     });
     let kind = if version.detail.is_operand { "MERGE".to_owned() } else { kind.to_string() };
+
     let mut line = format!("{key}\t#{seqno}\t{kind}\t{value}\t{state}{by}\t{place}");
     line.extend(details(out, version, values).iter().map(|detail| format!("\t{detail}")));
     if let Some(TableProducer { origin, job, created_ms }) = maker {
@@ -141,7 +169,8 @@ fn version_line(
 
 /// Formats the file of a version, and the version's exact position in that file.
 pub(crate) fn long_place(place: &VersionPlace<'_>) -> String {
-    let (VersionPlace { offset, position, table, .. }, path) = (place, place.path.display());
+    let VersionPlace { offset, position, table, .. } = place;
+    let path = place.path.display();
     match table {
         None => format!("{path} record at {offset:#x} operation {position}"),
         Some((table, block)) => {
@@ -161,7 +190,10 @@ fn range_delete(
         state,
         VersionFate::Shadowed | VersionFate::Dead(DeadReason::OldLog | DeadReason::NoManifest)
     );
-    let seqno = version.deleted_by.filter(|_| is_gone)?;
+    if !is_gone {
+        return None;
+    }
+    let seqno = version.deleted_by?;
     let time = timeline.period_of(seqno).map(|period| format!(" at {period}"));
     Some(format!("by range delete #{seqno}{}", time.unwrap_or_default()))
 }
@@ -170,9 +202,12 @@ fn range_delete(
 fn details(out: &Output, version: &KeyVersion<'_>, values: bool) -> Vec<String> {
     let VersionDetail { timestamp, columns, blob, .. } = version.detail;
     let mut details = Vec::new();
-    details.extend(timestamp.map(|time| format!("timestamp {time}")));
-    details
-        .extend(blob.map(|(path, offset)| format!("value in {} at {offset:#x}", path.display())));
+    if let Some(time) = timestamp {
+        details.push(format!("timestamp {time}"));
+    }
+    if let Some((path, offset)) = blob {
+        details.push(format!("value in {} at {offset:#x}", path.display()));
+    }
     for (name, value) in columns {
         let value = if values { out.data.value(value) } else { format!("{} bytes", value.len()) };
         details.push(format!("column {}: {value}", out.data.encode(name)));
@@ -184,14 +219,14 @@ fn details(out: &Output, version: &KeyVersion<'_>, values: bool) -> Vec<String> 
 /// its sequence number may have been reused.
 fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
     let was_live = matches!(version.dead, None | Some(DeadReason::OldLog | DeadReason::Flushed));
-    timeline.period_of(version.seqno).filter(|_| was_live)
+    if was_live { timeline.period_of(version.seqno) } else { None }
 }
 
 fn report_version(
     version: &KeyVersion<'_>,
     state: VersionFate,
     maker: Option<&TableProducer>,
-    (timeline, values): (&Timeline, bool),
+    PrintContext { timeline, values }: PrintContext<'_>,
     out: &mut Output,
 ) -> CliResult<()> {
     let value = (values && !version.kind.is_tombstone()).then_some(version.value);
@@ -202,6 +237,7 @@ fn report_version(
     let columns = columns.iter().map(|(name, value)| {
         fields!(name: ByteString(name), value_size: value.len(), value: values.then_some(ByteString(value)))
     });
+
     out.report(fields!(
         "found",
         ..key: out.data.key_fields(version.key),

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::Keyspace;
 use crate::cli::store;
 use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
-use crate::cli::store::foreign;
+use crate::cli::store::foreign::{self, OpenedStore};
 use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::inspect::versions::KeyRange;
@@ -15,7 +15,9 @@ use crate::shell_command::ShellCommand;
 /// Lists the keyspaces that have keys, or all column families of another engine.
 pub(super) fn list(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult {
     let (found, status) = match foreign::open(args, kind, out)? {
-        Some((store, _)) => (store.keyspaces(), foreign::report_damage(store.findings(), out)?),
+        Some(OpenedStore { store, .. }) => {
+            (store.keyspaces(), foreign::report_damage(store.findings(), out)?)
+        }
         None => (store::read(args, out, |db| db.keyspaces())?, Status::Done),
     };
     for (name, keyspace) in &found {
@@ -51,6 +53,7 @@ pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
             _ => executor.seqno(out).map(Some),
         }
     })?;
+
     let Some(seq) = dropped else {
         let names = store::read(args, out, |db| db.keyspaces())?.into_iter().map(|(name, _)| name);
         let nearest = store::nearest(name, names);

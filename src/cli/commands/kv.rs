@@ -47,13 +47,17 @@ pub(super) fn put(args: &Args, options: &PutArgs, out: &mut Output) -> CliResult
     let value = read_value(args, options)?;
     let key = args.common.decode("KEY", &options.key)?;
     bulk::check_sizes(&key, &value).map_err(CommandError::Usage)?;
+
     let old = options.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
     let had_value = old.is_some();
     let is_conditional = options.if_absent || had_value;
-    let mut operations =
-        Vec::from_iter(is_conditional.then(|| Operation::Expect(None, key.clone(), old)));
+    let mut operations = Vec::new();
+    if is_conditional {
+        operations.push(Operation::Expect(None, key.clone(), old));
+    }
     let record = Record { key: key.clone(), value, ..Record::default() };
     operations.push(Operation::Put(record, options.ttl));
+
     let (outcome, seq) = write(args, operations, IfMissing::Create, options.no_sync, out)?;
     if is_conditional {
         return end_conditional(&key, had_value, matches!(outcome, Outcome::Written(_)), seq, out);
@@ -169,6 +173,7 @@ fn look_up(
     let default = get.and_then(|get| get.default.as_ref());
     let default = default.map(|value| args.common.decode("--default", value)).transpose()?;
     let default = default.map(|value| (value, Attributes::default()));
+
     let mut reader = PairReader::open(args, kind, out)?;
     let values = match &reader {
         Some(_) => Vec::new(),
@@ -176,48 +181,57 @@ fn look_up(
         None => executor::look_up(args, &keys, out)?.values,
     };
     let mut values = values.into_iter();
+
     let mut absent = 0;
     for key in &keys {
+        // In a browser's storage, a key may also be given in the form that `scan` lists.
         let mut listed = None;
-        if let Some(reader) = reader.as_mut().filter(|_| out.data.decodes_browser_storage())
+        if let Some(reader) = &mut reader
+            && out.data.decodes_browser_storage()
             && reader.get(key, out)? == (None, false)
         {
             listed = reader.key_listed_as(key, out)?;
         }
         let key = listed.as_ref().unwrap_or(key);
+
         let value = match &mut reader {
-            Some(reader) => match reader.get(key, out)? {
-                (value, false) => {
-                    let expires_ms = value.as_ref().and_then(|it| it.1.expires_ms);
-                    if let Some(at) = expires_ms.filter(|_| get.is_some() && out.is_terminal()) {
-                        out.hint(format_args!(
-                            "the expiry of {} is {}",
-                            out.data.encode(key),
-                            utc(at)
-                        ));
+            Some(reader) => {
+                let (value, has_operands) = reader.get(key, out)?;
+                if has_operands {
+                    if let Some(get) = get {
+                        reader.print_operands(key, get.raw, out)?;
                     }
-                    value
-                }
-                (_, true) => {
-                    get.map_or(Ok(()), |get| reader.print_operands(key, get.raw, out))?;
                     continue;
                 }
-            },
+                if get.is_some()
+                    && out.is_terminal()
+                    && let Some((_, attributes)) = &value
+                    && let Some(at) = attributes.expires_ms
+                {
+                    out.hint(format_args!("the expiry of {} is {}", out.data.encode(key), utc(at)));
+                }
+                value
+            }
             None => values.next().flatten(),
         };
+
         absent += u64::from(value.is_none());
         match (value.as_ref().or(default.as_ref()), get) {
-            (Some(shown), Some(get)) => {
-                print_value(args, get.raw, key, shown, value.is_none(), out)?
+            (Some((shown, attributes)), Some(get)) => {
+                print_value(args, get.raw, key, shown, *attributes, value.is_none(), out)?
             }
             (Some(_), None) => {}
             (None, _) => print_absent(key, out)?,
         }
     }
+
     if absent > 0 && reader.is_some() {
         hint_at_other_families(args, out);
     }
-    let status = reader.map_or(Ok(Status::Done), |reader| reader.end(out))?;
+    let status = match reader {
+        Some(reader) => reader.end(out)?,
+        None => Status::Done,
+    };
     let found = keys.len() as u64 - absent;
     let answer = if absent == 0 || default.is_some() { Status::Done } else { Status::Negative };
     out.end(status.combine(answer), fields!(found, absent))
@@ -250,14 +264,16 @@ fn print_value(
     args: &Args,
     raw: bool,
     key: &[u8],
-    (value, attributes): &(Vec<u8>, Attributes),
+    value: &[u8],
+    attributes: Attributes,
     is_default: bool,
     out: &mut Output,
 ) -> CliResult<()> {
     if out.is_json() {
         let decoded = fields!(decoded_key: out.data.decoded_key(key), decoded: out.data.decoded_of(key, value));
-        let (key, value) = (ByteString(key), ByteString(value));
-        let (attributes, is_default) = (*attributes, is_default.then_some(true));
+        let key = ByteString(key);
+        let value = ByteString(value);
+        let is_default = is_default.then_some(true);
         return out.report(fields!("value", key, value, ..decoded, ..attributes, is_default));
     }
     if raw {
@@ -266,6 +282,7 @@ fn print_value(
     if args.common.decode.is_some() {
         return out.line(out.data.value_of(key, value));
     }
+
     let unreadable = out.is_terminal() && !encode::is_text(value);
     match args.common.enc.or(unreadable.then_some(Encoding::Escape)) {
         Some(encoding) => out.line(encoding.encode(value)),

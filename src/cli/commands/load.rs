@@ -34,36 +34,47 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
     let (input, size) = input::open(&options.file)?;
     let reader = DumpReader::open(input, options.format, options.table.clone())
         .map_err(|why| to_command_error(&options.file, why))?;
-    let (progress, signals) = (out.bytes_bar("load", size), ShutdownGuard::begin());
-    let (loaded, skipped) = (0, Skipped::default());
-    let other_keyspaces = store::OtherKeyspaces::new(args);
-    let mut loader =
-        Loader { options, other_keyspaces, reader, progress, signals, loaded, skipped };
+    let mut loader = Loader {
+        options,
+        other_keyspaces: store::OtherKeyspaces::new(args),
+        reader,
+        progress: out.bytes_bar("load", size),
+        signals: ShutdownGuard::begin(),
+        loaded: 0,
+        skipped: Skipped::default(),
+    };
+
     let (ended, closed) = if options.sorted {
         let had_directory = args.store.dir()?.exists();
         let db = store::open_writer(args, true, out)?;
         let ended = loader.ingest(args, &db, out);
-        match ended.is_err() && db.recovery().created {
-            true => (ended, store::remove_new_store(args, db, had_directory, out)),
-            false => (ended, store::close(db, false)),
-        }
+        let closed = if ended.is_err() && db.recovery().created {
+            store::remove_new_store(args, db, had_directory, out)
+        } else {
+            store::close(db, false)
+        };
+        (ended, closed)
     } else {
         // Write without fsync: closing the store syncs all batches at once, even after an error.
         let mut writer = Executor::new(args, Durability::Buffered)?;
         let ended = loader.write_batches(&mut writer, out);
         let dir = args.store.dir()?;
-        let compacted = match store::kept(dir).filter(|_| ended.is_ok() && !options.no_sync) {
-            Some(db) => admin::finish_after_load(&db, dir, &loader.signals, out),
-            None => Ok(()),
+        let compacted = match store::kept(dir) {
+            Some(db) if ended.is_ok() && !options.no_sync => {
+                admin::finish_after_load(&db, dir, &loader.signals, out)
+            }
+            _ => Ok(()),
         };
         let closed = writer.close(ended.is_err(), options.no_sync, out);
         (ended, compacted.and(closed))
     };
+
     let Loader { loaded: records, skipped, reader, progress, signals, .. } = loader;
     drop(progress);
     let ended = signals.check().and(ended);
     let status = ended.map_err(|failure| with_stored_count(failure, records, out))?;
     closed?;
+
     out.hint(format_args!("loaded {}, skipped {skipped}", plural(records, "record")));
     if let Some(hint) = reader.interpretation_hint() {
         out.hint(hint);
@@ -102,7 +113,8 @@ struct Skipped {
 
 impl std::fmt::Display for Skipped {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (lines, objects) = (plural(self.lines, "line"), plural(self.objects, "object"));
+        let lines = plural(self.lines, "line");
+        let objects = plural(self.objects, "object");
         match (self.lines, self.objects) {
             (_, 0) => f.write_str(&lines),
             (0, _) => f.write_str(&objects),
@@ -133,6 +145,7 @@ impl Loader<'_> {
             let Record { keyspace, key, value, attributes } =
                 item.map_err(|why| to_command_error(&self.options.file, why))?;
             self.other_keyspaces.check(keyspace.as_deref(), out);
+
             let refused = |error, advice| match error {
                 Error::InvalidArgument(why) => to_command_error(
                     &self.options.file,
@@ -146,11 +159,13 @@ impl Loader<'_> {
             let put =
                 writer.put_with(&key, &value, expiry::to_store_clock(attributes, db.ahead_ms()));
             put.map_err(|error| refused(error, advice))?;
+
             records += 1;
             if records % BATCH_COUNT == 0 {
                 self.progress.set(self.reader.lines.position());
             }
         }
+
         self.signals.check()?;
         writer.commit()?;
         self.loaded = records;
@@ -158,7 +173,8 @@ impl Loader<'_> {
     }
 
     fn write_batches(&mut self, writer: &mut Executor<'_>, out: &mut Output) -> CliResult {
-        let (mut batch, mut status) = (writer.new_batch(), Status::Done);
+        let mut batch = writer.new_batch();
+        let mut status = Status::Done;
         while let Some(item) = self.reader.next() {
             // Check for a signal before using the item: Ctrl-C also ends the program that feeds
             // this one, which may truncate the last line.
@@ -176,6 +192,7 @@ impl Loader<'_> {
                 status = status.combine(self.tolerate(problem, out)?);
             }
         }
+
         self.commit_or_fail(&mut batch, writer, out)?;
         // Ask for the sequence number, because that creates the store even if the input had no
         // records.
@@ -203,6 +220,7 @@ impl Loader<'_> {
             return Ok(None);
         }
         self.other_keyspaces.check(record.keyspace.as_deref(), out);
+
         // A record that may be rejected for its size gets its own batch, so that `--lenient` skips
         // only that record.
         let is_large = record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE;
@@ -270,6 +288,7 @@ impl Loader<'_> {
             }
             _ => return Err(to_command_error(&self.options.file, problem)),
         };
+
         if out.is_json() {
             out.report(fields!("skipped", why: problem.to_string(), line: number))?;
         } else if number.is_none() || self.skipped.problems <= REPORTED_MAX {

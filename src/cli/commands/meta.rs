@@ -84,11 +84,13 @@ pub(super) fn man(command: Option<&str>, out: &mut Output) -> CliResult {
 pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
     std::fs::create_dir_all(dir).map_err(CommandError::file("create", dir))?;
     let mut left = Vec::from(all_programs().map(for_manual));
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     while let Some(page) = left.pop() {
         // A dump program has its own page, which a page for `beach manifest` would overwrite.
         let has_page = |it: &&Command| !it.is_hide_set() && dump_program(it.get_name()).is_none();
         left.extend(page.get_subcommands().filter(has_page).cloned());
+
         let own = page.get_name().to_owned();
         let aliases: Vec<String> = page.get_visible_aliases().map(str::to_owned).collect();
         let (name, text) = manual(page)?;
@@ -115,6 +117,7 @@ fn manual(mut page: Command) -> CliResult<(String, Vec<u8>)> {
         clap_mangen::Man::new(page.before_help(None).after_long_help(format!("\n{examples}\n")));
     let mut text = Vec::new();
     page.render(&mut text).map_err(CommandError::output)?;
+
     let statuses = Status::table().replace("\n  ", "\n.br\n  ");
     // The roff request `.nf` keeps each example command on one line.
     let headings = format!(".SH \"EXIT STATUS\"\n{statuses}\n.SH EXAMPLES\n.nf");

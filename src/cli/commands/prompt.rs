@@ -43,17 +43,19 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
         return Ok(Status::Usage);
     }
 
-    match io::stdin().is_terminal() && out.is_terminal() {
-        true => run_interactive(args, out),
-        false => {
-            store::STDIN_IS_SCRIPT.set(true);
-            let input = charset::utf8(input::standard_input(), None);
-            let ran =
-                input.map_err(script_read_error).and_then(|input| run_script(args, input, out));
-            let released = store::release();
-            ran.and_then(|status| released.map(|()| status))
-        }
+    if io::stdin().is_terminal() && out.is_terminal() {
+        return run_interactive(args, out);
     }
+
+    store::STDIN_IS_SCRIPT.set(true);
+    let ran = match charset::utf8(input::standard_input(), None) {
+        Ok(input) => run_script(args, input, out),
+        Err(error) => Err(script_read_error(error)),
+    };
+    let released = store::release();
+    let status = ran?;
+    released?;
+    Ok(status)
 }
 
 /// Converts an error from reading the script. The reader releases the store while it waits for
@@ -72,10 +74,7 @@ fn to_argument(word: Vec<u8>) -> OsString {
 
 /// Splits a line into words like a shell; `None` if a quote is still open.
 fn split(line: &[u8]) -> Option<Vec<OsString>> {
-    match cfg!(windows) {
-        true => split_posix(&protect_path_separators(line)),
-        false => split_posix(line),
-    }
+    if cfg!(windows) { split_posix(&protect_path_separators(line)) } else { split_posix(line) }
 }
 
 fn split_posix(line: &[u8]) -> Option<Vec<OsString>> {
@@ -117,17 +116,27 @@ fn open_quote(text: &[u8]) -> Option<&'static str> {
     }
     // Try each possible ending to see which completes the command. Every ending starts with a line
     // feed, which completes the escape sequence if `text` ends with a backslash.
-    Some(
-        [("\n", ""), ("\n'", "'")].into_iter().find(|(end, _)| closes(end)).map_or("\"", |it| it.1),
-    )
+    if closes("\n") {
+        Some("")
+    } else if closes("\n'") {
+        Some("'")
+    } else {
+        Some("\"")
+    }
 }
 
 fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResult {
-    let (mut status, mut has_run) = (Status::Done, false);
     let mut session = Session::new(args);
-    let (mut text, mut began, mut open) = (Vec::new(), 1, "");
+    let mut status = Status::Done;
+    let mut has_run = false;
+    // The current command: its text so far, its first line, and the quote that is still open.
+    let mut text = Vec::new();
+    let mut began = 1;
+    let mut open = "";
+
     for number in 1.. {
-        let (start, room) = (text.len(), (COMMAND_SIZE_MAX + 1).saturating_sub(text.len()));
+        let start = text.len();
+        let room = (COMMAND_SIZE_MAX + 1).saturating_sub(text.len());
         let size = input
             .by_ref()
             .take(room as u64)
@@ -142,6 +151,7 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
         if size == 0 {
             break;
         }
+
         // Strip Windows line endings too, including those inside a multi-line command.
         for ending in [b'\n', b'\r'] {
             if text[start..].ends_with(&[ending]) {
@@ -152,6 +162,7 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
             let why = "a script must be UTF-8 on Windows; give other bytes with --enc hex";
             return Err(CommandError::Usage(format!("line {number}: {why}")));
         }
+
         // Only the new line is examined, so that an unclosed quote does not make the cost quadratic.
         let unclosed = open_quote(&[open.as_bytes(), &text[start..]].concat());
         let words = if unclosed.is_none() { split(&text) } else { None };
@@ -159,12 +170,14 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
             open = unclosed.or_else(|| open_quote(&text)).unwrap_or_default();
             // Outside quotes, a backslash joins the next line. Remove it here, because `split`
             // would turn it into an empty word.
-            match open {
-                "" => drop(text.pop()),
-                _ => text.push(b'\n'),
+            if open.is_empty() {
+                text.pop();
+            } else {
+                text.push(b'\n');
             }
             continue;
         };
+
         open = "";
         let at = std::mem::replace(&mut began, number + 1);
         text.clear();
@@ -173,6 +186,7 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
             .map_err(CommandError::during(format!("line {at}")))?;
         status = status.combine(ended);
     }
+
     if !text.is_empty() {
         return Err(CommandError::Usage(format!(
             "line {began}: a quote is not closed, or the last line ends with a backslash"
@@ -182,7 +196,8 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
         let what = "no command given, as an argument or on standard input; see: beach --help";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    out.flush_stdout().map(|()| status)
+    out.flush_stdout()?;
+    Ok(status)
 }
 
 fn run_line(session: &mut Session, words: Vec<OsString>, out: &mut Output) -> CliResult {
@@ -200,9 +215,11 @@ fn run_line(session: &mut Session, words: Vec<OsString>, out: &mut Output) -> Cl
             return Err(CommandError::Usage(why.trim_start_matches("error: ").to_owned()));
         }
     };
+
     let mut out = Output::standard(&args.common);
     let status = super::run(&args, &mut out).and_then(|status| out.end_decoding(status))?;
-    out.flush_stdout().map(|()| status)
+    out.flush_stdout()?;
+    Ok(status)
 }
 
 fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
@@ -212,14 +229,12 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
     let config = config.auto_add_history(true).build();
     let mut editor = Editor::<_, FileHistory>::with_config(config).map_err(failed)?;
     editor.set_helper(Some(LineHelper::new(args)));
-    let state = env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty()).map(PathBuf::from);
-    // If the directory cannot be created, only the history is lost.
-    #[allow(clippy::disallowed_methods, reason = "the history directory is not a store")]
-    let _ = state.as_ref().map(std::fs::create_dir_all);
-    let home = || env::home_dir().map(|home| home.join(".beach_history"));
-    let history = state.map(|dir| dir.join("beach_history")).or_else(home);
-    // Fails the first time, when there is no history yet.
-    let _ = history.as_ref().map(|path| editor.load_history(path));
+    let history = history_path();
+    if let Some(path) = &history {
+        // Fails the first time, when there is no history yet.
+        let _ = editor.load_history(path);
+    }
+
     out.hint("`help` lists the commands, Tab completes commands and keys, Ctrl-D exits");
     let program = env::current_exe().map_err(CommandError::trying("find this program"))?;
     let name = dir.file_name().unwrap_or(dir.as_os_str()).to_string_lossy();
@@ -236,16 +251,24 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
             Err(ReadlineError::Eof) => break,
             Err(error) => return Err(failed(error)),
         };
+
         let words = split(line.as_bytes()).unwrap_or_default();
         let is_exit =
             |word: &OsString| ["exit", "quit"].iter().any(|it| word.eq_ignore_ascii_case(it));
         if matches!(&words[..], [word] if is_exit(word)) {
             break;
         }
-        let interpreted = session.interpret(words, out).inspect_err(|failure| out.error(failure));
-        let Ok(Some(words)) = interpreted else { continue };
+        let words = match session.interpret(words, out) {
+            Ok(Some(words)) => words,
+            Ok(None) => continue,
+            Err(failure) => {
+                out.error(&failure);
+                continue;
+            }
+        };
         // If the line is invalid, the command's own process reports the error.
         let words = session.parse(words.clone()).map_or(words, |parsed| parsed.words);
+
         let signals = ShutdownGuard::begin();
         let mut command = Command::new(&program);
         // With the store in its environment too, a command that needs no store does not warn.
@@ -256,9 +279,23 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
             Ok(()) | Err(CommandError::Signal(SIGINT)) => {}
             Err(stop) => return Err(stop),
         }
-        let _ = history.as_ref().map(|path| editor.append_history(path));
+
+        if let Some(path) = &history {
+            let _ = editor.append_history(path);
+        }
     }
     Ok(Status::Done)
+}
+
+/// Returns the path of the prompt's history file, and creates `XDG_STATE_HOME` if that is set.
+#[allow(clippy::disallowed_methods, reason = "the history directory is not a store")]
+fn history_path() -> Option<PathBuf> {
+    let Some(state) = env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty()) else {
+        return env::home_dir().map(|home| home.join(".beach_history"));
+    };
+    // If the directory cannot be created, only the history is lost.
+    let _ = std::fs::create_dir_all(&state);
+    Some(PathBuf::from(state).join("beach_history"))
 }
 
 /// Completion and validation for the line editor.

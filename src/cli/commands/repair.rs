@@ -25,6 +25,7 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     let dir = args.store.dir()?;
     live_files::expect_created(&OsVfs, dir)?;
     let backups = open_backups(options.with.as_deref().unwrap_or_default(), out)?;
+
     let mut progress = out.count_bar("read", None);
     let mut files = 0;
     let mut plan = repair::plan_with_backups(&OsVfs, dir, &backups, &mut |_| {
@@ -32,9 +33,11 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
         progress.set(files);
     })?;
     drop(progress);
+
     let view = options.view.is_pretty(out).then(RepairView::default);
     let mut keys = KeyReport { view, leaves_out: options.leave_out_older, older: 0, missing: 0 };
-    let target = options.out.as_deref().filter(|_| !options.dry_run && plan.is_needed());
+    let writes_copy = !options.dry_run && plan.is_needed();
+    let target = if writes_copy { options.out.as_deref() } else { None };
     let fills = options.with.is_some() && target.is_some();
     if keys.view.is_none() {
         print(&plan, out)?;
@@ -46,12 +49,16 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
         store::warn_of_missing_parent(target, out);
     }
     out.flush_stdout()?;
+
     let copy = match target {
         Some(target) if fills => Some(fill(&mut plan, target, &backups, &mut keys, out)?),
         Some(target) => Some(save(&plan, target, &mut keys, out)?),
         None => None,
     };
-    target.into_iter().for_each(|target| OsVfs::hand_over_store(target, dir));
+    if let Some(target) = target {
+        OsVfs::hand_over_store(target, dir);
+    }
+
     if !fills {
         plan.name_lost_keys(&OsVfs, &mut |lost| match lost {
             LostKey::Older(_) if copy.is_some() => Ok(()),
@@ -106,12 +113,16 @@ fn fill(
     out: &mut Output,
 ) -> CliResult<Filled> {
     let options = FillOptions { backups, leaves_out: keys.leaves_out };
-    let mut add = |UncertainKey { key, seqno, has_value, dir }: UncertainKey<'_>| match has_value {
-        true => keys.add_older(key, seqno, out),
-        false => keys.add_missing(key, seqno, dir, out),
+    let mut add = |UncertainKey { key, seqno, has_value, dir }: UncertainKey<'_>| {
+        if has_value {
+            keys.add_older(key, seqno, out)
+        } else {
+            keys.add_missing(key, seqno, dir, out)
+        }
     };
     let filled =
         plan.apply_and_fill(&OsVfs, target, &ThreadRuntime::default(), options, &mut add)?;
+
     if keys.view.is_none() {
         print_losses(plan, &filled.recovered, out)?;
     }
@@ -195,7 +206,10 @@ fn print_losses(plan: &RepairPlan, recovered: &[Loss], out: &mut Output) -> CliR
         report_loss("recovered", loss, out)?;
         out.line(describe_loss(out, "recovered", loss))?;
     }
-    for loss in plan.losses.iter().filter(|_| plan.is_needed()) {
+    if !plan.is_needed() {
+        return Ok(());
+    }
+    for loss in &plan.losses {
         report_loss("loss", loss, out)?;
         out.line(loss_line(out, loss))?;
     }
@@ -216,6 +230,7 @@ fn print_conclusion(
     if !plan.is_needed() {
         return out.line(format_args!("{dir} is not damaged; there is nothing to do"));
     }
+
     let mut lost = losses_text(plan);
     if keys.missing > 0 {
         lost += &format!(", with {} known to be missing", plural(keys.missing, "key"));
@@ -238,6 +253,7 @@ fn print_conclusion(
         out.line(format_args!("this is a plan; nothing was written; {lost}"))?;
     }
     out.flush_stdout()?;
+
     if can_fill(options, plan) {
         out.hint("retained WALs or backups may still have the lost data; if you have backups, add their directory after --with");
     }
@@ -259,12 +275,14 @@ fn next_repair(options: &RepairArgs, plan: &RepairPlan, has_copy: bool) -> Shell
         Some(target) => target.clone(),
         None => with_suffix(&plan.dir, "-repaired"),
     };
-    let command = ShellCommand::beach(&plan.dir).words("repair").option("-o", target);
-    let older = options.leave_out_older.then_some("--leave-out-older");
-    older
-        .into_iter()
-        .chain(can_fill(options, plan).then_some("--with"))
-        .fold(command, ShellCommand::words)
+    let mut command = ShellCommand::beach(&plan.dir).words("repair").option("-o", target);
+    if options.leave_out_older {
+        command = command.words("--leave-out-older");
+    }
+    if can_fill(options, plan) {
+        command = command.words("--with");
+    }
+    command
 }
 
 /// Describes the changes that came from backups and retained WALs, if there are any.
@@ -349,12 +367,15 @@ fn summary(
     older: u64,
     out: &mut Output,
 ) -> CliResult<()> {
-    let count = |action| match plan.is_needed() {
-        true => plan.steps.iter().filter(|step| step.action == action).count(),
-        false => 0,
+    let count = |action| {
+        if !plan.is_needed() {
+            return 0;
+        }
+        plan.steps.iter().filter(|step| step.action == action).count()
     };
     let (target, filled) = copy.unzip();
-    let fill = filled.filter(|_| options.with.is_some());
+    let fill = if options.with.is_some() { filled } else { None };
+
     out.summary(fields!(
         damaged: plan.findings.iter().filter(|found| found.is_damage()).count(),
         copied: count(RepairAction::Copy),

@@ -29,12 +29,14 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let pattern = range::pattern(&args.common, options.pattern.as_ref(), out)?;
     let keys = keys(args, options, pattern.as_deref())?;
     let dir = args.store.dir()?;
+
     // Open the files first: an `apply` later in the pipeline is opening the store, and its
     // compactions may drop the versions that are needed here.
     let (view, history) = waiting::retry_while_moved(|| {
         let view = StoreView::take(&OsVfs, dir)?;
         LogHistory::of(&OsVfs, &view).map(|history| (view, history))
     })?;
+
     let catalog = Catalog::load(dir)?;
     let name = args.store.keyspace.as_deref().unwrap_or("default");
     let keyspace = catalog.keyspace(name)?;
@@ -47,6 +49,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
             format!("the store has never had a keyspace {name}; the nearest name is {nearest}");
         return Err(CommandError::Usage(what));
     }
+
     let seq = SeqNo(options.to_seq.unwrap_or_default());
     let upto = options.to.map_or((seq, seq), |time_ms| history.timeline.last_at(time_ms));
     let range = range::in_keyspace(keyspace, keys);
@@ -54,14 +57,20 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let copies = open_copies(&options.with)?;
 
     let inspection = Inspection::begin("rewind", true, out);
-    let mut printer =
-        RewindPrinter { options, ahead_ms: catalog.ahead_ms, inspection, unknown_counts: [0; 2] };
+    let mut printer = RewindPrinter {
+        options,
+        ahead_ms: catalog.ahead_ms,
+        inspection,
+        unknown_keys: 0,
+        unknown_ranges: 0,
+    };
     let is_selected =
         |key: &[u8]| pattern.as_ref().is_none_or(|it| glob::matches(it, Keyspace::split(key).1));
     let mut print = |item: RewindItem<'_>| printer.print(item, out);
     let totals =
         rewind_selected(&OsVfs, (&view, &history), &copies, &query, &is_selected, &mut print)?;
     let status = printer.inspection.end();
+
     out.summary(totals)?;
     out.flush_stdout()?;
     if !out.is_json() {
@@ -101,9 +110,10 @@ struct RewindPrinter<'a> {
     options: &'a RewindArgs,
     ahead_ms: u64,
     inspection: Inspection,
-    /// The counts so far of keys (index 0) and key ranges (index 1) whose earlier values are
-    /// unknown.
-    unknown_counts: [u64; 2],
+    /// The number of keys so far whose earlier values are unknown.
+    unknown_keys: u64,
+    /// The number of key ranges so far whose earlier values are unknown.
+    unknown_ranges: u64,
 }
 
 impl RewindPrinter<'_> {
@@ -124,18 +134,25 @@ impl RewindPrinter<'_> {
             RewindItem::Change(key, value) => self.operation(key, value, false, out),
             RewindItem::UnknownKey(key, why, guess) => {
                 out.report(fields!("unknown", ..key: out.data.key_fields(key), why))?;
-                if self.count_and_should_list(0, out) {
+                self.unknown_keys += 1;
+                if self.unknown_keys <= LISTED_MAX && !out.is_json() {
                     out.hint(format_args!("unknown: {}: {why}", out.data.key(key)));
                 }
-                let guess = guess.filter(|_| self.options.guess);
-                guess.map_or(Ok(()), |value| self.operation(key, Some(value), true, out))
+                if self.options.guess
+                    && let Some(value) = guess
+                {
+                    self.operation(key, Some(value), true, out)?;
+                }
+                Ok(())
             }
             RewindItem::UnknownRange(from, to, why) => {
-                let (first, to) = (out.data.key_fields(from), Keyspace::split_end(from, to));
+                let first = out.data.key_fields(from);
+                let to = Keyspace::split_end(from, to);
                 let ends =
                     fields!(keyspace: first.keyspace, from: first.key, to: to.map(ByteString));
                 out.report(fields!("unknown_range", ..ends, why))?;
-                if self.count_and_should_list(1, out) {
+                self.unknown_ranges += 1;
+                if self.unknown_ranges <= LISTED_MAX && !out.is_json() {
                     let from = out.data.user_key(Keyspace::split(from).1);
                     let to = to.map(|to| format!(" and before \"{}\"", out.data.user_key(to)));
                     let to = to.unwrap_or_default();
@@ -144,11 +161,6 @@ impl RewindPrinter<'_> {
                 Ok(())
             }
         }
-    }
-
-    fn count_and_should_list(&mut self, kind: usize, out: &Output) -> bool {
-        self.unknown_counts[kind] += 1;
-        self.unknown_counts[kind] <= LISTED_MAX && !out.is_json()
     }
 
     /// Prints an operation as `apply` reads it.
@@ -162,8 +174,10 @@ impl RewindPrinter<'_> {
         let op = if value.is_some() { "put" } else { "del" };
         let (value, attributes) = value.unzip();
         let attributes = attributes.map(|it| expiry::to_system_clock(it, self.ahead_ms));
-        let (key, value) = (out.data.key_fields(key), value.map(ByteString));
-        let (t, guess) = (out.is_json().then_some("op"), is_guess.then_some(true));
+        let key = out.data.key_fields(key);
+        let value = value.map(ByteString);
+        let t = out.is_json().then_some("op");
+        let guess = is_guess.then_some(true);
         out.ndjson(fields!(t, op, ..key, value, ..attributes, guess))
     }
 }
@@ -171,7 +185,8 @@ impl RewindPrinter<'_> {
 /// Prints a summary of the operations, the keys that could not be restored, and advice.
 fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Output) {
     let RewindTotals { seq, seq_max, puts, deletes, unchanged, expired, guesses, .. } = *totals;
-    let (puts, deletes) = (plural(puts, "put"), plural(deletes, "delete"));
+    let puts = plural(puts, "put");
+    let deletes = plural(deletes, "delete");
     let unchanged = plural(unchanged, "key");
     out.hint(format_args!("back to seqno {seq}: {puts}, {deletes}; {unchanged} unchanged"));
     if expired > 0 {
@@ -180,10 +195,12 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
             "left out {expired} whose TTL has expired; see: beach find --values"
         ));
     }
+
     if totals.unknown + totals.unknown_ranges == 0 {
         return;
     }
-    let (keys, ranges) = (plural(totals.unknown, "key"), plural(totals.unknown_ranges, "range"));
+    let keys = plural(totals.unknown, "key");
+    let ranges = plural(totals.unknown_ranges, "range");
     let unknown = match (totals.unknown, totals.unknown_ranges) {
         (_, 0) => keys,
         (0, _) => format!("any number of keys in {ranges}"),
@@ -192,6 +209,7 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
     out.warn(format_args!(
         "recovery is incomplete: the earlier state is unknown for {unknown}; --json lists them all"
     ));
+
     if seq_max > seq {
         out.hint(format_args!(
             "the given time falls between seqno {seq} and {seq_max}; use --to-seq to choose an exact point"

@@ -36,18 +36,22 @@ pub(super) fn scan(
     if let Some(view) = RecordView::open(args, kind, (options.records, needs_rows), out)? {
         return view.scan(args, options, out);
     }
+
     let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
-    let raw_pattern = pattern.as_deref().filter(|_| out.data.key_decoder().is_none());
+    let raw_pattern = if out.data.key_decoder().is_none() { pattern.as_deref() } else { None };
     let range = range::intersect(range, raw_pattern.map(range::of_pattern).unwrap_or_default());
     let mut printer = Printer::new(args, options, pattern, out);
     // With a pattern, any number of pairs may come before the last match.
-    let count =
-        options.limit.filter(|_| printer.pattern.is_none()).and_then(|it| it.try_into().ok());
+    let count = match printer.pattern {
+        Some(_) => None,
+        None => options.limit.and_then(|it| it.try_into().ok()),
+    };
     let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
     let is_export =
         count.is_none() && range == KeyRange::default() && args.store.keyspace.is_none();
-    let listing =
-        Some(listing).filter(|_| !is_export && !kind.is_foreign() && !range::is_empty(&range));
+    let is_plannable = !is_export && !kind.is_foreign() && !range::is_empty(&range);
+    let listing = is_plannable.then_some(listing);
+
     #[cfg(all(feature = "server", unix))]
     if let dir = args.store.dir()?
         && let Some(pairs) = listing.and_then(|listing| RemoteStore::list(args, dir, listing, out))
@@ -57,6 +61,7 @@ pub(super) fn scan(
         }
         return printer.end(Status::Done, LeftOut::default(), out);
     }
+
     let plan = listing.map(|listing| ReadPlan { keys: RAFT_LOG_KEYS, listing: Some(listing) });
     let mut source = PairSource::open_for(args, kind, plan.as_ref(), out)?;
     if kind.is_foreign() {
@@ -74,10 +79,12 @@ pub(super) fn scan(
         let has_expiry = reader.store.settings.decodes_ttl && reader.store.has_ttl(reader.keyspace);
         printer.shows_expiry |= has_expiry && out.is_terminal() && !options.null;
     }
-    let range = (source.selected_keyspace(args)?, range);
-    source.for_each(range, options.reverse, out, |key, value, attributes, out| {
+
+    let keyspace = source.selected_keyspace(args)?;
+    source.for_each(keyspace, range, options.reverse, out, |key, value, attributes, out| {
         printer.print(key, value, attributes, out)
     })?;
+
     let mut left_out = LeftOut::default();
     if let PairSource::Foreign(reader) = &mut source {
         if options.keys_only || options.count {
@@ -148,7 +155,7 @@ impl<'a> Printer<'a> {
                 return Ok(self.count < limit);
             }
             if !self.options.count {
-                print_pair(self, key, (value, attributes), out)?;
+                print_pair(self, key, value, attributes, out)?;
             }
             if self.hints_at_escapes && out.line_buffer != value {
                 self.hints_at_escapes = false;
@@ -172,7 +179,8 @@ impl<'a> Printer<'a> {
 fn print_pair(
     &Printer { args, options, shows_expiry, .. }: &Printer<'_>,
     key: &[u8],
-    (value, attributes): (&[u8], Attributes),
+    value: &[u8],
+    attributes: Attributes,
     out: &mut Output,
 ) -> CliResult<()> {
     let value = (!options.keys_only).then_some(value);
@@ -180,9 +188,11 @@ fn print_pair(
     if out.is_json() {
         let decoded = value.and_then(|value| out.data.decoded_of(key, value));
         let decoded_key = shown_key.and_then(|key| out.data.decoded_key(key));
-        let (key, value) = (shown_key.map(ByteString), value.map(ByteString));
+        let key = shown_key.map(ByteString);
+        let value = value.map(ByteString);
         return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
     }
+
     let is_plain = options.null && args.common.enc.is_none();
     let mut line = std::mem::take(&mut out.line_buffer);
     line.clear();
@@ -210,6 +220,8 @@ fn print_pair(
             Encoding::Escape.encode(key)
         )));
     }
+
+    // The buffer keeps the pair without its expiry time and line ending, for the caller to inspect.
     let size = line.len();
     if shows_expiry {
         line.push(b'\t');

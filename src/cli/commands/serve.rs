@@ -45,26 +45,29 @@ impl ServeArgs {
         let files = files.into_iter().filter_map(|(option, file)| {
             Some((option, std::path::absolute(file.as_ref()?).ok()?.display().to_string()))
         });
-        let timeout = self.election_timeout.map(|it| format!("{}ms", it.as_millis()));
-        let options = files.chain(timeout.map(|it| ("--election-timeout", it)));
-        options.map(|(option, value)| (option.to_owned(), value)).collect()
+        let mut options: Vec<_> = files.map(|(option, path)| (option.to_owned(), path)).collect();
+        if let Some(timeout) = self.election_timeout {
+            options.push(("--election-timeout".to_owned(), format!("{}ms", timeout.as_millis())));
+        }
+        options
     }
 }
 
 /// Returns a warning for each way in which others could get around the passwords.
-fn exposure_warnings(serve_args: &ServeArgs, dir: &Path) -> impl Iterator<Item = String> {
-    let is_plain = serve_args.is_public() && serve_args.tls_cert.is_none();
-    let plain = is_plain.then(|| {
-        "passwords and data cross the network unencrypted; add --tls-cert and --tls-key".to_owned()
-    });
-    let readable = (serve_args.users.is_some() && is_world_readable(dir)).then(|| {
-        format!(
+fn exposure_warnings(serve_args: &ServeArgs, dir: &Path) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if serve_args.is_public() && serve_args.tls_cert.is_none() {
+        let what = "passwords and data cross the network unencrypted; add --tls-cert and --tls-key";
+        warnings.push(what.to_owned());
+    }
+    if serve_args.users.is_some() && is_world_readable(dir) {
+        warnings.push(format!(
             "every account on this machine can read the files in {}, whatever --users allows; restrict them with: {}",
             dir.display(),
             ShellCommand::new("chmod o-rwx").path(dir)
-        )
-    });
-    plain.into_iter().chain(readable)
+        ));
+    }
+    warnings
 }
 
 /// Whether the permissions let every account reach a store and read its files.
@@ -94,6 +97,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         );
         return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
     }
+
     let memory_warning = (serve_args.memory < Options::MEMORY_SIZE_MIN).then(|| {
         format!(
             "--memory is only {}, so the server would flush constantly and cache almost nothing; give at least {}M",
@@ -101,33 +105,40 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
             Options::MEMORY_SIZE_MIN >> 20
         )
     });
-    serve_args.compression.warning().into_iter().for_each(|warning| out.warn(warning));
+    if let Some(warning) = serve_args.compression.warning() {
+        out.warn(warning);
+    }
     if serve_args.check_config {
-        memory_warning
-            .into_iter()
-            .chain(exposure_warnings(serve_args, dir))
-            .for_each(|what| out.warn(what));
+        for what in memory_warning.into_iter().chain(exposure_warnings(serve_args, dir)) {
+            out.warn(what);
+        }
         return check(args, &options, out);
     }
+
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     crate::runtime::heap::pin_mmap_threshold();
     let log = serve_args.log.map(LogFormat::begin).transpose();
     let _log = log.map_err(CommandError::trying("start the log"))?;
+
+    // Open the store.
     let listener = Arc::clone(&options.feed) as Arc<dyn Listener>;
     let clock = if options.cluster.is_some() { Clock::Written } else { Clock::System };
-    let set = |mut it: Options| {
+    let set = |mut store_options: Options| {
         // The default options have this budget already, and do not reduce the retained WALs with it.
         if serve_args.memory != Options::default_memory_size() {
             let memtable_size = (serve_args.memory / 4).min(MEMTABLE_SIZE_MAX);
-            it = it.memory_size(serve_args.memory).memtable_size(memtable_size);
+            store_options =
+                store_options.memory_size(serve_args.memory).memtable_size(memtable_size);
         }
-        serve_args.compression.apply(it.clock(clock)).listener(Arc::clone(&listener))
+        serve_args.compression.apply(store_options.clock(clock)).listener(Arc::clone(&listener))
     };
     let db = store::open_writer_silently(args, true, set)?;
     match serve_args.log {
         Some(_) => log_recovery(db.recovery(), dir),
         None => store::report_recovery(db.recovery(), dir, out),
     }
+
+    // Bind the addresses, and arrange for the server to be stopped.
     options.store = Some(set(args.store.options()));
     let election_timeout = serve_args.election_timeout.unwrap_or(cluster::ELECTION_TIMEOUT);
     let server = Server::bind_with_election_timeout(db, dir, &options, election_timeout)
@@ -138,13 +149,15 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     if serve_args.attended {
         stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
     }
-    let (address, http) = (server.address(), server.http_address());
+
+    let address = server.address();
     let (redis, web) = match options.tls {
         None => ("", "http"),
         Some(_) => (" --tls", "https"),
     };
-    let http = http.map(|http| format!("{web}://{http}"));
+    let http = server.http_address().map(|http| format!("{web}://{http}"));
     tracing::info!(%address, http, store = %dir.display(), "listening");
+
     let socket_warning = server.socket_error().map(|error| {
         format!(
             "could not create a socket in {} ({}): while the server runs, only its clients can write, not beach put, del and incr",
@@ -161,6 +174,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         // With --log, standard error is reserved for the log.
         if serve_args.log.is_some() { tracing::warn!("{what}") } else { out.warn(what) }
     }
+
     if !out.is_json() {
         out.line(format_args!("listening on {address}"))?;
         if let Some(http) = &http {
@@ -179,7 +193,11 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     }
     out.report(fields!("listening", address: address.to_string(), http: http))?;
     out.flush_stdout()?;
-    server.run().inspect_err(|error| tracing::error!(%error, "ended"))?;
+
+    if let Err(error) = server.run() {
+        tracing::error!(%error, "ended");
+        return Err(error.into());
+    }
     tracing::info!("ended");
     out.end(Status::Done, fields!(address: address.to_string()))
 }
@@ -234,6 +252,7 @@ fn server_options(serve_args: &ServeArgs) -> CliResult<ServerOptions> {
     if serve_args.page == ServePage::Write && serve_args.http.is_none() {
         return Err(CommandError::Usage("--page write needs --http".to_owned()));
     }
+
     let appendfsync = match serve_args.durability {
         ServeDurability::Sync => "always",
         ServeDurability::Second => "everysec",
@@ -241,8 +260,11 @@ fn server_options(serve_args: &ServeArgs) -> CliResult<ServerOptions> {
     };
     let tls = serve_args.tls_cert.clone().zip(serve_args.tls_key.clone());
     let tls = tls.map(|(certificate, key)| TlsFiles { certificate, key });
-    let cluster =
-        serve_args.peer_listen.as_ref().map(|it| node_options(serve_args, it, tls.as_ref()));
+    let cluster = serve_args
+        .peer_listen
+        .as_ref()
+        .map(|(listen, name)| node_options(serve_args, *listen, name.as_deref(), tls.as_ref()));
+
     Ok(ServerOptions {
         backup_dir: serve_args.backup_dir.clone(),
         appendfsync,
@@ -260,7 +282,8 @@ fn server_options(serve_args: &ServeArgs) -> CliResult<ServerOptions> {
 
 fn node_options(
     serve_args: &ServeArgs,
-    (listen, name): &(SocketAddr, Option<String>),
+    listen: SocketAddr,
+    name: Option<&str>,
     files: Option<&TlsFiles>,
 ) -> CliResult<NodeOptions> {
     let tls =
@@ -277,14 +300,15 @@ fn node_options(
         let what = "--peer-listen must be an address at which the other servers can reach this one; to listen on all addresses, add --peer-advertise";
         return Err(CommandError::Usage(what.to_owned()));
     }
+
     let start = match &serve_args.join {
         Some(other) => NodeStart::Join(other.clone()),
         None if serve_args.bootstrap => NodeStart::Bootstrap,
         None => NodeStart::Again,
     };
     let tls = tls.transpose()?.map(PeerTls::new);
-    let name = serve_args.peer_advertise.clone().or_else(|| name.clone());
-    Ok(NodeOptions { number: serve_args.node, name, tls, ..NodeOptions::new(*listen, start) })
+    let name = serve_args.peer_advertise.clone().or_else(|| name.map(str::to_owned));
+    Ok(NodeOptions { number: serve_args.node, name, tls, ..NodeOptions::new(listen, start) })
 }
 
 /// Checks whether a server could start with these options, even while another one runs. Changes nothing.
@@ -298,7 +322,11 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
     if let Some(options) = &options.cluster {
         cluster::check(db.as_deref(), dir, options)?;
     }
-    options.backup_dir.iter().map(Path::new).chain([dir]).try_for_each(check_writable)?;
+
+    if let Some(backup_dir) = &options.backup_dir {
+        check_writable(Path::new(backup_dir))?;
+    }
+    check_writable(dir)?;
     if let Some(db) = &db {
         check_files(dir)?;
         // A full disk is only a warning: after a clean shutdown the server still starts on most
@@ -307,6 +335,7 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
             out.warn("the disk is full: a server cannot accept writes, or restart after a crash");
         }
     }
+
     let options = config::effective(&args.words);
     // The output is a valid file for --config.
     out.line("# config is good")?;

@@ -79,7 +79,9 @@ impl Guide<'_> {
             self.out.hint("   [press Enter to continue]");
         }
         let mut byte = [0];
-        while let Some(keyboard) = self.keyboard.as_mut().filter(|_| byte != *b"\n") {
+        while byte != *b"\n"
+            && let Some(keyboard) = &mut self.keyboard
+        {
             // A read that blocks would not notice Ctrl-C.
             self.shutdown.check()?;
             if !is_ready(keyboard) {
@@ -121,7 +123,9 @@ impl Guide<'_> {
             self.shutdown.check()?;
         }
         db.sync()?;
-        let (count, bytes) = (pairs.len(), size(DATA.len() as u64));
+
+        let count = pairs.len();
+        let bytes = size(DATA.len() as u64);
         self.print_note(&format!("{count} pairs, {bytes}, in atomic batches of 1000."))?;
         self.print_note(
             "They went into the WAL and the memtable; one fsync at the end made them durable.",
@@ -171,18 +175,21 @@ impl Guide<'_> {
         self.title("Crash: another process is killed with SIGKILL while it writes")?;
         let acked = writer::write_and_kill(dir, ACKED, &self.shutdown)?;
         self.print_note(&format!("it had acknowledged {acked} writes as durable"))?;
+
         let db = Db::open(dir)?;
         let unclean = !db.recovery().clean;
         let kept = writer::has_first(&db, acked)?;
         db.close()?;
+
         if unclean {
             self.print_note("the next open finds a WAL that was not closed, and replays it")?;
         }
-        self.print_note(match kept {
-            true => "every acknowledged write is there, in order and without gaps",
-            false => "ACKNOWLEDGED WRITES ARE MISSING",
-        })?;
-        Ok(if kept { Status::Done } else { Status::Damage })
+        if !kept {
+            self.print_note("ACKNOWLEDGED WRITES ARE MISSING")?;
+            return Ok(Status::Damage);
+        }
+        self.print_note("every acknowledged write is there, in order and without gaps")?;
+        Ok(Status::Done)
     }
 }
 
@@ -205,6 +212,7 @@ impl Guide<'_> {
         self.print_note(
             "compact: the SSTable moves to the last level, without overwritten values",
         )?;
+
         let letters = self.write(db, "LATIN ", |name| Some(name.to_owned()))?;
         db.flush()?;
         self.print_note(&format!(
@@ -214,6 +222,7 @@ impl Guide<'_> {
         let signs = self.write(db, "BRAILLE ", |_| None)?;
         db.flush()?;
         self.print_note(&format!("put them in lower case, del {signs} Braille patterns; flush"))?;
+
         self.show_get(db, LETTER)?;
         self.show_get(db, SIGN)?;
         self.show_tree(
@@ -221,7 +230,9 @@ impl Guide<'_> {
             "newer SSTables lie above older ones, so a get may have to read three of them:",
         )?;
         self.pause()?;
-        let (before, began) = (bytes(db), db.stats());
+
+        let before = bytes(db);
+        let began = db.stats();
         db.compact::<&[u8], _>(..)?;
         let stats = db.stats();
         self.show_tree(db, "compact again: everything is in one sorted run:")?;
@@ -278,6 +289,7 @@ impl Guide<'_> {
         let copy = place.copy("log-damaged")?;
         flip_in_log(&copy, &writer::crash_key(0))?;
         let log = self.expect_corruption(&copy, Db::open(&copy).map(drop))?;
+
         let copy = place.copy("table-damaged")?;
         let tables = files(&copy, "sst")?;
         let table = tables
@@ -316,8 +328,9 @@ impl Guide<'_> {
 /// differs, which must not happen.
 fn compare(original: &Db, copy: &Db, matching: &mut u64) -> Result<(), Error> {
     for (expected, found) in original.iter().zip(copy.iter()) {
-        let (expected, found) = (expected?, found?);
-        if (&expected.0, &*expected.1) != (&found.0, &*found.1) {
+        let (expected_key, expected_value) = expected?;
+        let (found_key, found_value) = found?;
+        if expected_key != found_key || *expected_value != *found_value {
             return Ok(());
         }
         *matching += 1;
@@ -359,8 +372,10 @@ struct DumpTool {
     /// The command of `beach` that runs the program.
     command: &'static str,
     introduction: &'static str,
-    /// The number of lines shown from the start of the view, and from its end.
-    line_counts: (usize, usize),
+    /// The number of lines shown from the start of the view.
+    head_lines: usize,
+    /// The number of lines shown from the end of the view.
+    tail_lines: usize,
 }
 
 /// The dump programs, in the order in which recovery reads their files.
@@ -369,19 +384,22 @@ const TOOLS: [DumpTool; 3] = [
         program: "beach-manifest",
         command: "manifest",
         introduction: "The manifest has a row for each change to the files; the tree follows:",
-        line_counts: (20, 12),
+        head_lines: 20,
+        tail_lines: 12,
     },
     DumpTool {
         program: "beach-walDump",
         command: "wal",
         introduction: "The WAL has a row for each write that is not in an SSTable yet:",
-        line_counts: (7, 4),
+        head_lines: 7,
+        tail_lines: 4,
     },
     DumpTool {
         program: "beach-sstDump",
         command: "sst",
         introduction: "Each SSTable has a row; give one file to see its summary and entries:",
-        line_counts: (7, 4),
+        head_lines: 7,
+        tail_lines: 4,
     },
 ];
 
@@ -397,6 +415,7 @@ impl Guide<'_> {
         for tool in &TOOLS {
             self.show_dump(tool, place)?;
         }
+
         if !place.keep {
             self.print_note("beach tour --dir DIR builds the same store and keeps it; then try:")?;
         }
@@ -405,10 +424,10 @@ impl Guide<'_> {
         self.print_note(&format!("{beach} lsm"))?;
         self.out.line("")?;
         self.print_note("To take this tour one step at a time, run: beach tour --pause")?;
-        match cfg!(all(feature = "server", unix)) {
-            true => self.print_note("To watch a store at work in your browser, run: beach play"),
-            false => Ok(()),
+        if cfg!(all(feature = "server", unix)) {
+            self.print_note("To watch a store at work in your browser, run: beach play")?;
         }
+        Ok(())
     }
 
     fn show_dump(&mut self, tool: &DumpTool, place: &TourDir) -> CliResult<()> {
@@ -420,11 +439,12 @@ impl Guide<'_> {
         if self.out.is_json() {
             return self.out.report(fields!("output", step: self.step, command, text));
         }
+
         self.print_note(tool.introduction)?;
         self.print_note(&format!("$ {command}"))?;
-        let (head, tail) = tool.line_counts;
+        let head = tool.head_lines;
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-        let omitted = lines.len().saturating_sub(head + tail);
+        let omitted = lines.len().saturating_sub(head + tool.tail_lines);
         if omitted > 1 {
             lines.drain(head + 1..head + omitted);
             lines[head] = format!("… {omitted} more lines …");
@@ -452,7 +472,10 @@ fn dump(tool: &DumpTool, place: &TourDir, width: usize) -> Option<String> {
         command.arg(TEMPORARY_NAME).current_dir(&place.scratch.0);
     }
     let output = command.env("COLUMNS", width.to_string()).output().ok()?;
-    let text = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
+    if !output.status.success() {
+        return None;
+    }
+    let text = String::from_utf8(output.stdout).ok()?;
     Some(text.trim_end().to_owned())
 }
 

@@ -24,6 +24,8 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
         format!("{:016x}{:016x}", runtime.random_u64(), runtime.random_u64())
     };
     let password = own.clone().unwrap_or_else(new);
+
+    // Unless the options replace them, an existing user keeps the role and the prefixes.
     let before = match File::open(&options.file).and_then(charset::read) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.map_err(CommandError::file("read", &options.file))?,
@@ -37,12 +39,15 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
     };
     let user = User::new(&options.name, role, prefixes, password.as_bytes());
     let line = user.map_err(CommandError::Usage)?.line() + "\n";
+
     let others: String = before.lines().filter(is_other).flat_map(|line| [line, "\n"]).collect();
     if options.remove && before.lines().all(|line| is_other(&line)) {
         return out.end(Status::Negative, fields!(user: &options.name));
     }
     write_secret(&options.file, &(others + if options.remove { "" } else { &line }))?;
-    let shown = Some(password).filter(|_| own.is_none() && !options.remove);
+
+    let is_generated = own.is_none() && !options.remove;
+    let shown = is_generated.then_some(password);
     if let Some(password) = &shown {
         out.line(password)?;
     }

@@ -60,20 +60,9 @@ pub(crate) fn remove_new_store(
     if STDIN_IS_SCRIPT.get() && db.stats().last_seqno > SeqNo::ZERO {
         return close(db, false);
     }
+
     KEPT.take();
-    // Remove only the files of a new store, because another process may have added a file
-    // meanwhile.
-    let removed = std::fs::read_dir(dir).map(|files| {
-        let ours = files
-            .flatten()
-            .filter(|file| file.file_name().to_str().is_some_and(is_file_of_new_store));
-        let mut ours: Vec<_> = ours.map(|file| file.path()).collect();
-        // Remove the WAL files first; they sort before the other names. If CURRENT went first,
-        // another process could find a WAL without CURRENT, and report corruption instead of
-        // waiting for the lock.
-        ours.sort();
-        ours.iter().for_each(|path| drop(std::fs::remove_file(path)));
-    });
+    let removed = remove_files_of_new_store(dir);
     let mut db = Some(db);
     if cfg!(windows) {
         // Windows refuses to remove the lock file while this or any other process holds it.
@@ -83,8 +72,26 @@ pub(crate) fn remove_new_store(
     let removed =
         removed.and_then(|()| if dir_existed { Ok(()) } else { std::fs::remove_dir(dir) });
     drop(db);
+
     if removed.is_ok() {
         out.hint(format_args!("removed the new store, which was empty: {}", dir.display()));
+    }
+    Ok(())
+}
+
+/// Removes only the files of a new store, because another process may have added a file meanwhile.
+#[allow(clippy::disallowed_methods, reason = "nothing is in the store")]
+fn remove_files_of_new_store(dir: &Path) -> std::io::Result<()> {
+    let files = std::fs::read_dir(dir)?.flatten();
+    let ours = files.filter(|file| file.file_name().to_str().is_some_and(is_file_of_new_store));
+    let mut paths: Vec<_> = ours.map(|file| file.path()).collect();
+
+    // Remove the WAL files first; they sort before the other names. If CURRENT went first, another
+    // process could find a WAL without CURRENT, and report corruption instead of waiting for the
+    // lock.
+    paths.sort();
+    for path in paths {
+        let _ = std::fs::remove_file(path);
     }
     Ok(())
 }

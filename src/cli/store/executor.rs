@@ -24,6 +24,7 @@ pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliRes
     if let Some(found) = RemoteStore::look_up(args, &keys, out)? {
         return Ok(found);
     }
+
     store::catch_up(args.store.dir()?, args.store.wait, out)?;
     let options = if keys.len() > FEW_KEYS { Options::new() } else { single_pass_options() };
     let mut sorted = keys.clone();
@@ -60,7 +61,9 @@ pub(crate) fn with_executor<T>(
     let mut executor = Executor { if_missing, ..Executor::new(args, store::durability(no_sync))? };
     let done = work(&mut executor, out);
     let closed = executor.close(done.is_err(), no_sync, out);
-    done.and_then(|done| closed.map(|()| done))
+    let done = done?;
+    closed?;
+    Ok(done)
 }
 
 /// Writes batches to the store named on the command line.
@@ -132,7 +135,10 @@ impl<'a> Executor<'a> {
 
     /// Returns the sequence number for a JSON summary. Without `--json`, it saves the request.
     pub(crate) fn seqno_for_summary(&mut self, out: &mut Output) -> CliResult<Option<SeqNo>> {
-        out.is_json().then(|| self.seqno(out)).transpose()
+        if !out.is_json() {
+            return Ok(None);
+        }
+        self.seqno(out).map(Some)
     }
 
     /// Returns a sequence number of this directory's own files that covers every write that has been
@@ -144,8 +150,10 @@ impl<'a> Executor<'a> {
             && crate::cluster::is_of_cluster(dir)
         {
             let is_current = super::staleness::wait_for_member(dir, self.args.store.wait).is_ok();
-            let member = RemoteStore::connect(dir).filter(|_| is_current);
-            return member.map(|mut member| member.last_seqno().map(SeqNo)).transpose();
+            return match RemoteStore::connect(dir) {
+                Some(mut member) if is_current => Ok(Some(SeqNo(member.last_seqno()?))),
+                _ => Ok(None),
+            };
         }
         self.seqno(out).map(Some)
     }
@@ -213,7 +221,8 @@ impl<'a> Executor<'a> {
                     Err(error @ crate::cli::CommandError::Served(_)) => {
                         self.server = Some(RemoteStore::of(self.args)?.ok_or(error)?);
                     }
-                    opened => drop(opened?),
+                    Err(error) => return Err(error),
+                    Ok(_) => {}
                 }
             }
         }

@@ -49,21 +49,33 @@ pub(super) fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
     Error::NoStore { path: dir.to_owned(), detail }
 }
 
-/// Opens the command's store if it is foreign. Also returns the keyspace selected by `--in` and the
-/// current time.
+/// A foreign store that a command has opened.
+pub(crate) struct OpenedStore {
+    pub(crate) store: ForeignStore,
+    /// The keyspace that `--in` selects.
+    pub(crate) keyspace: Keyspace,
+    /// The current time, in milliseconds since 1970.
+    pub(crate) now_ms: u64,
+}
+
+/// Opens the command's store if it is foreign.
 pub(crate) fn open(
     args: &Args,
     kind: StoreKind,
     out: &mut Output,
-) -> CliResult<Option<(ForeignStore, (Keyspace, u64))>> {
+) -> CliResult<Option<OpenedStore>> {
     if !kind.is_foreign() {
         return Ok(None);
     }
+
     let mut store = open_store(args)?;
     store.settings = read_settings(args, out)?;
-    store.hints.iter().for_each(|hint| out.hint(hint));
-    let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
-    if let Some(name) = store.other_order(chosen.0) {
+    for hint in &store.hints {
+        out.hint(hint);
+    }
+
+    let (keyspace, now_ms) = Catalog::of_foreign(&store).select_keyspace(args, out)?;
+    if let Some(name) = store.other_order(keyspace) {
         out.hint(format_args!(
             "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
         ));
@@ -71,6 +83,7 @@ pub(crate) fn open(
             out.hint("this is a browser's IndexedDB; `scan --records` shows its records as the web page sees them");
         }
     }
+
     if out.data.decodes_browser_storage()
         && matches!(args.verb, Some(Verb::Get(_) | Verb::Scan(_) | Verb::Find(_)))
         && let Some(db) = read_indexeddb(args, &store)?
@@ -78,7 +91,7 @@ pub(crate) fn open(
         out.hint("this is a browser's IndexedDB; `scan --records` and `find --records` show its records without indexes and bookkeeping");
         out.data.set_indexeddb(db);
     }
-    Ok(Some((store, chosen)))
+    Ok(Some(OpenedStore { store, keyspace, now_ms }))
 }
 
 /// Returns the settings of `--merge-operator`, `--merge-delimiter` and `--decode-ttl`.
@@ -98,6 +111,7 @@ pub(crate) fn warn_of_values(settings: &ReadSettings, out: &mut Output) -> CliRe
     let ValueCounts { with_write_time, with_unknown_ttl, expired, with_odd_operand } =
         *settings.counts.lock();
     out.flush_stdout()?;
+
     for (count, what) in [
         (
             with_write_time,
@@ -204,33 +218,48 @@ impl PairReader {
         kind: StoreKind,
         out: &mut Output,
     ) -> CliResult<Option<PairReader>> {
-        Ok(open(args, kind, out)?.map(|(store, chosen)| PairReader::new(store, chosen)))
+        let Some(opened) = open(args, kind, out)? else { return Ok(None) };
+        Ok(Some(PairReader::new(opened.store, (opened.keyspace, opened.now_ms))))
     }
 
     pub(crate) fn new(store: ForeignStore, (keyspace, now_ms): (Keyspace, u64)) -> PairReader {
-        let (reported, left_out, column_names) = Default::default();
-        PairReader { store, keyspace, now_ms, reported, left_out, column_names }
+        PairReader {
+            store,
+            keyspace,
+            now_ms,
+            reported: HashSet::new(),
+            left_out: LeftOut::default(),
+            column_names: BTreeSet::new(),
+        }
     }
 
     fn versions(&self, range: KeyRange) -> CliResult<Versions> {
-        let (range, now_ms) = (range::in_keyspace(self.keyspace, range), self.now_ms);
-        let query = VersionQuery { range, values: true, dead_files: false, now_ms };
+        let range = range::in_keyspace(self.keyspace, range);
+        let query = VersionQuery { range, values: true, dead_files: false, now_ms: self.now_ms };
         Ok(Versions::of_foreign(&self.store, query)?)
     }
 
     fn report_findings(&mut self, versions: &mut Versions, out: &mut Output) -> CliResult<()> {
         for found in versions.take_findings() {
-            if finding::status(&found) != Status::Done && self.reported.insert(found.clone()) {
-                out.flush_stdout()?;
-                let print_message = if found.is_damage() { Output::error } else { Output::warn };
-                let line = finding::line(out, &found);
-                print_message(out, line);
-            } else if (matches!(found.code, Code::Orphan | Code::SeqnosSkipped)
-                || finding::recovery_command(&found).is_some())
-                && self.reported.insert(found.clone())
-            {
-                out.flush_stdout()?;
-                out.hint(finding::line(out, &found));
+            let affects_status = finding::status(&found) != Status::Done;
+            let deserves_hint = matches!(found.code, Code::Orphan | Code::SeqnosSkipped)
+                || finding::recovery_command(&found).is_some();
+            if !affects_status && !deserves_hint {
+                continue;
+            }
+            let is_new = self.reported.insert(found.clone());
+            if !is_new {
+                continue;
+            }
+
+            out.flush_stdout()?;
+            let line = finding::line(out, &found);
+            if !affects_status {
+                out.hint(line);
+            } else if found.is_damage() {
+                out.error(line);
+            } else {
+                out.warn(line);
             }
         }
         Ok(())
@@ -245,10 +274,9 @@ impl PairReader {
         let mut pairs = VisiblePairs::new(self.versions(KeyRange::key(key))?);
         let is_found = pairs.seek()?;
         self.report_findings(&mut pairs.versions, out)?;
-        Ok((
-            (is_found && !pairs.is_unmerged).then_some((pairs.value, pairs.attributes)),
-            is_found && pairs.is_unmerged,
-        ))
+        let has_operands = is_found && pairs.is_unmerged;
+        let value = (is_found && !has_operands).then_some((pairs.value, pairs.attributes));
+        Ok((value, has_operands))
     }
 
     /// Prints a key's merge operands and base value, newest first. Prints nothing with `raw`,
@@ -260,22 +288,30 @@ impl PairReader {
         out: &mut Output,
     ) -> CliResult<()> {
         self.left_out.unmerged += 1;
-        let (mut versions, mut last) = (self.versions(KeyRange::key(key))?, None);
-        while let Some(it) = versions.next()?.filter(|_| !raw) {
+        let mut versions = self.versions(KeyRange::key(key))?;
+        let mut last_seqno = None;
+        while let Some(version) = versions.next()? {
+            if raw {
+                break;
+            }
             // Without a manifest, the same version may be found in several files, so print each
             // sequence number only once.
-            let is_live = it.dead.is_none_or(DeadReason::is_read_if_foreign);
-            if !is_live || last.replace(it.seqno) == Some(it.seqno) {
+            let seqno = version.seqno;
+            let is_live = version.dead.is_none_or(DeadReason::is_read_if_foreign);
+            if !is_live || last_seqno == Some(seqno) {
                 continue;
             }
-            if it.is_value() {
-                let t = if it.detail.is_operand { "operand" } else { "base" };
-                let (key, value, decoded) =
-                    (ByteString(key), ByteString(it.value), out.data.decoded(it.value));
-                out.report(fields!(t, key, seqno: it.seqno, value, decoded))?;
-                out.line(format!("{t}\t#{}\t{}", it.seqno, out.data.value(it.value)))?;
+            last_seqno = Some(seqno);
+            if !version.is_value() {
+                break;
             }
-            if !(it.is_value() && it.detail.is_operand) {
+
+            let t = if version.detail.is_operand { "operand" } else { "base" };
+            let value = ByteString(version.value);
+            let decoded = out.data.decoded(version.value);
+            out.report(fields!(t, key: ByteString(key), seqno, value, decoded))?;
+            out.line(format!("{t}\t#{seqno}\t{}", out.data.value(version.value)))?;
+            if !version.detail.is_operand {
                 break;
             }
         }
@@ -296,11 +332,16 @@ impl PairReader {
             self.left_out.wide += u64::from(is_found && pairs.is_wide);
             let room = COLUMN_NAMES_MAX.saturating_sub(self.column_names.len());
             self.column_names.extend(pairs.column_names.drain(..).take(room));
-            if is_found && pairs.is_unmerged {
+
+            if !is_found {
+                return Ok(());
+            }
+            if pairs.is_unmerged {
                 self.left_out.unmerged += 1;
-            } else if !is_found
-                || !visit(Keyspace::split(&pairs.key).1, (&pairs.value, pairs.attributes), out)?
-            {
+                continue;
+            }
+            let (_, key) = Keyspace::split(&pairs.key);
+            if !visit(key, (&pairs.value, pairs.attributes), out)? {
                 return Ok(());
             }
         }
@@ -316,25 +357,32 @@ impl PairReader {
     ) -> CliResult<()> {
         let weight =
             |(key, (value, _)): &(Vec<u8>, ForeignValue)| key.len() + value.len() + PAIR_OVERHEAD;
-        let (mut is_partial, mut first_counts) = (true, None);
-        while std::mem::take(&mut is_partial) {
-            let (mut last, mut size) = (VecDeque::new(), 0);
+        let mut is_partial = true;
+        let mut first_counts = None;
+        while is_partial {
+            is_partial = false;
+            let mut last = VecDeque::new();
+            let mut size = 0;
             self.forwards(range.clone(), out, &mut |key, (value, attributes), _| {
                 while size > REVERSE_BUFFER_SIZE_MAX
                     && let Some(first) = last.pop_front()
                 {
-                    (size, is_partial) = (size - weight(&first), true);
+                    size -= weight(&first);
+                    is_partial = true;
                 }
                 let pair = (key.to_vec(), (value.to_vec(), attributes));
                 size += weight(&pair);
                 last.push_back(pair);
                 Ok(true)
             })?;
+
             // Keep the counts from the first pass, because later passes count the same omitted keys
             // again.
             let counts = (self.left_out, *self.store.settings.counts.lock());
-            (self.left_out, *self.store.settings.counts.lock()) =
-                *first_counts.get_or_insert(counts);
+            let (left_out, value_counts) = *first_counts.get_or_insert(counts);
+            self.left_out = left_out;
+            *self.store.settings.counts.lock() = value_counts;
+
             for (key, (value, attributes)) in last.into_iter().rev() {
                 if !visit(&key, (&value, attributes), out)? {
                     return Ok(());
@@ -351,8 +399,8 @@ impl PairReader {
         text: &[u8],
         out: &mut Output,
     ) -> CliResult<Option<Vec<u8>>> {
-        let (mut pairs, mut found) =
-            (VisiblePairs::new(self.versions(KeyRange::default())?), Vec::new());
+        let mut pairs = VisiblePairs::new(self.versions(KeyRange::default())?);
+        let mut found = Vec::new();
         while found.len() < 2 && pairs.seek()? {
             let key = Keyspace::split(&pairs.key).1;
             if is_item(key)
@@ -361,18 +409,23 @@ impl PairReader {
                 found.push(key.to_vec());
             }
         }
+
         if found.len() > 1 {
             out.hint(
                 "several keys are listed with that name; `scan --decode --match` shows them all",
             );
+            return Ok(None);
         }
-        Ok(found.pop().filter(|_| found.is_empty()))
+        Ok(found.pop())
     }
 
     /// Names the wide columns that a listing has left out. That is no loss, because the other
     /// engine's iterator also returns only the default column.
     pub(crate) fn hint_at_columns(&mut self, out: &mut Output) -> CliResult<()> {
-        let count @ 1.. = std::mem::take(&mut self.left_out.wide) else { return Ok(()) };
+        let count = std::mem::take(&mut self.left_out.wide);
+        if count == 0 {
+            return Ok(());
+        }
         let names: Vec<_> =
             self.column_names.iter().map(|it| Encoding::Escape.encode(it)).collect();
         out.flush_stdout()?;
@@ -392,10 +445,7 @@ impl PairReader {
             out.flush_stdout()?;
             out.warn("the output has the newest surviving data: keys may be missing, have older values, or reappear after being deleted");
         }
-        Ok(self
-            .reported
-            .iter()
-            .map(finding::status)
-            .fold(warn_left_out(self.left_out, out)?, Status::combine))
+        let status = warn_left_out(self.left_out, out)?;
+        Ok(self.reported.iter().map(finding::status).fold(status, Status::combine))
     }
 }

@@ -121,12 +121,8 @@ impl Catalog {
         store: impl Display,
         out: &mut Output,
     ) {
-        hint_if_keyspace_not_in(
-            args,
-            store,
-            self.keyspaces.iter().flatten().map(|it| it.0.clone()),
-            out,
-        );
+        let names = self.keyspaces.iter().flat_map(BTreeMap::keys).cloned();
+        hint_if_keyspace_not_in(args, store, names, out);
     }
 
     /// The number of a keyspace. If the names cannot be read, only a number like `#2` is accepted.

@@ -18,16 +18,15 @@ pub(crate) enum StoreKind {
 impl StoreKind {
     /// Fails if the store is foreign, and the command does not support foreign stores.
     pub(crate) fn of(args: &Args, row: &Row) -> CliResult<StoreKind> {
-        let dir = args.store.dir_if_given().filter(|_| row.route != Route::NoStore);
-        match dir.and_then(|dir| Some((dir, dialect_of(&OsVfs, dir)?))) {
-            None => Ok(StoreKind::Native),
-            Some((_, dialect)) if row.foreign == Foreign::AnyEngine => {
-                Ok(StoreKind::Foreign(dialect.id()))
-            }
-            Some((dir, dialect)) => {
-                Err(foreign::unsupported_command_error(dir, dialect.name()).into())
-            }
+        if row.route == Route::NoStore {
+            return Ok(StoreKind::Native);
         }
+        let Some(dir) = args.store.dir_if_given() else { return Ok(StoreKind::Native) };
+        let Some(dialect) = dialect_of(&OsVfs, dir) else { return Ok(StoreKind::Native) };
+        if row.foreign != Foreign::AnyEngine {
+            return Err(foreign::unsupported_command_error(dir, dialect.name()).into());
+        }
+        Ok(StoreKind::Foreign(dialect.id()))
     }
 
     /// The id of the foreign engine.

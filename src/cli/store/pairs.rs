@@ -55,7 +55,8 @@ impl PairSource {
     /// Passes the pairs in a range of user keys to `visit`, until it returns false.
     pub(crate) fn for_each(
         &mut self,
-        (keyspace, range): (Keyspace, KeyRange),
+        keyspace: Keyspace,
+        range: KeyRange,
         is_reverse: bool,
         out: &mut Output,
         mut visit: impl FnMut(&[u8], &[u8], Attributes, &mut Output) -> CliResult<bool>,

@@ -50,8 +50,10 @@ impl Pauses {
                 kept.as_ref().map(|(dir, db)| (dir.clone(), db.recovery().network.is_none()))
             });
             let Some((dir, is_local)) = kept else { return Ok(false) };
+
             let may_keep = is_local && waited < self.patience;
-            match may_keep.then(|| self.is_lock_wanted(&dir)).flatten() {
+            let is_wanted = if may_keep { self.is_lock_wanted(&dir) } else { None };
+            match is_wanted {
                 Some(false) => continue,
                 Some(true) => {
                     release()?;
@@ -70,8 +72,13 @@ impl Pauses {
     /// Whether another process has tried to lock the store, or `None` if that cannot be known.
     #[cfg(target_os = "linux")]
     fn is_lock_wanted(&mut self, dir: &Path) -> Option<bool> {
-        self.watch = self.watch.take().or_else(ReadWatch::new);
-        let watch = self.watch.as_ref().filter(|watch| watch.add(&dir.join("LOCK")))?;
+        if self.watch.is_none() {
+            self.watch = ReadWatch::new();
+        }
+        let watch = self.watch.as_ref()?;
+        if !watch.add(&dir.join("LOCK")) {
+            return None;
+        }
         Some(watch.take_event())
     }
 

@@ -50,12 +50,14 @@ pub(super) fn read_with<T>(
         hint_if_unknown_keyspace(args, &db, out);
         return Ok(read(Rc::clone(&db), db.snapshot())?);
     }
+
     let found = waiting::retry_while_moved(|| {
         let (db, snapshot) = options.open_for(dir, args.store.keyspace_name(), plan)?;
         let db = Rc::new(db);
         Ok((read(Rc::clone(&db), snapshot)?, db))
     });
     let (found, db) = found?;
+
     hint_if_unknown_keyspace(args, &db, out);
     // A torn tail may be a record that is still being written, so print a hint rather than a
     // warning.

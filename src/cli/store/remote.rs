@@ -61,8 +61,11 @@ impl RemoteStore {
         out: &mut Output,
     ) -> CliResult<Option<Lookup>> {
         let is_served = keys.iter().all(|key| key.len() <= NAME_SIZE_MAX);
-        let server = RemoteStore::connect(args.store.dir()?).filter(|_| is_served);
-        let Some(mut server) = server else { return Ok(None) };
+        let Some(mut server) = RemoteStore::connect(args.store.dir()?) else { return Ok(None) };
+        if !is_served {
+            return Ok(None);
+        }
+
         let request = [&[b"APPLY", &b"GET"[..], keyspace_name(args)], keys].concat();
         let (found, has_keyspace) = match server.client.call(&request).map_err(connection_error())?
         {
@@ -77,6 +80,7 @@ impl RemoteStore {
             },
             reply => parse_lookup(reply).ok_or_else(|| unexpected_reply(&RespValue::List(None)))?,
         };
+
         if !has_keyspace && found.values.iter().all(Option::is_none) {
             server.hint_if_unknown_keyspace(args, out);
         }
@@ -132,6 +136,7 @@ impl RemoteStore {
             Ok(queued) => queued,
             Err(refused) => return Ok(refused),
         };
+
         let mut chunks = queued.chunks(batch).peekable();
         while let Some(chunk) = chunks.next() {
             self.client.add_encoded(&chunk.requests);
@@ -146,6 +151,7 @@ impl RemoteStore {
             }
         }
         drop(chunks);
+
         let end = queued.end(self.client.answer().map_err(connection_error())?);
         end.map_err(|answer| match answer {
             RespValue::Refusal(why) => self.error_of(&why),

@@ -45,5 +45,8 @@ pub(crate) fn kept(dir: &Path) -> Option<Rc<Db>> {
 
 /// Closes the store that is kept open, so that others can write to it.
 pub(crate) fn release() -> CliResult<()> {
-    KEPT.take().map_or(Ok(()), |(_, db)| close(db, false))
+    match KEPT.take() {
+        Some((_, db)) => close(db, false),
+        None => Ok(()),
+    }
 }

@@ -37,6 +37,8 @@ pub(super) fn wait_for_member(dir: &Path, wait: Duration) -> Result<(), String> 
     if let Some(why) = error.strip_prefix("STALE ") {
         return Err(why.to_owned());
     }
+
+    // The server does not support the request, so only a leader is known to be current.
     let status = query_status(&mut server).ok_or_else(silent)?;
     match status.leader {
         Some(leader) if leader == status.node => Ok(()),
@@ -80,16 +82,20 @@ impl FeedMonitor {
         if self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
-        let status = is_of_cluster(dir).then(|| member_status(dir));
+        if !is_of_cluster(dir) {
+            self.checked_at = Some(waiting::now());
+            return Ok(());
+        }
+        let status = member_status(dir);
         self.checked_at = Some(waiting::now());
-        let Some(status) = status else { return Ok(()) };
+
         if status.is_none() && !self.is_server_down {
             out.warn("this cluster member's server does not respond, so the change feed may lack recent writes");
         }
         self.is_server_down = status.is_none();
-        match status.is_some_and(|status| status.is_cut_off) {
-            true => Err(CommandError::trying("follow the cluster")(std::io::Error::other(CUT_OFF))),
-            false => Ok(()),
+        if status.is_some_and(|status| status.is_cut_off) {
+            return Err(CommandError::trying("follow the cluster")(std::io::Error::other(CUT_OFF)));
         }
+        Ok(())
     }
 }

@@ -69,6 +69,7 @@ pub(crate) fn open_writer_silently(
         let why = io::Error::new(io::ErrorKind::NotFound, why);
         return Err(CommandError::file("create a store in", dir)(why));
     }
+
     let mut served = None;
     let open = || match set(args.store.options().create(create)).open(dir) {
         // A server keeps the lock, so there is no point in waiting.

@@ -34,22 +34,30 @@ pub(in crate::cli::commands) fn compact(
         }
         return compact_via_server(args, &range, out);
     }
-    compression.warning().into_iter().for_each(|warning| out.warn(warning));
-    let db = match compression.is_given() {
-        true => store::reopen_writer(args, false, out, |options| compression.apply(options))?,
-        false => store::open_writer(args, false, out)?,
+
+    if let Some(warning) = compression.warning() {
+        out.warn(warning);
+    }
+    let db = if compression.is_given() {
+        store::reopen_writer(args, false, out, |options| compression.apply(options))?
+    } else {
+        store::open_writer(args, false, out)?
     };
     store::hint_if_unknown_keyspace(args, &db, out);
     let range = range::within(args, store::existing_keyspace(args, &db)?, range);
+
     // From here on, a signal cancels the running compaction and closes the store cleanly.
     let shutdown = ShutdownGuard::begin();
-    let (before, flushed) = (lsm::total(&db.tables()), db.stats().memtable_entries);
+    let before = lsm::total(&db.tables());
+    let flushed = db.stats().memtable_entries;
     if !range::is_empty(&range) {
         let db: &Db = &db;
         let work = || db.compact(range::bounds(&range));
         run(db, estimated_input_bytes(db, &range), &work, &shutdown, out)?;
     }
-    let (after, stats) = (lsm::total(&db.tables()), db.stats());
+
+    let after = lsm::total(&db.tables());
+    let stats = db.stats();
     store::close(db, false)?;
     shutdown.check()?;
     print(&before, &after, flushed, stats.compaction_counters().map(|(_, figure)| figure), out)?;
@@ -66,6 +74,7 @@ fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliRes
     let read_totals =
         |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
     let (before, flushed) = store::read(args, out, read_totals)?;
+
     let name = args.store.keyspace.as_deref();
     let [from, to] = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
     let words = [name.unwrap_or("default").as_bytes(), from, to];
@@ -75,9 +84,11 @@ fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliRes
         let why = std::io::ErrorKind::ConnectionReset.into();
         return Err(CommandError::trying("talk to the server that has the store open")(why));
     };
+
     let dir = args.store.dir()?;
     let after = lsm::total(&waiting::retry_while_moved(|| Db::open_read_only(dir))?.tables());
-    print(&before, &after, flushed, counters, out).map(|()| Status::Done)
+    print(&before, &after, flushed, counters, out)?;
+    Ok(Status::Done)
 }
 
 /// Finishes the compactions that a large load has made necessary. The processes of a script end too
@@ -100,6 +111,7 @@ pub(in crate::cli::commands) fn finish_after_load(
     if loaded < LOADED_MIN || stats.read_amplification <= RUNS_MAX || !is_affordable {
         return Ok(());
     }
+
     db.sync()?;
     let finish = || db.flush().and_then(|()| db.wait_for_compactions());
     run(db, stats.compacted_bytes_in + work, &finish, shutdown, out)
@@ -134,6 +146,7 @@ fn run(
             progress.set(stats.compacted_bytes_in + stats.compacting_bytes);
         }
     });
+
     match done {
         // The compaction was cancelled by a signal.
         Err(Error::Poisoned(_)) if shutdown.check().is_err() => Ok(()),
@@ -167,6 +180,7 @@ fn print(
         plural(dropped_shadowed, "older version"),
         plural(dropped_tombstones, "tombstone")
     ))?;
+
     out.summary(fields!(
         tables_before: before.tables,
         bytes_before: before.bytes,

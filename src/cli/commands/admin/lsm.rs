@@ -45,17 +45,19 @@ pub(in crate::cli::commands) fn lsm(
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(&args.common, options, None)?;
-    if let Some((store, (keyspace, _))) = foreign::open(args, kind, out)? {
-        return foreign_lsm(&store, &range::within(args, keyspace, range), out);
+    if let Some(opened) = foreign::open(args, kind, out)? {
+        return foreign_lsm(&opened.store, &range::within(args, opened.keyspace, range), out);
     }
+
     let (db, within, names) = store::read(args, out, |db| {
         let range = range::within(args, store::keyspace(args, &db)?, range.clone());
         // The keyspace names may be unreadable in a corrupt store, but the tree can still be shown.
-        let (within, names) =
-            (tables_in_range(&db, range)?, db.snapshot().keyspace_names().unwrap_or_default());
+        let within = tables_in_range(&db, range)?;
+        let names = db.snapshot().keyspace_names().unwrap_or_default();
         Ok((db, within, names))
     })?;
     out.data.keyspaces = names;
+
     let tree = TreeReport::of(&db);
     if out.is_json() {
         tree.report(&within, out)?;
@@ -74,24 +76,27 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> CliR
         let what = "cannot determine the SSTables' levels without a manifest; scan, find and stats work without one";
         return Err(CommandError::Damaged(what.to_owned()));
     }
+
     let tables = survey.tables.into_iter().filter_map(|(level, table)| Some((level?, table)));
     let mut tables: Vec<_> = tables.collect();
     // L0 keeps its order, with the newest SSTable first.
     tables.sort_by_cached_key(|(level, it)| {
         (*level, (level.0 > 0).then(|| it.smallest.user.clone()))
     });
+
     let mut levels = levels_of(&tables);
     for row in &mut levels {
-        // With a custom comparator, comparing bytes does not show which SSTables overlap, so assume
-        // that they all do.
-        let keyspaces = tables.iter().filter(|it| it.0 == Level(0));
-        let keyspaces = keyspaces.map(|(_, table)| Keyspace::split(&table.smallest.user).0);
-        let others: Vec<_> = keyspaces.filter(|it| store.other_order(*it).is_some()).collect();
-        let most = others.iter().map(|it| others.iter().filter(|other| *other == it).count()).max();
-        row.runs = if row.level == Level(0) { row.runs.max(most.unwrap_or(0) as u64) } else { 1 };
+        row.runs = if row.level == Level(0) {
+            row.runs.max(l0_runs_in_custom_order(store, &tables))
+        } else {
+            1
+        };
     }
-    let (all, runs) = (total(&tables), levels.iter().map(|it| it.runs).sum::<u64>());
-    let shown: Vec<_> = tables.iter().filter(|it| range::overlaps(range, &it.1)).cloned().collect();
+    let all = total(&tables);
+    let runs: u64 = levels.iter().map(|it| it.runs).sum();
+
+    let shown: Vec<_> =
+        tables.iter().filter(|(_, table)| range::overlaps(range, table)).cloned().collect();
     if tables.is_empty() {
         out.line("no SSTables; everything is in the WAL")?;
     } else {
@@ -102,11 +107,22 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> CliR
         out.line("")?;
         out.line(RAW_RATIO_LEGEND)?;
     }
+
     let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = all;
     out.end(
         status,
         fields!(tables, bytes, raw_bytes, entries, tombstones, read_amplification: runs),
     )
+}
+
+/// Returns the largest number of L0 SSTables in one keyspace that has a custom comparator. Comparing
+/// bytes does not show which of those SSTables overlap, so they are all assumed to overlap.
+fn l0_runs_in_custom_order(store: &ForeignStore, tables: &[(Level, TableMeta)]) -> u64 {
+    let l0_tables = tables.iter().filter(|(level, _)| *level == Level(0));
+    let keyspaces = l0_tables.map(|(_, table)| Keyspace::split(&table.smallest.user).0);
+    let custom: Vec<_> = keyspaces.filter(|it| store.other_order(*it).is_some()).collect();
+    let counts = custom.iter().map(|it| custom.iter().filter(|other| *other == it).count());
+    counts.max().unwrap_or(0) as u64
 }
 
 fn tables_in_range(db: &Db, range: KeyRange) -> Result<RangeTables> {
@@ -163,6 +179,7 @@ impl TreeReport {
             print_tables(&within.tables, out)?;
             out.line("")?;
         }
+
         if within.range != KeyRange::default() {
             let tables = plural(within.tables.len() as u64, "SSTable");
             out.line(format_args!("the range: about {} in {tables}", size(within.bytes)))?;
@@ -240,6 +257,7 @@ fn print_level_rows(
         let runs = levels.iter().map(|level| level.runs).sum();
         rows.push(level_row_text("all", total(tables), runs));
     }
+
     let room = out.width().map(|width| width.saturating_sub(numbers_width(header, &rows) + 2));
     // The bar and the keys share the room. Keys that do not fit are left out, because the list of
     // SSTables has them too.
@@ -247,6 +265,7 @@ fn print_level_rows(
     let ranges: Vec<_> = levels.iter().map(|it| keys(out, &it.smallest, &it.largest)).collect();
     let has_keys =
         room.is_none_or(|room| ranges.iter().all(|it| width + display_width(it) <= room));
+
     let largest = levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
     let mut table = TextTable::new(&format!("{header}\t{}", if has_keys { "\tkeys" } else { "" }));
     for (index, row) in rows.iter().enumerate() {
@@ -262,7 +281,8 @@ fn report_levels(levels: &[LevelRow], out: &mut Output) -> CliResult<()> {
     for LevelRow { level, sums, runs, smallest, largest } in levels {
         let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = sums;
         let sums = fields!(tables, runs, bytes, raw_bytes, entries, tombstones);
-        let (smallest, largest) = (ByteString(smallest), ByteString(largest));
+        let smallest = ByteString(smallest);
+        let largest = ByteString(largest);
         out.report(fields!("level", level, ..sums, smallest, largest))?;
     }
     Ok(())
@@ -270,7 +290,8 @@ fn report_levels(levels: &[LevelRow], out: &mut Output) -> CliResult<()> {
 
 fn level_row_text(name: &str, level: LevelStats, runs: u64) -> String {
     let LevelStats { tables, entries, tombstones, .. } = level;
-    let (bytes, density) = (size(level.bytes), density(level.bytes, level.raw_bytes));
+    let bytes = size(level.bytes);
+    let density = density(level.bytes, level.raw_bytes);
     format!("{name}\t{tables}\t{runs}\t{bytes}\t{density}\t{entries}\t{tombstones}")
 }
 
@@ -282,10 +303,9 @@ fn keys(out: &Output, first: &[u8], last: &[u8]) -> String {
 fn numbers_width(header: &str, rows: &[String]) -> usize {
     let mut widths = vec![0; header.split('\t').count()];
     for row in rows.iter().map(String::as_str).chain([header]) {
-        widths
-            .iter_mut()
-            .zip(row.split('\t'))
-            .for_each(|(width, it)| *width = it.len().max(*width));
+        for (width, cell) in widths.iter_mut().zip(row.split('\t')) {
+            *width = cell.len().max(*width);
+        }
     }
     widths.iter().map(|width| width + 2).sum()
 }
@@ -313,6 +333,7 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
     if let Some((rows, _)) = &rows {
         rows.print_headings(out)?;
     }
+
     for (level, meta) in tables {
         out.report(fields!(
             "table",
@@ -327,15 +348,19 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
             smallest: &meta.smallest,
             largest: &meta.largest,
         ))?;
+
         let TableMeta { number, entries, tombstones, min_seqno, max_seqno, .. } = meta;
-        let (bytes, density) = (size(meta.size), density(meta.size, meta.raw_bytes));
+        let bytes = size(meta.size);
+        let density = density(meta.size, meta.raw_bytes);
         // LevelDB uses two file extensions for SSTables, so show none for a foreign store.
         let name = format!("{number}{}", if out.source.engine.is_some() { "" } else { ".sst" });
         let seqnos = format!("{min_seqno}..{max_seqno}");
         if let Some((rows, has_details)) = &mut rows {
             let mut cells =
                 vec![name, level.to_string(), bytes, entries.to_string(), tombstones.to_string()];
-            cells.extend([density, seqnos].into_iter().filter(|_| *has_details));
+            if *has_details {
+                cells.extend([density, seqnos]);
+            }
             let keys = [&meta.smallest, &meta.largest].map(|key| out.data.compact_key(&key.user));
             rows.print(out, PLAIN, &cells, &keys)?;
         } else {
@@ -433,13 +458,17 @@ mod tests {
         let db = Options::new().strategy(crate::Strategy::Fifo { size_max: u64::MAX });
         let db = db.open(dir.path())?;
         for keys in [["a", "d"], ["b", "c"], ["c", "e"], ["f", "g"], ["h", "i"]] {
-            keys.iter().try_for_each(|key| db.put(key, "v").map(drop))?;
+            for key in keys {
+                db.put(key, "v")?;
+            }
             db.flush()?;
         }
+
         let levels = levels_of(&db.tables());
         assert_eq!((levels.len(), levels[0].sums.tables, levels[0].runs), (1, 5, 3));
         assert_eq!((&*levels[0].smallest, &*levels[0].largest), (&b"a"[..], &b"i"[..]));
         assert_eq!(levels[0].sums.entries, 10);
+
         drop(db);
         let db = crate::Db::open(dir.path())?;
         db.compact::<&[u8], _>(..)?;

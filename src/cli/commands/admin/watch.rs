@@ -90,20 +90,24 @@ pub(super) fn watch(
         out.hint(FILES_ONLY);
     }
     out.line(aligned(HEADER))?;
+
     let mut steps = 0;
     while count.is_none_or(|count| steps < count) {
         out.flush_stdout()?;
         out.pause(every)?;
-        let (after, now) = (sample(dir, &mut files)?, waiting::now());
+        let after = sample(dir, &mut files)?;
+        let now = waiting::now();
         if after.server_start_us != before.server_start_us {
             debts.clear();
             if !redraws {
-                out.hint(after.server_start_us.map_or(
-                    FILES_ONLY,
-                    |_| "a server is responding now; the statistics come from the server",
-                ));
+                out.hint(match after.server_start_us {
+                    Some(_) => "a server is responding now; the statistics come from the server",
+                    None => FILES_ONLY,
+                });
             }
         }
+
+        // Measure the trend from the newest sample that is old enough, or else from the oldest.
         while debts.get(1).is_some_and(|(at, _)| now - *at >= TREND_SPAN) {
             debts.pop_front();
         }
@@ -111,6 +115,7 @@ pub(super) fn watch(
             ((after.debt_bytes as f64 - *debt as f64) / (now - *at).as_secs_f64()) as i64
         });
         debts.push_back((now, after.debt_bytes));
+
         let step = WatchStep::between(&before, &after, now - then, trend);
         out.report(fields!("step", ..step: &step))?;
         if redraws {
@@ -120,7 +125,10 @@ pub(super) fn watch(
         } else {
             out.line(step.row())?;
         }
-        (before, then, steps) = (after, now, steps + 1);
+
+        before = after;
+        then = now;
+        steps += 1;
     }
     out.end(Status::Done, fields!(steps))
 }
@@ -133,6 +141,7 @@ fn sample(dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
         *files = None;
         return Ok(sample);
     }
+
     // After a restore the directory holds a different store, so the refresh fails and the store is
     // reopened.
     let db = match files.take().filter(|db| db.refresh().is_ok()) {
@@ -161,7 +170,9 @@ fn sample_server(dir: &Path) -> Option<StoreSample> {
         Ok(RespValue::Bytes(Some(text))) => String::from_utf8(text).ok(),
         _ => None,
     };
-    let (info, metrics) = (text(&["INFO", "stats"])?, text(&["METRICS"])?);
+    let info = text(&["INFO", "stats"])?;
+    let metrics = text(&["METRICS"])?;
+
     // Yields the labels and the value of each line of the named metric.
     let lines = |name: &'static str| {
         metrics.lines().filter_map(move |line| {
@@ -178,6 +189,7 @@ fn sample_server(dir: &Path) -> Option<StoreSample> {
         let bound = labels.strip_suffix("\"}")?.rsplit_once('"')?.1.parse().ok()?;
         (!is_own).then_some((us(bound), count as u64))
     };
+
     Some(StoreSample {
         server_start_us: Some(us(sum("process_start_time_seconds")?)),
         last_seq: info.lines().find_map(|line| line.strip_prefix("last_seqno:"))?.parse().ok()?,
@@ -216,9 +228,11 @@ impl WatchStep {
         let is_same = a.server_start_us == b.server_start_us;
         // The increase of a counter. `None` if the source changed, or if the counter decreased
         // because it was reset.
-        let since =
-            |of: fn(&StoreSample) -> Option<u64>| of(b)?.checked_sub(of(a)?).filter(|_| is_same);
+        let since = |of: fn(&StoreSample) -> Option<u64>| {
+            if is_same { of(b)?.checked_sub(of(a)?) } else { None }
+        };
         let rate = |count: u64| (count as f64 / took.as_secs_f64() * 100.0).round() / 100.0;
+
         WatchStep {
             time_ms: ThreadRuntime::default().now_ms(),
             seconds: took.as_micros() as f64 / 1e6,
@@ -226,7 +240,7 @@ impl WatchStep {
             last_seq: b.last_seq,
             writes_per_s: Nullable(b.last_seq.checked_sub(a.last_seq).map(rate)),
             reads_per_s: Nullable(since(|it| it.reads).map(rate)),
-            slowest_us: Nullable(b.slowest_since(a).filter(|_| is_same)),
+            slowest_us: Nullable(if is_same { b.slowest_since(a) } else { None }),
             debt_bytes: b.debt_bytes,
             debt_trend_bytes_per_s: Nullable(trend),
             stalls: Nullable(since(|it| it.stalls)),
@@ -250,6 +264,7 @@ impl WatchStep {
             0 => "0".to_owned(),
             sign => format!("{}{}", if sign > 0 { '+' } else { '-' }, size(it.unsigned_abs())),
         };
+
         let cells = [
             utc(self.time_ms).get(11..19).map(str::to_owned),
             self.writes_per_s.0.map(rate),
@@ -273,13 +288,17 @@ fn aligned(cells: &str) -> String {
 
 /// Redraws the terminal, with the newest step first.
 fn draw(dir: &Path, now: &StoreSample, rows: &VecDeque<String>, out: &mut Output) -> CliResult<()> {
-    let (tables, operations) = (size(now.table_bytes), plural(now.last_seq, "operation"));
+    let tables = size(now.table_bytes);
+    let operations = plural(now.last_seq, "operation");
     out.bytes(b"\x1b[H\x1b[J")?;
     out.line(format_args!("{}: {tables} of SSTables, {operations}", dir.display()))?;
-    out.line(now.server_start_us.map_or(FILES_ONLY, |_| "as its server tells it"))?;
+    out.line(if now.server_start_us.is_some() { "as its server tells it" } else { FILES_ONLY })?;
     out.lines("It keeps up unless the debt keeps rising or writes are stalled. Ctrl-C ends.\n")?;
     out.colored_line(BOLD, &aligned(HEADER), "")?;
-    rows.iter().try_for_each(|row| out.line(row))
+    for row in rows {
+        out.line(row)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -310,10 +329,12 @@ mod tests {
     /// slower than the last bucket.
     #[test]
     fn only_counters_of_one_source_are_compared() {
-        let (first, later) = (served(1, 1000), served(1, 5000));
+        let first = served(1, 1000);
+        let later = served(1, 5000);
         assert_eq!(cells(&first, &later, Some(2048)), "2000 2000 <2.5ms 0 B +2.0 KiB 4ms 0 0");
         assert_eq!(cells(&first, &served(2, 5000), None), "2000 - - 0 B - - - -");
         assert_eq!(cells(&later, &first, Some(-1)), "- - - 0 B -1 B - 0 0");
+
         let mut slow = served(1, 1001);
         slow.latency_buckets[2].1 += 1;
         assert_eq!(cells(&first, &slow, Some(0)), "0.50 0.50 >5s 0 B 0 1ms 0 0");

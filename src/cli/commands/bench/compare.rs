@@ -38,6 +38,7 @@ impl EarlierRun {
                 _ => {}
             }
         }
+
         if earlier.workloads.is_empty() {
             let text = format!("{shown} has no results of an earlier run");
             return Err(CommandError::Usage(text));
@@ -48,11 +49,8 @@ impl EarlierRun {
     /// Warns about different settings, which make the ratios meaningless.
     pub(super) fn warn_of_other_setup(&self, setup: &impl Serialize, out: &mut Output) {
         let now = json!(setup);
-        let (Some(then), Some(now)) =
-            (self.setup.as_ref().and_then(Value::as_object), now.as_object())
-        else {
-            return;
-        };
+        let Some(Value::Object(then)) = &self.setup else { return };
+        let Some(now) = now.as_object() else { return };
         for (name, value) in now {
             let before = then.get(name).unwrap_or(&Value::Null);
             if before != value && !IGNORED_SETTINGS.contains(&name.as_str()) {
@@ -101,7 +99,8 @@ struct Pair {
 impl Pair {
     /// Formats three table cells: the earlier value, the current value and their ratio.
     fn cells(&self, digits: usize) -> String {
-        let (then, now) = (cell(self.then, digits), cell(self.now, digits));
+        let then = cell(self.then, digits);
+        let now = cell(self.now, digits);
         format!("{then}\t{now}\t{}", cell(self.ratio(), 2))
     }
 

@@ -22,6 +22,7 @@ pub(super) fn run(
     let value_size = settings.value_size.unwrap_or(100);
     let duration = settings.duration.or(settings.ops.is_none().then_some(DURATION));
     let requests = settings.ops.unwrap_or(u64::MAX);
+
     let mut progress = out.count_bar("answers", settings.ops);
     let mut on_progress = |answers: u64| {
         progress.set(answers);
@@ -33,6 +34,7 @@ pub(super) fn run(
         .map_err(CommandError::trying(format!("load-test {address}")))?;
     drop(progress);
     shutdown.check()?;
+
     let Some(latency) = report.latency else {
         return Err(CommandError::Vacuous("the server did not answer".to_owned()));
     };
@@ -51,6 +53,7 @@ pub(super) fn run(
     ] {
         out.line(format_args!("{name:>7} {us:>9.0} us"))?;
     }
+
     let LoadSettings { clients, pipeline, rate: asked_rate, mix, draw, .. } = load_settings;
     out.end(
         Status::Done,

@@ -38,8 +38,10 @@ pub(super) fn setup(settings: &Settings, dir: &Path) -> impl Serialize + use<> {
 /// Prints a workload's report as JSON.
 pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> CliResult<()> {
     let WorkloadRun { name, report } = row;
-    let (stats, usage, latency) = (&report.stats, &report.usage, report.latency);
+    let WorkloadReport { stats, usage, .. } = report;
+    let latency = report.latency;
     let synced = |us| Nullable((stats.after.syncs > 0).then_some(us));
+
     out.report(fields!(
         "workload",
         workload: name,
@@ -103,23 +105,28 @@ pub(super) fn tables(rows: &[WorkloadRun], out: &mut Output) -> CliResult<()> {
         "workload\tblocks/get?\tcache hits?\tfiltered?\tlog?\tsyncs?\tsync us?\tflushed\tcompacted\t\
          write amp\tread amp?\tspace amp\tstalled ms?\tCPU s\tmemory",
     );
+
     for WorkloadRun { name, report } in rows {
-        let (ops, seconds) = (report.ops, report.seconds);
+        let WorkloadReport { ops, seconds, .. } = report;
         let found = report.found.map_or("-".to_owned(), |found| found.to_string());
-        let (rate, worst) = (rounded(rate(report)), rounded(report.worst_second));
-        let (mb, latencies) = (cell(mb_per_second(report), 1), latencies(report).join("\t"));
+        let rate = rounded(rate(report));
+        let worst = rounded(report.worst_second);
+        let mb = cell(mb_per_second(report), 1);
+        let latencies = latencies(report).join("\t");
         performance.row(format_args!(
             "{name}\t{ops}\t{found}\t{seconds:.3}\t{rate}\t{worst}\t{mb}\t{latencies}"
         ));
         resources.row(format_args!("{name}\t{}", costs(report)));
     }
+
     out.table(&performance)?;
     out.line("")?;
     out.table(&resources)
 }
 
 fn costs(report: &WorkloadReport) -> String {
-    let (stats, after) = (&report.stats, &report.stats.after);
+    let stats = &report.stats;
+    let after = &stats.after;
     [
         cell(blocks_per_get(report), 2),
         cell(stats.cache_hit_rate(), 3),

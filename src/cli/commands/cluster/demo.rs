@@ -79,6 +79,13 @@ fn serve(_: u64, program: &Path, dir: &Path) -> Command {
     command
 }
 
+/// Parses a path such as `/servers/2/kill` into the server's number, starting at 1, and the action.
+fn parse_action(path: &str) -> Option<(u64, &str)> {
+    let (number, action) = path.strip_prefix("/servers/")?.split_once('/')?;
+    let number = number.parse().ok()?;
+    (1..=SERVERS).contains(&number).then_some((number, action))
+}
+
 impl RunningDemo {
     fn begin(listener: TcpListener) -> CliResult<RunningDemo> {
         let home = ScratchDir::create("cluster")?;
@@ -88,11 +95,15 @@ impl RunningDemo {
         cluster
             .wait_until_ready(START_TIMEOUT, false)
             .map_err(CommandError::trying("start a cluster"))?;
-        let monitors = (0..SERVERS).map(|_| ServerMonitor::default()).collect();
-        let (began, is_over) = (waiting::now(), AtomicBool::new(false));
-        let demo =
-            ClusterDemo { cluster, began, monitors, load: Load::new(), is_over, _home: home };
-        let demo = Arc::new(demo);
+
+        let demo = Arc::new(ClusterDemo {
+            cluster,
+            began: waiting::now(),
+            monitors: (0..SERVERS).map(|_| ServerMonitor::default()).collect(),
+            load: Load::new(),
+            is_over: AtomicBool::new(false),
+            _home: home,
+        });
         let mut running =
             RunningDemo { web_server: None, demo: Arc::clone(&demo), threads: Vec::new() };
         for number in 0..SERVERS {
@@ -101,6 +112,7 @@ impl RunningDemo {
         for client in 0..load::CLIENTS {
             running.spawn(move |demo| demo.write(client))?;
         }
+
         let answer = move |request| Arc::clone(&demo).handle_request(request);
         running.web_server = Some(demo_server::open(listener, PageMode::Cluster, answer)?);
         Ok(running)
@@ -120,7 +132,9 @@ impl Drop for RunningDemo {
         drop(self.web_server.take());
         // Kill the servers before joining the threads, to unblock any thread that waits for a
         // reply.
-        (0..SERVERS).for_each(|number| self.demo.cluster.kill(number));
+        for number in 0..SERVERS {
+            self.demo.cluster.kill(number);
+        }
         for thread in self.threads.drain(..) {
             // If the thread panicked, it has printed why.
             let _ = thread.join();
@@ -148,7 +162,7 @@ impl ClusterDemo {
         request: Request<Incoming>,
     ) -> io::Result<Response<Body>> {
         let path = request.uri().path().to_owned();
-        if (request.method(), &*path) == (&Method::GET, "/v1/events") {
+        if request.method() == Method::GET && path == "/v1/events" {
             return Ok(stream(async move |mut out| {
                 // Ends when the browser disconnects.
                 while send(&mut out, event(&self.state())).await.is_ok() {
@@ -156,16 +170,14 @@ impl ClusterDemo {
                 }
             }));
         }
-        let action = path.strip_prefix("/servers/").and_then(|it| it.split_once('/'));
-        let number = action.and_then(|(number, _)| number.parse().ok());
-        let Some((number, (_, action))) =
-            number.zip(action).filter(|(number, _)| (1..=SERVERS).contains(number))
-        else {
+
+        let Some((number, action)) = parse_action(&path) else {
             return Ok(error_response(StatusCode::NOT_FOUND, "not found".to_owned()));
         };
         if request.method() != Method::POST {
             return Ok(method_not_allowed());
         }
+
         let action = action.to_owned();
         let task = tokio::task::spawn_blocking(move || self.run_action(number - 1, &action));
         run_to_completion(async { task.await.map_err(io::Error::other)? }).await?;

@@ -54,6 +54,7 @@ fn step(dir: &Path, step: &Value) -> Option<TraceStep> {
             TracePlace::Table { level: level()?, number, path: dir.join(format!("{number}.sst")) }
         }
     };
+
     let outcome = match step["outcome"].as_str()? {
         "range" => TraceOutcome::OutOfRange,
         "new" => TraceOutcome::TooNew,
@@ -68,16 +69,17 @@ fn step(dir: &Path, step: &Value) -> Option<TraceStep> {
         }
         _ => TraceOutcome::Failed,
     };
+
     let block = number("block").and_then(|position| {
-        let (offset, size) = (number("block_offset")?, number("block_size")?);
         Some(TraceBlock {
             position: position as usize,
-            offset,
-            size,
+            offset: number("block_offset")?,
+            size: number("block_size")?,
             cached: step["from"] == "cache",
         })
     });
-    let (bytes_read, was_opened) = (number("bytes_read")?, step["opened"] == true);
+    let bytes_read = number("bytes_read")?;
+    let was_opened = step["opened"] == true;
     Some(TraceStep { place, outcome, block, bytes_read, was_opened, ns: ns(step)? })
 }
 

@@ -22,8 +22,7 @@ pub(super) struct MergedValues {
 
 impl MergedValues {
     pub(super) fn new(store: Option<ForeignStore>, prints_values: bool) -> Self {
-        let (key, newest, merger, count) = Default::default();
-        MergedValues { store, prints_values, key, newest, merger, count }
+        MergedValues { store, prints_values, key: Vec::new(), newest: None, merger: None, count: 0 }
     }
 
     /// Takes note of an item. Call this before the item is printed.
@@ -33,7 +32,11 @@ impl MergedValues {
         view: Option<&mut FindView>,
         out: &mut Output,
     ) -> CliResult<()> {
-        let (FindItem::Version(version, ..), Some(_)) = (item, &self.store) else { return Ok(()) };
+        let FindItem::Version(version, ..) = item else { return Ok(()) };
+        if self.store.is_none() {
+            return Ok(());
+        }
+
         if self.key != version.key {
             self.end_key(view, out)?;
             version.key.clone_into(&mut self.key);
@@ -61,11 +64,17 @@ impl MergedValues {
     }
 
     fn end_key(&mut self, view: Option<&mut FindView>, out: &mut Output) -> CliResult<()> {
-        let merged = self.newest.take().zip(self.merger.take().and_then(Merger::finish));
-        self.count += u64::from(merged.is_some());
-        let Some((seqno, value)) = merged.filter(|_| self.prints_values) else { return Ok(()) };
+        let newest = self.newest.take();
+        let merged = self.merger.take().and_then(Merger::finish);
+        let (Some(seqno), Some(value)) = (newest, merged) else { return Ok(()) };
+        self.count += 1;
+        if !self.prints_values {
+            return Ok(());
+        }
+
         if out.is_json() {
-            let (key, decoded) = (out.data.key_fields(&self.key), out.data.decoded(&value));
+            let key = out.data.key_fields(&self.key);
+            let decoded = out.data.decoded(&value);
             return out.report(fields!("merged", ..key, seqno, value: ByteString(&value), decoded));
         }
         let value = out.data.value(&value);

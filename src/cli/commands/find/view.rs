@@ -51,30 +51,40 @@ impl FindView {
         timeline: &Timeline,
     ) -> CliResult<()> {
         let key = self.has_keys.then(|| out.data.compact_key(version.key));
-        let value = match self.has_values {
-            _ if version.kind.is_tombstone() => (DIM, "(deleted)".to_owned()),
-            true => (PLAIN, out.data.value_of(Keyspace::split(version.key).1, version.value)),
-            false => (PLAIN, size(version.value_size)),
+        let value = if version.kind.is_tombstone() {
+            (DIM, "(deleted)".to_owned())
+        } else if self.has_values {
+            (PLAIN, out.data.value_of(Keyspace::split(version.key).1, version.value))
+        } else {
+            (PLAIN, size(version.value_size))
         };
+        let (status_color, status_word) = status(state);
         let time = self.has_times.then(|| self.time(written(version, timeline)));
         let cells = vec![
             (PLAIN, key.unwrap_or_default()),
             (PLAIN, version.seqno.to_string()),
             value,
-            (status(state).0, status(state).1.to_owned()),
+            (status_color, status_word.to_owned()),
             (DIM, time.unwrap_or_default()),
             (PLAIN, short_place(&version.place)),
         ];
         self.table.row(out, PagedRow { cells, ..PagedRow::default() })?;
+
         let mut notes = Vec::new();
-        notes.extend(version.detail.is_operand.then(|| "merge operand".to_owned()));
-        notes.extend(matches!(status(state).1, "dead" | "hidden").then(|| state.to_string()));
-        notes.extend(range_delete(version, state, timeline).map(|by| format!("deleted {by}")));
-        notes.extend(details(out, version, self.has_values));
-        match notes.is_empty() {
-            true => Ok(()),
-            false => self.note(out, notes.join("; ")),
+        if version.detail.is_operand {
+            notes.push("merge operand".to_owned());
         }
+        if matches!(status_word, "dead" | "hidden") {
+            notes.push(state.to_string());
+        }
+        if let Some(by) = range_delete(version, state, timeline) {
+            notes.push(format!("deleted {by}"));
+        }
+        notes.extend(details(out, version, self.has_values));
+        if notes.is_empty() {
+            return Ok(());
+        }
+        self.note(out, notes.join("; "))
     }
 
     /// Adds a sentence about the preceding versions.
@@ -92,7 +102,8 @@ impl FindView {
         if totals.versions == 0 {
             return Ok(());
         }
-        let (versions, keys) = (plural(totals.versions, "version"), plural(totals.keys, "key"));
+        let versions = plural(totals.versions, "version");
+        let keys = plural(totals.keys, "key");
         let returned = plural(totals.returned, "value");
         out.line("")?;
         print_wrapped(out, PLAIN, &format!("{versions} of {keys}; reads return {returned}"))?;

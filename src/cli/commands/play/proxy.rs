@@ -127,6 +127,7 @@ impl Practice {
         running.process.kill();
         let dir = store_dir(&self.home, running.stores);
         running.process = start_process(dir, InitialContent::Empty).await?;
+
         let mut found = BTreeMap::new();
         let keys = self.ledger.lock().keys();
         for key in keys {
@@ -178,13 +179,15 @@ impl Practice {
             let running = self.running.read().await;
             (running.process.port, running.verdict, running.process.opened_us)
         };
-        let verdict = verdict.filter(|_| last.is_some_and(|last| last != port));
+        let verdict = if last.is_some_and(|last| last != port) { verdict } else { None };
         // The process may have been killed again. Its replacement will be up soon.
         let Ok(answer) = get(port, "/v1/events").await else { return Ok(()) };
         *last = Some(port);
+
         let mut after = verdict
             .map(|verdict| event(&fields!("opened", ..verdict, ms: opened_us as f64 / 1000.0)));
-        let (mut body, mut tail) = (answer.into_body(), Vec::new());
+        let mut body = answer.into_body();
+        let mut tail = Vec::new();
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else { continue };
             tail.extend_from_slice(&data);
@@ -197,6 +200,7 @@ impl Practice {
                 }
             }
         }
+
         if *self.killed.lock() == Some(port) {
             let acked = self.ledger.lock().acked();
             send(out, event(&fields!("killed", acked))).await?;

@@ -22,10 +22,12 @@ pub(super) fn serve(dir: &Path, out: &mut Output) -> CliResult {
     let mut options = ServerOptions::new(free);
     options.http = Some(free);
     options.memtable_entries = Some(ENTRIES);
+
     let began = Instant::now();
     let store = Options::new().create(false).listener(Arc::clone(&options.feed) as _);
     let db = practice_options(store).open(dir)?;
     let opened_us = began.elapsed().as_micros();
+
     let server = Server::bind(db, dir, &options)?;
     let port = server.http_address().map_or(0, |it| it.port());
     stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
@@ -51,11 +53,14 @@ impl StoreProcess {
         if !is_non_empty(dir) {
             beginning.create(Options::new(), dir)?;
         }
+
         let failed = CommandError::trying("start a second process");
         let program = std::env::current_exe().map_err(&failed)?;
         let mut command = Command::new(program);
         let mut child =
             ChildProcess::start(command.args(["play", "--store"]).arg(dir)).map_err(&failed)?;
+
+        // The process prints its port and the time that it took to open the store.
         let line = child.line().map_err(&failed)?;
         let parsed = line.trim().split_once(' ');
         let parsed = parsed.and_then(|(port, us)| port.parse().ok().zip(us.parse().ok()));

@@ -28,7 +28,8 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(args: &Args) -> Session {
-        let (mut words, mut given) = (Vec::new(), args.words.iter());
+        let mut words = Vec::new();
+        let mut given = args.words.iter();
         while let Some(word) = given.next() {
             let text = word.to_string_lossy();
             let name = text.split('=').next().unwrap_or_default();
@@ -52,10 +53,12 @@ impl Session {
         if !name.as_encoded_bytes().starts_with(b"-") {
             name.make_ascii_lowercase();
         }
+
         if words[0] == "use" {
             self.select_keyspace(&words[1..])?;
             return Ok(None);
         }
+
         if words[0] == "help" || words[0] == "?" {
             words = words[1..].iter().map(|word| word.to_ascii_lowercase()).collect();
             if words.first().is_none_or(|it| it == "help" || it == "use" || it == "exit") {

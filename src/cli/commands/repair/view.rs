@@ -48,7 +48,8 @@ impl KeyList {
         };
         print_heading(out, heading)?;
         for keys in self.first.chunks((out.view_width() / (widest + 2)).max(1)) {
-            let (mut line, mut padding) = (String::new(), 0);
+            let mut line = String::new();
+            let mut padding = 0;
             for key in keys {
                 line += &format!("{:padding$}  {key}", "");
                 padding = widest - display_width(key);
@@ -87,6 +88,7 @@ impl RepairView {
             self.print_summary(out, options, plan, made)?;
             print_next_step(out, options, plan, made.map(|(new, _)| new))?;
         }
+
         let is_whole = [
             print_plan(out, plan, made.map_or(&[], |(_, filled)| &filled.recovered))?,
             self.missing.print(out, "Missing keys")?,
@@ -114,6 +116,7 @@ impl RepairView {
     ) -> CliResult<()> {
         let mut print =
             |label: &str, text: String| print_labelled(out, (label, LABEL_WIDTH), &text);
+
         let corrupt = || plan.findings.iter().filter(|found| found.is_damage());
         let paths: BTreeSet<_> = corrupt().map(|found| &found.path).collect();
         let files = match paths.first() {
@@ -125,6 +128,7 @@ impl RepairView {
         if let Some(text) = made.and_then(|(_, filled)| fill_text(filled)) {
             print("filled", text)?;
         }
+
         if self.missing.count > 0 {
             let keys = plural(self.missing.count, "key");
             print("missing", format!("{keys} whose last value may be lost"))?;
@@ -135,7 +139,8 @@ impl RepairView {
             print("older", format!("{keys} that may have been changed or deleted later{end}"))?;
         }
         if let Some(Repaired { tables, table_bytes, entries, .. }) = made.map(|(_, it)| &it.made) {
-            let (tables, entries) = (plural(*tables, "SSTable"), plural(*entries, "entry"));
+            let tables = plural(*tables, "SSTable");
+            let entries = plural(*entries, "entry");
             print("copy", format!("{tables}, {entries}, {}", size(*table_bytes)))?;
         }
         Ok(())
@@ -168,19 +173,23 @@ fn print_plan(out: &mut Output, plan: &RepairPlan, recovered: &[Loss]) -> CliRes
     findings.sort_by_key(|found| !found.is_damage());
     let color = |is_certain: bool| if is_certain { RED } else { YELLOW };
     let lines = findings.iter().map(|it| (color(it.is_damage()), finding::line(out, it))).collect();
-    let mut is_whole = print_section(out, "Findings", lines)?;
+    let has_all_findings = print_section(out, "Findings", lines)?;
     if !plan.is_needed() {
-        return Ok(is_whole);
+        return Ok(has_all_findings);
     }
+
     let lines = plan.losses.iter().map(|loss| (PLAIN, loss_line(out, loss))).collect();
-    is_whole &= print_section(out, "Losses", lines)?;
+    let has_all_losses = print_section(out, "Losses", lines)?;
     let lines = recovered.iter().map(|it| (PLAIN, describe_loss(out, "recovered", it))).collect();
-    is_whole &= print_section(out, "Recovered", lines)?;
+    let has_all_recovered = print_section(out, "Recovered", lines)?;
+
     // Files that are copied unchanged are the least interesting, so they come last.
     let mut steps: Vec<_> = plan.steps.iter().collect();
     steps.sort_by_key(|step| step.action == RepairAction::Copy);
     let lines = steps.into_iter().map(|step| (PLAIN, step_line(step))).collect();
-    Ok(print_section(out, "Steps", lines)? && is_whole)
+    let has_all_steps = print_section(out, "Steps", lines)?;
+
+    Ok(has_all_findings && has_all_losses && has_all_recovered && has_all_steps)
 }
 
 /// Prints the first lines of a section, each in its color. Returns whether it showed all of them.

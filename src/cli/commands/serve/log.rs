@@ -61,13 +61,15 @@ impl LogFormat {
         let write = move || {
             for line in waiting {
                 // If standard error is closed, there is nowhere to report that.
-                let _ = match line.is_empty() {
-                    true => notify_written.send(()).map_err(io::Error::other),
-                    false => io::stderr().write_all(&self.printable(line)),
+                let _ = if line.is_empty() {
+                    notify_written.send(()).map_err(io::Error::other)
+                } else {
+                    io::stderr().write_all(&self.printable(line))
                 };
             }
         };
         thread::Builder::new().name("beach log".to_owned()).spawn(write)?;
+
         let lines = LogLines(lines);
         let writer = lines.clone();
         let log = tracing_subscriber::fmt().with_writer(move || writer.clone()).with_target(false);

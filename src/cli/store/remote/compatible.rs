@@ -26,9 +26,12 @@ impl RemoteStore {
     /// Fails if any reply is an error.
     fn transact(&mut self, requests: &[[&[u8]; 2]]) -> CliResult<Vec<RespValue>> {
         self.client.add(&[b"MULTI"]);
-        requests.iter().for_each(|request| self.client.add(request));
+        for request in requests {
+            self.client.add(request);
+        }
         self.client.add(&[b"EXEC"]);
         self.client.send().map_err(connection_error())?;
+
         for _ in 0..=requests.len() {
             check_reply(self.client.answer().map_err(connection_error())?)?;
         }
@@ -44,6 +47,9 @@ impl RemoteStore {
         let RespValue::List(Some(parts)) = &answer else { return Err(unexpected_reply(&answer)) };
         let seconds = parts.first().and_then(parse_digits);
         let us = parts.get(1).and_then(parse_digits);
-        seconds.zip(us).map(|(s, us)| s * 1000 + us / 1000).ok_or_else(|| unexpected_reply(&answer))
+        match (seconds, us) {
+            (Some(seconds), Some(us)) => Ok(seconds * 1000 + us / 1000),
+            _ => Err(unexpected_reply(&answer)),
+        }
     }
 }

@@ -26,17 +26,24 @@ impl RemoteStore {
     ) -> Option<Vec<Record>> {
         let client = RespClient::connect_local_with_timeout(dir, TIMEOUT)?;
         let mut server = RemoteStore { client, dir: dir.to_owned(), dialect: Dialect::Current };
+
         let Listing { from, to, count, is_reverse } = listing;
         let count = count.min(COUNT_MAX + 1).to_string();
         let keyspace = keyspace_name(args);
         let to = to.unwrap_or_default();
         let mut request = vec![&b"APPLY"[..], b"SCAN", keyspace, from, to, count.as_bytes()];
-        request.extend(is_reverse.then_some(&b"REV"[..]));
+        if is_reverse {
+            request.push(b"REV");
+        }
+
         let RespValue::List(Some(pairs)) = server.client.call(&request).ok()? else { return None };
         if pairs.is_empty() {
             server.hint_if_unknown_keyspace(args, out);
         }
-        (pairs.len() <= COUNT_MAX).then(|| pairs.into_iter().map(parse_pair).collect())?
+        if pairs.len() > COUNT_MAX {
+            return None;
+        }
+        pairs.into_iter().map(parse_pair).collect()
     }
 }
 

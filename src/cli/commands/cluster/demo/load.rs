@@ -119,7 +119,9 @@ impl Load {
 impl ClusterDemo {
     /// Writes until the demo ends, and switches to the next server when one does not answer.
     pub(super) fn write(&self, client: u64) {
-        let (mut caller, mut number, mut last_trace) = (None, client, waiting::now());
+        let mut caller = None;
+        let mut number = client;
+        let mut last_trace = waiting::now();
         while !self.is_over() {
             let Some(connection) = &mut caller else {
                 number = (number + 1) % self.cluster.count();
@@ -129,6 +131,7 @@ impl ClusterDemo {
                 }
                 continue;
             };
+
             if client == 0 && last_trace.elapsed() > TRACE_INTERVAL {
                 last_trace = waiting::now();
                 if let Some(trace) = self.trace_write(connection) {
@@ -136,6 +139,7 @@ impl ClusterDemo {
                     self.finish_trace(trace);
                 }
             }
+
             let sent = waiting::now();
             let guard = self.load.trace_lock.read();
             if self.load.increment(connection).is_none() {
@@ -150,11 +154,15 @@ impl ClusterDemo {
     fn trace_write(&self, caller: &mut RespClient) -> Option<PendingTrace> {
         let _alone = self.load.trace_lock.try_write_for(QUIET_MAX)?;
         let before = query_status(caller).filter(|it| it.leader == Some(it.node))?;
-        self.monitors.iter().for_each(|monitor| monitor.start_fast_polling(TRACE_DURATION));
+        for monitor in &self.monitors {
+            monitor.start_fast_polling(TRACE_DURATION);
+        }
         waiting::pause(TRACE_LEAD_TIME);
+
         let sent = waiting::now();
         let count = self.load.increment(caller)?;
         let answered_us = sent.elapsed().as_micros() as u64;
+
         let after = query_status(caller)?;
         let write = TracedWrite {
             index: after.last,

@@ -71,7 +71,8 @@ impl ServerMonitor {
 
     /// Records a status and returns how long to wait before the next poll.
     fn record(&self, status: Option<DetailedStatus>) -> Duration {
-        let (now, mut polled) = (waiting::now(), self.polled.lock());
+        let now = waiting::now();
+        let mut polled = self.polled.lock();
         let (_, until) = polled.poller.get_or_insert_with(|| (current(), now));
         let is_fast = *until > now;
         if let Some(status) = status {
@@ -79,7 +80,8 @@ impl ServerMonitor {
             if is_fast && polled.history.last().is_none_or(|(_, last)| *last != progress) {
                 polled.history.push((now, progress));
             }
-            (polled.status, polled.at) = (Some(status), Some(now));
+            polled.status = Some(status);
+            polled.at = Some(now);
         }
         if is_fast { FAST_POLL_INTERVAL } else { POLL_INTERVAL }
     }
@@ -91,10 +93,17 @@ impl ClusterDemo {
         let mut caller = None;
         while !self.is_over() {
             // A paused server would not answer.
-            caller = caller.filter(|_| self.cluster.condition(number) == ServerCondition::Up);
-            caller = caller.or_else(|| self.connect(number));
+            if self.cluster.condition(number) != ServerCondition::Up {
+                caller = None;
+            }
+            if caller.is_none() {
+                caller = self.connect(number);
+            }
+
             let status = caller.as_mut().and_then(query_status);
-            caller = caller.filter(|_| status.is_some());
+            if status.is_none() {
+                caller = None;
+            }
             park_timeout(self.monitors[number as usize].record(status));
         }
     }
