@@ -112,13 +112,17 @@ pub(crate) fn run(
 ) -> TestResult<ClusterReport> {
     let ClusterTest { dir, duration_secs, server_count, seed, interrupt, .. } = *test;
     let failed = TestError::trying("run the servers");
-    let networks = test.has_networks.then(|| ServerNetworks::create(server_count)).transpose();
-    let mut networks =
-        networks.map_err(TestError::trying("create network namespaces for the servers"))?;
+    let mut networks = None;
+    if test.has_networks {
+        let created = ServerNetworks::create(server_count);
+        networks =
+            Some(created.map_err(TestError::trying("create network namespaces for the servers"))?);
+    }
     let cluster = start_cluster(dir, server_count, networks.as_ref()).map_err(&failed)?;
     let workload = ClientWorkload::new(cluster.addresses());
     let mut faults = InjectedFaults::default();
     let opened = workload.open_accounts();
+
     let began = waiting::now();
     let mut inject_and_check = || -> Result<(), ClusterTestError> {
         let mut rng = SeededRng::new(seed, 0);
@@ -130,17 +134,20 @@ pub(crate) fn run(
             }
             progress(began.elapsed().as_secs().min(duration_secs));
             inject_fault(
-                (seed, index),
-                (&cluster, networks.as_mut()),
+                seed,
+                index,
+                &cluster,
+                networks.as_mut(),
                 &mut rng,
                 &mut faults,
                 &workload,
             )?;
-            workload.take_violation().map_or(Ok(()), Err)?;
+            workload.check_no_violation()?;
             check(dir, workload.round().saturating_sub(OPEN_ROUNDS), &workload)?;
         }
         Ok(())
     };
+
     let played = std::thread::scope(|scope| {
         for client in 0..clients::CLIENTS {
             let workload = &workload;
@@ -150,11 +157,12 @@ pub(crate) fn run(
         workload.end();
         played
     });
+
     // Check for a signal before judging the result, because the signal may have stopped the servers
     // too.
     interrupt.check()?;
-    let played = played.and_then(|()| Ok(workload.take_violation().map_or(Ok(()), Err)?));
     let wrong = played
+        .and_then(|()| workload.check_no_violation())
         .and_then(|()| check(dir, u64::MAX, &workload))
         .and_then(|()| compare(&cluster))
         .err();
@@ -164,8 +172,10 @@ pub(crate) fn run(
 
 /// Injects the fault with this index, heals it, and lets the cluster run undisturbed for a while.
 fn inject_fault(
-    (seed, index): (u64, u64),
-    (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
+    seed: u64,
+    index: u64,
+    cluster: &LocalCluster,
+    networks: Option<&mut ServerNetworks>,
     rng: &mut SeededRng,
     faults: &mut InjectedFaults,
     workload: &ClientWorkload,
@@ -181,10 +191,11 @@ fn inject_fault(
         }
         position if position % 2 == 1 && cluster.count() >= 3 => {
             let turn = seed.wrapping_add(position / 2);
-            availability::fail_minority(turn, (cluster, networks), rng, faults, workload)?;
+            availability::fail_minority(turn, cluster, networks, rng, faults, workload)?;
         }
-        _ => inject_random_fault((cluster, networks), rng, faults, workload)?,
+        _ => inject_random_fault(cluster, networks, rng, faults, workload)?,
     }
+
     let began = waiting::now();
     workload.wait_for_leader()?;
     faults.healed_ms = faults.healed_ms.max(began.elapsed().as_millis() as u64);
@@ -192,25 +203,30 @@ fn inject_fault(
     if matches!(index % FAULT_CYCLE, LAG_POSITION | OUTAGE_POSITION) {
         reports::expect_health(cluster)?;
     }
+
     sleep_random_ms(1500, rng);
     Ok(())
 }
 
 /// Injects one random fault, and heals it.
 fn inject_random_fault(
-    (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
+    cluster: &LocalCluster,
+    networks: Option<&mut ServerNetworks>,
     rng: &mut SeededRng,
     faults: &mut InjectedFaults,
     workload: &ClientWorkload,
 ) -> Result<(), ClusterTestError> {
     let count = cluster.count();
     let victim = rng.below(count);
+
     match rng.below(if networks.is_some() { 11 } else { 8 }) {
         0 | 1 => {
             // Sometimes this kills all servers at once.
             let victims: Vec<u64> =
                 (0..count).filter(|it| *it == victim || rng.below(3) == 0).collect();
-            victims.iter().for_each(|victim| cluster.kill(*victim));
+            for &victim in &victims {
+                cluster.kill(victim);
+            }
             faults.kills += victims.len() as u64;
             for victim in victims {
                 sleep_random_ms(1000, rng);
@@ -255,7 +271,7 @@ fn inject_random_fault(
         7 => {
             faults.replaced += 1;
             cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
-            scenarios::replace_server(cluster, workload, rng, (victim, count + faults.replaced))?;
+            scenarios::replace_server(cluster, workload, rng, victim, count + faults.replaced)?;
         }
         _ => {
             faults.cuts += 1;

@@ -47,17 +47,24 @@ struct Trial<'a> {
 /// all kinds of faults. The victim is usually the leader.
 pub(super) fn fail_minority(
     turn: u64,
-    (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
+    cluster: &LocalCluster,
+    networks: Option<&mut ServerNetworks>,
     rng: &mut SeededRng,
     faults: &mut InjectedFaults,
     workload: &ClientWorkload,
 ) -> Result<(), ClusterTestError> {
     let fault = MinorityFault::VARIANTS[turn as usize % MinorityFault::VARIANTS.len()];
     expect_health(cluster)?;
-    let (any, leader) = (rng.below(cluster.count()), status(cluster, 0).and_then(|it| it.leader));
-    let leader = (0..cluster.count()).find(|it| Some(cluster.node(*it)) == leader);
-    let victim = leader.filter(|_| rng.below(4) > 0).unwrap_or(any);
+
+    let any = rng.below(cluster.count());
+    let leader_node = status(cluster, 0).and_then(|it| it.leader);
+    let leader = (0..cluster.count()).find(|it| Some(cluster.node(*it)) == leader_node);
+    let victim = match leader {
+        Some(leader) if rng.below(4) > 0 => leader,
+        _ => any,
+    };
     let majority = (0..cluster.count()).filter(|it| *it != victim).collect();
+
     let mut trial = Trial { cluster, workload, victim, majority, faults };
     let checked = match fault {
         MinorityFault::StalledDisk => trial.stall_disk(),
@@ -144,9 +151,11 @@ impl Trial<'_> {
 
     /// Corrupts the victim's SSTables until a read or a compaction notices, and replaces the victim.
     fn corrupt(&mut self, rng: &mut SeededRng) -> Result<(), ClusterTestError> {
-        let (cluster, dir) = (self.cluster, self.cluster.dir(self.victim));
+        let cluster = self.cluster;
+        let dir = cluster.dir(self.victim);
         self.faults.corruptions += 1;
         self.faults.replaced += 1;
+
         set_fault(dir, Some(MachineFault::Corruption))?;
         self.workload.allow_corruption_errors(true);
         wait_until("the corrupt server to be reported and to give way", || {
@@ -155,14 +164,11 @@ impl Trial<'_> {
                 || cluster.condition(self.victim) == ServerCondition::Down
         })?;
         self.expect_service()?;
+
         cluster.kill(self.victim);
         set_fault(dir, None)?;
-        replace_server(
-            cluster,
-            self.workload,
-            rng,
-            (self.victim, cluster.count() + self.faults.replaced),
-        )?;
+        let new_node = cluster.count() + self.faults.replaced;
+        replace_server(cluster, self.workload, rng, self.victim, new_node)?;
         self.workload.allow_corruption_errors(false);
         Ok(())
     }
@@ -170,10 +176,14 @@ impl Trial<'_> {
     /// Leaves the victim connected to only one server, or to none without network namespaces. With
     /// five servers or more, another is killed, so that the majority needs that one server.
     fn partition(&mut self, networks: Option<&mut ServerNetworks>) -> Result<(), ClusterTestError> {
-        let (cluster, victim) = (self.cluster, self.victim);
+        let cluster = self.cluster;
+        let victim = self.victim;
         self.faults.cuts += 1;
-        let killed = self.majority.pop_if(|_| cluster.count() >= 5);
-        killed.into_iter().for_each(|number| cluster.kill(number));
+        let killed = if cluster.count() >= 5 { self.majority.pop() } else { None };
+        if let Some(number) = killed {
+            cluster.kill(number);
+        }
+
         if let Some(networks) = networks {
             for &other in &self.majority[1..] {
                 networks.partition(victim, other)?;
@@ -186,6 +196,10 @@ impl Trial<'_> {
             self.expect_service()?;
             self.workload.send_to(victim, &["RAFT", "ISOLATE", "OFF"]);
         }
-        Ok(killed.map_or(Ok(()), |number| cluster.restart(number))?)
+
+        if let Some(number) = killed {
+            cluster.restart(number)?;
+        }
+        Ok(())
     }
 }

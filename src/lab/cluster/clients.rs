@@ -104,8 +104,12 @@ impl ClientWorkload {
         (self.actions.load(Ordering::Acquire), self.unknown.load(Ordering::Acquire))
     }
 
-    pub(super) fn take_violation(&self) -> Option<String> {
-        self.violation.lock().take()
+    /// Takes the violation that a client has found, if any, and returns it as an error.
+    pub(super) fn check_no_violation(&self) -> Result<(), ClusterTestError> {
+        match self.violation.lock().take() {
+            Some(violation) => Err(violation.into()),
+            None => Ok(()),
+        }
     }
 
     /// Removes and returns the histories of the keys of all rounds before `round`.
@@ -134,16 +138,21 @@ impl ClientWorkload {
     fn connect(&self, rng: &mut SeededRng) -> Option<RespClient> {
         let address = self.addresses[rng.below(self.addresses.len() as u64) as usize];
         let connection = RespClient::connect_with_timeout(address, REPLY_TIMEOUT);
-        // If this server is down, pause only briefly: the caller retries, and another server may be
-        // up.
-        connection.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
+        if connection.is_err() {
+            // This server is down. Pause only briefly: the caller retries, and another server may
+            // be up.
+            waiting::pause(Duration::from_millis(10));
+        }
+        connection.ok()
     }
 
     /// Sends requests until the workload is stopped.
     pub(super) fn run_client(&self, client: u64, mut rng: SeededRng) {
         let mut connection = None;
         while !self.is_over.load(Ordering::Acquire) {
-            connection = connection.or_else(|| self.connect(&mut rng));
+            if connection.is_none() {
+                connection = self.connect(&mut rng);
+            }
             let Some(connected) = &mut connection else { continue };
             let is_usable = match rng.below(12) {
                 0 => self.transfer(connected, &mut rng),
@@ -162,7 +171,8 @@ impl ClientWorkload {
     fn request_key(&self, client: u64, connection: &mut RespClient, rng: &mut SeededRng) -> bool {
         let count = self.actions.fetch_add(1, Ordering::AcqRel);
         let key = RoundKey { round: count / (KEYS * ACTIONS), key: rng.below(KEYS) };
-        let (name, value) = (key.to_string(), count as i64);
+        let name = key.to_string();
+        let value = count as i64;
         let text = value.to_string();
         let (words, action) = match rng.below(10) {
             0..4 => (vec!["GET", &name], KeyAction::Read(None)),
@@ -171,9 +181,11 @@ impl ClientWorkload {
             8 => (vec!["SET", &name, &text, "NX"], KeyAction::WriteNew(value, None)),
             _ => (vec!["INCR", &name], KeyAction::Increment(None)),
         };
+
         let began = self.now();
         let outcome = self.call(connection, &words);
         let ended = self.now();
+
         let action = match (&outcome, action) {
             (Refused, _) => return true,
             // A read without a reply does not constrain the history.
@@ -188,6 +200,7 @@ impl ClientWorkload {
         if let Replied(RespValue::Refusal(why)) = &outcome {
             *self.violation.lock() = Some(format!("the server rejected {words:?}: {why}"));
         }
+
         let ended = matches!(outcome, Replied(_)).then_some(ended);
         self.unknown.fetch_add(ended.is_none().into(), Ordering::AcqRel);
         let action = ClientAction { client, began, ended, action };
@@ -200,6 +213,7 @@ impl ClientWorkload {
         let from = rng.below(ACCOUNTS);
         let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
         let [from, to] = [from, to].map(|account| format!("account{account}"));
+
         if !matches!(connection.call(&["WATCH", &from, &to]), Ok(RespValue::Word(_))) {
             return false;
         }
@@ -207,6 +221,7 @@ impl ClientWorkload {
             return false;
         };
         let [Some(left), Some(right)] = [number(&held[0]), number(&held[1])] else { return false };
+
         let sum = 1 + rng.below(20) as i64;
         connection.add(&["MULTI"]);
         connection.add(&["SET", &from, &(left - sum).to_string()]);
@@ -232,27 +247,26 @@ impl ClientWorkload {
         &self,
         words: &[W],
     ) -> Result<RespValue, ClusterTestError> {
-        let (mut rng, began) = (SeededRng::new(0, 0), waiting::now());
+        let mut rng = SeededRng::new(0, 0);
+        let began = waiting::now();
         loop {
-            let outcome =
-                self.connect(&mut rng).map(|mut connection| self.call(&mut connection, words));
-            match outcome {
-                Some(Replied(reply)) => return Ok(reply),
-                _ if began.elapsed() > RECOVERY_TIMEOUT => {
-                    return Err(format!(
-                        "the cluster has no leader after {} s",
-                        RECOVERY_TIMEOUT.as_secs()
-                    )
-                    .into());
-                }
-                _ => waiting::pause(Duration::from_millis(10)),
+            if let Some(mut connection) = self.connect(&mut rng)
+                && let Replied(reply) = self.call(&mut connection, words)
+            {
+                return Ok(reply);
             }
+            if began.elapsed() > RECOVERY_TIMEOUT {
+                let secs = RECOVERY_TIMEOUT.as_secs();
+                return Err(format!("the cluster has no leader after {secs} s").into());
+            }
+            waiting::pause(Duration::from_millis(10));
         }
     }
 
     /// Removes a member from the cluster.
     pub(super) fn remove_member(&self, node: u64) -> Result<(), ClusterTestError> {
-        let (node, mut reply) = (node.to_string(), None);
+        let node = node.to_string();
+        let mut reply = None;
         let removed = wait_until(&format!("the removal of server {node}"), || {
             reply = self.retry_until_reply(&["RAFT", "REMOVE", &node]).ok();
             match &reply {
@@ -267,14 +281,18 @@ impl ClientWorkload {
     /// Sends a command to one server, if it is up.
     pub(super) fn send_to(&self, number: u64, words: &[&str]) {
         let address = self.addresses[number as usize];
-        let _ =
-            RespClient::connect_with_timeout(address, REPLY_TIMEOUT).map(|mut it| it.call(words));
+        if let Ok(mut connection) = RespClient::connect_with_timeout(address, REPLY_TIMEOUT) {
+            let _ = connection.call(words);
+        }
     }
 
     /// Writes through these servers in turn, and returns how long it took until a write succeeded.
     pub(super) fn expect_service(&self, servers: &[u64]) -> Result<Duration, ClusterTestError> {
         let began = waiting::now();
-        for number in servers.iter().cycle().take_while(|_| began.elapsed() < SERVICE_TIMEOUT) {
+        for number in servers.iter().cycle() {
+            if began.elapsed() >= SERVICE_TIMEOUT {
+                break;
+            }
             let connection =
                 RespClient::connect_with_timeout(self.addresses[*number as usize], ATTEMPT_TIMEOUT);
             if let Ok(RespValue::Word(_)) =

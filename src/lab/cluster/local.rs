@@ -80,18 +80,24 @@ impl LocalCluster {
         addresses: Vec<ServerAddresses>,
         command: ServerCommand,
     ) -> io::Result<LocalCluster> {
-        let member = |(number, [listen, peer_listen]): (u64, ServerAddresses)| Member {
-            node: AtomicU64::new(number),
-            dir: dir.join(format!("n{number}")),
-            listen,
-            peer_listen,
-            process: Mutex::default(),
-            condition: Mutex::new(ServerCondition::Down),
-        };
-        let cluster = LocalCluster { members: (1..).zip(addresses).map(member).collect(), command };
+        let mut members = Vec::new();
+        for (number, [listen, peer_listen]) in (1..).zip(addresses) {
+            members.push(Member {
+                node: AtomicU64::new(number),
+                dir: dir.join(format!("n{number}")),
+                listen,
+                peer_listen,
+                process: Mutex::default(),
+                condition: Mutex::new(ServerCondition::Down),
+            });
+        }
+        let cluster = LocalCluster { members, command };
+
         let first = cluster.members[0].peer_listen.to_string();
         cluster.run(0, &["--bootstrap"])?;
-        (1..cluster.count()).try_for_each(|number| cluster.run(number, &["--join", &first]))?;
+        for number in 1..cluster.count() {
+            cluster.run(number, &["--join", &first])?;
+        }
         Ok(cluster)
     }
 
@@ -101,6 +107,7 @@ impl LocalCluster {
         if process.as_mut().is_some_and(ChildProcess::is_running) {
             return Ok(());
         }
+
         *member.condition.lock() = ServerCondition::Starting;
         let mut command = (self.command)(number, &std::env::current_exe()?, &member.dir);
         command.arg("--node").arg(member.node.load(Ordering::Acquire).to_string());
@@ -134,17 +141,20 @@ impl LocalCluster {
         let query = |member: &Member| {
             query_status(&mut RespClient::connect_with_timeout(member.listen, STATUS_TIMEOUT).ok()?)
         };
+
         loop {
             let all: Option<Vec<DetailedStatus>> = self.members.iter().map(query).collect();
             let all = all.unwrap_or_default();
             let votes = |it: &DetailedStatus| it.members.iter().filter(|it| it.votes).count();
             let last = all.iter().map(|it| it.last).max();
-            let is_done = |it| {
-                votes(it) == self.members.len() && (!fully_applied || Some(it.applied) == last)
+            let is_done = |status| {
+                votes(status) == self.members.len()
+                    && (!fully_applied || Some(status.applied) == last)
             };
             if !all.is_empty() && all.iter().all(is_done) {
                 return Ok(());
             }
+
             if began.elapsed() > timeout {
                 let what =
                     format!("the servers are not all ready after {} s: {all:?}", timeout.as_secs());
@@ -202,10 +212,10 @@ impl LocalCluster {
         let process = self.members[number as usize].process.lock().take();
         let Some(mut process) = process else { return Ok(()) };
         let status = process.wait()?;
-        match status.success() {
-            true => Ok(()),
-            false => Err(io::Error::other(format!("server {} failed: {status}", number + 1))),
+        if !status.success() {
+            return Err(io::Error::other(format!("server {} failed: {status}", number + 1)));
         }
+        Ok(())
     }
 
     /// Replaces server `number` with a new server that has an empty store, and that joins the

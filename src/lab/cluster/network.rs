@@ -17,13 +17,11 @@ pub(super) struct ServerNetworks {
 
 fn ip(words: &[&str]) -> io::Result<()> {
     let run = Command::new("ip").args(words).output()?;
-    match run.status.success() {
-        true => Ok(()),
-        false => {
-            let why = String::from_utf8_lossy(&run.stderr);
-            Err(io::Error::other(format!("ip {}: {}", words.join(" "), why.trim())))
-        }
+    if run.status.success() {
+        return Ok(());
     }
+    let why = String::from_utf8_lossy(&run.stderr);
+    Err(io::Error::other(format!("ip {}: {}", words.join(" "), why.trim())))
 }
 
 /// Returns a name for an interface or namespace, derived from the process id. It is short, because
@@ -48,12 +46,16 @@ impl ServerNetworks {
         ip(&["link", "add", &bridge, "type", "bridge"])?;
         ip(&["addr", "add", &format!("{}/24", address(253)), "dev", &bridge])?;
         ip(&["link", "set", &bridge, "up"])?;
+
         for number in 0..count {
-            let (space, out, inner) = (name("n", number), name("o", number), name("i", number));
+            let space = name("n", number);
+            let out = name("o", number);
+            let inner = name("i", number);
             ip(&["netns", "add", &space])?;
             ip(&["link", "add", &out, "type", "veth", "peer", "name", &inner])?;
             ip(&["link", "set", &out, "master", &bridge, "up"])?;
             ip(&["link", "set", &inner, "netns", &space])?;
+
             let own = format!("{}/24", address(number));
             ip(&["-n", &space, "addr", "add", &own, "dev", &inner])?;
             ip(&["-n", &space, "link", "set", &inner, "up"])?;

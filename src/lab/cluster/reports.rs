@@ -66,7 +66,8 @@ impl Report {
         let get = |path: &str| http_get(http_address(cluster.dir(number))?, path);
         match self {
             Report::HasLeader | Report::Leads => {
-                let (metrics, name) = (get("/metrics")?, format!("{self} "));
+                let metrics = get("/metrics")?;
+                let name = format!("{self} ");
                 metrics.lines().find_map(|line| line.strip_prefix(&name)).map(|value| value != "0")
             }
             Report::Status => Some(status(cluster, number)?.leader.is_some()),
@@ -89,16 +90,20 @@ impl Report {
 
 /// Checks that all reports of these servers show that they have lost the majority.
 pub(super) fn expect_outage(cluster: &LocalCluster, servers: &[u64]) -> Result<(), String> {
-    let check = &|number: u64| {
-        let mut reports = Report::OF_EVERY_MEMBER.into_iter().chain([Report::Leads]);
-        reports.try_for_each(|report| report.wait_for(false, cluster, number))
+    let check = &|number: u64| -> Result<(), String> {
+        for report in Report::OF_EVERY_MEMBER.into_iter().chain([Report::Leads]) {
+            report.wait_for(false, cluster, number)?;
+        }
+        Ok(())
     };
+
     // The servers are checked in parallel, because each readiness check can take five seconds.
     std::thread::scope(|scope| {
         let checks: Vec<_> = servers.iter().map(|it| scope.spawn(move || check(*it))).collect();
-        checks
-            .into_iter()
-            .try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        for thread in checks {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        Ok(())
     })
 }
 

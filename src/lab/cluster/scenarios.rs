@@ -21,17 +21,28 @@ pub(super) fn lose_majority(
     // The number of servers that form a majority is known only when all servers are voters.
     expect_health(cluster)?;
     cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
-    let (count, first) = (cluster.count(), rng.below(cluster.count()));
+
+    let count = cluster.count();
+    let first = rng.below(count);
     let all: Vec<u64> = (0..count).map(|it| (first + it) % count).collect();
     let (survivors, victims) = all.split_at(all.len() / 2);
+
     if rng.below(2) == 0 {
-        victims.iter().for_each(|victim| cluster.kill(*victim));
+        for &victim in victims {
+            cluster.kill(victim);
+        }
         expect_outage(cluster, survivors)?;
-        victims.iter().try_for_each(|victim| cluster.restart(*victim))?;
+        for &victim in victims {
+            cluster.restart(victim)?;
+        }
     } else {
-        victims.iter().for_each(|victim| workload.send_to(*victim, &["RAFT", "ISOLATE", "ON"]));
+        for &victim in victims {
+            workload.send_to(victim, &["RAFT", "ISOLATE", "ON"]);
+        }
         expect_outage(cluster, &all)?;
-        victims.iter().for_each(|victim| workload.send_to(*victim, &["RAFT", "ISOLATE", "OFF"]));
+        for &victim in victims {
+            workload.send_to(victim, &["RAFT", "ISOLATE", "OFF"]);
+        }
     }
     Ok(())
 }
@@ -48,6 +59,7 @@ pub(super) fn lag_behind_raft_log(
     let victim = rng.below(cluster.count());
     let others = || (0..cluster.count()).filter(|it| *it != victim);
     cluster.kill(victim);
+
     // The victim cannot have any entry that the other servers append from now on.
     let mut last = None;
     wait_until("the status of the running servers", || {
@@ -55,6 +67,7 @@ pub(super) fn lag_behind_raft_log(
         last = all.and_then(|all| all.into_iter().max());
         last.is_some()
     })?;
+
     // The filler is random, because the limit applies to the compressed size of the Raft log.
     let filler: String = (0..FILLER_SIZE).map(|_| char::from(b'!' + rng.below(90) as u8)).collect();
     wait_until("the running servers to purge their Raft logs", || {
@@ -72,7 +85,8 @@ pub(super) fn replace_server(
     cluster: &LocalCluster,
     workload: &ClientWorkload,
     rng: &mut SeededRng,
-    (victim, node): (u64, u64),
+    victim: u64,
+    node: u64,
 ) -> Result<(), ClusterTestError> {
     let removed = cluster.node(victim);
     if rng.below(2) == 0 {
@@ -81,6 +95,7 @@ pub(super) fn replace_server(
     workload.remove_member(removed)?;
     let has_exited = || cluster.condition(victim) == ServerCondition::Down;
     wait_until(&format!("server {removed} to exit after its removal"), has_exited)?;
+
     cluster.replace(victim, node)?;
     if rng.below(2) == 0 {
         // Kill the new server while it is receiving the snapshot.

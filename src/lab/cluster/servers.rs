@@ -72,7 +72,9 @@ pub(super) fn last_purged_index(dir: &Path) -> Option<u64> {
         let log = Db::open_read_only(dir.join(CLUSTER_LOG))?;
         Ok(log.get("purged")?.map(|it| it.to_vec()))
     });
-    serde_json::from_slice::<serde_json::Value>(&purged.ok()??).ok()?["index"].as_u64()
+    let purged = purged.ok()??;
+    let log_id: serde_json::Value = serde_json::from_slice(&purged).ok()?;
+    log_id["index"].as_u64()
 }
 
 /// Injects a fault into a server from now on, or heals the server.
@@ -100,12 +102,14 @@ pub(super) fn corrupt_tables(dir: &Path) -> io::Result<()> {
 /// Returns a file system that injects the fault named in the control file. It sets `was_full` when
 /// it fails a call.
 fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
-    let (file, same_file) = (fault_file(dir), fault_file(dir));
+    let file = fault_file(dir);
+    let same_file = file.clone();
     let log_dir = dir.join(CLUSTER_LOG);
     let disk = FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
         if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
             return Ok(());
         }
+
         let is_stalled = || match read_fault(&file) {
             Some(MachineFault::StalledStore) => !path.starts_with(&log_dir),
             fault => fault == Some(MachineFault::StalledDisk),
@@ -113,6 +117,7 @@ fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
         while call == OpKind::Sync && is_stalled() {
             waiting::pause(Duration::from_millis(20));
         }
+
         match (read_fault(&file), call) {
             (Some(MachineFault::SlowDisk), OpKind::Sync) => {
                 waiting::pause(Duration::from_millis(150))
@@ -125,6 +130,7 @@ fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
         }
         Ok(())
     });
+
     Arc::new(
         disk.nearly_full_while(move || {
             read_fault(&same_file) == Some(MachineFault::NearlyFullDisk)
@@ -180,12 +186,14 @@ impl TestMember {
         let clock = FaultyClock { runtime: ThreadRuntime::default(), fault_file: fault_file(dir) };
         let store_options =
             tiny_options().vfs(faulty_disk(dir, Arc::clone(&was_full))).runtime(Arc::new(clock));
+
         // The Raft log is so small that a server that was down for a while needs a snapshot.
         let cluster =
             NodeOptions { log_size: 64 << 10, log_options: store_options.clone(), ..node };
         let http = Some(SocketAddr::new(listen.ip(), 0));
         let options = ServerOptions { cluster: Some(cluster), http, ..ServerOptions::new(listen) };
         let server = Server::bind(store_options.clock(Clock::Written).open(dir)?, dir, &options)?;
+
         let http = server.http_address().map(|it| it.to_string()).unwrap_or_default();
         let file = http_file(dir);
         std::fs::write(&file, http).map_err(|error| Error::io("write", &file, error))?;
@@ -214,6 +222,7 @@ pub(super) fn start_cluster(
         command.arg("member").arg("--dir").arg(dir);
         command
     }
+
     let Some(networks) = networks else {
         let command = |_, program: &Path, dir: &Path| member(Command::new(program), dir);
         return LocalCluster::start(dir, free_addresses(count)?, command);
@@ -227,7 +236,10 @@ pub(super) fn start_cluster(
 /// Waits until all servers have caught up, kills them, and checks that they hold the same data.
 pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
     cluster.wait_until_ready(CONVERGENCE_TIMEOUT, true)?;
-    (0..cluster.count()).for_each(|number| cluster.kill(number));
+    for number in 0..cluster.count() {
+        cluster.kill(number);
+    }
+
     let read = |number| -> crate::Result<Vec<_>> {
         let db = Db::open_read_only(cluster.dir(number))?;
         let mut pairs = db.everything().map(owned).collect::<crate::Result<Vec<_>>>()?;
@@ -236,6 +248,7 @@ pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
         pairs.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
         Ok(pairs)
     };
+
     let first = read(0)?;
     for number in 1..cluster.count() {
         let found = read(number)?;
