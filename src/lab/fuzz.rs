@@ -95,8 +95,10 @@ pub const TARGETS: &[FuzzTarget] = &[
 /// # Panics
 /// If no target has this name, or if the target finds a bug.
 pub fn run(name: &str, bytes: &[u8]) {
-    let target = TARGETS.iter().find(|(own, _)| *own == name);
-    target.unwrap_or_else(|| panic!("unknown fuzz target {name}")).1(bytes);
+    let Some((_, target)) = TARGETS.iter().find(|(own, _)| *own == name) else {
+        panic!("unknown fuzz target {name}");
+    };
+    target(bytes);
 }
 
 /// The output of `--decode` never contains a newline or a tab. Every typed key can be shown, both as
@@ -107,6 +109,7 @@ fn value(bytes: &[u8]) {
         let shown = decoder.show(bytes).unwrap_or_default();
         assert!(!shown.contains(['\n', '\t']), "{decoder:?}: {shown}");
     }
+
     let is_typed_key = crate::format::tuple::elements(bytes).is_some();
     let tuple = crate::text::Decoder::Tuple;
     assert_eq!(tuple.decode(bytes).is_some(), is_typed_key);
@@ -152,8 +155,9 @@ fn archive(bytes: &[u8]) {
 fn install_files(files: &plan::FuzzFiles) -> SimVfs {
     let vfs = SimVfs::new();
     for (name, bytes) in files {
-        let installed = vfs.install(Path::new(DIR).join(name), bytes);
-        installed.unwrap_or_else(|error| panic!("cannot install {name}: {error}"));
+        if let Err(error) = vfs.install(Path::new(DIR).join(name), bytes) {
+            panic!("cannot install {name}: {error}");
+        }
     }
     vfs
 }
@@ -161,17 +165,21 @@ fn install_files(files: &plan::FuzzFiles) -> SimVfs {
 fn exercise_store(files: &plan::FuzzFiles) {
     let vfs = install_files(files);
     let before = contents(&vfs);
+
     let _ = inspect(&vfs);
     for name in files.keys() {
         let _ = inspect_file(&vfs, &Path::new(DIR).join(name));
     }
     assert!(contents(&vfs) == before, "inspection changed a file");
+
     if let Ok(db) = options(&vfs).open_read_only(DIR) {
         let _ = read(&db);
     }
     assert!(contents(&vfs) == before, "a reader changed a file");
+
     let _ = check_repair(&vfs);
     assert!(contents(&vfs) == before, "a repair changed a file of the store");
+
     match options(&vfs).open(DIR) {
         Ok(db) => {
             let _ = read(&db);
@@ -200,19 +208,24 @@ fn inspect(vfs: &SimVfs) -> Result<()> {
     let dir = Path::new(DIR);
     let _ = live_files::live(vfs, dir);
     let _ = check(vfs, dir, &CheckOptions::default(), &mut |found| {
-        let _ = (found.to_string(), found.next_step());
+        let _ = found.to_string();
+        let _ = found.next_step();
         Ok::<(), Error>(())
     });
     let _ = coverage(vfs, dir, &mut |_, _| Ok::<(), Error>(()));
     if let Ok(history) = ManifestHistory::of_store(vfs, dir) {
         let _ = history.read(&mut |_| Ok::<(), Error>(()));
     }
+
     let side = || diff::side(vfs, dir, &KeyRange::default(), 1 << 41);
-    if let (Ok(a), Ok(b)) = (side(), side()) {
+    if let Ok(a) = side()
+        && let Ok(b) = side()
+    {
         let mut totals = diff::DiffTotals::default();
         let ended = diff::diff((a, b), false, &mut totals, &mut |_| Ok::<(), Error>(()));
         assert!(ended.is_err() || totals.is_equal(), "a store differs from itself");
     }
+
     let view = StoreView::take(vfs, dir)?;
     let _ = du(vfs, &view, Some(PrefixCut::Bytes(1)), VersionQuery::default(), &mut |_| {
         Ok::<(), Error>(())
@@ -254,7 +267,8 @@ fn read(db: &Db) -> Result<()> {
         db.get(&key)?;
     }
     let _ = db.approximate_size::<&[u8], _>(..);
-    let _ = (db.stats(), db.recovery());
+    let _ = db.stats();
+    let _ = db.recovery();
     Ok(())
 }
 

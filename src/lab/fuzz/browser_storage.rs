@@ -24,12 +24,17 @@ pub(super) fn rows(bytes: &[u8]) {
             assert_eq!(RowKey::from_sort_key(&sort_key), Some(row));
             assert_one_line(json::shown(&browser_storage::record_key(row).json));
         }
+
         let valid_key = [prefix, b"\x01\0"].concat();
         if let Some(value) = browser_storage::row_value(None, &valid_key, bytes, RecordAge::Newest)
         {
             assert_one_line(json::shown_unquoted(&value.json));
         }
     }
-    let _ = (Attachment::parse_list(bytes), ScopeRow::parse(bytes), ScopeState::parse(bytes));
-    let _ = (ScopeTask::parse_undo(bytes), ScopeTask::parse_cleanup(bytes));
+
+    let _ = Attachment::parse_list(bytes);
+    let _ = ScopeRow::parse(bytes);
+    let _ = ScopeState::parse(bytes);
+    let _ = ScopeTask::parse_undo(bytes);
+    let _ = ScopeTask::parse_cleanup(bytes);
 }

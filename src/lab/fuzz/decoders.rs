@@ -83,16 +83,19 @@ pub(super) fn edit(bytes: &[u8]) {
         DroppedLog::encode_all(&logs, &mut again);
         assert_eq!(DroppedLog::decode_all(&again), Some(logs));
     }
+
     if let Some(trees) = PastTree::decode_all(bytes) {
         let mut again = Vec::new();
         PastTree::encode_all(&trees, &mut again);
         assert_eq!(PastTree::decode_all(&again), Some(trees));
     }
+
     if let Some(ingest) = IngestId::decode(bytes) {
         let mut again = Vec::new();
         ingest.encode(&mut again);
         assert_eq!(IngestId::decode(&again), Some(ingest));
     }
+
     let Ok(edit) = Edit::decode(bytes) else { return };
     assert_eq!(Edit::decode(&edit.encode()).as_ref(), Ok(&edit));
     let mut state = State::default();
@@ -126,7 +129,8 @@ pub(super) fn block(bytes: &[u8]) {
     block.touch_keys();
     let is_ordered = block.verify_order().is_ok();
     for index in 0..block.count() {
-        let (user, trailer) = (block.user_key(index), block.trailer(index));
+        let user = block.user_key(index);
+        let trailer = block.trailer(index);
         let _ = block.value(index);
         assert!(block.value_range(index).end <= block.content().len());
         assert!(block.key_is(index, &user));
@@ -151,9 +155,13 @@ pub(super) fn index(bytes: &[u8]) {
 
 pub(super) fn filter(bytes: &[u8]) {
     if let Ok(filter) = Filter::decode(bytes) {
-        let _ = (filter.fill(), filter.probes(), filter.line_count(), filter.size());
+        let _ = filter.fill();
+        let _ = filter.probes();
+        let _ = filter.line_count();
+        let _ = filter.size();
         let _ = filter.may_contain(bloom_filter::hash(bytes));
-        let _ = (filter.may_contain(0), filter.may_contain(u64::MAX));
+        let _ = filter.may_contain(0);
+        let _ = filter.may_contain(u64::MAX);
     }
 }
 
@@ -166,7 +174,9 @@ pub(super) fn root(bytes: &[u8]) {
         let _ = LeafPlace::decode(leaves.value(entry));
     }
     // Also treat the same bytes as both a Bloom filter and an index.
-    let _ = Root::build(ID, (0, bytes), (0, bytes)).map(|made| Root::decode(&made));
+    if let Ok(made) = Root::build(ID, (0, bytes), (0, bytes)) {
+        let _ = Root::decode(&made);
+    }
 }
 
 pub(super) fn footer(bytes: &[u8]) {

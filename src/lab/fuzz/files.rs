@@ -32,15 +32,19 @@ pub(super) fn log(bytes: &[u8]) {
     with_raw_and_sealed(bytes, &|_, file| {
         for expect in expectations(bytes.len() as u64) {
             let _ = read_log(&**file, &expect, &mut |item: LogItem<'_>| {
-                let _ = (item.extent().0, item.finding().map(ToString::to_string));
+                let _ = item.extent();
+                let _ = item.finding().map(ToString::to_string);
                 Ok::<(), Error>(())
             });
             regions(&**file, FileKind::Wal, &expect);
             let _ = salvage::salvage(&**file, &expect, None, &mut |_| Ok::<(), Error>(()));
         }
+
         let mut follower = Follower::begin(&**file, &FileExpectation::default());
         let mut ignore = |_: LogItem<'_>| Ok::<(), Error>(());
-        let _ = follower.poll(&mut ignore).and_then(|_| follower.finish(&mut ignore));
+        if follower.poll(&mut ignore).is_ok() {
+            let _ = follower.finish(&mut ignore);
+        }
     });
 }
 
@@ -53,14 +57,17 @@ pub(super) fn manifest(bytes: &[u8]) {
             });
             regions(&**file, FileKind::Manifest, &expect);
         }
+
         let Ok(history) = ManifestHistory::of_file(Arc::clone(file)) else { return };
-        let (mut file_history, mut summary) = (FileHistory::of(FileNumber(1)), Summary::default());
+        let mut file_history = FileHistory::of(FileNumber(1));
+        let mut summary = Summary::default();
         let _ = history.read(&mut |event| {
             file_history.add_event(&event);
             summary.add_event(&event);
             Ok::<(), Error>(())
         });
-        let _ = (summary.width_ms(), file_history.is_known());
+        let _ = summary.width_ms();
+        let _ = file_history.is_known();
     });
 }
 
@@ -120,6 +127,7 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
     let (table, _) = Table::open_file(vfs, Path::new(PATH))?;
     let _ = table.verify();
     let _ = table.properties();
+
     let table = Arc::new(table);
     let mut iter = TableIter::new(Arc::clone(&table));
     let mut keys = Vec::new();
@@ -132,10 +140,12 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
         }
         iter.next()?;
     }
+
     iter.last()?;
     while iter.valid() {
         iter.prev()?;
     }
+
     for (user, trailer) in keys {
         iter.seek(&user, trailer)?;
         iter.seek_before(&user, Trailer::LAST)?;
@@ -157,6 +167,7 @@ fn table_reports(file: &dyn File) -> Result<()> {
     for key in [b"".as_slice(), b"key005", b"\xff"] {
         table::get(file, key, &mut |_| Ok::<(), Error>(()))?;
     }
+
     let parts = [PartName::Filter, PartName::Properties, PartName::Index, PartName::Footer];
     for name in parts.into_iter().chain([PartName::Data(0), PartName::Data(u64::MAX)]) {
         table::part(file, name)?;
@@ -164,6 +175,7 @@ fn table_reports(file: &dyn File) -> Result<()> {
     for offset in sample_offsets(file) {
         table::at(file, offset)?;
     }
+
     let diagnoses = table::doctor::doctor(file, &[file])?;
     let _ = table::doctor::changes(&diagnoses);
     Ok(())

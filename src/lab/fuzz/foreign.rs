@@ -37,9 +37,15 @@ const SEALED_MAX: usize = 64;
 /// Decodes the bytes as a log record fragment, a batch, an edit, a footer, a value, and a block in
 /// each compression format.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::any_piece(bytes), record::repair_bit_flip(&mut bytes.to_vec()));
-    let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
-    let _ = (value::stored_columns(bytes), BlobHandle::decode(bytes), blob_footer(bytes));
+    let _ = record::any_piece(bytes);
+    let _ = record::repair_bit_flip(&mut bytes.to_vec());
+    let _ = value::blob_reference(bytes);
+    let _ = value::columns(bytes);
+    let _ = value::blob(bytes, b"");
+    let _ = value::stored_columns(bytes);
+    let _ = BlobHandle::decode(bytes);
+    let _ = blob_footer(bytes);
+
     for convert in [
         columnar::data_rows,
         columnar::named_rows,
@@ -55,20 +61,24 @@ pub(super) fn content(bytes: &[u8]) {
         }
     }
     for row in 0..3 {
-        let _ = (
-            columnar::blob_value(bytes, row).map(|it| &bytes[it]),
-            columnar::blob_block(bytes, row as u64, 1),
-        );
+        let _ = columnar::blob_value(bytes, row).map(|it| &bytes[it]);
+        let _ = columnar::blob_block(bytes, row as u64, 1);
     }
+
     let _ = ForeignFooter::decode(bytes, 1 << 20);
-    let _ = (partial::block_content(bytes), partial::batch_ops(bytes).count());
+    let _ = partial::block_content(bytes);
+    let _ = partial::batch_ops(bytes).count();
+
     for dialect in DIALECTS {
-        let _ = ForeignEdit::decode(dialect, bytes).map(|edit| ForeignState::default().apply(edit));
+        if let Ok(edit) = ForeignEdit::decode(dialect, bytes) {
+            let _ = ForeignState::default().apply(edit);
+        }
         if let Ok(batch) = ForeignBatch::decode(dialect, bytes) {
             let size: usize = batch.ops().map(|op| op.key.len() + op.value.len()).sum();
             assert!(size < bytes.len());
         }
     }
+
     // Also use the input as the compression dictionary.
     for mut unpacker in [Unpacker::default(), Unpacker::with_dictionary(bytes.to_vec())] {
         for (dialect, version) in DIALECTS.into_iter().zip(0..) {
@@ -79,7 +89,11 @@ pub(super) fn content(bytes: &[u8]) {
             }
         }
     }
-    let _ = ForeignProperties::decode(bytes.to_vec()).map(|it| (it.index_encoding(), it.family()));
+
+    if let Some(properties) = ForeignProperties::decode(bytes.to_vec()) {
+        let _ = properties.index_encoding();
+        let _ = properties.family();
+    }
     for (is_delta, has_first_key) in [(false, false), (true, false), (true, true)] {
         let encoding = IndexEncoding { is_delta, has_first_key, ..IndexEncoding::default() };
         let mut entries = ForeignEntries::new(bytes.to_vec()).unwrap_or_default();
@@ -111,13 +125,16 @@ pub(super) fn store(bytes: &[u8]) {
 /// Adds the marker file that identifies the store as LevelDB, RocksDB or Pebble, chosen by the
 /// first input byte. If that byte is below 128, also corrects the checksums.
 fn prepare_files(mut files: FuzzFiles, first: u8) -> FuzzFiles {
-    for (name, bytes) in files.iter_mut().filter(|_| first < 128) {
-        let _ = match name.rsplit_once('.').map(|it| it.1) {
-            Some("sst") => seal_table(bytes),
-            Some("blob") => seal_blobs(bytes),
-            _ => seal_fragments(bytes),
-        };
+    if first < 128 {
+        for (name, bytes) in &mut files {
+            let _ = match name.rsplit_once('.').map(|(_, extension)| extension) {
+                Some("sst") => seal_table(bytes),
+                Some("blob") => seal_blobs(bytes),
+                _ => seal_fragments(bytes),
+            };
+        }
     }
+
     let marker = ["LOCK", "IDENTITY", "marker.format-version.000001.002"][usize::from(first) % 3];
     files.insert(marker.to_owned(), Vec::new());
     files
@@ -142,8 +159,8 @@ fn read_table(vfs: &SimVfs) -> Result<()> {
 }
 
 fn read_records(vfs: &SimVfs, path: &Path) -> Result<()> {
-    for it in ForeignJournals::of(vfs, path)?.unwrap_or_default().files {
-        it.source.walk::<Error>(&*it.file, it.file.size()?, &mut |_| Ok(()))?;
+    for journal in ForeignJournals::of(vfs, path)?.unwrap_or_default().files {
+        journal.source.walk::<Error>(&*journal.file, journal.file.size()?, &mut |_| Ok(()))?;
     }
     Ok(())
 }
@@ -152,7 +169,9 @@ fn read_records(vfs: &SimVfs, path: &Path) -> Result<()> {
 /// size that `du` reports.
 fn read_store(vfs: &SimVfs) -> Result<u64> {
     let store = ForeignStore::open(vfs, Path::new(DIR))?;
-    let _ = (store.keyspaces(), store.survey(&mut |_, _| {}));
+    let _ = store.keyspaces();
+    let _ = store.survey(&mut |_, _| {});
+
     let mut range = KeyRange::default();
     for _ in 0..2 {
         let query = VersionQuery { range: range.clone(), values: true, ..VersionQuery::default() };
@@ -210,6 +229,7 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
         let sum = BlockChecksum { kind, context }.of(footer, size - 53);
         footer[5..9].copy_from_slice(&sum.to_le_bytes());
     }
+
     let ForeignFooter { format, meta, index, .. } = ForeignFooter::decode(bytes, size).ok()?;
     let mut seal = |handle: ForeignHandle| {
         let sealed = bytes.get_mut(handle.offset as usize..handle.end() as usize)?;
@@ -218,13 +238,21 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
         let mut content = Vec::new();
         Unpacker::default().unpack(format, sealed, &mut content).ok().map(|_| content)
     };
-    let (meta, mut encoding) = (ForeignProperties::decode(seal(meta)?)?, IndexEncoding::default());
+
+    // Seal the meta blocks. The properties block declares the encoding of the index.
+    let meta = ForeignProperties::decode(seal(meta)?)?;
+    let mut encoding = IndexEncoding::default();
     for name in meta.0.keys().take(SEALED_MAX) {
-        let block = meta.handle(name).and_then(&mut seal).filter(|_| name == "rocksdb.properties");
-        let declared =
-            block.and_then(ForeignProperties::decode).and_then(|it| it.index_encoding().ok());
-        encoding = declared.unwrap_or(encoding);
+        let block = meta.handle(name).and_then(&mut seal);
+        if name == "rocksdb.properties"
+            && let Some(properties) = block.and_then(ForeignProperties::decode)
+            && let Ok(declared) = properties.index_encoding()
+        {
+            encoding = declared;
+        }
     }
+
+    // Seal the index, and then the blocks that each of its levels points to.
     let mut blocks = vec![seal(index.or(meta.handle("rocksdb.index"))?)?];
     for _ in 0..=u8::from(encoding.has_two_levels) {
         for mut index in
@@ -258,6 +286,7 @@ mod tests {
             (fixture!("rocksdb/base/000014.log"), seal_fragments, 1),
             (fixture!("rocksdb/recycled-log/000014.log"), seal_fragments, 1),
         ];
+
         for (intact, seal, at) in files {
             let mut bytes = intact.to_vec();
             bytes[at] ^= 0x55;

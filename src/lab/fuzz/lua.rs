@@ -44,7 +44,8 @@ end"#;
 /// value can be encoded and then decoded again.
 pub(super) fn libraries(bytes: &[u8]) {
     let run = || {
-        let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));
+        let lua = Lua::new();
+        let budget = Arc::new(ScriptBudget::new(MEMORY_MAX));
         let checks: Function = lua.load(CHECKS).eval()?;
         install(&lua, &budget)?;
         budget.start(Duration::from_millis(200));

@@ -62,9 +62,11 @@ pub(super) fn unpacked(bytes: &[u8]) -> FuzzFiles {
 /// Parses a sequence of files. Each has one byte for its kind, one for its number, two for its
 /// size, and then its content.
 pub(super) fn parse_files(bytes: &[u8], name: fn(u8, u8) -> String) -> FuzzFiles {
-    let (mut input, mut files) = (Input(bytes), FuzzFiles::new());
+    let mut input = Input(bytes);
+    let mut files = FuzzFiles::new();
     while !input.0.is_empty() {
-        let (kind, number) = (input.u8(), input.u8());
+        let kind = input.u8();
+        let number = input.u8();
         let size = usize::from(input.u16());
         files.insert(name(kind, number), input.take(size).to_vec());
     }
@@ -84,34 +86,42 @@ fn name(kind: u8, number: u8) -> String {
 
 fn sealed(mut files: FuzzFiles, seal: bool) -> FuzzFiles {
     if seal {
-        files.values_mut().for_each(|bytes| seal::file(bytes));
+        for bytes in files.values_mut() {
+            seal::file(bytes);
+        }
     }
     files
 }
 
 /// Applies the next mutation in the input to one file.
 fn mutate(files: &mut FuzzFiles, input: &mut Input<'_>) {
-    let (what, whose) = (input.u8(), input.u8());
-    let Some(path) = nth(files, whose) else { return };
+    let mutation = input.u8();
+    let file_index = input.u8();
+    let Some(path) = nth(files, file_index) else { return };
     let mut bytes = files.remove(&path).unwrap_or_default();
     let at = usize::from(input.u16()) % (bytes.len() + 1);
     let rest = bytes.get_mut(at..).unwrap_or_default();
-    match what % 9 {
-        0 => rest.iter_mut().take(1).for_each(|byte| *byte ^= 1 << (what >> 5)),
+
+    match mutation % 9 {
+        0 => {
+            if let Some(byte) = rest.first_mut() {
+                *byte ^= 1 << (mutation >> 5);
+            }
+        }
         1 => {
             let size = usize::from(input.u8() % 16) + 1;
-            rest.iter_mut().zip(input.take(size)).for_each(|(byte, new)| *byte = *new);
+            overwrite(rest, input.take(size));
         }
         2 => bytes.truncate(at),
         3 => {
             let length = LENGTHS[usize::from(input.u8()) % LENGTHS.len()].to_le_bytes();
-            rest.iter_mut().zip(length).for_each(|(byte, new)| *byte = new);
+            overwrite(rest, &length);
         }
-        4 => rest.iter_mut().take(512).for_each(|byte| *byte = 0),
+        4 => overwrite(rest, &[0; 512]),
         5 => {
             let from = usize::from(input.u16());
             let other = nth(files, input.u8()).and_then(|other| files.get(&other)?.get(from..));
-            rest.iter_mut().zip(other.unwrap_or_default()).for_each(|(byte, new)| *byte = *new);
+            overwrite(rest, other.unwrap_or_default());
         }
         6 => return,
         7 if bytes.len() < FILE_SIZE_MAX => {
@@ -120,11 +130,18 @@ fn mutate(files: &mut FuzzFiles, input: &mut Input<'_>) {
         }
         _ => {
             // Copy the file under a second name, so that two files claim the same identity.
-            let (kind, number) = (input.u8(), input.u8());
+            let kind = input.u8();
+            let number = input.u8();
             files.insert(name(kind, number), bytes.clone());
         }
     }
     files.insert(path, bytes);
+}
+
+/// Copies as much of `source` as fits to the start of `target`.
+fn overwrite(target: &mut [u8], source: &[u8]) {
+    let size = target.len().min(source.len());
+    target[..size].copy_from_slice(&source[..size]);
 }
 
 fn nth(files: &FuzzFiles, index: u8) -> Option<String> {

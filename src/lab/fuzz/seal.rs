@@ -90,6 +90,7 @@ fn table(bytes: &mut [u8]) {
     for handle in [footer.filter, footer.properties, footer.index].into_iter().chain(root) {
         block_at(bytes, footer.id, handle);
     }
+
     let content = |bytes: &[u8], kind, handle| {
         let stored = range(handle).and_then(|range| bytes.get(range))?.to_vec();
         block::unseal(kind, stored, footer.id, handle.offset).ok()
@@ -100,10 +101,12 @@ fn table(bytes: &mut [u8]) {
     for place in values.take(BLOCKS_MAX).filter_map(BlockPlace::decode) {
         block_at(bytes, footer.id, place.handle);
     }
+
+    // Rebuild the root block from the Bloom filter and the index.
     let filter = content(bytes, BlockKind::Filter, footer.filter).unwrap_or_default();
-    let (filter, index) = ((footer.filter.offset, &*filter), (footer.index.offset, &*index));
     if let Some(place) = root
-        && let Ok(made) = Root::build(footer.id, filter, index)
+        && let Ok(made) =
+            Root::build(footer.id, (footer.filter.offset, &filter), (footer.index.offset, &index))
         && place.size as usize == made.len() + TRAILER_SIZE
         && let Some(old) = range(place).and_then(|range| bytes.get_mut(range))
     {
