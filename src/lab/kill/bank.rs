@@ -62,9 +62,11 @@ pub(crate) fn transfer(rng: &mut SeededRng) -> (WriteVia, Task) {
 /// sequence number.
 pub(super) fn perform(tx: &mut Transaction, op: &StreamOp, from: u64, to: u64) -> Result<SeqNo> {
     // Delete an account and roll that back, to exercise `undo_to`.
-    let (mark, robbed) = (tx.mark(), account((to + 1) % ACCOUNTS));
+    let mark = tx.mark();
+    let robbed = account((to + 1) % ACCOUNTS);
     tx.delete(&robbed).get(&robbed)?;
     tx.undo_to(mark);
+
     let mut before = Pairs::new();
     for account in [account(from), account(to)] {
         if let Some(value) = tx.get(&account)? {
@@ -82,12 +84,12 @@ pub(super) fn balances_after_transfer(
     to: u64,
     amount: u64,
 ) -> Vec<NewValue> {
-    let change = |(number, more): (u64, i64)| {
+    let change = |number: u64, more: i64| {
         let account = account(number);
         let balance = before.get(&account).and_then(|value| balance(value)).unwrap_or(0);
         (account, Some(encode_balance(balance + more)))
     };
-    [(from, -(amount as i64)), (to, amount as i64)].map(change).to_vec()
+    vec![change(from, -(amount as i64)), change(to, amount as i64)]
 }
 
 /// Checks the total of all balances in a new snapshot, both with a scan and with gets.
@@ -97,13 +99,14 @@ pub(crate) fn check_total(db: &Db) -> Result<(), Violation> {
     let scanned = snapshot.prefix("account").map(|pair| pair.map(|(_, value)| Some(value)));
     for (way, values) in [("scan", expect_ok("a scan", scanned.collect())?), ("get", values)] {
         let balances: Vec<i64> = values.iter().flatten().filter_map(|it| balance(it)).collect();
-        let (count, sum) = (balances.len() as u64, balances.iter().sum::<i64>());
+        let count = balances.len() as u64;
+        let sum: i64 = balances.iter().sum();
         let expected = format_args!("a total of {TOTAL} in {ACCOUNTS} accounts");
         let found = format_args!(
             "{sum} in {count} accounts, read by a {way} at snapshot {}",
             snapshot.seqno()
         );
-        ensure((count, sum) == (ACCOUNTS, TOTAL), expected, found)?;
+        ensure(count == ACCOUNTS && sum == TOTAL, expected, found)?;
     }
     Ok(())
 }
@@ -120,6 +123,7 @@ mod tests {
         model.advance(&[50, 51, 52, 53]);
         let balances = model.content.values().filter(|value| value.len() == 150);
         assert_eq!(balances.filter_map(|value| balance(value)).sum::<i64>(), TOTAL);
+
         let home = tempfile::tempdir().unwrap();
         let db = Db::open(home.path()).unwrap();
         create_accounts(&db).unwrap();

@@ -88,13 +88,22 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     let options = Options::new().memtable_size(4000).log_size(4096).manifest_size(1000);
     let options = options.vfs(Arc::new(vfs.clone())).runtime(Arc::clone(runtime));
     let db = expect_ok("opening the store", options.clone().open(DIR))?;
+
     if !number.is_multiple_of(6) {
         let op = if number.is_multiple_of(2) { OpKind::Write } else { OpKind::Sync };
-        let (path_contains, after) = (".wal".to_owned(), number / 2 % 17);
-        vfs.add(Fault { op, path_contains, after, times: Times::Once, error: FaultError::Eio });
+        vfs.add(Fault {
+            op,
+            path_contains: ".wal".to_owned(),
+            after: number / 2 % 17,
+            times: Times::Once,
+            error: FaultError::Eio,
+        });
     }
+
+    // The observer slows the disk down, and simulates crashes during the run.
     let report = Arc::new(Mutex::new(CrowdReport::default()));
-    let (slow, watching) = (Arc::clone(runtime), Arc::clone(&report));
+    let slow = Arc::clone(runtime);
+    let watching = Arc::clone(&report);
     let plans: Vec<CrashPlan> = CrashPlan::all(seed ^ number).collect();
     sim.set_observer(Box::new(move |op, disk| {
         slow.sleep_us(OPERATION_US);
@@ -102,6 +111,7 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
             watching.lock().crash(disk, &plans[op as usize % plans.len()]);
         }
     }));
+
     let streams = Streams::new(StreamKind::Crowd, seed, number);
     let receiver = Arc::clone(&report);
     let context = WorkerContext {
@@ -116,6 +126,7 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     let stream_ids = 0..if number.is_multiple_of(3) { MAINTENANCE_STREAM + 1 } else { WRITERS };
     let threads =
         expect_ok("the initial scan", WriterThreads::start(context, stream_ids, &[], WRITES, 1))?;
+
     let began = runtime.monotonic_us();
     while threads.are_running() {
         if runtime.monotonic_us() - began > HANG_US {
@@ -125,12 +136,14 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
         }
         runtime.sleep_us(200);
     }
+
     let db = threads.stop();
     sim.clear_observer();
     let syncs = db.as_ref().map_or(0, |db| db.stats().syncs);
     let mut report = std::mem::take(&mut *report.lock());
     report.crash(&sim, &CrashPlan::LOSE_ALL);
     drop(db);
+
     let CrowdReport { messages, crashes } = report;
     if let Some(broken) = messages.violation {
         return Err(Violation::new("no violation in any writer or reader thread", broken));
@@ -139,12 +152,10 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
         let db = options.clone().vfs(Arc::new(disk.clone())).open(DIR);
         let mut expected = ExpectedState::new(streams);
         let kept = if *is_kill { u64::MAX } else { expected.durable(acked) };
-        expected.check_recovered(
-            &expect_ok("opening the store after the crash", db)?,
-            acked,
-            kept,
-        )?;
+        let db = expect_ok("opening the store after the crash", db)?;
+        expected.check_recovered(&db, acked, kept)?;
     }
+
     let written = messages.acked.iter().filter(|ack| ack.stream < WRITERS);
     let synced = written.clone().filter(|ack| streams.op(ack.stream, ack.n).is_durable());
     Ok(CrowdCounts {

@@ -140,22 +140,22 @@ pub fn run(
 ) -> (Report, Result<(), EarlyEnd>) {
     let expected = ExpectedState::new(Streams::new(config.kind, config.seed, 0));
     let test_dir = TestDir::new(&config.dir);
-    let (report, reopen_times_us, armed) =
-        (Report { stores: 1, ..Report::default() }, Vec::new(), 0);
     let mut run = KillRun {
         config,
         runtime,
         test_dir,
         expected,
-        report,
-        reopen_times_us,
-        armed,
+        report: Report { stores: 1, ..Report::default() },
+        reopen_times_us: Vec::new(),
+        armed: 0,
         maintenance_ops: 0,
     };
+
     let mut ended = run.run_cycles(stopping, on_cycle);
     if ended.is_ok() {
         ended = run.count_edits().map_err(EarlyEnd::Engine);
     }
+
     run.reopen_times_us.sort_unstable();
     run.report.reopen_p50_us =
         run.reopen_times_us.get(run.reopen_times_us.len() / 2).copied().unwrap_or(0);
@@ -175,21 +175,32 @@ pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Resul
         EarlyEnd::Engine(Error::InvalidArgument(what))
     };
     let number = |name: &str| artifact[name].as_u64().ok_or_else(|| wrong(name));
+
     let kinds = [StreamKind::Workload, StreamKind::Bank];
     let kind = kinds.into_iter().find(|kind| artifact["kind"] == kind.name());
     let streams =
         Streams::new(kind.ok_or_else(|| wrong("kind"))?, number("seed")?, number("epoch")?);
+
     let before = |name: &str| artifact["before"][name].clone();
     let done: Vec<u64> = serde_json::from_value(before("done")).map_err(|_| wrong("before"))?;
     let seqno = before("seqno").as_u64().ok_or_else(|| wrong("before"))?;
     let acked: Vec<(u64, u64, u64, Option<u64>)> =
         serde_json::from_value(artifact["acknowledged"].clone())
             .map_err(|_| wrong("acknowledged"))?;
-    let op = |(stream, n, seqno, checkpoint)| AckedOp { stream, n, seqno, checkpoint };
-    let acked: Vec<AckedOp> = acked.into_iter().map(op).collect();
-    let (test_dir, cycle) = (&TestDir::new(dir), number("cycle")?);
-    let (expected, report) = (ExpectedState::as_of(streams, &done, seqno), &mut Report::default());
-    RecoveryCheck { test_dir, runtime, cycle, expected, report }.run(&acked).map(drop)
+    let acked: Vec<AckedOp> = acked
+        .into_iter()
+        .map(|(stream, n, seqno, checkpoint)| AckedOp { stream, n, seqno, checkpoint })
+        .collect();
+
+    let check = RecoveryCheck {
+        test_dir: &TestDir::new(dir),
+        runtime,
+        cycle: number("cycle")?,
+        expected: ExpectedState::as_of(streams, &done, seqno),
+        report: &mut Report::default(),
+    };
+    check.run(&acked)?;
+    Ok(())
 }
 
 struct KillRun<'c> {
@@ -205,10 +216,17 @@ struct KillRun<'c> {
     maintenance_ops: u64,
 }
 
+/// A failpoint that kills the worker when it is reached for the `visit`th time.
+#[derive(Clone, Copy)]
+struct ArmedFailpoint {
+    name: &'static str,
+    visit: u64,
+}
+
 /// How and when a cycle's worker is stopped.
 struct KillPlan {
     fresh: bool,
-    failpoint: Option<(&'static str, u64)>,
+    failpoint: Option<ArmedFailpoint>,
     early: bool,
     orderly: bool,
     delay_us: u64,
@@ -227,6 +245,7 @@ impl KillRun<'_> {
         let config = self.config;
         let enough = |report: &Report| config.cycles.is_some_and(|n| report.cycles >= n);
         let late = |now: u64| config.duration_ms.is_some_and(|ms| (now - began) / 1000 >= ms);
+
         while !enough(&self.report) && !late(self.runtime.monotonic_us()) {
             let number = self.report.cycles + 1;
             let plan = self.plan(number);
@@ -238,6 +257,7 @@ impl KillRun<'_> {
                 self.expected =
                     ExpectedState::new(Streams::new(config.kind, config.seed, self.epoch()));
             }
+
             let Some(cycle) = self.cycle(number, &plan, stopping)? else { break };
             self.report.cycles = number;
             self.reopen_times_us.push(cycle.reopen_us);
@@ -254,22 +274,23 @@ impl KillRun<'_> {
     fn plan(&mut self, number: u64) -> KillPlan {
         let mut rng = SeededRng::new(self.config.seed, u64::MAX - number);
         let armed = self.config.failpoints && rng.below(3) > 0;
-        let failpoint = armed.then(|| self.arm(&mut rng));
-        let begins = |start: &str| failpoint.is_some_and(|(name, _)| name.starts_with(start));
+        let failpoint = if armed { Some(self.arm(&mut rng)) } else { None };
+        let begins = |start: &str| failpoint.is_some_and(|it| it.name.starts_with(start));
         let fresh = number > 1 && (rng.below(20) == 0 || begins("open_create"));
         let orderly = rng.below(8) == 0 || begins("close");
+
         // Kill some workers during recovery, while they open the store.
         let early = !orderly && failpoint.is_none() && rng.below(5) == 0;
         let early_us = rng.below(6_000);
         let delay_us = if early { rng.below(1 + early_us) } else { rng.below(50_000) };
-        let grace_us = (failpoint.is_none() && rng.below(2) == 0).then(|| rng.below(4_000));
+        let has_grace = failpoint.is_none() && rng.below(2) == 0;
+        let grace_us = if has_grace { Some(rng.below(4_000)) } else { None };
         KillPlan { fresh, failpoint, early, orderly, delay_us, grace_us }
     }
 
-    /// Returns the next failpoint in round-robin order, and a number `n`. The failpoint fires the
-    /// `n`th time that it is reached. `n` is 1 until the failpoint has fired once, and random
-    /// afterwards.
-    fn arm(&mut self, rng: &mut SeededRng) -> (&'static str, u64) {
+    /// Returns the next failpoint in round-robin order. It fires at its first visit until it has
+    /// fired once, and at a random visit afterwards.
+    fn arm(&mut self, rng: &mut SeededRng) -> ArmedFailpoint {
         let count = FAILPOINTS.len() as u64;
         let name = FAILPOINTS[(self.armed % count) as usize];
         let round = self.armed / count;
@@ -277,7 +298,7 @@ impl KillRun<'_> {
         let fired = *self.report.fired.entry(name).or_default();
         let range = 1 << rng.below(7);
         let visit = if round == 0 || fired == 0 { 1 } else { 1 + rng.below(range) };
-        (name, visit)
+        ArmedFailpoint { name, visit }
     }
 
     /// Runs a worker, stops it, and checks the store. Returns `None` if `stopping` returns true.
@@ -287,13 +308,14 @@ impl KillRun<'_> {
         plan: &KillPlan,
         stopping: &dyn Fn() -> bool,
     ) -> Result<Option<Cycle>, EarlyEnd> {
-        let failpoint = plan.failpoint.map(|(name, visit)| format!("{name}:{visit}"));
+        let failpoint = plan.failpoint.map(|it| format!("{}:{}", it.name, it.visit));
         let mut done = self.expected.model.done.to_vec();
         done.push(self.maintenance_ops);
         let order = WorkOrder { seed: self.config.seed, epoch: self.epoch(), done };
         let words = &self.config.worker;
         let worker = WorkerProcess::start(words, failpoint.as_deref(), self.runtime, &order);
         let mut worker = worker.map_err(EarlyEnd::Process)?;
+
         let over = |output: &WorkerReport| output.ended || output.failure().is_some();
         if !plan.early {
             worker.wait(WORKER_TIMEOUT_US, stopping, |output| {
@@ -311,15 +333,23 @@ impl KillRun<'_> {
         if stopping() {
             return Ok(None);
         }
-        let fired = plan.failpoint.filter(|_| ended && was_killed(status)).map(|it| it.0);
+
+        let fired = match plan.failpoint {
+            Some(failpoint) if ended && was_killed(status) => Some(failpoint.name),
+            _ => None,
+        };
         let closed = plan.orderly && status.success();
-        let is_gone = !closed && !was_killed(status);
-        let gone =
-            || format!("the worker exited unexpectedly with {status}; see its error message above");
-        if let Some(found) = output.failure().or_else(|| is_gone.then(gone)) {
+        let mut failure = output.failure();
+        if failure.is_none() && !closed && !was_killed(status) {
+            failure = Some(format!(
+                "the worker exited unexpectedly with {status}; see its error message above"
+            ));
+        }
+        if let Some(found) = failure {
             let broken = Violation::new("a worker that runs without errors", found);
             return Err(self.violation(number, broken, &output));
         }
+
         self.count_worker_exit(plan, &output, fired, closed);
         let cycle = self.check_store(number, &output)?;
         Ok(Some(Cycle { killed: !closed, failpoint: fired, ..cycle }))
@@ -337,6 +367,7 @@ impl KillRun<'_> {
         }
         let kept = output.acked.iter().filter(|ack| ack.stream == MAINTENANCE_STREAM);
         self.maintenance_ops = kept.map(|ack| ack.n).max().unwrap_or(self.maintenance_ops);
+
         let report = &mut self.report;
         report.kills += u64::from(!closed);
         report.closed += u64::from(closed);
@@ -347,9 +378,13 @@ impl KillRun<'_> {
 
     /// Checks the store that the worker left.
     fn check_store(&mut self, number: u64, output: &WorkerReport) -> Result<Cycle, EarlyEnd> {
-        let (test_dir, runtime, expected) = (&self.test_dir, self.runtime, self.expected.clone());
-        let check =
-            RecoveryCheck { test_dir, runtime, cycle: number, expected, report: &mut self.report };
+        let check = RecoveryCheck {
+            test_dir: &self.test_dir,
+            runtime: self.runtime,
+            cycle: number,
+            expected: self.expected.clone(),
+            report: &mut self.report,
+        };
         let (cycle, expected) = check.run(&output.acked).map_err(|end| match end {
             EarlyEnd::Violation(_, broken) => self.violation(number, broken, output),
             other => other,
@@ -379,6 +414,7 @@ impl KillRun<'_> {
             "expected": broken.expected,
             "found": broken.found,
         });
+
         let text = format!("{artifact:#}\n");
         if let Err(error) = self.test_dir.write(&self.test_dir.artifact(), text.as_bytes()) {
             broken.found += &format!("; the artifact could not be written: {error}");
@@ -407,11 +443,13 @@ impl RecoveryCheck<'_> {
         self.test_dir.copy_store()?;
         let number = self.cycle;
         let violated = |broken| EarlyEnd::Violation(number, broken);
+
         let began = self.runtime.monotonic_us();
         let db = tiny_options().open(self.test_dir.copy());
         let db = expect_ok("opening the store", db).map_err(violated)?;
         let reopen_us = self.runtime.monotonic_us() - began;
         self.report.recoveries += u64::from(!db.recovery().clean);
+
         self.check_checkpoints(&db, acked)?;
         let in_flight = self.expected.check_recovered(&db, acked, u64::MAX).map_err(violated)?;
         let replayed_bytes = db.recovery().replayed_bytes;
@@ -423,6 +461,7 @@ impl RecoveryCheck<'_> {
                 what,
             )));
         }
+
         self.test_dir.wipe_checkpoints()?;
         // The store does not show how or where the worker was killed. The caller fills that in.
         let unknown = Cycle { cycle: number, ..Cycle::default() };
@@ -434,15 +473,18 @@ impl RecoveryCheck<'_> {
     fn check_reopen(&self, db: Db) -> Result<(), Violation> {
         let open = || expect_ok("reopening the store", tiny_options().open(self.test_dir.copy()));
         let last = db.stats().last_seqno.0;
-        match self.cycle.is_multiple_of(2) {
-            true => expect_ok("closing the store", db.close())?,
-            false => drop(db),
+        if self.cycle.is_multiple_of(2) {
+            expect_ok("closing the store", db.close())?;
+        } else {
+            drop(db);
         }
+
         let db = open()?;
         self.expected.check_content(&db).map_err(|broken| {
             let found = format!("after the second open: {}", broken.found);
             Violation { found, ..broken }
         })?;
+
         let written = expect_ok("a write", db.put("~~", "again"))?.0;
         expect_ok("closing the store", db.close())?;
         let db = open()?;
@@ -467,15 +509,17 @@ impl RecoveryCheck<'_> {
             if !is_made && self.test_dir.is_empty(&dir)? {
                 continue;
             }
+
             if !is_made && !self.test_dir.has_current(&dir)? {
                 let again = expect_ok("retrying an interrupted checkpoint", db.checkpoint(&dir));
                 again.map_err(violated)?;
                 self.report.checkpoints_again += 1;
                 continue;
             }
+
             let made = expect_ok("opening a checkpoint", tiny_options().open_read_only(&dir));
-            made.and_then(|made| self.expected.check_checkpoint(&made, slot, acked))
-                .map_err(violated)?;
+            let made = made.map_err(violated)?;
+            self.expected.check_checkpoint(&made, slot, acked).map_err(violated)?;
             self.report.checkpoints += u64::from(is_made);
         }
         Ok(())

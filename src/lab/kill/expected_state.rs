@@ -42,7 +42,9 @@ impl ExpectedState {
     pub(super) fn as_of(streams: Streams, done: &[u64], seqno: u64) -> ExpectedState {
         let mut state = ExpectedState::new(streams);
         let mut upto = [0; WRITERS as usize];
-        upto.iter_mut().zip(done).for_each(|(upto, done)| *upto = *done);
+        for (upto, done) in upto.iter_mut().zip(done) {
+            *upto = *done;
+        }
         state.model.advance(&upto);
         state.set_last_seqno(seqno);
         state
@@ -69,15 +71,18 @@ impl ExpectedState {
                 let own = acked.iter().filter(|ack| ack.stream == writer && ack.seqno <= kept);
                 own.map(|ack| ack.n).max().unwrap_or(0).max(done)
             };
-            let (floor, most) = (last(kept), last(u64::MAX) + 1);
-            let (due, what) = match *found < floor {
-                true => (floor, "acknowledged"),
-                false => (most - 1, "acknowledged, plus at most one in flight"),
+            let floor = last(kept);
+            let most = last(u64::MAX) + 1;
+            let (due, what) = if *found < floor {
+                (floor, "acknowledged")
+            } else {
+                (most - 1, "acknowledged, plus at most one in flight")
             };
             let expected = format_args!("{due} operations of writer {writer} ({what})");
             ensure((floor..=most).contains(found), expected, format_args!("{found} of them"))?;
             in_flight += u64::from(*found == most);
         }
+
         let last = db.stats().last_seqno.0;
         if let Some(ack) = acked.iter().find(|ack| ack.seqno <= kept && ack.seqno > last) {
             let expected = format!(
@@ -94,6 +99,7 @@ impl ExpectedState {
             self.seqno
         );
         ensure(last >= self.seqno, expected, last)?;
+
         self.model.advance(&found);
         self.check_content(db)?;
         self.set_last_seqno(last);
@@ -102,7 +108,8 @@ impl ExpectedState {
 
     /// Records that the store ends at this sequence number.
     fn set_last_seqno(&mut self, last: u64) {
-        (self.seqno, self.ingests) = (last, self.model.ingests);
+        self.seqno = last;
+        self.ingests = self.model.ingests;
         self.skipped_seqnos = last.saturating_sub(self.model.seqnos);
     }
 
@@ -114,6 +121,7 @@ impl ExpectedState {
             // Killed before the bank was created.
             return first_difference(&Pairs::new(), &found).map_or(Ok(()), Err);
         }
+
         let due = self.model.seqnos + self.skipped_seqnos;
         let expected =
             format_args!("{due} as the last sequence number, according to the writers' counters");
@@ -137,6 +145,7 @@ impl ExpectedState {
             format_args!("checkpoint {slot} to end at sequence number {made}"),
             last,
         )?;
+
         let found = counters(db)?;
         for &AckedOp { stream, n, seqno, .. } in acked.iter().filter(|ack| ack.stream < WRITERS) {
             let is_present = n <= found[stream as usize];
@@ -149,6 +158,7 @@ impl ExpectedState {
             );
             ensure(is_present == (seqno <= last), expected, found)?;
         }
+
         let mut then = self.clone();
         then.model.advance(&found);
         then.check_content(db)

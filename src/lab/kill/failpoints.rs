@@ -106,10 +106,14 @@ pub fn with_failpoint(
     closing: &Arc<AtomicBool>,
 ) -> Result<Arc<dyn Vfs>> {
     let (name, visit) = text.split_once(':').unwrap_or((text, "1"));
-    let (true, Ok(visit)) = (FAILPOINTS.contains(&name), visit.parse::<u64>()) else {
-        return Err(Error::InvalidArgument(format!("unknown failpoint \"{text}\"")));
+    let visit = match visit.parse::<u64>() {
+        Ok(visit) if FAILPOINTS.contains(&name) => visit,
+        _ => return Err(Error::InvalidArgument(format!("unknown failpoint \"{text}\""))),
     };
-    let (name, closing, visits) = (name.to_owned(), Arc::clone(closing), AtomicU64::new(0));
+
+    let name = name.to_owned();
+    let closing = Arc::clone(closing);
+    let visits = AtomicU64::new(0);
     Ok(Arc::new(FaultVfs::watched(vfs, move |op, path, _| {
         if name_of(op, path, &closing).is_some_and(|here| here == name)
             && visits.fetch_add(1, Ordering::SeqCst) + 1 == visit
@@ -133,6 +137,7 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
         OpKind::Lock => "take",
         OpKind::Open | OpKind::Read | OpKind::List => return None,
     };
+
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let within = path.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
     let what = match &*name {
@@ -146,6 +151,7 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
         name if name.contains(".sst") => "table",
         _ => "dir",
     };
+
     let thread = thread_name();
     let who = match thread.as_str() {
         _ if within.starts_with("checkpoint-") || name.starts_with("checkpoint-") => "checkpoint",
@@ -155,6 +161,7 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
         _ if closing.load(Ordering::Relaxed) => "close",
         _ => "open",
     };
+
     // If any of several threads may make a call, use one failpoint for all those threads. A
     // separate failpoint for each would rarely be hit.
     let who = match (who, does, what) {
@@ -189,12 +196,17 @@ mod tests {
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn every_call_that_changes_a_file_has_a_failpoint() {
         let home = tempfile::tempdir().unwrap();
-        let (seen, closing) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::default());
-        let (seen_too, closing_too) = (Arc::clone(&seen), Arc::clone(&closing));
+        let seen = Arc::new(Mutex::new(BTreeSet::new()));
+        let closing = Arc::default();
+        let seen_too = Arc::clone(&seen);
+        let closing_too = Arc::clone(&closing);
         let vfs = Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |op, path, _| {
-            seen_too.lock().extend(name_of(op, path, &closing_too));
+            if let Some(name) = name_of(op, path, &closing_too) {
+                seen_too.lock().insert(name);
+            }
             Ok(())
         }));
+
         let config = WorkerConfig { vfs, closing, ..WorkerConfig::new(home.path()) };
         collect_messages(&config, 300_000);
         let seen = seen.lock();

@@ -25,10 +25,12 @@ pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(
         "the same pairs from two reads of a snapshot",
         "different pairs in the second read",
     )?;
+
     if let Some((stream, written)) = writer {
         let expected = format_args!("a snapshot that shows what stream {stream} has written");
         ensure(of_writer(stream, &shown) == *written, expected, "different pairs")?;
     }
+
     let counts =
         [0, 1, 2, 3].map(|stream| shown.get(&counter_key(stream)).and_then(|it| parse_counter(it)));
     for (key, value) in &shown {
@@ -63,14 +65,17 @@ mod tests {
                 }
             }
         }
+
         let look = || check_snapshot(&db, Some((1, &written))).map_err(|broken| broken.expected);
         assert_eq!(look(), Ok(()));
+
         let (key, value_of_it) = written.first_key_value().unwrap();
         let key = crate::StoredKey::from_stored(&key[..]);
         db.delete(&key).unwrap();
         assert!(look().unwrap_err().contains("what stream 1 has written"));
         db.put(&key, value_of_it).unwrap();
         assert_eq!(look(), Ok(()));
+
         db.put("a000-3", value(3, 40, 0, 10)).unwrap();
         assert!(look().unwrap_err().contains("up to number 39"));
     }

@@ -133,20 +133,28 @@ impl TestDir {
     }
 
     pub(super) fn wipe_checkpoints(&self) -> Result<()> {
-        (0..CHECKPOINT_SLOTS).try_for_each(|slot| self.wipe(&self.checkpoint(slot)))
+        for slot in 0..CHECKPOINT_SLOTS {
+            self.wipe(&self.checkpoint(slot))?;
+        }
+        Ok(())
     }
 
     /// Removes the files in a directory, but not the directory.
     pub(super) fn wipe(&self, dir: &Path) -> Result<()> {
-        self.names(dir)?.iter().try_for_each(|name| self.vfs.remove(&dir.join(name)))
+        for name in self.names(dir)? {
+            self.vfs.remove(&dir.join(name))?;
+        }
+        Ok(())
     }
 
     /// Copies the store as it is. SSTables are immutable, so they are hard-linked. Older manifests
     /// are skipped, because opening never reads them.
     pub(super) fn copy_store(&self) -> Result<()> {
-        let (from, to) = (self.store(), self.copy());
+        let from = self.store();
+        let to = self.copy();
         self.wipe(&to)?;
         self.vfs.create_dir_all(&to)?;
+
         let current = from.join("CURRENT");
         let current = if self.vfs.exists(&current)? { self.read(&current)? } else { Vec::new() };
         let current = current.split(|byte| *byte == b' ').next().unwrap_or_default();
@@ -155,13 +163,17 @@ impl TestDir {
             if is_past || name == "LOCK" {
                 continue;
             }
-            let (from, to) = (from.join(&name), to.join(&name));
-            let linked = name.ends_with(".sst").then(|| self.vfs.link(&from, &to));
-            match linked {
-                Some(Err(error)) if !vfs::cannot_link(&error) => return Err(error),
-                Some(Ok(())) => {}
-                _ => self.write(&to, &self.read(&from)?)?,
+
+            let from = from.join(&name);
+            let to = to.join(&name);
+            if name.ends_with(".sst") {
+                match self.vfs.link(&from, &to) {
+                    Ok(()) => continue,
+                    Err(error) if vfs::cannot_link(&error) => {}
+                    Err(error) => return Err(error),
+                }
             }
+            self.write(&to, &self.read(&from)?)?;
         }
         Ok(())
     }
@@ -220,10 +232,12 @@ mod tests {
     #[test]
     fn only_an_empty_or_reusable_directory_is_accepted() {
         let home = tempfile::tempdir().unwrap();
-        let (theirs, ours) = (home.path().join("theirs"), home.path().join("ours"));
+        let theirs = home.path().join("theirs");
+        let ours = home.path().join("ours");
         std::fs::create_dir(&theirs).unwrap();
         std::fs::write(theirs.join("letter"), "dear").unwrap();
         assert!(matches!(TestDir::new(&theirs).begin(), Err(Error::InvalidArgument(_))));
+
         let test_dir = TestDir::new(&ours);
         test_dir.begin().unwrap();
         test_dir.begin().unwrap();
@@ -297,18 +311,21 @@ mod tests {
         db.put("a", "1").unwrap();
         db.flush().unwrap();
         db.put("b", "2").unwrap();
+
         test_dir.copy_store().unwrap();
         let copy = tiny_options().open(test_dir.copy()).unwrap();
         assert!(!copy.recovery().clean);
         copy.put("a", "3").unwrap();
         copy.compact::<&str, _>(..).unwrap();
         copy.close().unwrap();
+
         assert_eq!(
             crate::lab::model::tool_checks::damage_in(&OsVfs, &test_dir.copy()).unwrap(),
             None
         );
         assert_eq!(db.get("a").unwrap().as_deref(), Some(&b"1"[..]));
         assert_eq!(db.get("b").unwrap().as_deref(), Some(&b"2"[..]));
+
         let mut reasons = Vec::new();
         test_dir.edits(&mut |reason| reasons.push(reason)).unwrap();
         assert!(reasons.contains(&"flush".to_owned()), "{reasons:?}");

@@ -47,8 +47,13 @@ impl WorkerConfig {
     /// Creates the settings for a worker without readers, on the real file system.
     #[must_use]
     pub fn new(dir: &Path) -> WorkerConfig {
-        let (vfs, closing) = (Arc::new(OsVfs), Arc::default());
-        WorkerConfig { dir: dir.to_owned(), bank: false, readers: 0, vfs, closing }
+        WorkerConfig {
+            dir: dir.to_owned(),
+            bank: false,
+            readers: 0,
+            vfs: Arc::new(OsVfs),
+            closing: Arc::default(),
+        }
     }
 }
 
@@ -69,10 +74,12 @@ pub fn work(
     if config.bank {
         bank::create_accounts(&db)?;
     }
+
     let mut text = String::new();
     // If no work order arrives, the controller has exited.
     let order = input.read_line(&mut text).ok().and_then(|_| protocol::parse::<WorkOrder>(&text));
     let Some(order) = order else { return db.close() };
+
     let kind = if config.bank { StreamKind::Bank } else { StreamKind::Workload };
     let output = Mutex::new(output);
     let send = move |message: WorkerMessage| {
@@ -82,6 +89,7 @@ pub fn work(
         let _ = output.write_all(protocol::line(&message).as_bytes()).and_then(|()| output.flush());
     };
     send(WorkerMessage::Open { replayed_bytes: db.recovery().replayed_bytes });
+
     let streams = Streams::new(kind, order.seed, order.epoch);
     let shared = WorkerContext {
         db,
@@ -97,11 +105,15 @@ pub fn work(
         u64::MAX,
         config.readers,
     )?;
+
     // The controller sends nothing more. It closes the input when the worker should stop.
     let _ = input.read_line(&mut text);
     let db = threads.stop();
     config.closing.store(true, Ordering::Relaxed);
-    db.map_or(Ok(()), Db::close)
+    match db {
+        Some(db) => db.close(),
+        None => Ok(()),
+    }
 }
 
 /// The state shared by the worker's threads.
@@ -135,18 +147,25 @@ impl WriterThreads {
     ) -> Result<WriterThreads> {
         let context = Arc::new(context);
         let pairs = context.db.everything().map(owned).collect::<Result<Pairs>>()?;
-        let (mut workers, unfinished) = (Vec::new(), Arc::<AtomicU64>::default());
+
+        let mut workers = Vec::new();
+        let unfinished = Arc::<AtomicU64>::default();
         for stream in streams {
             unfinished.fetch_add(1, Ordering::Relaxed);
-            let written = snapshots::of_writer(stream, &pairs);
-            let n = done.get(stream as usize).copied().unwrap_or(0);
-            let (own, unfinished) = (Arc::clone(&context), Arc::clone(&unfinished));
-            let mut runner =
-                StreamRunner { context: own, stream, n, last, unfinished, written, checkpoints: 0 };
+            let mut runner = StreamRunner {
+                context: Arc::clone(&context),
+                stream,
+                n: done.get(stream as usize).copied().unwrap_or(0),
+                last,
+                unfinished: Arc::clone(&unfinished),
+                written: snapshots::of_writer(stream, &pairs),
+                checkpoints: 0,
+            };
             let step = Box::new(move || runner.step());
             let name = format!("stream-{stream}");
             workers.push(context.runtime.spawn(&name, Priority::Normal, step));
         }
+
         for _ in 0..readers {
             let shared = Arc::clone(&context);
             let step =
@@ -156,7 +175,10 @@ impl WriterThreads {
                 });
             workers.push(context.runtime.spawn("reader", Priority::Normal, step));
         }
-        workers.iter().for_each(|worker| worker.wake());
+
+        for worker in &workers {
+            worker.wake();
+        }
         Ok(WriterThreads { context, workers, unfinished })
     }
 
@@ -167,7 +189,9 @@ impl WriterThreads {
 
     /// Lets each thread finish its operation, and returns the store if nothing else uses it.
     pub(crate) fn stop(self) -> Option<Db> {
-        self.workers.iter().for_each(|worker| worker.stop());
+        for worker in &self.workers {
+            worker.stop();
+        }
         drop(self.workers);
         Arc::into_inner(self.context).map(|context| context.db)
     }
@@ -249,6 +273,7 @@ impl StreamRunner {
         let context = Arc::clone(&self.context);
         let op = context.streams.op(self.stream, self.n);
         let done = context.run_and_report(|| self.perform(&op));
+
         // If the operation failed but did not poison the store, it had no effect, so retry it. To
         // find out, try an empty write, which fails only on a poisoned store.
         let nothing = || context.db.write(WriteBatch::new(), Durability::Buffered);
@@ -264,12 +289,15 @@ impl StreamRunner {
     fn perform(&mut self, op: &StreamOp) -> Result<(), OpError> {
         let context = Arc::clone(&self.context);
         let db = &context.db;
-        let (durability, mut checkpoint) = (durability(op.via == WriteVia::Synced), None);
+        let durability = durability(op.via == WriteVia::Synced);
+        let mut checkpoint = None;
         let seqno = match &op.task {
             Task::Write { .. } if op.via == WriteVia::Ingest => ingest(db, op)?,
             Task::Write { .. } => db.write(op.batch(&self.written), durability)?,
             Task::Transfer { from, to, .. } => {
-                let (op, from, to) = (op.clone(), *from, *to);
+                let op = op.clone();
+                let from = *from;
+                let to = *to;
                 db.transact_with(durability, move |tx| bank::perform(tx, &op, from, to))?
             }
             Task::Maintain(maintenance) => {
@@ -278,15 +306,18 @@ impl StreamRunner {
                 seqno
             }
         };
-        let (stream, n) = (op.stream, op.n);
+
+        let StreamOp { stream, n, .. } = *op;
         (context.send)(WorkerMessage::Ack(AckedOp { stream, n, seqno: seqno.0, checkpoint }));
         if stream == MAINTENANCE_STREAM {
             return Ok(());
         }
+
         let read = db.get(counter_key(stream))?.and_then(|value| parse_counter(&value));
         let expected =
             format_args!("operation {n} of writer {stream} right after it was acknowledged");
         ensure(read == Some(n), expected, format_args!("{read:?}"))?;
+
         if let Task::Write { check_snapshot, .. } = op.task {
             op.apply(&mut self.written);
             if check_snapshot {
@@ -353,16 +384,20 @@ pub(crate) mod tests {
 
     /// A worker's input: yields a work order, then ends once the worker's output has reached the
     /// given size.
-    struct ScriptedInput(Option<String>, Pipe, usize);
+    struct ScriptedInput {
+        order: Option<String>,
+        output: Pipe,
+        output_size: usize,
+    }
 
     impl Read for ScriptedInput {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            if let Some(order) = self.0.take() {
+            if let Some(order) = self.order.take() {
                 buffer[..order.len()].copy_from_slice(order.as_bytes());
                 return Ok(order.len());
             }
             let clock = ThreadRuntime::default();
-            while self.1.0.lock().len() < self.2 {
+            while self.output.0.lock().len() < self.output_size {
                 clock.sleep_us(1000);
             }
             Ok(0)
@@ -373,7 +408,11 @@ pub(crate) mod tests {
     pub(crate) fn collect_messages(config: &WorkerConfig, bytes: usize) -> Vec<WorkerMessage> {
         let pipe = Pipe::default();
         let order = protocol::line(&WorkOrder { seed: 2, epoch: 0, done: Vec::new() });
-        let mut input = BufReader::new(ScriptedInput(Some(order), pipe.clone(), bytes));
+        let mut input = BufReader::new(ScriptedInput {
+            order: Some(order),
+            output: pipe.clone(),
+            output_size: bytes,
+        });
         let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
         work(config, &runtime, &mut input, Box::new(pipe.clone())).unwrap();
         let text = String::from_utf8(pipe.0.lock().clone()).unwrap();
@@ -388,8 +427,10 @@ pub(crate) mod tests {
     fn a_worker_acknowledges_each_operation_and_closes_the_store() {
         let home = tempfile::tempdir().unwrap();
         let config = WorkerConfig::new(home.path());
-        let (mut last, mut snapshots_checked, mut slots) =
-            ([0; MAINTENANCE_STREAM as usize + 1], 0, 0);
+
+        let mut last = [0; MAINTENANCE_STREAM as usize + 1];
+        let mut snapshots_checked = 0;
+        let mut slots = 0;
         for message in collect_messages(&config, 100_000) {
             match message {
                 WorkerMessage::Ack(AckedOp { stream, n, checkpoint, .. }) => {
@@ -404,6 +445,7 @@ pub(crate) mod tests {
                 }
             }
         }
+
         assert!(last[..WRITERS as usize].iter().all(|n| *n > 50), "{last:?}");
         assert!(snapshots_checked > 3 && slots > 0, "{snapshots_checked} {slots}");
         assert!(tiny_options().open(config.dir.join("store")).unwrap().recovery().clean);

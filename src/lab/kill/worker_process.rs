@@ -15,11 +15,19 @@ use crate::runtime::{Priority, Runtime, Step, Worker};
 /// The maximum time between calls to `stopping`, in microseconds.
 const POLL_INTERVAL_US: u64 = 20_000;
 
+/// The report that the listener thread fills in, and the controller waits on.
+#[derive(Default)]
+struct SharedReport {
+    report: Mutex<WorkerReport>,
+    /// Notified at the first acknowledgement, at a failure, and at the end of the output.
+    changed: Condvar,
+}
+
 /// A running worker, and the thread that reads its output. Dropping it kills the worker and waits for it.
 pub(crate) struct WorkerProcess<'r> {
     runtime: &'r dyn Runtime,
     child: ChildProcess,
-    report: Arc<(Mutex<WorkerReport>, Condvar)>,
+    shared: Arc<SharedReport>,
     listener: Arc<dyn Worker>,
 }
 
@@ -37,16 +45,19 @@ impl<'r> WorkerProcess<'r> {
         if let Some(failpoint) = failpoint {
             command.env("BEACH_FAILPOINT", failpoint);
         }
+
         let mut child = ChildProcess::start(&mut command)?;
         // Ignore a send error: it means that the worker has already exited, and its output is still
         // read below.
         let _ = child.send(&protocol::line(order));
-        let report = Arc::new((Mutex::new(WorkerReport::default()), Condvar::new()));
-        let (mut lines, shared) = (child.output.take(), Arc::clone(&report));
-        let step = Box::new(move || listen(&mut lines, &shared));
+
+        let shared = Arc::new(SharedReport::default());
+        let listener_shared = Arc::clone(&shared);
+        let mut lines = child.output.take();
+        let step = Box::new(move || listen(&mut lines, &listener_shared));
         let listener = runtime.spawn("listener", Priority::Normal, step);
         listener.wake();
-        Ok(WorkerProcess { runtime, child, report, listener })
+        Ok(WorkerProcess { runtime, child, shared, listener })
     }
 
     /// Waits until `done` returns true, the time is up, or `stopping` returns true.
@@ -56,7 +67,7 @@ impl<'r> WorkerProcess<'r> {
         stopping: &dyn Fn() -> bool,
         done: impl Fn(&WorkerReport) -> bool,
     ) {
-        let (report, changed) = &*self.report;
+        let SharedReport { report, changed } = &*self.shared;
         let mut report = report.lock();
         let until = self.runtime.monotonic_us() + us;
         while !done(&report) && !stopping() {
@@ -75,13 +86,13 @@ impl<'r> WorkerProcess<'r> {
 
     /// Whether the worker has exited by itself.
     pub(super) fn has_ended(&self) -> bool {
-        self.report.0.lock().ended
+        self.shared.report.lock().ended
     }
 
     /// Kills the process, waits for it, and reads the rest of its output.
     pub(crate) fn kill(mut self) -> io::Result<(ExitStatus, WorkerReport)> {
         let status = self.child.kill()?;
-        let (report, changed) = &*self.report;
+        let SharedReport { report, changed } = &*self.shared;
         let mut report = report.lock();
         // The pipe closes when the process exits, which ends the listener.
         changed.wait_while(&mut report, |report| !report.ended);
@@ -99,21 +110,25 @@ impl Drop for WorkerProcess<'_> {
 }
 
 /// Reads one line of the worker's output, and adds it to the report.
-fn listen(
-    lines: &mut Option<BufReader<ChildStdout>>,
-    shared: &(Mutex<WorkerReport>, Condvar),
-) -> Step {
+fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &SharedReport) -> Step {
     let mut text = String::new();
-    let read = lines.as_mut().map_or(Ok(0), |lines| lines.read_line(&mut text));
-    let mut report = shared.0.lock();
+    let read = match lines {
+        Some(lines) => lines.read_line(&mut text),
+        None => Ok(0),
+    };
+
+    let mut report = shared.report.lock();
     let before = (report.acked.is_empty(), report.failure());
-    report.ended |= !matches!(read, Ok(1..));
+    if !matches!(read, Ok(1..)) {
+        report.ended = true;
+    }
     // Ignore a line that the kill truncated.
     if let Some(message) = protocol::parse(&text) {
         report.record(message);
     }
+
     if report.ended || before != (report.acked.is_empty(), report.failure()) {
-        shared.1.notify_all();
+        shared.changed.notify_all();
     }
     if report.ended { Step::Idle } else { Step::Worked }
 }

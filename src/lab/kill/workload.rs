@@ -120,7 +120,9 @@ pub(crate) fn value(stream: u64, n: u64, index: u64, size: u64) -> Vec<u8> {
 pub(super) fn origin(value: &[u8]) -> Option<(u64, u64)> {
     let stamp = value.split(|byte| *byte == b';').next()?;
     let mut parts = std::str::from_utf8(stamp).ok()?.split('.');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    let stream = parts.next()?.parse().ok()?;
+    let n = parts.next()?.parse().ok()?;
+    Some((stream, n))
 }
 
 /// Returns the writer that owns a key, or `None` for a counter key.
@@ -269,6 +271,7 @@ impl Streams {
             _ => 1 + rng.below(30),
         };
         let mut changes: Vec<KeyChange> = (0..count).map(|_| self.change(rng, stream)).collect();
+
         let via = match rng.below(100) {
             0..3 if stream == 2 && self.kind == StreamKind::Workload => WriteVia::Ingest,
             roll if (3..3 + self.synced).contains(&roll) => WriteVia::Synced,
@@ -385,6 +388,7 @@ mod tests {
         for via in [WriteVia::Buffered, WriteVia::Synced, WriteVia::Ingest] {
             assert!(all.iter().filter(|op| op.via == via).count() > 5);
         }
+
         let keeps = |kept: fn(&Maintenance) -> bool| {
             count(&|task| matches!(task, Task::Maintain(upkeep) if kept(upkeep)))
         };
@@ -393,6 +397,7 @@ mod tests {
                 && keeps(|it| *it == Maintenance::Checkpoint) > 5
         );
         assert!(keeps(|it| matches!(it, Maintenance::Compact(_, Some(_)))) > 5);
+
         assert!(count(&|task| matches!(task, Task::Write { check_snapshot: true, .. })) > 5);
         let deletes = |change: &KeyChange| change.size.is_none();
         assert!(
@@ -423,7 +428,7 @@ mod tests {
     fn keys_and_values_identify_their_writer() {
         let op = Streams::new(StreamKind::Workload, 5, 0).op(3, 17);
         let effects = op.effects(&Pairs::new());
-        let (key, written) = effects.into_iter().find(|it| it.1.is_some()).unwrap();
+        let (key, written) = effects.into_iter().find(|(_, value)| value.is_some()).unwrap();
         assert_eq!((owner(&key), origin(&written.unwrap())), (Some(3), Some((3, 17))));
         assert_eq!(owner(&counter_key(3)), None);
         assert_eq!(value(1, 2, 3, 100).len(), 100);
