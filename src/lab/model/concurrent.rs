@@ -6,6 +6,7 @@
 //! Snapshots, transactions and checkpoints report their sequence number, so they must match exactly
 //! that point.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::vec;
 
@@ -52,8 +53,8 @@ struct WrittenBatch {
 /// The result of one read, which is checked after the threads have finished.
 struct ReadRecord {
     what: &'static str,
-    /// The inclusive range of sequence numbers at which the read may have happened.
-    between: (u64, u64),
+    /// The sequence numbers at which the read may have happened.
+    between: RangeInclusive<u64>,
     /// If set, only the keys of this keyspace were read.
     keyspace: Option<Keyspace>,
     pairs: Pairs,
@@ -78,31 +79,40 @@ pub(super) fn run_threads(
     shared: SharedStore,
     threads: &[Vec<HistoryStep>],
 ) -> Result<(Option<Db>, ThreadRecords), Violation> {
-    let (shared, records) = (Arc::new(shared), Arc::<Mutex<ThreadRecords>>::default());
+    let shared = Arc::new(shared);
+    let records = Arc::<Mutex<ThreadRecords>>::default();
     let system = ThreadRuntime::default();
     let slow = system.clone();
     shared.vfs.set_observer(Box::new(move |_, _| slow.sleep_us(OPERATION_US)));
-    let workers: Vec<_> = (0..)
-        .zip(threads)
-        .map(|(number, steps)| {
-            let mut thread = Some(HistoryThread {
-                shared: Arc::clone(&shared),
-                records: Arc::clone(&records),
-                steps: steps.clone().into_iter(),
-                number,
-                batch: (8 * shared.batches + number + 1) * 1_000_000,
-                now_ms: shared.now_ms,
-                held: Vec::new(),
-                is_done: false,
-            });
-            let step = move || {
-                thread.take_if(|thread| !thread.run_next());
-                if thread.is_some() { Step::Worked } else { Step::Idle }
-            };
-            system.spawn(&format!("thread-{number}"), Priority::Normal, Box::new(step))
-        })
-        .collect();
-    workers.iter().for_each(|worker| worker.wake());
+
+    let mut workers = Vec::new();
+    for (number, steps) in threads.iter().enumerate() {
+        let mut thread = Some(HistoryThread {
+            shared: Arc::clone(&shared),
+            records: Arc::clone(&records),
+            steps: steps.clone().into_iter(),
+            number,
+            batch: (8 * shared.batches + number + 1) * 1_000_000,
+            now_ms: shared.now_ms,
+            held: Vec::new(),
+            is_done: false,
+        });
+        let step = move || {
+            if let Some(running) = &mut thread
+                && running.run_next()
+            {
+                return Step::Worked;
+            }
+            // Dropping the finished thread's state releases `shared` and `records`.
+            thread = None;
+            Step::Idle
+        };
+        workers.push(system.spawn(&format!("thread-{number}"), Priority::Normal, Box::new(step)));
+    }
+    for worker in &workers {
+        worker.wake();
+    }
+
     let mut turn = 0;
     // Loop until no other thread holds a reference to `shared` or `records`. This also waits for
     // submitted transactions, which hold `records` until their callback has run.
@@ -117,6 +127,7 @@ pub(super) fn run_threads(
             return Err(Violation::new("the threads to finish", "that they hang"));
         }
     }
+
     drop(workers);
     shared.vfs.clear_observer();
     let records = std::mem::take(&mut *records.lock());
@@ -136,25 +147,27 @@ impl ThreadRecords {
         if let Some(broken) = self.violation {
             return Err(broken);
         }
+
         self.written.sort_by_key(|written| written.last);
         for WrittenBatch { batch, last, is_ingest } in self.written {
             oracle.record_concurrent(batch, last, is_ingest)?;
         }
+
         let ends: Vec<u64> = (0..=oracle.issued()).map(|batches| oracle.ops(batches)).collect();
         for reading in &self.reads {
             reading.check(oracle, &ends)?;
         }
-        let shown = |held: Snapshot| {
-            let batches = ends.binary_search(&held.seqno().0);
-            let odd = |_| {
-                Violation::new(
-                    "a snapshot's sequence number at a batch boundary",
-                    held.seqno().to_string(),
-                )
+
+        let mut held = Vec::new();
+        for snapshot in self.held {
+            let seqno = snapshot.seqno();
+            let Ok(batches) = ends.binary_search(&seqno.0) else {
+                let expected = "a snapshot's sequence number at a batch boundary";
+                return Err(Violation::new(expected, seqno.to_string()));
             };
-            batches.map_err(odd).map(|batches| (held, batches))
-        };
-        self.held.into_iter().map(shown).collect()
+            held.push((snapshot, batches));
+        }
+        Ok(held)
     }
 }
 
@@ -162,8 +175,8 @@ impl ReadRecord {
     /// Checks this read against the oracle. `ends[n]` is the last sequence number after `n`
     /// batches.
     fn check(&self, oracle: &Oracle, ends: &[u64]) -> Result<(), Violation> {
-        let ReadRecord { what, between: (from, to), keyspace, pairs } = self;
-        let candidates = (0..ends.len()).filter(|&batches| (*from..=*to).contains(&ends[batches]));
+        let ReadRecord { what, between, keyspace, pairs } = self;
+        let candidates = (0..ends.len()).filter(|&batches| between.contains(&ends[batches]));
         let mut differs = None;
         for batches in candidates {
             let mut due = oracle.content(batches);
@@ -173,9 +186,12 @@ impl ReadRecord {
                 return Ok(());
             }
         }
+
         let Violation { expected, found } = differs.unwrap_or_else(|| {
             Violation::new("a read at a batch boundary", "a read in the middle of a batch")
         });
+        let from = between.start();
+        let to = between.end();
         Err(Violation::new(
             expected,
             format!("{found}, read by {what} between sequence numbers {from} and {to}"),
@@ -236,12 +252,12 @@ impl HistoryThread {
             HistoryStep::Release if !self.held.is_empty() => {
                 let held = self.held.remove(0);
                 let at = held.seqno().0;
-                self.record_read("a snapshot", (at, at), content_of(&held)?);
+                self.record_read("a snapshot", at..=at, content_of(&held)?);
             }
             HistoryStep::Iterate => {
                 let before = db.stats().last_seqno.0;
                 let pairs = expect_ok("a scan", pairs(db.everything(), None))?;
-                self.record_read("a scan", (before, db.stats().last_seqno.0), pairs);
+                self.record_read("a scan", before..=db.stats().last_seqno.0, pairs);
             }
             HistoryStep::Refresh => {
                 let before = db.stats().last_seqno.0;
@@ -262,7 +278,7 @@ impl HistoryThread {
         Ok(())
     }
 
-    fn record_read(&self, what: &'static str, between: (u64, u64), pairs: Pairs) {
+    fn record_read(&self, what: &'static str, between: RangeInclusive<u64>, pairs: Pairs) {
         self.records.lock().reads.push(ReadRecord { what, between, keyspace: None, pairs });
     }
 
@@ -271,7 +287,7 @@ impl HistoryThread {
     fn read_copy(&self, what: &'static str, before: u64, copy: &Db) -> Result<(), Violation> {
         let at = copy.stats().last_seqno.0;
         ensure(at >= before, format_args!("{what} at sequence number {before} or later"), at)?;
-        self.record_read(what, (at, at), content_of(&copy.snapshot())?);
+        self.record_read(what, at..=at, content_of(&copy.snapshot())?);
         Ok(())
     }
 
@@ -293,10 +309,12 @@ impl HistoryThread {
         let batch = self.effects(changes);
         let Some((key, _)) = batch.first() else { return Ok(()) };
         let durability = runner::durability(sync);
-        let (keyspace, ops) = (Keyspace::split(key).0, write_batch(&batch));
+        let keyspace = Keyspace::split(key).0;
+        let ops = write_batch(&batch);
         let written = |last| WrittenBatch { batch, last, is_ingest: false };
         let db = &self.shared.db;
         let turn = |ops| move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
+
         match self.batch % 5 {
             0 => {
                 let reads = expect_ok("a transaction", db.transact_with(durability, turn(ops)))?;
@@ -353,8 +371,14 @@ impl HistoryThread {
 
 /// What a transaction read before and after its writes.
 struct TransactionReads {
-    before: (u64, Pairs),
-    after: (u64, Pairs),
+    before: PairsAt,
+    after: PairsAt,
+}
+
+/// The pairs that a scan returned, and the sequence number at which it read them.
+struct PairsAt {
+    seqno: u64,
+    pairs: Pairs,
 }
 
 impl TransactionReads {
@@ -363,9 +387,13 @@ impl TransactionReads {
         keyspace: Keyspace,
         ops: &WriteBatch,
     ) -> crate::Result<TransactionReads> {
-        let before = (tx.last_seqno().0, pairs(tx.prefix(keyspace), Some(keyspace))?);
+        let before = PairsAt {
+            seqno: tx.last_seqno().0,
+            pairs: pairs(tx.prefix(keyspace), Some(keyspace))?,
+        };
         let last = apply_in_transaction(tx, ops).0;
-        Ok(TransactionReads { before, after: (last, pairs(tx.prefix(keyspace), Some(keyspace))?) })
+        let after = PairsAt { seqno: last, pairs: pairs(tx.prefix(keyspace), Some(keyspace))? };
+        Ok(TransactionReads { before, after })
     }
 
     fn record(
@@ -374,17 +402,23 @@ impl TransactionReads {
         written: impl FnOnce(u64) -> WrittenBatch,
         records: &Mutex<ThreadRecords>,
     ) {
-        let written = written(self.after.0);
+        let written = written(self.after.seqno);
         // A transaction checks expiry against the store's time at the start of the transaction. If
         // the batch advanced that time, the second read would disagree with the oracle. So do not
         // record that read.
         let has_time =
             written.batch.iter().any(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
-        let after = (!has_time).then_some(self.after);
+        let record_of = |PairsAt { seqno, pairs }| ReadRecord {
+            what: "a transaction",
+            between: seqno..=seqno,
+            keyspace: Some(keyspace),
+            pairs,
+        };
+
         let mut records = records.lock();
-        for (at, pairs) in [self.before].into_iter().chain(after) {
-            let (what, keyspace) = ("a transaction", Some(keyspace));
-            records.reads.push(ReadRecord { what, between: (at, at), keyspace, pairs });
+        records.reads.push(record_of(self.before));
+        if !has_time {
+            records.reads.push(record_of(self.after));
         }
         records.written.push(written);
     }
@@ -393,7 +427,10 @@ impl TransactionReads {
 /// Collects an iterator's pairs by stored key. An iterator over a single keyspace strips the
 /// keyspace prefix, so pass that keyspace as `of` to restore it.
 fn pairs(iter: Iter, of: Option<Keyspace>) -> crate::Result<Pairs> {
-    let stored = |key: Vec<u8>| of.map_or_else(|| key.clone(), |it| it.key(&key).into_stored());
+    let stored = |key: Vec<u8>| match of {
+        Some(keyspace) => keyspace.key(&key).into_stored(),
+        None => key,
+    };
     iter.map(|pair| pair.map(|(key, value)| (stored(key), value.to_vec()))).collect()
 }
 
@@ -433,14 +470,16 @@ mod tests {
         let check =
             |notes: ThreadRecords| notes.check(&mut Oracle::new(false)).map(|held| held.len());
         assert_eq!(check(run_and_record(&setup)), Ok(0));
+
         let mut lost = run_and_record(&setup);
         lost.written.swap_remove(7);
         assert!(check(lost).is_err());
+
         let mut late = run_and_record(&setup);
-        let last = late.reads.iter().map(|reading| reading.between.1).max().unwrap();
+        let last = late.reads.iter().map(|reading| *reading.between.end()).max().unwrap();
         let first =
-            late.reads.iter_mut().find(|it| it.keyspace.is_none() && it.between.1 < last / 2);
-        first.unwrap().between = (last, last);
+            late.reads.iter_mut().find(|it| it.keyspace.is_none() && *it.between.end() < last / 2);
+        first.unwrap().between = last..=last;
         assert!(check(late).is_err());
     }
 }

@@ -108,6 +108,7 @@ pub(crate) fn run(seed: u64, steps: usize) -> Result<(), Violation> {
         tokens: Vec::new(),
         made: 0,
     };
+
     let mut db = world
         .open(STORE)
         .map_err(|error| Violation::new("creating the store to succeed", error.to_string()))?;
@@ -137,11 +138,10 @@ impl From<Error> for StepError {
 
 impl World {
     fn options(&self) -> Options {
-        let options = Options::new().vfs(self.vfs.clone()).runtime(self.clock.clone());
-        let options = match self.is_restless {
-            true => options.memtable_size(1200).manifest_size(700).log_size(4096),
-            false => options,
-        };
+        let mut options = Options::new().vfs(self.vfs.clone()).runtime(self.clock.clone());
+        if self.is_restless {
+            options = options.memtable_size(1200).manifest_size(700).log_size(4096);
+        }
         options.old_logs_size(if self.retains_wals { 1 << 30 } else { 0 })
     }
 
@@ -168,14 +168,23 @@ impl World {
                 self.poll(&db, index)?;
             }
             17 | 18 => db.flush()?,
-            19 => is_compacted = db.compact_all().map(|()| true)?,
+            19 => {
+                db.compact_all()?;
+                is_compacted = true;
+            }
             20 => {
                 let mut writer = db.ingest_writer()?;
                 writer.put(format!("k{}", self.random.below(8)), self.new_name("v"))?;
                 writer.commit()?;
             }
-            21 => db = db.close().and_then(|()| self.open(STORE))?,
-            22 | 23 => self.saved = Some(db.sync().map(|()| self.files_of(STORE))?),
+            21 => {
+                db.close()?;
+                db = self.open(STORE)?;
+            }
+            22 | 23 => {
+                db.sync()?;
+                self.saved = Some(self.files_of(STORE));
+            }
             24 | 25 => {
                 if let Some(files) = self.saved.clone() {
                     db = self.replace(db, &files)?;
@@ -190,16 +199,21 @@ impl World {
             }
             30 => {
                 let consumer = &mut self.consumers[self.random.below(2) as usize];
-                consumer.copy.iter().try_for_each(|copy| copy.keyspace("orders").map(drop))?;
+                if let Some(copy) = &consumer.copy {
+                    copy.keyspace("orders")?;
+                }
                 consumer.has_own_keyspace = true;
             }
             _ => self.clock.inner.run_until_idle(),
         }
+
         let last = db.snapshot().seqno();
         for consumer in &mut self.consumers {
             let reached = consumer.position.map(ChangePosition::seqno);
             let is_behind = reached != Some(last) || consumer.was_replaced;
-            consumer.has_lost_wals |= is_behind && (is_compacted || !self.retains_wals);
+            if is_behind && (is_compacted || !self.retains_wals) {
+                consumer.has_lost_wals = true;
+            }
         }
         Ok(db)
     }
@@ -208,7 +222,8 @@ impl World {
     /// exactly, so that different histories are often hard to distinguish.
     fn write(&mut self, db: &Db) -> Result<()> {
         let keyspace = db.keyspace(KEYSPACES[self.random.below(6).saturating_sub(3) as usize])?;
-        let (key, mut batch) = (format!("k{}", self.random.below(8)), WriteBatch::new());
+        let key = format!("k{}", self.random.below(8));
+        let mut batch = WriteBatch::new();
         match self.random.below(8) {
             0 => batch.delete(keyspace.key(key)),
             1 => batch.delete_range(keyspace.key(key)..keyspace.key("k9")),
@@ -227,9 +242,10 @@ impl World {
         self.tokens.push(token);
         self.clock.sleep_us(200_000);
         for token in std::mem::take(&mut self.tokens) {
-            match db.get(&token)? {
-                Some(_) => self.tokens.push(token),
-                None => drop(self.expired.insert(token)),
+            if db.get(&token)?.is_some() {
+                self.tokens.push(token);
+            } else {
+                self.expired.insert(token);
             }
         }
         self.clock.set_back_ms.fetch_add(self.random.below(2) * 60_000, Ordering::Relaxed);
@@ -254,12 +270,14 @@ impl World {
     }
 
     fn files_of(&self, dir: &str) -> Files {
-        let names = self.vfs.list(Path::new(dir)).unwrap_or_default().into_iter();
-        names
-            .filter_map(|name| {
-                Some((name.clone(), self.vfs.read_file(Path::new(dir).join(name)).ok()?))
-            })
-            .collect()
+        let dir = Path::new(dir);
+        let mut files = Files::new();
+        for name in self.vfs.list(dir).unwrap_or_default() {
+            if let Ok(bytes) = self.vfs.read_file(dir.join(&name)) {
+                files.insert(name, bytes);
+            }
+        }
+        files
     }
 
     /// Replaces the store's files with `files`, either as new files or by overwriting files of the
@@ -268,8 +286,11 @@ impl World {
         db.close()?;
         let overwrites = self.random.below(2) == 0;
         self.install(files, overwrites)?;
-        self.consumers.iter_mut().for_each(|consumer| consumer.was_replaced = true);
-        (self.expired, self.tokens) = Default::default();
+        for consumer in &mut self.consumers {
+            consumer.was_replaced = true;
+        }
+        self.expired.clear();
+        self.tokens.clear();
         self.open(STORE)
     }
 
@@ -290,9 +311,10 @@ impl World {
             self.vfs.remove(&dir.join(name))?;
         }
         for (name, bytes) in files {
-            match overwrites && old.contains(name) {
-                true => self.vfs.corrupt(dir.join(name), |content| content.clone_from(bytes))?,
-                false => self.vfs.install(dir.join(name), bytes)?,
+            if overwrites && old.contains(name) {
+                self.vfs.corrupt(dir.join(name), |content| content.clone_from(bytes))?;
+            } else {
+                self.vfs.install(dir.join(name), bytes)?;
             }
         }
         Ok(())
@@ -302,7 +324,11 @@ impl World {
     fn poll(&mut self, db: &Db, index: usize) -> Result<(), StepError> {
         // Without an fsync, the feed may stop before the latest writes.
         let is_synced = !self.is_restless || self.random.below(2) == 0;
-        let db = if is_synced { db.sync().map(|()| Some(db))? } else { None };
+        if is_synced {
+            db.sync()?;
+        }
+        let db = is_synced.then_some(db);
+
         let mut consumer = std::mem::take(&mut self.consumers[index]);
         let Consumer { was_replaced, has_lost_wals, has_own_keyspace, .. } = consumer;
         let result = self.catch_up(&mut consumer, db);
@@ -322,11 +348,16 @@ impl World {
         } else {
             result?;
         }
-        let feed = consumer.feed.filter(|_| index == 0);
-        self.consumers[index] = match is_synced || must_resync {
-            true => Consumer { feed, was_replaced: false, has_lost_wals: false, ..consumer },
-            false => Consumer { feed, ..consumer },
-        };
+
+        // Only the first consumer keeps its feed open.
+        if index != 0 {
+            consumer.feed = None;
+        }
+        if is_synced || must_resync {
+            consumer.was_replaced = false;
+            consumer.has_lost_wals = false;
+        }
+        self.consumers[index] = consumer;
         Ok(())
     }
 
@@ -346,19 +377,24 @@ impl World {
                 self.open(&dir)?
             }
         };
+
         for change in &mut feed {
             copy.write(change?.batch, Durability::Buffered)?;
         }
-        let expected = "a copy from the change feed that equals the store";
-        db.map_or(Ok(()), |db| compare(expected, &copy, db))?;
-        (consumer.position, consumer.feed, consumer.copy) =
-            (feed.reached(), Some(feed), Some(copy));
+        if let Some(db) = db {
+            compare("a copy from the change feed that equals the store", &copy, db)?;
+        }
+
+        consumer.position = feed.reached();
+        consumer.feed = Some(feed);
+        consumer.copy = Some(copy);
         Ok(())
     }
 }
 
 fn compare(expected: &'static str, copy: &Db, store: &Db) -> Result<(), StepError> {
-    let (found, original) = (contents(copy)?, contents(store)?);
+    let found = contents(copy)?;
+    let original = contents(store)?;
     if found == original {
         Ok(())
     } else {
@@ -367,7 +403,8 @@ fn compare(expected: &'static str, copy: &Db, store: &Db) -> Result<(), StepErro
 }
 
 fn contents(db: &Db) -> Result<Vec<String>> {
-    let (snapshot, mut pairs) = (db.snapshot(), Vec::new());
+    let snapshot = db.snapshot();
+    let mut pairs = Vec::new();
     for name in KEYSPACES {
         let keyspace = snapshot.keyspace(name)?;
         for pair in snapshot.range(keyspace.key("")..keyspace.key(TOKEN)) {

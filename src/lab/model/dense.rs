@@ -31,6 +31,7 @@ fn step(rng: &mut SeededRng) -> HistoryStep {
     let first = rng.below(KEYS).saturating_sub(KEYS / 4);
     let stretch = first..KEYS.min(first + 10 + rng.below(KEYS));
     let size = rng.one_of(&[3, 150, 400]);
+
     let changes = match rng.below(48) {
         0..=2 => stretch.map(|it| KeyChange::new(key(it), Some(size))).collect(),
         3..=6 => {

@@ -39,6 +39,7 @@ impl HeldRead {
         if !oracle.hash().is_multiple_of(3) {
             return HeldRead::new(db, db.everything(), content);
         }
+
         let is_users = |key: &&Vec<u8>| Keyspace::split(key).0 != Keyspace::SYSTEM;
         let deleted: Vec<_> =
             content.keys().filter(is_users).take(content.len() / 2).cloned().collect();
@@ -72,16 +73,25 @@ impl HeldRead {
         let mut pairs = self.pairs.borrow_mut();
         let found: Pairs =
             expect_ok("reading a held iterator", pairs.by_ref().map(owned).collect())?;
+
         let mut due = self.content.clone();
         let first = due.pop_first();
         due.pop_last();
         if let Some(Violation { expected, found }) = first_difference(&due, &found) {
             return Err(Violation::new(expected, format!("{found} in a held iterator")));
         }
-        let Some((first, _)) = first.filter(|_| !due.is_empty()) else { return Ok(()) };
+
+        if due.is_empty() {
+            return Ok(());
+        }
+        let Some((first, _)) = first else { return Ok(()) };
         expect_ok("a seek in a held iterator", pairs.seek(&first))?;
         let again = expect_ok("reading a held iterator", pairs.next().transpose())?;
-        ensure(again.is_some_and(|it| it.0 == first), "the first pair after a seek", "another pair")
+        ensure(
+            again.is_some_and(|(key, _)| key == first),
+            "the first pair after a seek",
+            "another pair",
+        )
     }
 
     /// Checks what a scan of the snapshot has just returned. The oracle alone would accept missing

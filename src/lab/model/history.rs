@@ -377,6 +377,7 @@ impl TestCase {
         if kind == 1 {
             shape.memtable_size = LENDING_MEMTABLE_SIZE;
         }
+
         let length = 30 + rng.below(60);
         let step = |_| match kind {
             0 | 1 => dense::steps(&mut rng),
@@ -434,19 +435,27 @@ fn random_key_namer(rng: &mut SeededRng) -> impl Fn(u64) -> String + use<> {
     move |key| if key == 0 { keyspace.to_owned() } else { format!("{keyspace}k{key}") }
 }
 
-/// Generates a change to a random key among `keys` distinct keys. With probability `values / all`,
-/// the change is a put with a value size from `sizes`, sometimes with a TTL. Otherwise the change
-/// is a delete or an advance of the store's time.
+/// The probability `puts / of` that a random change is a put.
+#[derive(Clone, Copy)]
+pub(crate) struct PutShare {
+    pub(crate) puts: u64,
+    pub(crate) of: u64,
+}
+
+/// Generates a change to a random key among `keys` distinct keys. With the probability `share`, the
+/// change is a put with a value size from `sizes`, sometimes with a TTL. Otherwise the change is a
+/// delete or an advance of the store's time.
 pub(crate) fn random_change(
     rng: &mut SeededRng,
     keys: u64,
-    (values, all): (u64, u64),
+    share: PutShare,
     sizes: &[u64],
 ) -> KeyChange {
-    let (name, key) = (random_key_namer(rng), rng.below(keys));
-    if rng.below(all) >= all - values {
+    let name = random_key_namer(rng);
+    let key = rng.below(keys);
+    if rng.below(share.of) >= share.of - share.puts {
         let change = KeyChange::new(name(key), Some(rng.one_of(sizes)));
-        let ms = (rng.below(5) == 0).then(|| rng.below(6));
+        let ms = if rng.below(5) == 0 { Some(rng.below(6)) } else { None };
         return KeyChange { ms, ..change };
     }
     if rng.below(4) == 0 {
@@ -474,7 +483,8 @@ fn seeded_step(rng: &mut SeededRng) -> HistoryStep {
         11 => HistoryStep::Checkpoint,
         _ => {
             let count = 1 + rng.below(3);
-            let change = |_| random_change(rng, 6, (3, 4), &[3, 40, 400, 1600, 6000]);
+            let share = PutShare { puts: 3, of: 4 };
+            let change = |_| random_change(rng, 6, share, &[3, 40, 400, 1600, 6000]);
             let changes = (0..count).map(change).collect();
             HistoryStep::Write { changes, sync: rng.below(3) == 0 }
         }
@@ -483,7 +493,8 @@ fn seeded_step(rng: &mut SeededRng) -> HistoryStep {
 
 fn churning_step(rng: &mut SeededRng) -> HistoryStep {
     let some = |rng: &mut SeededRng, most: u64| -> Vec<KeyChange> {
-        (0..1 + most).map(|_| random_change(rng, 8, (3, 5), &[3, 40, 300])).collect()
+        let share = PutShare { puts: 3, of: 5 };
+        (0..1 + most).map(|_| random_change(rng, 8, share, &[3, 40, 300])).collect()
     };
     match rng.below(28) {
         0..=3 => HistoryStep::Flush,
@@ -536,7 +547,8 @@ fn mixed_step(rng: &mut SeededRng, in_threads: bool) -> HistoryStep {
 }
 
 fn random_range_deletes(rng: &mut SeededRng) -> HistoryStep {
-    let (name, count) = (random_key_namer(rng), 1 + rng.below(2));
+    let name = random_key_namer(rng);
+    let count = 1 + rng.below(2);
     let range = |_| {
         let key = rng.below(8);
         KeyChange::delete_range(name(key), name(key + 1 + rng.below(9 - key)))
@@ -553,7 +565,7 @@ fn layered_step(rng: &mut SeededRng) -> HistoryStep {
         12 | 13 => HistoryStep::Background,
         14 => HistoryStep::BackgroundStep { worker: rng.below(2) as u8 },
         _ => {
-            let change = random_change(rng, 3, (2, 3), &[3, 40]);
+            let change = random_change(rng, 3, PutShare { puts: 2, of: 3 }, &[3, 40]);
             HistoryStep::Write { changes: vec![change], sync: rng.below(8) == 0 }
         }
     }

@@ -94,13 +94,15 @@ mod tests {
         let write = action(1, 4, Write(Some(7)));
         // A read during the write may return the old or the new value. Once a read has returned the
         // new value, no later read may return the old value.
-        let [early, late] = [action(2, 3, Read(None)), action(5, 6, Read(None))];
+        let early = action(2, 3, Read(None));
+        let late = action(5, 6, Read(None));
         let found = action(2, 2, Read(Some(7)));
         assert!(is_linearizable(&[write, early]) && is_linearizable(&[write, found]));
         assert!(
             !is_linearizable(&[write, late])
                 && !is_linearizable(&[write, found, action(3, 3, Read(None))])
         );
+
         // An operation without a reply may take effect late, but only once.
         let lost = action(1, 0, Increment(None));
         let sums = [action(2, 3, Increment(Some(1))), action(4, 5, Increment(Some(3)))];
@@ -109,6 +111,7 @@ mod tests {
             !is_linearizable(&sums)
                 && !is_linearizable(&[lost, sums[0], action(4, 5, Read(Some(3)))])
         );
+
         let race = |wrote| action(1, 9, WriteNew(5, Some(wrote)));
         assert!(
             is_linearizable(&[race(true), race(false)])

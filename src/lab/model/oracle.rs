@@ -237,14 +237,21 @@ impl Oracle {
         let mut content = BTreeMap::<&[u8], (&[u8], u64)>::new();
         for (key, written) in self.batches[..batches].iter().flatten() {
             match written {
-                OpEffect::Value(value) => drop(content.insert(key, (value, u64::MAX))),
-                OpEffect::Expiring(value, until) => drop(content.insert(key, (value, *until))),
-                OpEffect::Deleted => drop(content.remove(&key[..])),
+                OpEffect::Value(value) => {
+                    content.insert(key, (value, u64::MAX));
+                }
+                OpEffect::Expiring(value, until) => {
+                    content.insert(key, (value, *until));
+                }
+                OpEffect::Deleted => {
+                    content.remove(&key[..]);
+                }
                 OpEffect::DeletedUpTo(to) => {
                     content.retain(|other, _| *other < &key[..] || &to[..] <= *other);
                 }
             }
         }
+
         let now_ms = self.now_ms(batches);
         content.retain(|_, (_, until)| *until > now_ms);
         content.into_iter().map(|(key, (value, _))| (key.to_vec(), value.to_vec())).collect()
@@ -332,10 +339,10 @@ impl Oracle {
     /// Returns the pairs of a snapshot of the first `batches` batches. Reads the snapshot only if
     /// the store may have dropped some.
     pub(super) fn readable(&self, snapshot: &Snapshot, batches: usize) -> Result<Pairs, Violation> {
-        match self.forgets {
-            true => self.due(batches, &content_of(snapshot)?),
-            false => Ok(self.content(batches)),
+        if !self.forgets {
+            return Ok(self.content(batches));
         }
+        self.due(batches, &content_of(snapshot)?)
     }
 
     /// Checks that a snapshot holds exactly the first `batches` batches, by forward scan, reverse
@@ -351,6 +358,7 @@ impl Oracle {
             let expected = format_args!("no value under {}", key.escape_ascii());
             ensure(value.is_none(), expected, "a value that a get returns but a scan does not")?;
         }
+
         // The keys of consecutive writes differ in their state: live, overwritten, deleted or expired.
         let skipped = self.hash() as usize % self.keys().count().max(1);
         let keys: Vec<_> = self.keys().skip(skipped).take(MULTI_GET_KEYS).collect();
@@ -384,6 +392,7 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
     let read = |what, pairs: &mut dyn Iterator<Item = crate::Result<(Vec<u8>, Value)>>| {
         expect_ok(what, pairs.map(owned).collect::<crate::Result<Vec<_>>>())
     };
+
     let forwards = read("a scan", &mut snapshot.everything())?;
     let mut backwards = read("a reverse scan", &mut snapshot.everything().rev())?;
     backwards.reverse();
@@ -396,6 +405,7 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
         "the same pairs from forward and reverse scans",
         "different pairs",
     )?;
+
     let content: Pairs = forwards.into_iter().collect();
     for (key, value) in &content {
         let gotten = expect_ok("a get", get_stored(snapshot, key))?;
@@ -406,6 +416,7 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
             found,
         )?;
     }
+
     let mut keyspaces: Vec<Keyspace> = content.keys().map(|key| Keyspace::split(key).0).collect();
     keyspaces.dedup();
     let mut apart = Pairs::new();
@@ -502,21 +513,23 @@ pub fn expect_ok<T>(what: &str, result: crate::Result<T>) -> Result<T, Violation
 /// Converts changes to the operations of batch `number`, at store time `now_ms`. Each value
 /// identifies the batch that wrote it.
 pub(crate) fn effects(changes: &[KeyChange], number: usize, mut now_ms: u64) -> Batch {
-    let effect = |(index, change): (usize, &KeyChange)| {
+    let mut batch = Batch::with_capacity(changes.len());
+    for (index, change) in changes.iter().enumerate() {
         let bytes = |size: u64| value(number, index, size as usize);
         let written = match (change.size, &change.to, change.ms) {
             (Some(size), _, None) => OpEffect::Value(bytes(size)),
             (Some(size), _, Some(ms)) => OpEffect::Expiring(bytes(size), now_ms + ms),
             (None, _, Some(ms)) => {
                 now_ms += ms;
-                return (TIME_KEY.to_vec(), OpEffect::Value(now_ms.to_string().into_bytes()));
+                batch.push((TIME_KEY.to_vec(), OpEffect::Value(now_ms.to_string().into_bytes())));
+                continue;
             }
             (None, Some(to), None) => OpEffect::DeletedUpTo(key_bytes(to)),
             (None, None, None) => OpEffect::Deleted,
         };
-        (key_bytes(&change.key), written)
-    };
-    changes.iter().enumerate().map(effect).collect()
+        batch.push((key_bytes(&change.key), written));
+    }
+    batch
 }
 
 /// Bytes that identify the batch and operation that wrote them.

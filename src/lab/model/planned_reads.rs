@@ -16,21 +16,28 @@ pub(super) fn check(
     let (_db, names) =
         expect_ok("opening for no read", options.open_for(dir, "", Some(&ReadPlan::default())))?;
     let names = expect_ok("listing the names of keyspaces", names.keyspace_names())?;
-    names.iter().try_for_each(|(keyspace, name)| {
-        check_keyspace(options, dir, (name, *keyspace), content, route)
-    })
+    for (keyspace, name) in &names {
+        check_keyspace(options, dir, name, *keyspace, content, route)?;
+    }
+    Ok(())
 }
 
 fn check_keyspace(
     options: &Options,
     dir: &Path,
-    (name, keyspace): (&str, Keyspace),
+    name: &str,
+    keyspace: Keyspace,
     content: &Pairs,
     route: u64,
 ) -> Result<(), Violation> {
-    let pairs = content.iter().map(|(key, value)| (Keyspace::split(key), value));
-    let pairs = pairs.filter(|((owner, _), _)| *owner == keyspace);
-    let pairs: Vec<(&[u8], &[u8])> = pairs.map(|((_, key), value)| (key, &value[..])).collect();
+    let mut pairs: Vec<(&[u8], &[u8])> = Vec::new();
+    for (stored, value) in content {
+        let (owner, key) = Keyspace::split(stored);
+        if owner == keyspace {
+            pairs.push((key, value));
+        }
+    }
+
     let (lower, upper) = pairs.split_at((route >> 8) as usize % pairs.len().max(1));
     let Some(&(middle, value)) = upper.first() else { return Ok(()) };
     let count = 1 + route as usize % 3;
@@ -41,6 +48,7 @@ fn check_keyspace(
             lower.iter().rev().copied().collect(),
         ),
     ];
+
     for (listing, due) in listings {
         let plan = ReadPlan { keys: &[middle], listing: Some(listing) };
         let (_db, snapshot) =
@@ -51,6 +59,7 @@ fn check_keyspace(
             "a planned get to agree with the model",
             "another value",
         )?;
+
         let mut found = Vec::new();
         let listed = snapshot.list(keyspace, listing, |pair| {
             found.push((pair.key().to_vec(), pair.value().to_vec()));

@@ -19,12 +19,14 @@ pub(super) fn check(
     let Some(handle) = expect_ok("opening a keyspace", open_handle(db, keyspace))? else {
         return Ok(());
     };
+
     let due = content.iter().filter_map(|(key, value)| {
         let (owner, key) = Keyspace::split(key);
         (owner == keyspace).then(|| (key.to_vec(), value.clone()))
     });
     let due: Vec<Pair> = due.collect();
-    let (view, (lower, upper)) = (handle.at(snapshot), due.split_at(due.len() / 2));
+    let (lower, upper) = due.split_at(due.len() / 2);
+    let view = handle.at(snapshot);
 
     same_pair("a handle's `first`", view.first(), due.first())?;
     same_pair("a handle's `last`", view.last(), due.last())?;
@@ -33,6 +35,7 @@ pub(super) fn check(
         same_pair("`Readable::first`", Readable::first(snapshot), due.first())?;
         same_pair("`Readable::last`", Readable::last(snapshot), due.last())?;
     }
+
     let Some((middle, value)) = upper.first() else {
         return same("a handle's `is_empty`", view.is_empty(), true);
     };

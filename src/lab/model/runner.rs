@@ -169,6 +169,12 @@ pub(crate) fn checkpoint(
 /// number of operations on the earlier disks.
 type OnDisk = Box<dyn Fn(&SimVfs, u64)>;
 
+/// A read-only handle, and the number of batches that it must see.
+struct ReadOnlyHandle {
+    db: Db,
+    batches: usize,
+}
+
 /// Runs the steps of a history against a store, and checks the results with an oracle.
 pub struct HistoryRunner {
     shape: Thresholds,
@@ -182,8 +188,7 @@ pub struct HistoryRunner {
     pub oracle: Arc<Mutex<Oracle>>,
     db: Option<Db>,
     held: Vec<HeldRead>,
-    /// A read-only handle, and the number of batches that it must see.
-    reader: Option<(Db, usize)>,
+    reader: Option<ReadOnlyHandle>,
     /// The number of operations on earlier disks. Each kill moves the store to a new disk.
     ops_before: u64,
     on_disk: Option<OnDisk>,
@@ -213,7 +218,8 @@ impl HistoryRunner {
     /// Starts on an empty disk, and opens the store.
     pub(crate) fn opened(setup: &TestCase) -> Result<HistoryRunner, Violation> {
         let mut runner = HistoryRunner::new(setup);
-        runner.open().map(|()| runner)
+        runner.open()?;
+        Ok(runner)
     }
 
     /// Returns the disk as a kill would leave it now, and a copy of the oracle.
@@ -223,8 +229,10 @@ impl HistoryRunner {
 
     /// Calls [`HistoryRunner::finish`], and returns the disk and a copy of the oracle.
     pub(crate) fn closed(self) -> Result<(SimVfs, Oracle), Violation> {
-        let (disk, oracle) = (self.vfs.clone(), Arc::clone(&self.oracle));
-        self.finish().map(|_| (disk.kill(), oracle.lock().clone()))
+        let disk = self.vfs.clone();
+        let oracle = Arc::clone(&self.oracle);
+        self.finish()?;
+        Ok((disk.kill(), oracle.lock().clone()))
     }
 
     /// Calls `on_disk` now, and again whenever a kill moves the store to a new disk. The arguments
@@ -344,6 +352,7 @@ impl HistoryRunner {
         if let Some(on_disk) = &self.on_disk {
             on_disk(&self.vfs, self.ops_before);
         }
+
         self.open()?;
         // Recovery from an unclean shutdown syncs the replayed data, so all writes become durable.
         // After a clean close, nothing is replayed or synced. The record of that close may itself
@@ -370,6 +379,7 @@ impl HistoryRunner {
         if changes.is_empty() {
             return Ok(());
         }
+
         // Each ingested value encodes its batch number, and the ingest commits after the batch
         // `meanwhile`. So generate the values from a copy of the oracle that already includes that
         // batch.
@@ -377,6 +387,7 @@ impl HistoryRunner {
         if !meanwhile.is_empty() {
             then.issue(meanwhile);
         }
+
         let writer = expect_ok("an ingest", begin_ingest(self.db()?, then.issue(&changes)))?;
         self.write(meanwhile, true)?;
         self.oracle.lock().issue_ingest(&changes);
@@ -408,19 +419,14 @@ impl HistoryRunner {
 
     fn refresh(&mut self) -> Result<(), Violation> {
         let batches = self.oracle.lock().acknowledged();
-        match &mut self.reader {
-            Some((reader, shown)) => {
-                expect_ok("a refresh", reader.refresh())?;
-                *shown = batches;
-                self.happened.refreshes += 1;
-            }
-            none => {
-                let options = self.shape.on(self.vfs.clone(), &self.runtime);
-                *none = Some((
-                    expect_ok("opening a read-only handle", options.open_read_only(DIR))?,
-                    batches,
-                ));
-            }
+        if let Some(reader) = &mut self.reader {
+            expect_ok("a refresh", reader.db.refresh())?;
+            reader.batches = batches;
+            self.happened.refreshes += 1;
+        } else {
+            let options = self.shape.on(self.vfs.clone(), &self.runtime);
+            let db = expect_ok("opening a read-only handle", options.open_read_only(DIR))?;
+            self.reader = Some(ReadOnlyHandle { db, batches });
         }
         Ok(())
     }
@@ -433,27 +439,41 @@ impl HistoryRunner {
     /// # Errors
     /// The first difference.
     pub fn check(&self, visit: &mut dyn FnMut(&Snapshot, &Pairs)) -> Result<(), Violation> {
-        let (db, oracle) = (self.db()?, self.oracle.lock());
+        let db = self.db()?;
+        let oracle = self.oracle.lock();
         let now = db.snapshot();
-        let reader = self.reader.as_ref().map(|(db, batches)| (db, db.snapshot(), *batches));
-        let reader = reader.as_ref().map(|(db, snapshot, batches)| (*db, snapshot, *batches, None));
-        let held = self
-            .held
-            .iter()
-            .filter_map(|it| Some((db, it.snapshot.as_ref()?, it.batches, Some(it))));
-        let all = [(db, &now, oracle.acknowledged(), None)].into_iter().chain(held).chain(reader);
-        for (db, snapshot, batches, held) in all {
-            let shown = oracle.check_shown(snapshot, batches)?;
-            held.map_or(Ok(()), |held| held.check_snapshot(&shown))?;
-            read_routes::check(db, snapshot, &shown, oracle.hash())?;
-            let plain = shown.into_iter().filter_map(|(key, value)| {
-                let (keyspace, key) = Keyspace::split(&key);
-                (keyspace == Keyspace::DEFAULT).then(|| (key.to_vec(), value))
-            });
-            visit(snapshot, &plain.collect());
+        let reader = self.reader.as_ref().map(|reader| (reader, reader.db.snapshot()));
+
+        let mut check_view =
+            |db: &Db, snapshot: &Snapshot, batches: usize, held: Option<&HeldRead>| {
+                let shown = oracle.check_shown(snapshot, batches)?;
+                if let Some(held) = held {
+                    held.check_snapshot(&shown)?;
+                }
+                read_routes::check(db, snapshot, &shown, oracle.hash())?;
+                let plain = shown.into_iter().filter_map(|(key, value)| {
+                    let (keyspace, key) = Keyspace::split(&key);
+                    (keyspace == Keyspace::DEFAULT).then(|| (key.to_vec(), value))
+                });
+                visit(snapshot, &plain.collect());
+                Ok::<(), Violation>(())
+            };
+
+        check_view(db, &now, oracle.acknowledged(), None)?;
+        for held in &self.held {
+            if let Some(snapshot) = &held.snapshot {
+                check_view(db, snapshot, held.batches, Some(held))?;
+            }
         }
-        self.held.iter().try_for_each(HeldRead::check_iterator)?;
-        let (tree, files) = (live_tables(self.db()?), table_files(&self.vfs)?);
+        if let Some((reader, snapshot)) = &reader {
+            check_view(&reader.db, snapshot, reader.batches, None)?;
+        }
+        for held in &self.held {
+            held.check_iterator()?;
+        }
+
+        let tree = live_tables(db);
+        let files = table_files(&self.vfs)?;
         let expected = format_args!("a file for each of the live SSTables {tree:?}");
         ensure(tree.is_subset(&files), expected, format_args!("{files:?}"))
     }
@@ -479,7 +499,9 @@ impl HistoryRunner {
         tool_checks::check_tools(&self.vfs, Path::new(DIR), &content, now_ms)?;
         let options = self.shape.on(self.vfs.kill(), &InlineRuntime::new(6002));
         planned_reads::check(&options, Path::new(DIR), &content, self.oracle.lock().hash())?;
-        let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
+
+        let copy = self.vfs.kill();
+        let out = Path::new("/beach/mended");
         let plan =
             expect_ok("planning a repair", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
         let is_whole = !plan.is_needed() && plan.losses.is_empty();
@@ -497,9 +519,14 @@ impl HistoryRunner {
             // FIFO compaction merges nothing.
             return Ok(());
         }
+
         let (content, now_ms) = self.current_state()?;
-        let [live, in_logs, shadowed, tombstones] =
-            tool_checks::usage(&self.vfs, Path::new(DIR), now_ms)?;
+        let tool_checks::EntryCounts {
+            live_in_tables: live,
+            live_in_logs: in_logs,
+            shadowed,
+            tombstones,
+        } = tool_checks::usage(&self.vfs, Path::new(DIR), now_ms)?;
         let ranges: usize =
             self.db()?.tables().iter().map(|(_, table)| table.ranges.tombstones.len()).sum();
         let others = in_logs + shadowed + tombstones + ranges as u64;
@@ -507,7 +534,7 @@ impl HistoryRunner {
         let found = format_args!(
             "{live} in SSTables, {in_logs} in WALs, {shadowed} obsolete versions, {tombstones} tombstones, {ranges} range tombstones"
         );
-        ensure((live, others) == (content.len() as u64, 0), expected, found)
+        ensure(live == content.len() as u64 && others == 0, expected, found)
     }
 
     /// Runs several lists of steps concurrently.
@@ -515,12 +542,21 @@ impl HistoryRunner {
         let Some(db) = self.db.take() else { return Ok(()) };
         let batches = self.oracle.lock().acknowledged();
         let now_ms = self.oracle.lock().now_ms(batches);
-        let (vfs, runtime) = (self.vfs.clone(), self.runtime.clone());
-        let shared = SharedStore { db, vfs, shape: self.shape, runtime, now_ms, batches };
+        let shared = SharedStore {
+            db,
+            vfs: self.vfs.clone(),
+            shape: self.shape,
+            runtime: self.runtime.clone(),
+            now_ms,
+            batches,
+        };
         let (db, notes) = concurrent::run_threads(shared, threads)?;
         self.db = db;
+
         let held = notes.check(&mut self.oracle.lock())?;
-        held.into_iter().try_for_each(|(snapshot, batches)| self.hold(snapshot, batches))?;
+        for (snapshot, batches) in held {
+            self.hold(snapshot, batches)?;
+        }
         self.run_durable_call("an fsync", Db::sync)
     }
 

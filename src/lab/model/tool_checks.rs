@@ -26,6 +26,7 @@ pub(super) fn check_tools(
     now_ms: u64,
 ) -> Result<(), Violation> {
     ensure_intact(vfs, dir)?;
+
     let mut shown = pairs_by_diff(vfs, dir, now_ms)?;
     // `diff` omits the system keyspace.
     let own = content.iter().filter(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
@@ -33,6 +34,7 @@ pub(super) fn check_tools(
     if let Some(Violation { expected, found }) = first_difference(content, &shown) {
         return Err(Violation::new(expected, format!("{found}, according to `diff`")));
     }
+
     let view = expect_ok("opening the store's files for inspection", StoreView::take(vfs, dir))?;
     let mut keyspaces: BTreeSet<Keyspace> =
         content.keys().map(|key| Keyspace::split(key).0).collect();
@@ -52,15 +54,18 @@ pub(super) fn check_tools(
         let found = "no readable value, according to `find`";
         return Err(Violation::new(format!("a value for {}", key.escape_ascii()), found));
     }
-    let (count, found) = (content.len(), returned.len());
+    let count = content.len();
+    let found = returned.len();
     ensure(
         found == count,
         format_args!("{count} keys"),
         format_args!("{found}, according to `find`"),
     )?;
-    let [in_tables, in_logs, ..] = usage(vfs, dir, now_ms)?;
-    let found = format_args!("{}, according to `du`", in_tables + in_logs);
-    ensure(in_tables + in_logs == count as u64, format_args!("{count} live values"), found)
+
+    let entries = usage(vfs, dir, now_ms)?;
+    let live = entries.live_in_tables + entries.live_in_logs;
+    let found = format_args!("{live}, according to `du`");
+    ensure(live == count as u64, format_args!("{count} live values"), found)
 }
 
 /// Returns every pair outside the system keyspace, by running `diff` between the store and an empty
@@ -92,7 +97,10 @@ pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pa
 /// The first finding.
 pub(crate) fn ensure_intact(vfs: &dyn Vfs, dir: &Path) -> Result<(), Violation> {
     let damage = expect_ok("`check`", damage_in(vfs, dir))?;
-    damage.map_or(Ok(()), |found| Err(Violation::new("an intact store", found)))
+    match damage {
+        Some(found) => Err(Violation::new("an intact store", found)),
+        None => Ok(()),
+    }
 }
 
 /// Returns the first corruption that `check` finds, or else the first file that it cannot read.
@@ -108,15 +116,28 @@ pub(crate) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<Strin
     Ok(first.or_else(|| (!report.is_sound()).then(String::new)))
 }
 
-/// Returns the entry counts from `du`: live values in SSTables, live values in WALs, obsolete
-/// versions in SSTables, and tombstones in SSTables.
+/// The entry counts that `du` reports.
+pub(super) struct EntryCounts {
+    pub(super) live_in_tables: u64,
+    pub(super) live_in_logs: u64,
+    /// Obsolete versions in SSTables.
+    pub(super) shadowed: u64,
+    /// Tombstones in SSTables.
+    pub(super) tombstones: u64,
+}
+
+/// Returns the entry counts from `du`.
 ///
 /// # Errors
 /// When `du` fails.
-pub(crate) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<[u64; 4], Violation> {
+pub(super) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<EntryCounts, Violation> {
     let view = expect_ok("opening the store's files for inspection", StoreView::take(vfs, dir))?;
     let query = VersionQuery { now_ms, ..VersionQuery::default() };
     let du = expect_ok("`du`", du(vfs, &view, None, query, &mut |_| Ok::<(), Error>(())))?;
-    let uses = [ByteUse::Live, ByteUse::LogLive, ByteUse::Shadowed, ByteUse::Tombstones];
-    Ok(uses.map(|what| du.sums.of(what).count))
+    Ok(EntryCounts {
+        live_in_tables: du.sums.of(ByteUse::Live).count,
+        live_in_logs: du.sums.of(ByteUse::LogLive).count,
+        shadowed: du.sums.of(ByteUse::Shadowed).count,
+        tombstones: du.sums.of(ByteUse::Tombstones).count,
+    })
 }

@@ -23,9 +23,11 @@ use crate::{
 
 /// Returns the number that selects the route for these changes.
 pub(super) fn route_of(changes: &[KeyChange]) -> u64 {
-    changes.iter().fold(0, |hash, change| {
-        xxh3_64_with_seed(change.key.as_bytes(), hash ^ change.size.unwrap_or(u64::MAX))
-    })
+    let mut hash = 0;
+    for change in changes {
+        hash = xxh3_64_with_seed(change.key.as_bytes(), hash ^ change.size.unwrap_or(u64::MAX));
+    }
+    hash
 }
 
 /// Commits `ops` by the given route, and returns the last sequence number. A batch with an even
@@ -86,7 +88,8 @@ fn open_handles(db: &Db, ops: &Batch) -> crate::Result<Option<Vec<KeyspaceHandle
 /// Adds each operation to a batch or a transaction through its handle.
 fn add_within(writes: &mut impl Writable, handles: &[KeyspaceHandle], ops: &Batch) {
     for (handle, (key, effect)) in handles.iter().zip(ops) {
-        let (mut keyspace, key) = (handle.within(&mut *writes), Keyspace::split(key).1);
+        let mut keyspace = handle.within(&mut *writes);
+        let key = Keyspace::split(key).1;
         match effect {
             OpEffect::Value(value) => keyspace.put(key, value),
             OpEffect::Expiring(value, at) => {
@@ -120,6 +123,7 @@ fn abandon_transaction(db: &Db, ops: &Batch) -> Result<(), Violation> {
     let result = db.transaction_with(durability(false), fail);
     let is_own_error = matches!(result, Err(Error::InvalidArgument(_)));
     ensure(is_own_error, "the error that the transaction returned", "another result")?;
+
     let after = db.snapshot().seqno();
     let expected = format_args!("sequence number {before} after a failed transaction");
     ensure(after == before, expected, after)
@@ -131,7 +135,10 @@ fn through_handles(db: &Db, ops: &Batch, sync: bool, is_conditional: bool) -> cr
     let Some(handles) = open_handles(db, ops)? else {
         return db.write(write_batch(ops), durability(sync));
     };
-    if let ([handle], [(key, effect)]) = (&handles[..], &ops[..]) {
+
+    if let [handle] = &handles[..]
+        && let [(key, effect)] = &ops[..]
+    {
         let key = Keyspace::split(key).1;
         match (effect, sync) {
             (OpEffect::Value(value), true) if is_conditional => {
@@ -151,6 +158,7 @@ fn through_handles(db: &Db, ops: &Batch, sync: bool, is_conditional: bool) -> cr
             (OpEffect::Expiring(..) | OpEffect::DeletedUpTo(_), false) => {}
         }
     }
+
     let mut batch = WriteBatch::new();
     add_within(&mut batch, &handles, ops);
     db.write(batch, durability(sync))

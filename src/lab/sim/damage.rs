@@ -20,7 +20,9 @@ use std::path::{Path, PathBuf};
 use super::artifact::{Artifact, FaultScenario};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::read_manifest;
-use crate::lab::model::history::{HistoryStep, LARGE, TestCase, Thresholds, random_change};
+use crate::lab::model::history::{
+    HistoryStep, LARGE, PutShare, TestCase, Thresholds, random_change,
+};
 use crate::lab::model::oracle::{
     Oracle, Violation, ensure, expect_ok, get_past_errors, scan_to_error,
 };
@@ -71,7 +73,8 @@ pub fn setup(seed: u64) -> TestCase {
 
 fn write(rng: &mut SeededRng, sync: bool) -> HistoryStep {
     let count = 1 + rng.below(3);
-    let changes = (0..count).map(|_| random_change(rng, 6, (3, 4), &[3, 40, 400])).collect();
+    let share = PutShare { puts: 3, of: 4 };
+    let changes = (0..count).map(|_| random_change(rng, 6, share, &[3, 40, 400])).collect();
     HistoryStep::Write { changes, sync }
 }
 
@@ -127,7 +130,9 @@ impl BaseStore {
         let mut older = Vec::new();
         let (disk, oracle) = run_history(setup, closed, &mut older)?;
         let (twin, _) = run_history(&twin_of(setup), closed, &mut Vec::new())?;
-        let (files, twin) = (store_files(&disk), store_files(&twin));
+        let files = store_files(&disk);
+        let twin = store_files(&twin);
+
         let mut rng = SeededRng::new(setup.seed ^ u64::from(closed), 0xca5e);
         let mut sampled = Vec::new();
         for (path, bytes) in &files {
@@ -137,6 +142,7 @@ impl BaseStore {
         if extents::is_own(setup) {
             sampled = extents::cases(&files, false);
         }
+
         let promises = promises(&disk, &files)?;
         Ok(BaseStore { disk, oracle, files, older, twin, promises, sampled })
     }
@@ -176,6 +182,7 @@ impl BaseStore {
         if image.dump().get(path) == self.files.get(path) {
             return Ok(());
         }
+
         let floor = min_batches(case, LAST_FRAME_SIZE, &self.files, &self.oracle);
         let examined = examine(setup, &image, &self.oracle, floor);
         let (found, kept) = examined.map_err(|broken| {
@@ -188,6 +195,7 @@ impl BaseStore {
             format_args!("({case}) the store to refuse to open"),
             "that it opens",
         )?;
+
         let size = self.files.get(path).map_or(0, Vec::len);
         let is_earlier = kept.is_some_and(|kept| kept < self.oracle.acknowledged());
         counts.at(self.file_kind(path), size, &case.kind).record(found, must_refuse, is_earlier);
@@ -196,12 +204,16 @@ impl BaseStore {
 
     /// This file's index in [`FILES`].
     fn file_kind(&self, path: &Path) -> usize {
-        let name = match () {
-            () if is_log(path) => "log",
-            () if Some(path) == live_manifest(&self.files) => "manifest",
-            () if path.ends_with("CURRENT") => "CURRENT",
-            () if path.extension().is_some() => "table",
-            () => "history",
+        let name = if is_log(path) {
+            "log"
+        } else if Some(path) == live_manifest(&self.files) {
+            "manifest"
+        } else if path.ends_with("CURRENT") {
+            "CURRENT"
+        } else if path.extension().is_some() {
+            "table"
+        } else {
+            "history"
         };
         FILES.iter().position(|&file| file == name).unwrap_or_default()
     }
@@ -337,17 +349,22 @@ fn examine(
             return Ok((DetectionPoint::AtOpen, None));
         }
     };
+
     let last = db.stats().last_seqno.0;
     let kept = oracle.batches_of(last).filter(|&kept| kept >= floor).ok_or_else(|| {
         let due = oracle.ops(floor);
         let expected = format!("a failed open, or at least {due} operations in whole batches");
         Violation::new(expected, format!("{last} operations"))
     })?;
+
     let errors = read(&db, oracle, kept)?;
-    errors.iter().try_for_each(ensure_corruption)?;
+    for error in &errors {
+        ensure_corruption(error)?;
+    }
     if extents::is_own(setup) {
         extents::check_survivors(oracle.keys().count().saturating_sub(errors.len()))?;
     }
+
     let found = match (errors.is_empty(), db.recovery().dropped.is_empty()) {
         (false, _) => DetectionPoint::OnRead,
         (true, false) => DetectionPoint::AsTail,
@@ -366,7 +383,8 @@ fn ensure_corruption(error: &Error) -> Result<(), Violation> {
 /// Reads all data with gets and with scans in both directions. Each read must be correct or fail.
 /// Returns the errors.
 fn read(db: &Db, oracle: &Oracle, batches: usize) -> Result<Vec<Error>, Violation> {
-    let (expected, snapshot) = (oracle.content(batches), db.snapshot());
+    let expected = oracle.content(batches);
+    let snapshot = db.snapshot();
     let mut errors = get_past_errors(&snapshot, oracle.keys(), &expected)?;
     errors.extend(scan_to_error(snapshot.everything(), expected.iter(), "a scan")?);
     errors.extend(scan_to_error(
@@ -391,20 +409,29 @@ mod tests {
     /// makes a read fail.
     #[test]
     fn the_check_and_opening_agree() -> Result<(), Violation> {
-        let (mut stores, mut wrong) = (0, Vec::new());
+        let mut stores = 0;
+        let mut wrong = Vec::new();
         for seed in 0..by_tier(1, 24) {
             let setup = setup(seed / 2);
             let base = BaseStore::new(&setup, seed % 2 == 1)?;
             for case in base.sampled.iter().step_by(by_tier(5, 1)) {
                 let image = base.disk.kill();
                 kinds::damage(&image, case, &base.older, &base.twin)?;
+
                 let mut found = Vec::<Finding>::new();
-                let checked =
-                    check::<Error>(&image, Path::new(DIR), &CheckOptions::default(), &mut |it| {
-                        found.extend(Some(it).filter(|it| it.severity() == Severity::Damage));
+                let checked = check::<Error>(
+                    &image,
+                    Path::new(DIR),
+                    &CheckOptions::default(),
+                    &mut |finding| {
+                        if finding.severity() == Severity::Damage {
+                            found.push(finding);
+                        }
                         Ok(())
-                    });
+                    },
+                );
                 let is_intact = checked.is_ok_and(|report| report.is_sound());
+
                 let is_read =
                     |it: &Finding| !["table", "history"].contains(&FILES[base.file_kind(&it.path)]);
                 let opened =
@@ -422,6 +449,7 @@ mod tests {
                 stores += 1;
             }
         }
+
         assert!(
             wrong.is_empty() && stores > by_tier(10, 2000),
             "of {stores}:\n{}",
@@ -459,9 +487,10 @@ mod tests {
         let base = BaseStore::new(&setup, true).expect("a history");
         let names = |files: &StoreFiles| files.keys().cloned().collect::<Vec<_>>();
         assert_eq!(names(&base.files), names(&base.twin));
+
         let (_, twin) = run_history(&twin_of(&setup), true, &mut Vec::new()).expect("a history");
-        let (ours, theirs): (Pairs, Pairs) =
-            (base.oracle.content(base.oracle.acknowledged()), twin.content(twin.acknowledged()));
+        let ours: Pairs = base.oracle.content(base.oracle.acknowledged());
+        let theirs: Pairs = twin.content(twin.acknowledged());
         assert_eq!(ours.len(), theirs.len());
         let is_named = |key: &&Vec<u8>| key.contains(&b'k');
         assert!(ours.keys().filter(is_named).count() > 0);

@@ -12,6 +12,7 @@ fn a_test_case_round_trips_through_json() {
         assert_eq!(serde_json::from_value::<TestCase>(json).unwrap(), setup);
     }
     assert_eq!(kinds.len(), 18, "{kinds:?}");
+
     let any: String = (0..=255u8).map(char::from).collect();
     let step = serde_json::json!(HistoryStep::put(&any, 1, true)).to_string();
     assert_eq!(

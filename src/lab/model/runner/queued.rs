@@ -32,10 +32,14 @@ impl HistoryRunner {
         if writes.last().is_none_or(|last| route_of(last) % 8 < 3) {
             return Ok(0);
         }
+
         let reads = Reads::default();
-        writes.iter().try_for_each(|changes| self.queue(changes, &reads))?;
+        for changes in &writes {
+            self.queue(changes, &reads)?;
+        }
         self.oracle.lock().acknowledge(false);
         self.step(&steps[writes.len()])?;
+
         let oracle = self.oracle.lock();
         let due = oracle.ops(oracle.acknowledged());
         let found = self.db()?.snapshot().seqno().0;
@@ -45,6 +49,7 @@ impl HistoryRunner {
         for (batches, pairs) in std::mem::take(&mut *reads.lock()) {
             oracle.due(batches, &expect_ok("a scan in a transaction", pairs)?)?;
         }
+
         if is_durable {
             let disk = self.vfs.crash(&CrashPlan::LOSE_ALL);
             let survivor = self.shape.on(disk, &InlineRuntime::new(6002)).open_read_only(DIR);
@@ -63,7 +68,9 @@ impl HistoryRunner {
             drop(db.write_async(batch, Durability::Buffered));
             return Ok(());
         }
-        let (outer, reads) = (db.clone(), Arc::clone(reads));
+
+        let outer = db.clone();
+        let reads = Arc::clone(reads);
         let read =
             move |batches, pairs: Iter| reads.lock().push((batches, pairs.map(owned).collect()));
         let work = move |tx: &mut Transaction| -> crate::Result<()> {
