@@ -121,7 +121,9 @@ impl Artifact {
             "expected": expected,
             "found": found,
         });
-        if let (Value::Object(fields), Value::Object(scenario)) = (&mut json, json!(self.cause)) {
+        if let Value::Object(fields) = &mut json
+            && let Value::Object(scenario) = json!(self.cause)
+        {
             fields.extend(scenario);
         }
         json
@@ -189,6 +191,7 @@ mod tests {
                 causes.push(FaultScenario::Faults { fault });
             }
         }
+
         for cause in causes {
             let before = artifact(cause);
             assert_eq!(Artifact::from_json(&before.to_json()), Ok(before.clone()));

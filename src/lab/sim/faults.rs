@@ -112,6 +112,7 @@ pub fn run(setup: &TestCase, fault: &Fault) -> Result<FaultCounts, Violation> {
     let mut run = FaultyRun { disables_wal_retention: true, ..FaultyRun::new(setup) };
     run.vfs.add(fault.clone());
     run.run_history()?;
+
     let mut counts = run.counts;
     counts.injected = run.vfs.injected();
     if counts.injected > 0 {
@@ -123,6 +124,7 @@ pub fn run(setup: &TestCase, fault: &Fault) -> Result<FaultCounts, Violation> {
         let is_hidden = counts.unnoticed > 0 && must_be_reported(fault);
         ensure(!is_hidden, "an error", "no error despite a fault in the WAL")?;
     }
+
     run.check_after_crashes([CrashPlan::LOSE_ALL])?;
     Ok(counts)
 }
@@ -132,7 +134,8 @@ pub fn run(setup: &TestCase, fault: &Fault) -> Result<FaultCounts, Violation> {
 /// # Errors
 /// The first violation.
 pub fn run_at_random(setup: &TestCase) -> Result<u64, Violation> {
-    let (mut run, mut rng) = (FaultyRun::new(setup), SeededRng::new(setup.seed, 0xabcd));
+    let mut run = FaultyRun::new(setup);
+    let mut rng = SeededRng::new(setup.seed, 0xabcd);
     run.open()?;
     for step in &setup.steps {
         if rng.below(8) == 0 {
@@ -158,7 +161,7 @@ pub fn run_at_random(setup: &TestCase) -> Result<u64, Violation> {
 /// exception is a write that fails on a full disk: it may be only a sync mark (a frame that records
 /// the synced offset), and then no data is lost.
 fn must_be_reported(fault: &Fault) -> bool {
-    let is_refusal = (fault.op, fault.error) == (OpKind::Write, FaultError::Enospc);
+    let is_refusal = fault.op == OpKind::Write && fault.error == FaultError::Enospc;
     let is_lost = matches!(fault.op, OpKind::Write | OpKind::Sync) && !is_refusal;
     fault.path_contains == ".wal" && is_lost
 }
@@ -230,14 +233,21 @@ impl<'s> FaultyRun<'s> {
         }
         let db = match options.open(DIR) {
             Ok(db) => db,
-            Err(error) => return self.expect_io_error(&error).map(|()| false),
+            Err(error) => {
+                self.expect_io_error(&error)?;
+                return Ok(false);
+            }
         };
+
         let is_clean = db.recovery().clean;
-        self.was_unclean |= !is_clean;
+        if !is_clean {
+            self.was_unclean = true;
+        }
         let found = "a clean shutdown recorded after a failure";
         ensure(!(self.expects_unclean && is_clean), "an unclean shutdown", found)?;
         self.expects_unclean = false;
         self.logs = self.logs();
+
         let kept = db.recovery().last_seqno.0;
         let oracle = &mut self.oracle;
         let acknowledged = oracle.acknowledged();
@@ -317,7 +327,9 @@ impl<'s> FaultyRun<'s> {
     fn logs(&self) -> StoreFiles {
         let mut files = store_files(&self.sim);
         files.retain(|path, _| path.starts_with(DIR) && is_log(path));
-        files.values_mut().for_each(|bytes| bytes.truncate(used_len(bytes)));
+        for bytes in files.values_mut() {
+            bytes.truncate(used_len(bytes));
+        }
         files.retain(|_, bytes| bytes.len() > HEADER_SIZE);
         files
     }
@@ -334,14 +346,14 @@ impl<'s> FaultyRun<'s> {
         let was_poisoned = self.is_poisoned()?;
         // After a batch of unknown outcome, the handle must reject all writes, so do not add this
         // batch to the oracle.
-        let batch = match was_poisoned {
-            true => {
-                let mut refused = WriteBatch::new();
-                refused.put("~refused", "1");
-                refused
-            }
-            false => write_batch(self.oracle.issue(changes)),
+        let batch = if was_poisoned {
+            let mut refused = WriteBatch::new();
+            refused.put("~refused", "1");
+            refused
+        } else {
+            write_batch(self.oracle.issue(changes))
         };
+
         match self.db()?.write(batch, durability(sync)) {
             Ok(_) if was_poisoned => Err(Violation::new(
                 "a poisoned handle to reject the write",
@@ -390,7 +402,10 @@ impl<'s> FaultyRun<'s> {
         let expected = self.oracle.content(batches);
         let mut failures = get_past_errors(snapshot, expected.keys(), &expected)?;
         failures.extend(scan_to_error(snapshot.everything(), expected.iter(), "a scan")?);
-        failures.iter().try_for_each(|error| self.expect_io_error(error))
+        for error in &failures {
+            self.expect_io_error(error)?;
+        }
+        Ok(())
     }
 
     /// Counts a reported error, and checks that it is an I/O error.
@@ -420,12 +435,16 @@ impl<'s> FaultyRun<'s> {
         self.snapshots.clear();
         self.db = None;
         self.vfs.clear();
+
         let oracle = &self.oracle;
         let check = |left: &SimVfs, floor| {
             power::check_image(self.setup, left, oracle, floor, &mut PowerCounts::default())
         };
         check(&killed, oracle.acknowledged())?;
-        lost.iter().try_for_each(|lost| check(lost, oracle.durable()))
+        for image in &lost {
+            check(image, oracle.durable())?;
+        }
+        Ok(())
     }
 }
 
@@ -450,6 +469,7 @@ mod tests {
                 }
             }
         }
+
         println!("{all:?}");
         assert!(
             all.runs > by_tier(20, 200)
@@ -466,7 +486,8 @@ mod tests {
     #[test]
     fn random_faults_in_random_histories_lose_nothing() {
         let seeds = std::env::var("BEACH_FAULT_SEEDS").ok().and_then(|n| n.parse().ok());
-        let (count, mut errors) = (seeds.unwrap_or(by_tier(6, 400)), 0);
+        let count = seeds.unwrap_or(by_tier(6, 400));
+        let mut errors = 0;
         for seed in 0..count {
             // Concatenate two histories, so that there are enough steps for several faults.
             let mut setup = TestCase::seeded(seed);

@@ -97,7 +97,8 @@ mod tests {
     /// thresholds.
     #[test]
     fn read_results_do_not_depend_on_the_options() {
-        let (seeds, mut compared) = (by_tier(1, 6), 0);
+        let seeds = by_tier(1, 6);
+        let mut compared = 0;
         for setup in
             (0..seeds).map(TestCase::seeded).chain((0..by_tier(0, 6)).map(TestCase::layered))
         {
@@ -107,6 +108,7 @@ mod tests {
             }
         }
         assert!(compared > seeds * by_tier(1, 6) * 31, "{compared} answers");
+
         let shapes: std::collections::HashSet<String> = (0..VARIANTS)
             .map(|number| format!("{:?}", variant(&TestCase::seeded(1), number).shape))
             .collect();

@@ -72,9 +72,17 @@ fn simplify_crashes(
             }
         }
     }
-    let shorter = (1..crashes.len()).find_map(|count| Some((count, fails(&crashes[..count])?)));
-    let (count, mut best) = shorter.unzip();
-    let mut left = crashes[..count.unwrap_or(crashes.len())].to_vec();
+
+    let mut best = None;
+    let mut left = crashes.to_vec();
+    for count in 1..crashes.len() {
+        if let Some(broken) = fails(&crashes[..count]) {
+            best = Some(broken);
+            left.truncate(count);
+            break;
+        }
+    }
+
     for index in 0..left.len() {
         for plan in SIMPLE_PLANS {
             let mut plainer = left.clone();
@@ -126,6 +134,13 @@ pub fn minimize_with(artifact: &Artifact, fails: &mut Fails<'_>) -> Option<Minim
     }
 }
 
+/// The position of one thread of a concurrent step in a history.
+#[derive(Clone, Copy)]
+struct ThreadIndex {
+    step: usize,
+    thread: usize,
+}
+
 struct Shrinker<'s, 'f> {
     best: Artifact,
     tried: u64,
@@ -141,7 +156,9 @@ impl Shrinker<'_, '_> {
             return false;
         }
         self.tried += 1;
-        (self.fails)(&setup).map(|artifact| self.best = artifact).is_some()
+        let Some(artifact) = (self.fails)(&setup) else { return false };
+        self.best = artifact;
+        true
     }
 
     /// Removes steps from the history. Then, for each concurrent step, tries running its threads
@@ -152,25 +169,33 @@ impl Shrinker<'_, '_> {
         for index in (0..self.best.setup.steps.len()).rev() {
             let step = self.best.setup.steps.get(index);
             let Some(HistoryStep::Together { threads }) = step else { continue };
-            let (count, in_turn) = (threads.len(), threads.concat());
-            if self.attempt(|setup| drop(setup.steps.splice(index..=index, in_turn))) {
+            let count = threads.len();
+            let in_turn = threads.concat();
+            let run_in_turn = |setup: &mut TestCase| {
+                setup.steps.splice(index..=index, in_turn);
+            };
+            if self.attempt(run_in_turn) {
                 self.shorten(None);
                 continue;
             }
-            (0..count).for_each(|thread| self.shorten(Some((index, thread))));
+            for thread in 0..count {
+                self.shorten(Some(ThreadIndex { step: index, thread }));
+            }
         }
     }
 
-    /// Removes steps from the history. If `thread` is set, it holds the indexes (step, thread) of
-    /// one thread of a concurrent step, and the steps are removed from that thread instead. Tries
-    /// removing halves first, then smaller ranges down to single steps.
-    fn shorten(&mut self, thread: Option<(usize, usize)>) {
+    /// Removes steps from the history, or from one thread of a concurrent step if `thread` is set.
+    /// Tries removing halves first, then smaller ranges down to single steps.
+    fn shorten(&mut self, thread: Option<ThreadIndex>) {
         let mut size = list(&mut self.best.setup, thread).len().div_ceil(2).max(1);
         loop {
             let mut at = 0;
             while at < list(&mut self.best.setup, thread).len() {
                 let end = (at + size).min(list(&mut self.best.setup, thread).len());
-                if !self.attempt(|setup| drop(list(setup, thread).drain(at..end))) {
+                let remove_range = |setup: &mut TestCase| {
+                    list(setup, thread).drain(at..end);
+                };
+                if !self.attempt(remove_range) {
                     at += size;
                 }
             }
@@ -195,14 +220,26 @@ impl Shrinker<'_, '_> {
 
     fn drop_a_change(&mut self, index: usize) -> bool {
         let count = batch(&mut self.best.setup, index).map_or(0, |changes| changes.len());
-        let without =
-            |at| move |setup: &mut TestCase| drop(batch(setup, index).map(|it| it.remove(at)));
-        count > 1 && (0..count).any(|at| self.attempt(without(at)))
+        if count <= 1 {
+            return false;
+        }
+        for at in 0..count {
+            let remove_change = |setup: &mut TestCase| {
+                if let Some(changes) = batch(setup, index) {
+                    changes.remove(at);
+                }
+            };
+            if self.attempt(remove_change) {
+                return true;
+            }
+        }
+        false
     }
 
     fn resize(&mut self, index: usize, most: u64) -> bool {
         self.attempt(|setup| {
-            for change in batch(setup, index).into_iter().flatten() {
+            let Some(changes) = batch(setup, index) else { return };
+            for change in changes {
                 change.size = change.size.map(|size| size.min(most));
             }
         })
@@ -216,9 +253,9 @@ fn batch(setup: &mut TestCase, index: usize) -> Option<&mut Vec<KeyChange>> {
 }
 
 /// The steps of a history, or of a thread in one of its steps.
-fn list(setup: &mut TestCase, thread: Option<(usize, usize)>) -> &mut Vec<HistoryStep> {
-    let Some((index, thread)) = thread else { return &mut setup.steps };
-    match &mut setup.steps[index] {
+fn list(setup: &mut TestCase, thread: Option<ThreadIndex>) -> &mut Vec<HistoryStep> {
+    let Some(ThreadIndex { step, thread }) = thread else { return &mut setup.steps };
+    match &mut setup.steps[step] {
         HistoryStep::Together { threads } => &mut threads[thread],
         step => unreachable!("{step:?} has no threads"),
     }
@@ -258,6 +295,7 @@ mod tests {
             let after = &setup.steps[put + flush..];
             after.contains(&HistoryStep::Reopen).then(|| artifact(setup))
         };
+
         let mut seen = 0;
         for seed in 0..200 {
             let setup = TestCase::seeded(seed);
@@ -282,19 +320,21 @@ mod tests {
         let odd = CrashPlan { data: DataPlan::ALL[5], dir: DirPlan::LoseAll, seed: 9 };
         let crash = |op, plan| Crash { op, plan: Some(plan) };
         let crashes = [crash(30, odd), crash(18, odd), crash(10, odd)];
-        let broken = || Some(Violation::new("this", "that"));
+        let broken = || Violation::new("this", "that");
+
         let one = simplify_crashes(&crashes, |tried| {
             let enough = |crash: &Crash| crash.op >= 33 && crash.plan == Some(CrashPlan::KEEP_ALL);
-            tried.first().is_some_and(enough).then(broken)?
+            tried.first().is_some_and(enough).then(broken)
         });
-        assert_eq!(one.map(|found| found.0), Some(vec![crash(33, CrashPlan::KEEP_ALL)]));
+        assert_eq!(one.map(|(crashes, _)| crashes), Some(vec![crash(33, CrashPlan::KEEP_ALL)]));
+
         let two = simplify_crashes(&crashes, |tried| {
             let loses = |crash: &Crash| crash.plan.is_some_and(|plan| plan.dir == DirPlan::LoseAll);
-            (tried.len() > 1 && tried[0] == crashes[0] && loses(&tried[1])).then(broken)?
+            (tried.len() > 1 && tried[0] == crashes[0] && loses(&tried[1])).then(broken)
         });
         let expected = vec![crash(30, odd), crash(18, CrashPlan::LOSE_ALL)];
-        assert_eq!(two.map(|found| found.0), Some(expected));
-        assert_eq!(simplify_crashes(&crashes, |tried| (*tried == crashes).then(broken)?), None);
+        assert_eq!(two.map(|(crashes, _)| crashes), Some(expected));
+        assert_eq!(simplify_crashes(&crashes, |tried| (*tried == crashes).then(broken)), None);
     }
 
     /// A correct engine passes the test case, so there is no failure to minimize.

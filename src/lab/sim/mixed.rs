@@ -49,7 +49,8 @@ impl ProbedCounts {
     /// Runs a history once.
     pub(crate) fn run(setup: &TestCase) -> Result<ProbedCounts, Box<Artifact>> {
         Probe::take_counts();
-        run(setup).map(|counts| ProbedCounts { counts, uses: Probe::take_counts() })
+        let counts = run(setup)?;
+        Ok(ProbedCounts { counts, uses: Probe::take_counts() })
     }
 
     /// The name of each shortcut that this build has, and the number of its uses.
@@ -68,7 +69,9 @@ impl ProbedCounts {
 impl std::ops::AddAssign for ProbedCounts {
     fn add_assign(&mut self, other: ProbedCounts) {
         self.counts += other.counts;
-        self.uses.iter_mut().zip(other.uses).for_each(|(sum, uses)| *sum += uses);
+        for (sum, uses) in self.uses.iter_mut().zip(other.uses) {
+            *sum += uses;
+        }
     }
 }
 
@@ -83,6 +86,7 @@ pub fn run(setup: &TestCase) -> Result<MixedCounts, Box<Artifact>> {
 fn run_history(setup: &TestCase) -> Result<MixedCounts, Violation> {
     let mut runner = HistoryRunner::opened(setup)?;
     runner.name_keyspace()?;
+
     let mut index = 0;
     while let Some(step) = setup.steps.get(index) {
         let at = move |broken: Violation| {
@@ -92,16 +96,18 @@ fn run_history(setup: &TestCase) -> Result<MixedCounts, Violation> {
                 format!("{} (step {}, {step})", broken.found, index + 1),
             )
         };
-        let count = match runner.run_queued(&setup.steps[index..]).map_err(at)? {
-            0 => runner.step(step).map(|()| 1).map_err(at)?,
-            count => count,
-        };
+        let mut count = runner.run_queued(&setup.steps[index..]).map_err(at)?;
+        if count == 0 {
+            runner.step(step).map_err(at)?;
+            count = 1;
+        }
         let is_refresh = matches!(step, HistoryStep::Refresh);
         if is_refresh || (index..index + count).any(|it| it % CHECK_INTERVAL == 0) {
             runner.check(&mut |_, _| ()).map_err(at)?;
         }
         index += count;
     }
+
     crate::lab::model::copies::run(setup.seed, setup.steps.len() / 2)?;
     let steps = setup.steps.iter().map(|step| match step {
         HistoryStep::Together { threads } => threads.iter().map(Vec::len).sum(),
@@ -118,7 +124,10 @@ fn run_history(setup: &TestCase) -> Result<MixedCounts, Violation> {
 pub fn again(setup: &TestCase) -> Result<(), Box<Artifact>> {
     let has_threads = setup.steps.iter().any(|it| matches!(it, HistoryStep::Together { .. }));
     let tries = if has_threads { TRIES } else { 1 };
-    (0..tries).try_for_each(|_| run(setup).map(drop))
+    for _ in 0..tries {
+        run(setup)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -55,7 +55,10 @@ pub struct Crash {
 impl Crash {
     /// Returns the disk image that this crash leaves.
     fn image(self, vfs: &SimVfs) -> SimVfs {
-        self.plan.map_or_else(|| vfs.kill(), |plan| vfs.crash(&plan))
+        match self.plan {
+            Some(plan) => vfs.crash(&plan),
+            None => vfs.kill(),
+        }
     }
 }
 
@@ -152,6 +155,7 @@ pub fn crash_everywhere(
     let disk = runner.vfs.clone();
     let finished = played.and_then(|()| runner.finish());
     disk.clear_observer();
+
     let mut counts = crasher.found.lock().clone()?;
     let happened = finished
         .map_err(|broken| FaultScenario::Power { crashes: Vec::new() }.failed(setup, broken))?;
@@ -191,11 +195,14 @@ pub fn crash_once(setup: &TestCase, crashes: &[Crash]) -> Result<(), Box<Artifac
     let Some((&first, again)) = crashes.split_first() else {
         return crash_everywhere(setup, 0, &Arc::default()).map(drop);
     };
+
     let mut runner = HistoryRunner::new(setup);
     let caught: Arc<Mutex<Option<(SimVfs, Oracle)>>> = Arc::default();
-    let (keep, oracle) = (Arc::clone(&caught), Arc::clone(&runner.oracle));
+    let keep = Arc::clone(&caught);
+    let oracle = Arc::clone(&runner.oracle);
     runner.watch(move |vfs, base| {
-        let (keep, oracle) = (Arc::clone(&keep), Arc::clone(&oracle));
+        let keep = Arc::clone(&keep);
+        let oracle = Arc::clone(&oracle);
         vfs.set_observer(Box::new(move |op, vfs| {
             // The observer may run twice with the same operation count. Keep the later call, whose
             // oracle is stricter.
@@ -204,9 +211,13 @@ pub fn crash_once(setup: &TestCase, crashes: &[Crash]) -> Result<(), Box<Artifac
             }
         }));
     });
+
     let mut played = runner.open();
     for step in &setup.steps {
-        played = played.and_then(|()| runner.step(step));
+        if played.is_err() {
+            break;
+        }
+        played = runner.step(step);
     }
     runner.vfs.clear_observer();
     let violated =
@@ -214,10 +225,12 @@ pub fn crash_once(setup: &TestCase, crashes: &[Crash]) -> Result<(), Box<Artifac
     let Some((mut vfs, oracle)) = caught.lock().take() else {
         return played.map_err(violated);
     };
+
     for &crash in again {
         let crashes_at = move |op| if op == crash.op { vec![crash] } else { Vec::new() };
-        let left = crash_recovery(setup, &vfs, crashes_at).into_iter().next();
-        vfs = left.map_or(vfs, |(_, left)| left);
+        if let Some((_, image)) = crash_recovery(setup, &vfs, crashes_at).into_iter().next() {
+            vfs = image;
+        }
     }
     let floor = min_batches(&oracle, crashes);
     check_image(setup, &vfs, &oracle, floor, &mut PowerCounts::default()).map_err(violated)
@@ -269,13 +282,12 @@ impl Crasher {
         let oracle = self.oracle.lock();
         let mut found = self.found.lock();
         let Ok(counts) = &mut *found else { return };
-        let mut plans = CrashPlan::all(self.setup.seed ^ op).map(Some).chain([None]);
-        let judged = plans.try_for_each(|plan| {
+        for plan in CrashPlan::all(self.setup.seed ^ op).map(Some).chain([None]) {
             let crash = Crash { op, plan };
-            self.check(&crash.image(vfs), &oracle, &[crash], counts)
-        });
-        if let Err(violation) = judged {
-            *found = Err(violation);
+            if let Err(violation) = self.check(&crash.image(vfs), &oracle, &[crash], counts) {
+                *found = Err(violation);
+                return;
+            }
         }
     }
 
@@ -291,6 +303,7 @@ impl Crasher {
         counts.states += 1;
         counts.kills += u64::from(is_kill);
         counts.recoveries_crashed += u64::from(crashes.len() > 1);
+
         let floor = min_batches(oracle, crashes);
         // Exclude `LOCK` from the hash: it contains the process id, which differs between runs.
         let hash = image.image_hash_but("LOCK");
@@ -304,6 +317,7 @@ impl Crasher {
         if !self.checked.0.lock().insert(key) {
             return Ok(());
         }
+
         counts.distinct += 1;
         // The check writes to the image, so keep a copy for simulating crashes during recovery.
         let is_deep = crashes.len() < 3 && key.is_multiple_of(RECOVERY_CRASH_ONE_IN);
@@ -311,6 +325,7 @@ impl Crasher {
         let failed =
             |it| FaultScenario::Power { crashes: crashes.to_vec() }.failed(&self.setup, it);
         check_image(&self.setup, image, oracle, floor, counts).map_err(failed)?;
+
         let Some(before) = before else { return Ok(()) };
         check_corruption_rejected(&self.setup, &before, key, counts).map_err(failed)?;
         let some = |op| {
@@ -344,6 +359,7 @@ fn check_corruption_rejected(
         bytes[(place % count) as usize] ^= 1 << ((place >> 32) % 8);
     });
     expect_ok("flipping a bit", flipped)?;
+
     let due = store_files(&damaged);
     let options = setup.shape.on(damaged.clone(), &InlineRuntime::new(CHECK_SEED));
     let (is_refused, found) = match options.open(DIR) {
@@ -369,19 +385,23 @@ pub(super) fn check_image(
     if !expect_ok("checking for the store's directory", vfs.exists(Path::new(DIR)))? {
         return ensure(floor == 0, format_args!("at least {floor} batches"), "no store");
     }
+
     let runtime = InlineRuntime::new(CHECK_SEED);
     let open = || setup.shape.on(vfs.clone(), &runtime).open(Path::new(DIR));
     let before = table_files(vfs)?;
     let db = expect_ok("opening the store", open())?;
-    let (files, tree) = (table_files(vfs)?, live_tables(&db));
+    let files = table_files(vfs)?;
+    let tree = live_tables(&db);
     let expected = format_args!("exactly the files of the live SSTables {tree:?}");
     ensure(files == tree, expected, format_args!("{files:?}"))?;
     counts.orphans += before.difference(&files).count() as u64;
     counts.unclean += u64::from(!db.recovery().clean);
     counts.torn_tails += u64::from(!db.recovery().dropped.is_empty());
+
     let kept = oracle.check(&db, floor)?;
     counts.lost_batches += u64::from(kept < oracle.acknowledged());
     counts.unknown_kept += u64::from(kept > oracle.acknowledged());
+
     let due = db.stats().last_seqno.0 + 1;
     let after = expect_ok("a write after recovery", db.put(b"~afterwards", b"1"))?;
     ensure(
@@ -390,6 +410,7 @@ pub(super) fn check_image(
         after,
     )?;
     drop(db);
+
     let db = expect_ok("reopening the store", open())?;
     let value = expect_ok("a get after reopening", db.get(b"~afterwards"))?;
     let is_present = db.stats().last_seqno == after && value.as_deref() == Some(b"1");

@@ -125,10 +125,9 @@ pub fn run(setup: &TestCase, case: u64) -> Result<(), Violation> {
 /// after a clean close.
 fn disk_images(setup: &TestCase) -> Result<Vec<DiskImage>, Violation> {
     let mut runner = HistoryRunner::opened(setup)?;
-    let (oracle, rng) = (Arc::clone(&runner.oracle), SeededRng::new(setup.seed, 0x4e9a));
     let sampler = ImageSampler {
-        oracle,
-        rng,
+        oracle: Arc::clone(&runner.oracle),
+        rng: SeededRng::new(setup.seed, 0x4e9a),
         passed: 0,
         older: Vec::new(),
         backups: Vec::new(),
@@ -140,6 +139,7 @@ fn disk_images(setup: &TestCase) -> Result<Vec<DiskImage>, Violation> {
         let sampler = Arc::clone(&passing);
         disk.set_observer(Box::new(move |_, disk| sampler.lock().sample(disk)));
     });
+
     let mut schedule = SeededRng::new(setup.seed, 0xbac4);
     for (number, step) in (1..).zip(&setup.steps) {
         runner.step(step)?;
@@ -150,6 +150,7 @@ fn disk_images(setup: &TestCase) -> Result<Vec<DiskImage>, Violation> {
             sampler.lock().backups.push(backup);
         }
     }
+
     runner.vfs.clear_observer();
     let ends = [runner.killed(), runner.closed()?];
     let ImageSampler { older, backups, images, .. } = &mut *sampler.lock();
@@ -239,14 +240,16 @@ fn run_case(
         // The store did not exist yet.
         return Ok(());
     }
+
     let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
-    let cases = match extents::is_own(setup) {
+    let cases = if !extents::is_own(setup) {
+        image.cases(&files, &mut rng)
+    } else if case / CASES_PER_IMAGE <= CRASH_POINTS as u64 {
         // Only the last image, after the close, is sure to have the finished SSTable.
-        true if case / CASES_PER_IMAGE <= CRASH_POINTS as u64 => Vec::new(),
-        true => Vec::from_iter(
-            extents::cases(&files, true).get((case % CASES_PER_IMAGE) as usize).cloned(),
-        ),
-        false => image.cases(&files, &mut rng),
+        Vec::new()
+    } else {
+        let index = (case % CASES_PER_IMAGE) as usize;
+        Vec::from_iter(extents::cases(&files, true).get(index).cloned())
     };
     let disk = image.disk.kill();
     for case in &cases {
@@ -255,26 +258,27 @@ fn run_case(
     if store_files(&disk) == files {
         return Ok(());
     }
+
     counts.repairs.rounds += 1;
     let floors =
         cases.iter().map(|case| damage::min_batches(case, FRAME_SIZE_MAX, &files, &image.oracle));
     let floor = floors.min().unwrap_or_default();
     let only_metadata = cases.iter().all(|case| is_metadata(&case.path));
-    let repaired =
-        check_repair(setup, &disk, &image.oracle, (floor, only_metadata), &mut counts.repairs);
-    repaired.and_then(|()| fill::check(setup, &disk, image, floor, &mut counts.fills)).map_err(
-        |broken| {
-            let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
-            Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
-        },
-    )
+    let name_cases = |broken: Violation| {
+        let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
+        Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
+    };
+    check_repair(setup, &disk, &image.oracle, floor, only_metadata, &mut counts.repairs)
+        .map_err(name_cases)?;
+    fill::check(setup, &disk, image, floor, &mut counts.fills).map_err(name_cases)
 }
 
 fn check_repair(
     setup: &TestCase,
     disk: &SimVfs,
     oracle: &Oracle,
-    (floor, only_metadata): (usize, bool),
+    floor: usize,
+    only_metadata: bool,
     counts: &mut RepairCounts,
 ) -> Result<(), Violation> {
     let plan = expect_ok("planning a repair", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
@@ -286,6 +290,7 @@ fn check_repair(
         counts.unnoticed += 1;
         return expect_ok("opening a store that needs no repair", open(DIR)).map(drop);
     }
+
     let made = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
     expect_ok("a repair", made)?;
     tool_checks::ensure_intact(disk, Path::new(OUT))?;
@@ -294,6 +299,7 @@ fn check_repair(
     if extents::is_own(setup) {
         extents::check_survivors(content.len())?;
     }
+
     let allowed: Vec<Pairs> =
         (floor..=oracle.issued()).map(|batches| oracle.content(batches)).collect();
     let is_exact = allowed.contains(&content);
@@ -305,6 +311,7 @@ fn check_repair(
     if is_exact {
         return Ok(());
     }
+
     if let Some((key, _)) = content.iter().find(|(key, value)| !oracle.wrote(key, value)) {
         return Err(Violation::new(
             "only values that were written",
@@ -352,7 +359,8 @@ fn value_mismatch(key: &[u8], content: &Pairs, allowed: &[Pairs], is_whole: bool
     } else {
         "the repair reports only other losses"
     };
-    let (key, found) = (key.escape_ascii(), shown(content.get(key)));
+    let found = shown(content.get(key));
+    let key = key.escape_ascii();
     Violation::new(format!("{key} = {}", expected.join(" or ")), format!("{found}, and {said}"))
 }
 
@@ -387,6 +395,7 @@ mod tests {
                 Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
             }
         }
+
         println!("{all:?}");
         let SweepCounts { repairs: all, fills } = all;
         assert!(

@@ -18,19 +18,20 @@ const TABLE_SIZE: u64 = 240_000;
 #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` uses it"))]
 pub(crate) fn history(seed: u64) -> Option<TestCase> {
     // These seeds select Zstandard.
-    (cfg!(feature = "zstd") && seed % 20 == 2).then(|| {
-        let put = |number| {
-            KeyChange::new(format!("k{number:04}"), Some(140 + (seed + number as u64) % 20))
-        };
-        let write = |first| HistoryStep::Write {
-            changes: (first..KEYS).step_by(2).map(put).collect(),
-            sync: true,
-        };
-        let shape =
-            Thresholds { memtable_size: LARGE, table_size: TABLE_SIZE, ..Thresholds::default() };
-        let steps = vec![write(0), HistoryStep::Flush, write(1), HistoryStep::COMPACT_ALL];
-        TestCase { seed, shape, steps }
-    })
+    if !cfg!(feature = "zstd") || seed % 20 != 2 {
+        return None;
+    }
+
+    let put =
+        |number| KeyChange::new(format!("k{number:04}"), Some(140 + (seed + number as u64) % 20));
+    let write = |first| HistoryStep::Write {
+        changes: (first..KEYS).step_by(2).map(put).collect(),
+        sync: true,
+    };
+    let shape =
+        Thresholds { memtable_size: LARGE, table_size: TABLE_SIZE, ..Thresholds::default() };
+    let steps = vec![write(0), HistoryStep::Flush, write(1), HistoryStep::COMPACT_ALL];
+    Some(TestCase { seed, shape, steps })
 }
 
 /// Whether [`history`] has generated this test case.
@@ -42,17 +43,17 @@ pub(crate) fn is_own(setup: &TestCase) -> bool {
 /// SSTable. With `with_index`, the last case reaches to the end of the file.
 pub(crate) fn cases(files: &StoreFiles, with_index: bool) -> Vec<DamagedFile> {
     let is_table = |path: &Path| path.extension().is_some_and(|it| it == "sst");
-    let tables: Vec<(&PathBuf, &Vec<u8>)> = files.iter().filter(|it| is_table(it.0)).collect();
+    let tables: Vec<(&PathBuf, &Vec<u8>)> =
+        files.iter().filter(|(path, _)| is_table(path)).collect();
     let [(path, bytes)] = tables[..] else { return Vec::new() };
     let offset = bytes.len().saturating_sub(FOOTER_SIZE);
     let Ok(footer) = Footer::decode(&bytes[offset..], offset as u64) else { return Vec::new() };
+
     let half = footer.filter.offset as usize / 2;
     let last_size = if with_index { bytes.len() } else { half };
-    let case = |(at, size)| DamagedFile {
-        path: path.clone(),
-        kind: DamageKind::Fill { at, size, byte: 0 },
-    };
-    [(0, half), (half / 2, half), (half, last_size)].map(case).to_vec()
+    let case =
+        |at, size| DamagedFile { path: path.clone(), kind: DamageKind::Fill { at, size, byte: 0 } };
+    vec![case(0, half), case(half / 2, half), case(half, last_size)]
 }
 
 /// Checks that the entries outside the destroyed half have survived. The margin allows for the

@@ -76,11 +76,13 @@ pub(crate) fn sample_kinds(
         kinds.push(DamageKind::Flip { at: within(used), bit: within(8) as u8 });
     }
     kinds.extend((0..4).map(|_| DamageKind::Flip { at: within(bytes.len()), bit: 3 }));
+
     for _ in 0..24 {
         let size = [2, 13, 64, SECTOR_SIZE][within(4)];
         let byte = [0x00, 0xff, 0x5a][within(3)];
         kinds.push(DamageKind::Fill { at: within(used), size, byte });
     }
+
     kinds.push(DamageKind::Twin { at: 0, size: bytes.len() });
     kinds.push(DamageKind::Twin { at: HEADER_SIZE, size: bytes.len() });
     for _ in 0..4 {
@@ -88,9 +90,11 @@ pub(crate) fn sample_kinds(
         kinds.push(DamageKind::Twin { at, size: SECTOR_SIZE });
     }
     for _ in 0..4 {
-        let [from, to] = [within(used), within(used)].map(|at| at / 8 * 8);
+        let from = within(used) / 8 * 8;
+        let to = within(used) / 8 * 8;
         kinds.push(DamageKind::Moved { from, to, size: 8 * (1 + within(30)) });
     }
+
     let mut last: Option<&Vec<u8>> = None;
     for (step, files) in older.iter().enumerate() {
         let Some(copy) = files.get(path).filter(|copy| *copy != bytes) else { continue };

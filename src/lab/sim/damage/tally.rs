@@ -50,7 +50,9 @@ pub struct DamageCounts([[DamageAnswers; HARMS.len()]; FILES.len()]);
 impl AddAssign for DamageCounts {
     fn add_assign(&mut self, other: DamageCounts) {
         let theirs = other.0.iter().flatten();
-        self.0.iter_mut().flatten().zip(theirs).for_each(|(ours, theirs)| *ours += *theirs);
+        for (ours, theirs) in self.0.iter_mut().flatten().zip(theirs) {
+            *ours += *theirs;
+        }
     }
 }
 
@@ -67,7 +69,9 @@ impl DamageCounts {
     #[must_use]
     pub fn sum(&self) -> DamageAnswers {
         let mut sum = DamageAnswers::default();
-        self.0.iter().flatten().for_each(|answers| sum += *answers);
+        for answers in self.0.iter().flatten() {
+            sum += *answers;
+        }
         sum
     }
 

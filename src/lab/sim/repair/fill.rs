@@ -70,6 +70,7 @@ pub(super) fn check(
     if !plan.is_needed() {
         return Ok(());
     }
+
     let mut listed = BTreeSet::new();
     let mut list = |found: UncertainKey<'_>| {
         listed.insert(found.key.to_vec());
@@ -80,6 +81,7 @@ pub(super) fn check(
     let filled = plan.apply_and_fill(disk, Path::new(FILLED), &runtime, options, &mut list);
     let filled = expect_ok("a repair with backups", filled)?;
     tool_checks::ensure_intact(disk, Path::new(FILLED))?;
+
     let read = |dir: &str| {
         let db = setup.shape.on(disk.clone(), &runtime).open_read_only(dir);
         content_of(&expect_ok("opening a repaired store", db)?.snapshot())
@@ -92,10 +94,12 @@ pub(super) fn check(
         counts.filled += u64::from(!allowed.contains(&read(OUT)?));
         return Ok(());
     }
+
     // The plan takes intact SSTables from the backups, so it can save more than the plain repair.
     let made = new_plan()?.apply(disk, Path::new(UNFILLED), &runtime);
     expect_ok("a repair with the SSTables of backups", made)?;
     let unfilled = read(UNFILLED)?;
+
     // If the store's time is lost, expired values may reappear.
     let is_time_lost = is_reported(&plan, &TIME_KEY, false);
     for key in content.keys().chain(oracle.keys()) {
