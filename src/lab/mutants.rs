@@ -5,6 +5,7 @@
 //! [`insert_mutants`] adds all of them to a copy of the sources, in which `BEACH_MUTANT=name`
 //! enables one. A mutant that no campaign detects shows a gap in the tests.
 
+use std::cmp::Reverse;
 use std::sync::LazyLock;
 
 /// A deliberate bug.
@@ -161,6 +162,25 @@ fn parse(text: &'static str) -> Vec<Mutant> {
     mutants
 }
 
+/// Text to insert into a source file. Insertions are applied in their sort order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Insertion {
+    offset: usize,
+    role: InsertionRole,
+    text: String,
+}
+
+/// The purpose of an insertion, which orders the insertions at one offset.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum InsertionRole {
+    /// Closes a replacement.
+    Close,
+    /// Adds code without replacing any.
+    Add,
+    /// Opens a replacement. If two begin at the same offset, the longer one encloses the shorter.
+    Open { end: Reverse<usize> },
+}
+
 /// Returns `source` with all mutants of `file` inserted. Behaviour is unchanged as long as
 /// `crate::mutant(name)` returns false.
 ///
@@ -179,23 +199,36 @@ pub fn insert_mutants(file: &str, source: &str) -> Result<String, String> {
                     mutant.name
                 ));
             };
+
             let begin = format!("{{ if crate::mutant({:?}) {{ {replacement} }}", mutant.name);
             if from == to {
-                inserts.push((from, 1, 0, format!("{begin} }} ")));
+                inserts.push(Insertion {
+                    offset: from,
+                    role: InsertionRole::Add,
+                    text: format!("{begin} }} "),
+                });
             } else {
-                // If two replacements begin at the same offset, the longer one encloses the
-                // shorter.
-                inserts.push((from, 2, usize::MAX - to, format!("{begin} else {{ ")));
-                inserts.push((to, 0, 0, " } }".to_owned()));
+                inserts.push(Insertion {
+                    offset: from,
+                    role: InsertionRole::Open { end: Reverse(to) },
+                    text: format!("{begin} else {{ "),
+                });
+                inserts.push(Insertion {
+                    offset: to,
+                    role: InsertionRole::Close,
+                    text: " } }".to_owned(),
+                });
             }
         }
     }
     inserts.sort();
-    let (mut mutated, mut done) = (String::new(), 0);
-    for (at, _, _, text) in inserts {
-        mutated += &source[done..at];
+
+    let mut mutated = String::new();
+    let mut done = 0;
+    for Insertion { offset, text, .. } in inserts {
+        mutated += &source[done..offset];
         mutated += &text;
-        done = at;
+        done = offset;
     }
     Ok(mutated + &source[done..])
 }
@@ -207,15 +240,24 @@ fn find(source: &str, code: &str) -> Option<(usize, usize)> {
     let (before, rest) = code.split_once('«').unwrap_or(("", code));
     let (marked, after) = rest.split_once('»').unwrap_or((rest, ""));
     let dense = |text: &str| text.split_whitespace().collect::<String>();
-    let (before, marked, after) = (dense(before), dense(marked), dense(after));
+    let before = dense(before);
+    let marked = dense(marked);
+    let after = dense(after);
+
+    // For each byte of the source without whitespace, this is its offset in the real source.
     let places: Vec<usize> = (source.char_indices())
         .filter(|(_, char)| !char.is_whitespace())
         .flat_map(|(at, char)| at..at + char.len_utf8())
         .collect();
+
     let needle = before.clone() + &marked + &after;
     let source = dense(source);
     let mut found = source.match_indices(&needle);
-    let (Some((at, _)), None) = (found.next(), found.next()) else { return None };
+    let (at, _) = found.next()?;
+    if found.next().is_some() {
+        return None;
+    }
+
     let from = at + before.len();
     let to = from + marked.len();
     Some((places[from], if from == to { places[from] } else { places[to - 1] + 1 }))

@@ -29,15 +29,34 @@ const KEYS: u64 = 40;
 /// The maximum number of requests that a client sends before it reads the first reply.
 const PIPELINE: u64 = 8;
 
+/// The numbers of the last acknowledged write and the last sent write to a key. 0 means none.
+#[derive(Clone, Copy, Debug, Default)]
+struct LastWrites {
+    acknowledged: u64,
+    sent: u64,
+}
+
+impl LastWrites {
+    /// Checks the number of the write that was found after a kill. That write must survive later
+    /// kills too, so it becomes the only allowed one.
+    fn confirm(&mut self, what: &str, found: u64) -> Result<(), ViolationMessage> {
+        let LastWrites { acknowledged, sent } = *self;
+        if !(acknowledged..=sent).contains(&found) {
+            return Err(format!(
+                "{what}: write {acknowledged} was acknowledged and write {sent} was sent, but write {found} was found"
+            ));
+        }
+        *self = LastWrites { acknowledged: found, sent: found };
+        Ok(())
+    }
+}
+
 /// One client's record of its writes.
 #[derive(Clone, Debug, Default)]
 struct ClientRecord {
-    /// For each key, the numbers of the last acknowledged write and the last sent write. 0 means
-    /// none.
-    keys: Vec<(u64, u64)>,
-    /// The numbers of the last acknowledged write and the last sent write to the pair of keys that
-    /// is always written in one `MULTI`.
-    pair: (u64, u64),
+    keys: Vec<LastWrites>,
+    /// The last writes to the pair of keys that is always written in one `MULTI`.
+    pair: LastWrites,
     /// The highest value that `INCR` returned to this client.
     counter: i64,
     /// The number of `INCR` requests that this client sent.
@@ -91,7 +110,7 @@ fn write(
     records: &mut ClientRecord,
     rng: &mut SeededRng,
 ) -> Result<(), ViolationMessage> {
-    records.keys.resize(KEYS as usize, (0, 0));
+    records.keys.resize(KEYS as usize, LastWrites::default());
     let Ok(mut connection) = RespClient::connect(address) else { return Ok(()) };
     loop {
         let mut sent = Vec::new();
@@ -105,7 +124,7 @@ fn write(
                         connection.add(&["SET", &format!("client{client}:{half}"), &value(number)]);
                     }
                     connection.add(&["EXEC"]);
-                    records.pair.1 = number;
+                    records.pair.sent = number;
                     sent.extend([Sent::Begun; 3]);
                     sent.push(Sent::Pair { number });
                 }
@@ -127,7 +146,7 @@ fn write(
                 _ => {
                     let at = rng.below(KEYS);
                     connection.add(&["SET", &key(client, at), &value(number)]);
-                    records.keys[at as usize].1 = number;
+                    records.keys[at as usize].sent = number;
                     sent.push(Sent::Set { key: at, number });
                 }
             }
@@ -135,14 +154,19 @@ fn write(
         if connection.send().is_err() {
             return Ok(());
         }
+
         for sent in sent {
             let Ok(reply) = connection.answer() else { return Ok(()) };
             records.answered += 1;
             let is_ok = reply == RespValue::Word("OK".to_owned());
             match (sent, &reply) {
                 (Sent::Begun, RespValue::Word(_)) => {}
-                (Sent::Set { key, number }, _) if is_ok => records.keys[key as usize].0 = number,
-                (Sent::Pair { number }, RespValue::List(Some(_))) => records.pair.0 = number,
+                (Sent::Set { key, number }, _) if is_ok => {
+                    records.keys[key as usize].acknowledged = number
+                }
+                (Sent::Pair { number }, RespValue::List(Some(_))) => {
+                    records.pair.acknowledged = number
+                }
                 (Sent::Add, RespValue::Number(sum)) if *sum > records.counter => {
                     records.counter = *sum
                 }
@@ -162,27 +186,22 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
         Ok(RespValue::Bytes(value)) => Ok(value),
         other => Err(format!("unexpected reply to GET {key}: {other:?}")),
     };
-    let fits = |what: &str, found: u64, (answered, sent): (u64, u64)| {
-        let is_kept = (answered..=sent).contains(&found);
-        is_kept.then_some(()).ok_or_else(|| {
-            format!("{what}: write {answered} was acknowledged and write {sent} was sent, but write {found} was found")
-        })
-    };
+
     for (client, records) in (0..).zip(&mut *records) {
         for (at, known) in (0..).zip(&mut records.keys) {
             let key = key(client, at);
             let found = get(&key)?.map_or(0, |value| number(&value));
-            fits(&key, found, *known)?;
-            *known = (found, found);
+            known.confirm(&key, found)?;
         }
-        let [left, right] = ["left", "right"].map(|half| get(&format!("client{client}:{half}")));
-        let (left, right) = (left?, right?);
+
+        let left = get(&format!("client{client}:left"))?;
+        let right = get(&format!("client{client}:right"))?;
         if left != right {
             return Err(format!("a MULTI of client {client} was only partially applied"));
         }
         let found = left.map_or(0, |value| number(&value));
-        fits(&format!("the pair of client {client}"), found, records.pair)?;
-        records.pair = (found, found);
+        records.pair.confirm(&format!("the pair of client {client}"), found)?;
+
         if records.race > 0 && get(&format!("race{:08}", records.race))?.is_none() {
             return Err(format!(
                 "the key of SET NX number {} is missing, although that request got a reply",
@@ -190,6 +209,7 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
             ));
         }
     }
+
     let counter = get("counter")?.map_or(0, |value| number(&value) as i64);
     let acknowledged = records.iter().map(|records| records.counter).max().unwrap_or(0);
     let added = records.iter().map(|records| records.added).sum::<i64>();
@@ -198,8 +218,11 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
             "the counter is {counter}, but {acknowledged} was acknowledged and {added} increments were sent"
         ));
     }
+
     // The value just read must survive later kills, too.
-    records.iter_mut().for_each(|records| records.counter = counter);
+    for records in records {
+        records.counter = counter;
+    }
     Ok(())
 }
 
@@ -239,6 +262,7 @@ pub(crate) fn run(
     let mut records = vec![ClientRecord::default(); CLIENTS as usize];
     let began = waiting::now();
     let mut kills = 0;
+
     let wrong = loop {
         let is_late = duration_secs.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
         let started = start(dir);
@@ -249,6 +273,7 @@ pub(crate) fn run(
         if wrong.is_some() || kills == cycles || is_late {
             break wrong;
         }
+
         let delay = Duration::from_micros(SeededRng::new(seed, kills).below(60_000));
         let broken = std::thread::scope(|scope| {
             let mut clients = Vec::new();
@@ -266,6 +291,7 @@ pub(crate) fn run(
             break broken;
         }
     };
+
     interrupt.check()?;
     let answered = records.iter().map(|records| records.answered).sum();
     Ok(ServerReport { kills, answered, violation: wrong })
