@@ -145,7 +145,10 @@ impl ServerOptions {
     /// If one of the files cannot be read or is malformed.
     pub fn check(&self) -> Result<()> {
         UserFile::open(self.users.clone())?;
-        self.tls.clone().map_or(Ok(()), |files| TlsConfig::read(files).map(drop))
+        if let Some(files) = &self.tls {
+            TlsConfig::read(files.clone())?;
+        }
+        Ok(())
     }
 }
 
@@ -174,17 +177,11 @@ impl Server {
         // Canonicalize the path, because the given path may end with a slash or may later resolve
         // to another directory.
         let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
-        let listen = |at: SocketAddr| {
-            let listener = TcpListener::bind(at).and_then(|it| {
-                raise_backlog(&it)?;
-                Ok((it.local_addr()?, it))
-            });
-            listener.map_err(|error| Error::io("listen on", at.to_string(), error))
-        };
         let (address, listener) = listen(options.listen)?;
         db.begin_serving();
         let http = options.http.map(listen).transpose()?;
-        let clients_max = options.tls.as_ref().map_or_else(sockets_max, |_| connections_max());
+
+        let clients_max = if options.tls.is_some() { connections_max() } else { sockets_max() };
         let parameters = Parameters::default()
             .with("appendfsync", options.appendfsync)
             .with("backup-dir", options.backup_dir.as_deref().unwrap_or_default())
@@ -194,41 +191,53 @@ impl Server {
             .with("maxclients", clients_max.min(10_000))
             .with("requirepass", options.password.clone().unwrap_or_default());
         let users = UserFile::open(options.users.clone())?;
+
         let db = Arc::new(db);
-        let mut state =
-            ServerState::new(Arc::clone(&db), (parameters, users), address, dir.clone())?;
-        state.is_public |= http.as_ref().is_some_and(|(it, _)| !it.ip().is_loopback());
+        let mut state = ServerState::new(Arc::clone(&db), parameters, users, address, dir.clone())?;
+        let http_address = http.as_ref().map(|(address, _)| *address);
+        state.is_public |= http_address.is_some_and(|address| !address.ip().is_loopback());
         state.service_manager = options.service_manager.clone();
         state.feed = Arc::clone(&options.feed);
         state.page_writes = options.page_writes;
         state.memtable_entries = options.memtable_entries;
         let state = Arc::new(state);
+
         // Failing to create the Unix socket affects only command-line tools.
         let socket_path = SocketPath::of(dir);
         let listened = match &socket_path {
-            Ok(socket_path) => {
-                socket_path.listen().inspect_err(|_| socket_path.write_address(address))
-            }
+            Ok(socket_path) => socket_path.listen(),
             Err(error) => Err(error.kind().into()),
         };
+        if listened.is_err()
+            && let Ok(socket_path) = &socket_path
+        {
+            socket_path.write_address(address);
+        }
         let (local, socket_error) = match listened {
             Ok(local) => (Some(local), None),
             Err(error) => (None, Some(error)),
         };
         let socket = socket_path.ok();
+
         // With TLS, clients connect through `Listeners`.
-        let (listener, secured) = match options.tls {
-            None => {
-                listener
-                    .set_nonblocking(true)
-                    .map_err(|error| Error::io("listen on", address.to_string(), error))?;
-                (Some(mio::net::TcpListener::from_std(listener)), None)
-            }
-            Some(_) => (None, Some((listener, ListenerProtocol::Redis))),
+        let mut listeners = Vec::new();
+        let plain_listener = if options.tls.is_some() {
+            listeners.push((listener, ListenerProtocol::Redis));
+            None
+        } else {
+            listener
+                .set_nonblocking(true)
+                .map_err(|error| Error::io("listen on", address.to_string(), error))?;
+            Some(mio::net::TcpListener::from_std(listener))
         };
-        let store = options.store.clone().filter(|_| options.cluster.is_none());
+        if let Some((_, listener)) = http {
+            listeners.push((listener, ListenerProtocol::Http));
+        }
+
+        let store = if options.cluster.is_none() { options.store.clone() } else { None };
         let (event_loop, waker) =
-            EventLoop::new(Arc::clone(&state), listener, local, Reopening::new(store))?;
+            EventLoop::new(Arc::clone(&state), plain_listener, local, Reopening::new(store))?;
+
         if let Some(cluster) = &options.cluster {
             let notifier = event_loop.notifier();
             let on_event = Box::new(move |event| notifier.on_cluster_event(event));
@@ -243,28 +252,29 @@ impl Server {
             // This cannot fail, because no other code sets `node`.
             let _ = state.node.set(node);
         }
-        let http_address = http.as_ref().map(|(address, _)| *address);
-        let http = http.map(|(_, listener)| (listener, ListenerProtocol::Http));
-        let peers = options.cluster.as_ref().and_then(|it| it.tls.clone());
-        let peers = peers.zip(options.peer_ca.clone());
-        let keys = options.tls.clone().map(TlsConfig::read).transpose()?;
-        let keys = keys.map(|keys| Arc::new(keys.with_peers(peers)));
-        let listeners: Vec<_> = secured.into_iter().chain(http).collect();
-        let (state, notifier) = (event_loop.state_slot(), event_loop.notifier());
-        let has_listeners = !listeners.is_empty();
-        let running_listeners =
-            has_listeners.then(|| Listeners::open(state, notifier, keys.clone(), listeners));
-        let running_listeners = running_listeners.transpose()?;
-        let http = http_address;
+
+        let peer_tls = options.cluster.as_ref().and_then(|cluster| cluster.tls.clone());
+        let peers = peer_tls.zip(options.peer_ca.clone());
+        let keys = match &options.tls {
+            Some(files) => Some(Arc::new(TlsConfig::read(files.clone())?.with_peers(peers))),
+            None => None,
+        };
+        let listeners = if listeners.is_empty() {
+            None
+        } else {
+            let state = event_loop.state_slot();
+            Some(Listeners::open(state, event_loop.notifier(), keys.clone(), listeners)?)
+        };
+
         Ok(Server {
             address,
             event_loop,
             waker,
             socket,
             socket_error,
-            listeners: running_listeners,
+            listeners,
             keys,
-            http,
+            http: http_address,
         })
     }
 
@@ -310,16 +320,35 @@ impl Server {
     /// The error that made the server stop by itself. Otherwise as [`Db::close`].
     pub fn run(self) -> Result<()> {
         let (state, ended) = self.event_loop.run(self.listeners.as_ref().map(Listeners::state));
-        self.listeners.into_iter().for_each(Listeners::close);
-        if state.is_some() {
-            // The store is still locked, so the socket cannot belong to another process.
-            self.socket.iter().for_each(SocketPath::remove);
+        if let Some(listeners) = self.listeners {
+            listeners.close();
         }
-        let closed = state.and_then(Arc::into_inner).map_or(Ok(()), |state| {
-            drop(state.node);
-            Arc::into_inner(state.db).map_or(Ok(()), Db::close)
-        });
-        ended.and(closed)
+        let Some(state) = state else { return ended };
+
+        // The store is still locked, so the socket cannot belong to another process.
+        if let Some(socket) = &self.socket {
+            socket.remove();
+        }
+        ended.and(close_store(state))
+    }
+}
+
+/// Listens on `address`. Returns the actual address too, which differs if the port is 0.
+fn listen(address: SocketAddr) -> Result<(SocketAddr, TcpListener)> {
+    let failed = |error| Error::io("listen on", address.to_string(), error);
+    let listener = TcpListener::bind(address).map_err(failed)?;
+    raise_backlog(&listener).map_err(failed)?;
+    let bound = listener.local_addr().map_err(failed)?;
+    Ok((bound, listener))
+}
+
+/// Stops the Raft node and closes the store, unless another thread still uses them.
+fn close_store(state: Arc<ServerState>) -> Result<()> {
+    let Some(state) = Arc::into_inner(state) else { return Ok(()) };
+    drop(state.node);
+    match Arc::into_inner(state.db) {
+        Some(db) => db.close(),
+        None => Ok(()),
     }
 }
 
@@ -336,7 +365,10 @@ impl ServerControl {
             let users = state.reload_users();
             // If the wake-up fails, the event loop disconnects the clients within a second.
             let _ = self.waker.wake();
-            let keys = self.keys.as_ref().map_or(Ok(()), |keys| keys.reload());
+            let keys = match &self.keys {
+                Some(keys) => keys.reload(),
+                None => Ok(()),
+            };
             let reloaded = keys.and(users);
             state.service_manager.reloaded(&reloaded);
             reloaded

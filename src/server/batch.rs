@@ -43,41 +43,46 @@ impl QueuedBatch {
     /// # Errors
     /// [`BatchEnd::Refused`] for the first operation whose key is too long.
     pub(crate) fn new(batch: &PendingBatch, dialect: Dialect) -> Result<QueuedBatch, BatchEnd> {
-        match batch.operations().find(|it| it.words[1].len() > NAME_SIZE_MAX) {
-            Some(long) => {
-                let why =
-                    format!("the key is too long: the server's limit is {NAME_SIZE_MAX} bytes");
-                Err(BatchEnd::Refused(long.line, why))
-            }
-            None => Ok(QueuedBatch { lines: Vec::new(), dialect }),
+        if let Some(long) = batch.operations().find(|it| it.words[1].len() > NAME_SIZE_MAX) {
+            let why = format!("the key is too long: the server's limit is {NAME_SIZE_MAX} bytes");
+            return Err(BatchEnd::Refused(long.line, why));
         }
+        Ok(QueuedBatch { lines: Vec::new(), dialect })
     }
 
     /// Encodes the commands from `MULTI` up to but excluding `EXEC`. The connection must have the
     /// batch's first keyspace selected. The commands select that keyspace again at the end.
     pub(crate) fn chunks(&mut self, batch: &PendingBatch) -> impl Iterator<Item = BatchChunk> {
-        let (mut operations, mut keyspace) = (batch.operations().peekable(), 0);
         let mut first = BatchChunk::default();
         first.add(&[b"MULTI"]);
         match self.dialect {
             Dialect::Current => self.add(&mut first, 0, &[b"APPLY", b"BEGIN"]),
             Dialect::Compatible => self.add(&mut first, 0, &[b"ATOMIC"]),
         }
+
+        let mut operations = batch.operations().peekable();
+        let mut keyspace = 0;
         let mut next = Some(first);
         std::iter::from_fn(move || {
             let mut chunk = next.take()?;
-            let mut choose = |this: &mut QueuedBatch, chunk: &mut BatchChunk, line, wanted| {
-                if std::mem::replace(&mut keyspace, wanted) != wanted {
-                    this.add(chunk, line, &[b"KEYSPACE", batch.keyspaces()[wanted].as_bytes()]);
-                }
-            };
-            while let Some(it) = operations.next_if(|_| chunk.requests.len() < CHUNK_SIZE) {
-                choose(self, &mut chunk, it.line, it.keyspace);
-                self.add_operation(&mut chunk, it.line, &it.words);
+            let mut select_keyspace =
+                |this: &mut QueuedBatch, chunk: &mut BatchChunk, line, wanted| {
+                    if keyspace != wanted {
+                        keyspace = wanted;
+                        this.add(chunk, line, &[b"KEYSPACE", batch.keyspaces()[wanted].as_bytes()]);
+                    }
+                };
+
+            while chunk.requests.len() < CHUNK_SIZE
+                && let Some(operation) = operations.next()
+            {
+                select_keyspace(self, &mut chunk, operation.line, operation.keyspace);
+                self.add_operation(&mut chunk, operation.line, &operation.words);
             }
+
             match operations.peek() {
                 Some(_) => next = Some(BatchChunk::default()),
-                None => choose(self, &mut chunk, batch.last_line(), 0),
+                None => select_keyspace(self, &mut chunk, batch.last_line(), 0),
             }
             Some(chunk)
         })
@@ -91,6 +96,7 @@ impl QueuedBatch {
         let RespValue::List(Some(answers)) = answer else {
             return self.parse_abort(&answer).ok_or(answer);
         };
+
         let mut results = Vec::new();
         for (line, answer) in self.lines.into_iter().zip(answers) {
             let (key, number) = match answer {

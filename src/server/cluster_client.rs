@@ -59,11 +59,14 @@ pub(crate) fn status_from_leader(dir: &Path, local: &DetailedStatus) -> Option<D
     let mut server = RespClient::connect_local_with_timeout(dir, election * 10)?;
     // A read makes a follower forward this connection to the leader.
     let RespValue::Number(_) = server.call(&["EXISTS", "key"]).ok()? else { return None };
-    let (began, mut target) = (waiting::now(), None);
+
+    let began = waiting::now();
+    let mut target = None;
     loop {
         let elapsed = began.elapsed();
         let mut status = query_status(&mut server).filter(|it| it.leader == Some(it.node))?;
         let target = *target.get_or_insert(status.committed);
+
         for member in &mut status.members {
             let has_responded = member.node == status.node
                 || member.silent_ms.is_some_and(|ms| Duration::from_millis(ms) < elapsed);
@@ -77,6 +80,7 @@ pub(crate) fn status_from_leader(dir: &Path, local: &DetailedStatus) -> Option<D
             let seen_locally = local.members.iter().find(|it| it.node == member.node);
             member.version = member.version.take().or_else(|| seen_locally?.version.clone());
         }
+
         if status.is_caught_up() || elapsed > election * 2 {
             return Some(status);
         }

@@ -97,36 +97,47 @@ pub(crate) struct Command {
     pub(crate) arity: i64,
     pub(crate) group: &'static str,
     pub(crate) flags: u32,
-    /// The positions of the first and last key arguments, and the step between keys. Negative
-    /// positions count from the end.
-    pub(crate) keys: (i32, i32, i32),
+    pub(crate) keys: KeyArguments,
     pub(crate) summary: &'static str,
     pub(crate) run: RunCommand,
     pub(crate) subcommands: &'static [Command],
 }
 
+/// The positions of a command's key arguments. Negative positions count from the end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyArguments {
+    first: i32,
+    last: i32,
+    /// The distance from one key to the next.
+    step: i32,
+}
+
 /// The value of `Command::keys` for a command without keys.
-const NO_KEY: (i32, i32, i32) = (0, 0, 0);
+const NO_KEY: KeyArguments = KeyArguments { first: 0, last: 0, step: 0 };
 /// The first argument is a key.
-const ONE_KEY: (i32, i32, i32) = (1, 1, 1);
+const ONE_KEY: KeyArguments = KeyArguments { first: 1, last: 1, step: 1 };
+/// The second argument is a key. The first is a subcommand.
+const SUBCOMMAND_KEY: KeyArguments = KeyArguments { first: 2, last: 2, step: 1 };
 /// The first two arguments are keys.
-const TWO_KEYS: (i32, i32, i32) = (1, 2, 1);
+const TWO_KEYS: KeyArguments = KeyArguments { first: 1, last: 2, step: 1 };
+/// The two arguments after a subcommand are keys.
+const TWO_SUBCOMMAND_KEYS: KeyArguments = KeyArguments { first: 2, last: 3, step: 1 };
 /// All arguments are keys.
-const ALL_KEYS: (i32, i32, i32) = (1, -1, 1);
+const ALL_KEYS: KeyArguments = KeyArguments { first: 1, last: -1, step: 1 };
 /// The arguments are key-value pairs.
-const PAIRS: (i32, i32, i32) = (1, -1, 2);
+const PAIRS: KeyArguments = KeyArguments { first: 1, last: -1, step: 2 };
 
 /// The properties shared by a family of similar commands.
 #[derive(Clone, Copy, Debug)]
 struct Family {
     group: &'static str,
     flags: u32,
-    keys: (i32, i32, i32),
+    keys: KeyArguments,
 }
 
 impl Family {
     /// Returns this family with different key positions.
-    const fn with_keys(self, keys: (i32, i32, i32)) -> Family {
+    const fn with_keys(self, keys: KeyArguments) -> Family {
         Family { keys, ..self }
     }
 
@@ -134,13 +145,22 @@ impl Family {
     const fn command(
         self,
         flags: u32,
-        (name, syntax): (&'static str, &'static str),
+        name: &'static str,
+        syntax: &'static str,
         run: RunCommand,
         summary: &'static str,
     ) -> Command {
-        let (group, flags, keys) = (self.group, self.flags | flags, self.keys);
-        let arity = syntax::arity(name, syntax);
-        Command { name, syntax, arity, group, flags, keys, summary, run, subcommands: &[] }
+        Command {
+            name,
+            syntax,
+            arity: syntax::arity(name, syntax),
+            group: self.group,
+            flags: self.flags | flags,
+            keys: self.keys,
+            summary,
+            run,
+            subcommands: &[],
+        }
     }
 }
 
@@ -182,7 +202,7 @@ impl Command {
 
     /// The positions of keys among `count` arguments.
     pub(crate) fn key_positions(&self, count: usize) -> impl Iterator<Item = usize> + use<> {
-        let (first, last, step) = self.keys;
+        let KeyArguments { first, last, step } = self.keys;
         let last = if last < 0 { count as i64 + i64::from(last) } else { i64::from(last) };
         let last = if first == 0 { -1 } else { last.min(count as i64 - 1) };
         (i64::from(first)..=last).step_by(step.max(1) as usize).map(|position| position as usize)
@@ -223,13 +243,18 @@ pub(crate) fn find(
     last: &mut Option<&'static Command>,
 ) -> Result<&'static Command, String> {
     let name = args.get(0).unwrap_or_default();
-    let is_again =
-        |it: &&Command| it.subcommands.is_empty() && name.eq_ignore_ascii_case(it.name.as_bytes());
-    let command = match last.filter(is_again) {
-        Some(again) => again,
-        None => *last.insert(look_up(name, args)?),
+    let command = match *last {
+        Some(previous)
+            if previous.subcommands.is_empty()
+                && name.eq_ignore_ascii_case(previous.name.as_bytes()) =>
+        {
+            previous
+        }
+        _ => *last.insert(look_up(name, args)?),
     };
-    let (arity, count) = (command.arity, args.count() as i64);
+
+    let arity = command.arity;
+    let count = args.count() as i64;
     if arity > 0 && count != arity || count < -arity {
         return Err(format!("wrong number of arguments for '{}' command", command.name));
     }
@@ -241,39 +266,47 @@ pub(crate) fn find(
 
 /// Looks up a command or subcommand by name, without checking its arguments.
 pub(crate) fn look_up(requested: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
-    let mut name = [0; COMMAND_NAME_SIZE_MAX];
-    let known = name.get_mut(..requested.len()).and_then(|name| {
-        name.copy_from_slice(requested);
-        name.make_ascii_lowercase();
-        COMMANDS.get(str::from_utf8(name).ok()?).copied()
-    });
-    let Some(command) = known else {
-        let mut shown = String::new();
-        for argument in args.from(1) {
-            if shown.len() >= 128 {
-                break;
-            }
-            let size = argument.len().min(128 - shown.len());
-            shown += &format!("'{}' ", String::from_utf8_lossy(&argument[..size]));
-        }
-        let name = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
-        return Err(format!("unknown command '{name}', with args beginning with: {shown}"));
+    let Some(command) = command_named(requested) else {
+        return Err(unknown_command(requested, args));
     };
-    match args.get(1) {
-        Some(requested) if !command.subcommands.is_empty() => {
-            let is_requested = |it: &&Command| {
-                it.name
-                    .split_once('|')
-                    .is_some_and(|(_, it)| requested.eq_ignore_ascii_case(it.as_bytes()))
-            };
-            command.subcommands.iter().find(is_requested).ok_or_else(|| {
-                let requested = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
-                let group = command.name.to_uppercase();
-                format!("unknown subcommand '{requested}'. Try {group} HELP.")
-            })
-        }
-        _ => Ok(command),
+    if command.subcommands.is_empty() {
+        return Ok(command);
     }
+    let Some(requested) = args.get(1) else { return Ok(command) };
+
+    let is_requested = |subcommand: &&Command| {
+        let parts = subcommand.name.split_once('|');
+        parts.is_some_and(|(_, name)| requested.eq_ignore_ascii_case(name.as_bytes()))
+    };
+    command.subcommands.iter().find(is_requested).ok_or_else(|| {
+        let requested = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
+        let group = command.name.to_uppercase();
+        format!("unknown subcommand '{requested}'. Try {group} HELP.")
+    })
+}
+
+/// Finds a top-level command, ignoring case. Allocates no memory.
+fn command_named(requested: &[u8]) -> Option<&'static Command> {
+    let mut buffer = [0; COMMAND_NAME_SIZE_MAX];
+    let name = buffer.get_mut(..requested.len())?;
+    name.copy_from_slice(requested);
+    name.make_ascii_lowercase();
+    COMMANDS.get(str::from_utf8(name).ok()?).copied()
+}
+
+/// Returns Redis's message for an unknown command, which shows the first arguments.
+fn unknown_command(requested: &[u8], args: Arguments<'_>) -> String {
+    let mut shown = String::new();
+    for argument in args.from(1) {
+        if shown.len() >= 128 {
+            break;
+        }
+        let size = argument.len().min(128 - shown.len());
+        shown += &format!("'{}' ", String::from_utf8_lossy(&argument[..size]));
+    }
+
+    let name = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
+    format!("unknown command '{name}', with args beginning with: {shown}")
 }
 
 /// The context of a running command.
@@ -374,11 +407,14 @@ impl CommandContext<'_, '_> {
     /// Runs the command atomically: on failure, nothing changes and no reply is written.
     #[inline]
     fn attempt(&mut self) -> Result<(), RequestError> {
-        let (mark, begin, database) =
-            (self.data.savepoint(), self.reply.size(), self.session.database);
-        let done = match self.command.is(SLOW) && !self.data.may_block {
-            true => Db::from_memory(|| (self.command.run)(self)),
-            false => (self.command.run)(self),
+        let mark = self.data.savepoint();
+        let begin = self.reply.size();
+        let database = self.session.database;
+
+        let done = if self.command.is(SLOW) && !self.data.may_block {
+            Db::from_memory(|| (self.command.run)(self))
+        } else {
+            (self.command.run)(self)
         };
         if done.is_err() {
             self.data.undo_to(mark);
@@ -423,10 +459,10 @@ fn is_string(value: &Value) -> bool {
 }
 
 fn check_size(size: usize) -> Result<(), RequestError> {
-    match size > STRING_SIZE_MAX {
-        true => refuse("ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
-        false => Ok(()),
+    if size > STRING_SIZE_MAX {
+        return refuse("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
     }
+    Ok(())
 }
 
 /// Returns a value's attributes, or the default attributes if there is no value.
@@ -439,6 +475,7 @@ fn help(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let group = call.command.name.split('|').next().unwrap_or_default();
     let commands = COMMANDS.get(group).map_or(&[][..], |group| group.subcommands);
     let shown = |it: &Command| it.name.split_once('|').map_or("", |(_, name)| name).to_uppercase();
+
     call.reply.array(2 * commands.len() + 1);
     let title = "<subcommand> [<arg> [value] [opt] ...]. Subcommands are:";
     call.reply.simple(&format!("{} {title}", group.to_uppercase()));

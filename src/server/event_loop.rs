@@ -32,7 +32,9 @@ use super::clients::auth::OWNER;
 use super::clients::client::{Client, READ_SIZE, SpareMemory};
 use super::clients::connection::{Connection, Socket};
 use super::clients::forwarded_session::ForwardedSession;
-use super::execution::commit::{CommitError, CommitGroup, GroupRun, SharedGroup, run_group};
+use super::execution::commit::{
+    CommitError, CommitGroup, GroupMember, GroupRun, SharedGroup, run_group,
+};
 use super::execution::dispatch::{BlockReason, process_requests, reject_next};
 use super::execution::prefetch::prefetch_from_disk;
 use super::execution::worker_pool::{BlockingTask, LoopEvent, LoopNotifier, WorkerPool};
@@ -158,6 +160,7 @@ impl EventLoop {
         }
         let waker = Arc::new(Waker::new(registry, WAKER).map_err(failed("watch"))?);
         let state_slot = StateSlot::new(&state);
+
         let event_loop = EventLoop {
             workers: WorkerPool::start(&state_slot, &waker)?,
             state_slot,
@@ -225,9 +228,11 @@ impl EventLoop {
             }
             self.serve();
         }
+
         self.wait_for_writers(events)?;
         self.commit();
         self.confirm_reads();
+
         self.evict_clients();
         self.run_deferred_work();
         let now_ms = self.state.ticks_ms();
@@ -245,19 +250,22 @@ impl EventLoop {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(false),
             polled => polled.map_err(failed("watch"))?,
         }
-        let (mut has_new_connections, mut is_woken) = (false, false);
+
+        let mut has_new_connections = false;
+        let mut is_woken = false;
         for event in events.iter() {
             match event.token() {
                 LISTENER | LOCAL_LISTENER => has_new_connections = true,
                 WAKER => is_woken = true,
-                Token(connection) => {
-                    if let Some(it) = &mut self.connections[connection] {
-                        it.on_event(event);
-                        self.schedule(connection);
+                Token(index) => {
+                    if let Some(connection) = &mut self.connections[index] {
+                        connection.on_event(event);
+                        self.schedule(index);
                     }
                 }
             }
         }
+
         // Handle loop events and new connections last. Doing so can close a connection and reuse
         // its index, which a socket event in `events` may still refer to.
         if is_woken {
@@ -269,11 +277,12 @@ impl EventLoop {
         Ok(!events.is_empty())
     }
 
-    fn schedule(&mut self, connection: usize) {
-        if let Some(it) = &mut self.connections[connection]
-            && !std::mem::replace(&mut it.is_scheduled, true)
+    fn schedule(&mut self, index: usize) {
+        if let Some(connection) = &mut self.connections[index]
+            && !connection.is_scheduled
         {
-            self.scheduled.push(connection);
+            connection.is_scheduled = true;
+            self.scheduled.push(index);
         }
     }
 
@@ -284,12 +293,15 @@ impl EventLoop {
         let mut waiting = 0;
         let now_us = state.runtime.monotonic_us();
         let is_buffered = state.durability() == Durability::Buffered;
+
+        // The clients share the input buffers and the budget of the round.
         let next = std::mem::take(&mut self.scheduled);
         let sharers = next.len().max(self.waiting.len()).max(self.committing);
         let room = (PIPELINE_SIZE_MAX / sharers.max(1)).clamp(READ_SIZE, READ_SIZE_MAX);
         let read_only = || Dataset::read_only(&state, false).shared_by(sharers);
         let mut data = read_only();
         let memory_max = self.clients_memory + state.memory_max;
+
         for index in next {
             if self.clients_memory > memory_max {
                 // The replies take too much memory. Serve the remaining clients after
@@ -299,6 +311,7 @@ impl EventLoop {
             }
             let Some(connection) = &mut self.connections[index] else { continue };
             connection.is_scheduled = false;
+
             if !self.is_closing {
                 // Some clients send all their requests before they read the first reply, so read
                 // more input from a client whose output is blocked.
@@ -309,13 +322,19 @@ impl EventLoop {
                 self.flush_and_reschedule(index, BlockReason::Output);
                 continue;
             }
+
             let Some(client) = &mut connection.client else { continue };
             client.since_us.get_or_insert(now_us);
             match process_requests(client, &mut data) {
                 BlockReason::Transaction => {
-                    let client = connection.client.take();
-                    waiting += client.as_ref().map_or(0, |it| it.input.size());
-                    self.waiting.extend(client.map(|it| (index, it, BlockReason::Transaction)));
+                    if let Some(client) = connection.client.take() {
+                        waiting += client.input.size();
+                        self.waiting.push(GroupMember {
+                            index,
+                            client,
+                            reason: BlockReason::Transaction,
+                        });
+                    }
                     if is_buffered && waiting > WARM_COMMIT_SIZE {
                         self.commit();
                         waiting = 0;
@@ -337,21 +356,24 @@ impl EventLoop {
         if self.is_committing || self.waiting.is_empty() {
             return;
         }
+
         self.committing = self.waiting.len();
         let group = Arc::new(Mutex::new(std::mem::take(&mut self.waiting)));
         let durability = self.state.durability();
         self.is_dirty |= durability == Durability::Buffered;
         self.has_buffered_commits |= durability == Durability::Buffered;
         self.began_us = self.state.runtime.monotonic_us();
-        let size: usize = group.lock().iter().map(|(_, client, _)| client.waiting_size()).sum();
+
+        let size: usize = group.lock().iter().map(|it| it.client.waiting_size()).sum();
         let needs_background_commit =
-            group.lock().iter().any(|(_, client, _)| client.needs_background_commit);
+            group.lock().iter().any(|it| it.client.needs_background_commit);
         let has_many = self.committing > 1 && self.state.node.get().is_none();
         let is_long =
             size >= LARGE_SIZE || has_many && self.run_ns * self.committing as u64 > LONG_RUN_NS;
         let is_inline =
             !needs_background_commit && (durability == Durability::Buffered || !is_long);
         self.check_disk_space(size);
+
         let work = run_group(&self.state, &group, is_inline);
         if self.state.node.get().is_some() {
             return self.propose(group, work, is_inline);
@@ -360,7 +382,9 @@ impl EventLoop {
             let committed = self.state.db.transact_with(durability, work);
             return self.finish_commit(&group, committed.map_err(CommitError::from));
         }
-        let (done, shared_group) = (self.workers.notifier(), Arc::clone(&group));
+
+        let done = self.workers.notifier();
+        let shared_group = Arc::clone(&group);
         let submitted = self.state.db.submit(durability, work, move |committed| {
             done.send(LoopEvent::Committed(shared_group, committed.map_err(CommitError::from)));
         });
@@ -387,38 +411,34 @@ impl EventLoop {
         let is_synced = self.state.durability() == Durability::Sync;
         let now_us = self.state.runtime.monotonic_us();
         self.state.record_latency("commit", now_us.saturating_sub(self.began_us));
-        let (why, stall_us, log_us) = match committed {
+
+        let mut stall_us = 0;
+        let mut log_us = 0;
+        let why = match committed {
             Ok(run) => {
-                self.state.databases.write().merge(&run.databases);
-                if run.has_written {
-                    self.reopening.reset_backoff();
-                    self.state.wrote_ms.store(now_us / 1000, Ordering::Release);
-                    let is_full = |most| self.state.db.stats().memtable_entries >= most;
-                    if self.state.memtable_entries.is_some_and(is_full) {
-                        self.state.wants_flush.store(true, Ordering::Release);
-                    }
-                }
-                let run_ns = 1000 * (run.ended_us - run.began_us) / self.committing.max(1) as u64;
-                self.run_ns = (7 * self.run_ns + run_ns) / 8;
-                let stall_us = run.began_us.saturating_sub(self.began_us);
-                (None, stall_us, now_us.saturating_sub(run.ended_us))
+                self.record_commit(&run, now_us);
+                stall_us = run.began_us.saturating_sub(self.began_us);
+                log_us = now_us.saturating_sub(run.ended_us);
+                None
             }
-            Err(error) => (Some(self.handle_commit_error(error)), 0, 0),
+            Err(error) => Some(self.handle_commit_error(error)),
         };
         if self.state.node.get().is_none() {
             // The disk is idle now, so start the next commit before sending replies.
             self.commit();
         }
+
         count(&self.state.stats.commits, 1);
         let mut group = std::mem::take(&mut *group.lock());
         self.writers = group.len() + self.waiting.len();
         // Some clients did not run because the commit was full. Move them to the front, so that
         // they run first in the next commit.
-        group.sort_by_key(|(_, client, reason)| {
-            *reason != BlockReason::Yield || !client.unconfirmed.is_empty()
+        group.sort_by_key(|member| {
+            member.reason != BlockReason::Yield || !member.client.unconfirmed.is_empty()
         });
+
         let mut commands = 0;
-        for (index, mut client, mut reason) in group {
+        for GroupMember { index, mut client, mut reason } in group {
             commands += client.unconfirmed.len() as u64;
             client.waits.add(Wait::Stall, stall_us);
             client.waits.add(if is_synced { Wait::Sync } else { Wait::Log }, log_us);
@@ -436,6 +456,23 @@ impl EventLoop {
         }
         count(&self.state.stats.committed_commands, commands);
         self.state.metrics.lock().commits.add(commands, 1);
+    }
+
+    /// Updates the server's state after a successful commit that finished at `now_us`.
+    fn record_commit(&mut self, run: &GroupRun, now_us: u64) {
+        self.state.databases.write().merge(&run.databases);
+        if run.has_written {
+            self.reopening.reset_backoff();
+            self.state.wrote_ms.store(now_us / 1000, Ordering::Release);
+            if let Some(entries_max) = self.state.memtable_entries
+                && self.state.db.stats().memtable_entries >= entries_max
+            {
+                self.state.wants_flush.store(true, Ordering::Release);
+            }
+        }
+
+        let run_ns = 1000 * (run.ended_us - run.began_us) / self.committing.max(1) as u64;
+        self.run_ns = (7 * self.run_ns + run_ns) / 8;
     }
 
     /// Returns a client to its connection, with the reason why it is blocked.
@@ -459,6 +496,7 @@ impl EventLoop {
                 return format!("ERR the outcome is unknown: {why}");
             }
         };
+
         if let Err(Error::Poisoned(why)) = self.state.db.sync_committed() {
             if self.reopening.is_needed() {
                 return format!(
@@ -469,10 +507,13 @@ impl EventLoop {
             self.reopen_or_stop(error);
             return text;
         }
+
         if self.refused_ms.replace(self.state.ticks_ms()).is_none() {
             tracing::error!(%error, "writes are refused");
         }
-        self.state.node.get().into_iter().for_each(Replica::step_aside);
+        if let Some(node) = self.state.node.get() {
+            node.step_aside();
+        }
         format!("MISCONF nothing was written: {error}")
     }
 
@@ -485,13 +526,11 @@ impl EventLoop {
             // `CONFIG SET` has just enabled an fsync for every write. From now on, a reply must not
             // depend on data that is not durable.
             self.has_buffered_commits = false;
-            self.state
-                .db
-                .sync_committed()
-                .err()
-                .into_iter()
-                .for_each(|error| self.reopen_or_stop(error));
+            if let Err(error) = self.state.db.sync_committed() {
+                self.reopen_or_stop(error);
+            }
         }
+
         let Some(connection) = &mut self.connections[index] else { return };
         connection.block_reason = reason;
         count(&self.state.stats.written_bytes, connection.write() as u64);
@@ -506,11 +545,15 @@ impl EventLoop {
         if self.must_move(index, reason) {
             return self.move_client(index);
         }
+
+        // Arrange for the event that unblocks the client.
         let Some(connection) = &mut self.connections[index] else { return };
         connection.has_prefetched = reason == BlockReason::Disk && !connection.has_prefetched;
         let is_runnable = match reason {
             BlockReason::Disk if connection.has_prefetched => {
-                connection.client.iter().for_each(|client| prefetch_from_disk(client, &self.state));
+                if let Some(client) = &connection.client {
+                    prefetch_from_disk(client, &self.state);
+                }
                 true
             }
             BlockReason::Disk | BlockReason::Slow | BlockReason::Login => {
@@ -532,6 +575,7 @@ impl EventLoop {
             }
             BlockReason::Yield | BlockReason::Transaction | BlockReason::LargeWrite => true,
         };
+
         if let Some(client) = &mut connection.client {
             client.record_latency(&self.state);
             client.return_memory(&mut self.spare);
@@ -563,13 +607,19 @@ impl EventLoop {
                 }
                 // On an error, the socket is dropped, which closes the client's connection.
                 LoopEvent::Forwarded(socket, forwarded) => {
-                    let addresses = (forwarded.address.clone(), self.state.address.to_string());
-                    let _ =
-                        self.add_connection(Box::new(socket), addresses, false, Some(forwarded));
+                    let address = forwarded.address.clone();
+                    let local = self.state.address.to_string();
+                    let _ = self.add_connection(
+                        Box::new(socket),
+                        address,
+                        local,
+                        false,
+                        Some(forwarded),
+                    );
                 }
                 LoopEvent::Accepted(socket, address) => {
-                    let addresses = (address, self.state.address.to_string());
-                    let _ = self.add_connection(Box::new(socket), addresses, false, None);
+                    let local = self.state.address.to_string();
+                    let _ = self.add_connection(Box::new(socket), address, local, false, None);
                 }
                 // If the store is not poisoned, the error dates from before it was reopened.
                 LoopEvent::Synced(Err(error)) if self.is_poisoned() => self.reopen_or_stop(error),

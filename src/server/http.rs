@@ -73,19 +73,20 @@ fn decoded(text: &str) -> Vec<u8> {
 /// Parses a request's query parameters. Unknown ones are rejected, because ignoring a misspelt
 /// parameter would do something unintended.
 fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpError> {
-    let parts = request.uri().query().unwrap_or_default().split('&').filter(|it| !it.is_empty());
-    let pairs = parts.map(|part| part.split_once('=').unwrap_or((part, "")));
-    let read = |(name, value): (&str, &str)| {
-        if known.contains(&name) {
-            return Ok((name.to_owned(), decoded(&value.replace('+', " "))));
+    let mut query = Query::new();
+    let text = request.uri().query().unwrap_or_default();
+    for part in text.split('&').filter(|it| !it.is_empty()) {
+        let (name, value) = part.split_once('=').unwrap_or((part, ""));
+        if !known.contains(&name) {
+            let valid = match known {
+                [] => "this path takes no parameters".to_owned(),
+                _ => format!("valid parameters: {}", known.join(", ")),
+            };
+            return Err(HttpError::bad_request(format!("unknown parameter {name:?}; {valid}")));
         }
-        let valid = match known {
-            [] => "this path takes no parameters".to_owned(),
-            _ => format!("valid parameters: {}", known.join(", ")),
-        };
-        Err(HttpError::bad_request(format!("unknown parameter {name:?}; {valid}")))
-    };
-    pairs.map(read).collect()
+        query.push((name.to_owned(), decoded(&value.replace('+', " "))));
+    }
+    Ok(query)
 }
 
 /// The value of a parameter, if it is given.
@@ -95,8 +96,11 @@ fn find<'q>(query: &'q Query, name: &str) -> Option<&'q [u8]> {
 
 /// Parses a parameter as a duration, if it is given.
 fn duration_in(query: &Query, name: &str) -> Result<Option<Duration>, HttpError> {
-    let length = find(query, name).map(|it| parse_duration(&String::from_utf8_lossy(it)));
-    length.transpose().map_err(|why| HttpError::bad_request(format!("{name}: {why}")))
+    let Some(text) = find(query, name) else { return Ok(None) };
+    match parse_duration(&String::from_utf8_lossy(text)) {
+        Ok(duration) => Ok(Some(duration)),
+        Err(why) => Err(HttpError::bad_request(format!("{name}: {why}"))),
+    }
 }
 
 /// The keyspace that a request selects.
@@ -123,6 +127,7 @@ impl<'a> HttpClient<'a> {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
+
         // Drain the body, or a client that is still sending may see only a broken connection. A
         // client that sent `Expect` is already waiting for the response.
         let expects_continue = request.headers().contains_key(EXPECT);
@@ -134,6 +139,7 @@ impl<'a> HttpClient<'a> {
                 _ => break,
             }
         }
+
         let mut response = error.into_response();
         if !is_read {
             // The body is unread, so the client must not reuse this connection.
@@ -149,6 +155,7 @@ impl<'a> HttpClient<'a> {
         }
         let is_open = self.state.server.with(|server| !server.requires_auth()).unwrap_or(false);
         check_origin(request.headers(), is_open).map_err(HttpError::forbidden)?;
+
         let path = request.uri().path().to_owned();
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         if let Some(key) = path.strip_prefix("/v1/keys/") {
@@ -161,11 +168,13 @@ impl<'a> HttpClient<'a> {
         if let Some(name) = path.strip_prefix("/v1/files/") {
             return if is_read { self.file(request, name).await } else { only_reads() };
         }
-        if let Some(response) =
-            path.strip_prefix("/page/").filter(|_| is_read).and_then(web_ui::asset)
+        if is_read
+            && let Some(name) = path.strip_prefix("/page/")
+            && let Some(response) = web_ui::asset(name)
         {
             return Ok(response);
         }
+
         match &*path {
             "/v1/keys" if is_read => self.range(request).await,
             "/v1/events" if is_read => self.events(request).await,
@@ -203,16 +212,18 @@ impl<'a> HttpClient<'a> {
         if has_leader.flatten() == Some(false) {
             return Err(HttpError::unavailable(NO_LEADER_ERROR.to_owned()));
         }
+
         // A member with a wrong clock serves its clients as well as any other.
         let impairments = self.state.server.with(|it| it.node.get().map(Replica::impairments));
-        if let Some(found) =
-            impairments.into_iter().flatten().flatten().find(|it| *it != Impairment::ClockSkew)
+        if let Some(impairments) = impairments.flatten()
+            && let Some(found) = impairments.into_iter().find(|it| *it != Impairment::ClockSkew)
         {
             return Err(HttpError::unavailable(format!(
                 "this server is unfit: {}",
                 found.description()
             )));
         }
+
         match self.probe("READY").await {
             Ok(RespValue::Refusal(why)) => Err(HttpError::unavailable(why)),
             Ok(_) => Ok(object(StatusCode::OK, &fields!("ready", ready: true))),
@@ -278,12 +289,11 @@ impl<'a> HttpClient<'a> {
         // makes the next request open a new session.
         let swaps = self.state.server.with(|server| server.swaps.load(Ordering::Acquire));
         let last = self.session.lock().await.take();
-        let is_good = |it: &LoopSession| {
-            it.authorization.as_ref() == authorization
-                && it.swaps == swaps
-                && it.conn.is_connected()
-        };
-        let last = last.filter(is_good);
+        let last = last.filter(|session| {
+            session.authorization.as_ref() == authorization
+                && session.swaps == swaps
+                && session.conn.is_connected()
+        });
         let mut session = match last {
             Some(last) => last,
             None => {
@@ -291,7 +301,10 @@ impl<'a> HttpClient<'a> {
                 LoopSession { conn, authorization: authorization.cloned(), keyspace: None, swaps }
             }
         };
-        if let Some(keyspace) = keyspace.filter(|it| session.keyspace.as_deref() != Some(it)) {
+
+        if let Some(keyspace) = keyspace
+            && session.keyspace.as_deref() != Some(keyspace)
+        {
             // Select the keyspace even if it is the default: after `SWAPDB`, database 0 may refer
             // to another keyspace.
             check_reply(session.conn.call(&[b"KEYSPACE", keyspace]).await?)?;
@@ -329,6 +342,7 @@ fn credentials(header: &HeaderValue) -> Result<Vec<Vec<u8>>, HttpError> {
     } else {
         return Err(wrong());
     };
+
     let mut words = vec![b"AUTH".to_vec()];
     match token.iter().position(|byte| *byte == b':') {
         Some(colon) => words.extend([token[..colon].to_vec(), token[colon + 1..].to_vec()]),
@@ -344,8 +358,12 @@ fn credentials(header: &HeaderValue) -> Result<Vec<Vec<u8>>, HttpError> {
 pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), String> {
     let text = |name| headers.get(name).and_then(|it: &HeaderValue| it.to_str().ok());
     let host = text(HOST).unwrap_or_default();
-    let name =
-        host.rsplit_once(':').filter(|(_, port)| !port.contains(']')).map_or(host, |it| it.0);
+
+    // The last colon precedes the port, unless it is inside an IPv6 address.
+    let name = match host.rsplit_once(':') {
+        Some((name, port)) if !port.contains(']') => name,
+        _ => host,
+    };
     let name = name.trim_end_matches('.');
     let address = name.trim_start_matches('[').trim_end_matches(']');
     let is_here = name.is_empty() || name.eq_ignore_ascii_case("localhost");
@@ -355,6 +373,7 @@ pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Str
             "host name {host} is not allowed on a server without authentication; use the server's IP address or localhost"
         ));
     }
+
     let is_own = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, it)| it.eq_ignore_ascii_case(host))
     };

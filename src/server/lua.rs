@@ -40,9 +40,14 @@ pub(crate) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Sha
     native::report_caught_memory_errors(lua, budget)?;
     let globals = lua.globals();
     let library = |name: &str| {
-        let table = globals.get::<Option<Table>>(name)?.map_or_else(|| lua.create_table(), Ok)?;
-        globals.set(name, &table).map(|()| LuaLibrary { lua, budget, table })
+        let table = match globals.get::<Option<Table>>(name)? {
+            Some(table) => table,
+            None => lua.create_table()?,
+        };
+        globals.set(name, &table)?;
+        mlua::Result::Ok(LuaLibrary { lua, budget, table })
     };
+
     bit::install(&library("bit")?)?;
     let json_settings = cjson::install(&library("cjson")?)?;
     cmsgpack::install(&library("cmsgpack")?)?;
@@ -77,12 +82,18 @@ pub(crate) fn shape_of(
     // Check the clock, because a table whose entries were all removed takes as long to traverse as
     // when it was full.
     budget.check()?;
-    let (mut count, mut last) = (0, Some(0));
+
+    let mut count = 0;
+    let mut last = Some(0);
     table.for_each(|key: Value, _: bool| {
         // Finding the next key is slow if many keys have the same hash.
         budget.spend(VALUE_STEPS).map_err(mlua::Error::external)?;
         let index = key.as_u64().filter(|index| *index > 0);
-        (count, last) = (count + 1, last.zip(index).map(|(last, index)| index.max(last)));
+        count += 1;
+        last = match (last, index) {
+            (Some(last), Some(index)) => Some(index.max(last)),
+            _ => None,
+        };
         Ok(())
     })?;
     Ok((count, last))

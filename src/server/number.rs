@@ -42,6 +42,7 @@ impl LongDouble {
         let text = str::from_utf8(text).ok()?.to_ascii_lowercase();
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(&text);
         let is_negative = text.starts_with('-');
+
         let number = match unsigned {
             "inf" | "infinity" => X87DoubleExtended::INFINITY,
             _ if unsigned.starts_with("0x") => {
@@ -56,7 +57,10 @@ impl LongDouble {
                 let read = read.ok()?;
                 let is_lost = read.status.intersects(Status::OVERFLOW)
                     || read.status.intersects(Status::UNDERFLOW) && read.value.is_zero();
-                (!is_lost).then_some(read.value)?
+                if is_lost {
+                    return None;
+                }
+                read.value
             }
             _ => return None,
         };
@@ -86,7 +90,8 @@ impl std::fmt::Display for LongDouble {
         let digits = match u32::try_from(exponent) {
             Ok(exponent) => shifted(mantissa, exponent),
             Err(_) => {
-                let (scaled, shift) = (mantissa * 10u128.pow(DECIMALS as u32), -exponent as u32);
+                let scaled = mantissa * 10u128.pow(DECIMALS as u32);
+                let shift = -exponent as u32;
                 let rounded = if shift < 128 { rounded_shift(scaled, shift) } else { 0 };
                 let digits = format!("{rounded:0width$}", width = DECIMALS + 1);
                 let (whole, decimals) = digits.split_at(digits.len() - DECIMALS);
@@ -110,7 +115,8 @@ fn is_decimal(text: &str) -> bool {
 
 /// Shifts right, rounding to nearest, ties to even.
 fn rounded_shift(number: u128, shift: u32) -> u128 {
-    let (kept, half) = (number >> shift, 1 << (shift - 1));
+    let kept = number >> shift;
+    let half = 1 << (shift - 1);
     let rest = number & (2 * half - 1);
     kept + u128::from(rest > half || rest == half && kept % 2 == 1)
 }
@@ -118,11 +124,15 @@ fn rounded_shift(number: u128, shift: u32) -> u128 {
 /// Returns `number * 2^shift` in decimal, even if it does not fit in a `u128`.
 fn shifted(number: u128, mut shift: u32) -> String {
     const LIMB: u64 = 1_000_000_000;
-    let (mut limbs, mut left) = (Vec::new(), number);
+
+    // Each limb holds nine decimal digits. The lowest limb comes first.
+    let mut limbs = Vec::new();
+    let mut left = number;
     while left > 0 || limbs.is_empty() {
         limbs.push((left % u128::from(LIMB)) as u64);
         left /= u128::from(LIMB);
     }
+
     while shift > 0 {
         let step = shift.min(32);
         let mut carry = 0;
@@ -137,8 +147,13 @@ fn shifted(number: u128, mut shift: u32) -> String {
         }
         shift -= step;
     }
+
     let (first, rest) = limbs.split_last().unwrap_or((&0, &[]));
-    rest.iter().rev().fold(first.to_string(), |digits, limb| format!("{digits}{limb:09}"))
+    let mut digits = first.to_string();
+    for limb in rest.iter().rev() {
+        digits += &format!("{limb:09}");
+    }
+    digits
 }
 
 #[cfg(test)]
@@ -177,6 +192,7 @@ mod tests {
             let [old, by] = [old, by].map(|text| LongDouble::parse(text.as_bytes()).unwrap());
             assert_eq!((old + by).to_string(), sum);
         }
+
         for text in ["", ".", "nan", " 1", "1 ", "1e", "e1", "1e5000", "1e-5000", "1.2.3", "--1"] {
             assert_eq!(LongDouble::parse(text.as_bytes()), None, "{text}");
         }

@@ -68,11 +68,16 @@ impl LuaScript {
         if text.len() > TEXT_SIZE_MAX {
             return refuse("ERR the script exceeds the limit of 4 MiB; pass data as arguments");
         }
-        let (writes, body) = match text.iter().position(|byte| *byte == b'\n') {
-            _ if !text.starts_with(b"#!") => (None, text),
-            None => return refuse("ERR Invalid script shebang"),
-            Some(end) => (Some(may_write(&String::from_utf8_lossy(&text[..end]))?), &text[end..]),
-        };
+
+        let mut writes = None;
+        let mut body = text;
+        if text.starts_with(b"#!") {
+            let Some(end) = text.iter().position(|byte| *byte == b'\n') else {
+                return refuse("ERR Invalid script shebang");
+            };
+            writes = Some(may_write(&String::from_utf8_lossy(&text[..end]))?);
+            body = &text[end..];
+        }
         Ok(Arc::new(LuaScript { name: name_of(text), body: body.to_vec(), writes }))
     }
 }
@@ -86,12 +91,16 @@ fn may_write(line: &str) -> Result<bool, RequestError> {
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
         return refuse(format!("ERR Unexpected engine in script shebang: {engine}"));
     }
+
     let mut writes = true;
     for word in words {
         let Some(flags) = word.strip_prefix("flags=") else {
             return refuse(format!("ERR Unknown lua shebang option: {word}"));
         };
-        for flag in flags.split(',').filter(|_| !flags.is_empty()) {
+        if flags.is_empty() {
+            continue;
+        }
+        for flag in flags.split(',') {
             if !KNOWN.contains(&flag) {
                 return refuse(format!("ERR Unexpected flag in script shebang: {flag}"));
             }
@@ -109,11 +118,19 @@ pub(crate) struct Scripts {
     is_closed: AtomicBool,
 }
 
+/// A script in a user's cache.
+#[derive(Debug)]
+struct CachedScript {
+    script: Arc<LuaScript>,
+    /// Whether the script came from `SCRIPT LOAD`. Such scripts are evicted last.
+    is_loaded: bool,
+    /// The sequence number of the script's last use.
+    last_use: u64,
+}
+
 #[derive(Debug, Default)]
 struct UserScripts {
-    /// The cached scripts, each with its eviction priority: whether it came from `SCRIPT LOAD`, and
-    /// the sequence number of its last use.
-    cached: HashMap<ScriptName, (Arc<LuaScript>, (bool, u64))>,
+    cached: HashMap<ScriptName, CachedScript>,
     size: usize,
     uses: u64,
     idle: Vec<Interpreter>,
@@ -137,21 +154,23 @@ impl Scripts {
 
     /// Applies `work` to the scripts of the session's user. If that user is an admin, applies it to
     /// the scripts of every user.
-    fn for_each_permitted(&self, session: &ClientSession, work: impl FnMut(&mut UserScripts)) {
+    fn for_each_permitted(&self, session: &ClientSession, mut work: impl FnMut(&mut UserScripts)) {
         let is_admin = session.user.as_ref().is_none_or(|user| user.role == Role::Admin);
-        let mut users = self.users.lock();
-        let own = users.iter_mut().filter(|(name, _)| is_admin || *name == user_of(session));
-        own.map(|(_, scripts)| scripts).for_each(work);
+        for (name, scripts) in self.users.lock().iter_mut() {
+            if is_admin || name == user_of(session) {
+                work(scripts);
+            }
+        }
     }
 
     /// Finds the user's script with this SHA-1, ignoring case.
     pub(crate) fn find(&self, session: &ClientSession, name: &[u8]) -> Option<Arc<LuaScript>> {
         let name = ScriptName::try_from(name).ok()?.map(|digit| digit.to_ascii_lowercase());
         self.with_user(session, |own| {
-            let (script, (_, used)) = own.cached.get_mut(&name)?;
+            let cached = own.cached.get_mut(&name)?;
             own.uses += 1;
-            *used = own.uses;
-            Some(Arc::clone(script))
+            cached.last_use = own.uses;
+            Some(Arc::clone(&cached.script))
         })
     }
 
@@ -160,43 +179,44 @@ impl Scripts {
     fn cache(&self, session: &ClientSession, script: &Arc<LuaScript>, is_loaded: bool) {
         self.with_user(session, |own| {
             if own.size > CACHE_SIZE_MAX {
-                let mut all: Vec<_> = own.cached.drain().collect();
-                all.sort_unstable_by_key(|(_, (_, priority))| std::cmp::Reverse(*priority));
-                own.size = 0;
-                for (name, kept) in all {
-                    if own.size < CACHE_SIZE_MAX / 2 {
-                        own.size += kept.0.body.len() + CACHE_ENTRY_OVERHEAD;
-                        own.cached.insert(name, kept);
-                    }
-                }
+                own.evict();
             }
-            let (_, priority) = own.cached.entry(script.name).or_insert_with(|| {
+
+            let cached = own.cached.entry(script.name).or_insert_with(|| {
                 own.size += script.body.len() + CACHE_ENTRY_OVERHEAD;
-                (Arc::clone(script), (false, 0))
+                CachedScript { script: Arc::clone(script), is_loaded: false, last_use: 0 }
             });
             own.uses += 1;
-            *priority = (priority.0 || is_loaded, own.uses);
+            cached.is_loaded |= is_loaded;
+            cached.last_use = own.uses;
         });
     }
 
     /// Clears the user's script cache, or all caches for an admin.
     pub(crate) fn flush(&self, session: &ClientSession) {
         self.for_each_permitted(session, |own| {
-            (own.cached, own.size, own.idle) = Default::default()
+            own.cached = HashMap::new();
+            own.size = 0;
+            own.idle = Vec::new();
         });
     }
 
     /// Ends the scripts that are running, and returns whether there were any.
     pub(crate) fn kill(&self, session: &ClientSession) -> bool {
         let mut has_killed = false;
-        self.for_each_permitted(session, |own| has_killed |= own.stop());
+        self.for_each_permitted(session, |own| {
+            own.stop();
+            has_killed |= !own.running.is_empty();
+        });
         has_killed
     }
 
     /// Stops all long-running scripts, including those that start later.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
-        self.users.lock().values().for_each(|own| _ = own.stop());
+        for own in self.users.lock().values() {
+            own.stop();
+        }
     }
 
     /// The number of long-running scripts in progress.
@@ -207,14 +227,33 @@ impl Scripts {
     /// The number of cached scripts, and their size in bytes.
     pub(crate) fn cache_stats(&self) -> (usize, usize) {
         let users = self.users.lock();
-        users.values().fold((0, 0), |sum, own| (sum.0 + own.cached.len(), sum.1 + own.size))
+        let count = users.values().map(|own| own.cached.len()).sum();
+        let size = users.values().map(|own| own.size).sum();
+        (count, size)
     }
 }
 
 impl UserScripts {
-    fn stop(&self) -> bool {
-        self.running.iter().for_each(|budget| _ = budget.exhaust(Exhausted::Stopped));
-        !self.running.is_empty()
+    fn stop(&self) {
+        for budget in &self.running {
+            budget.exhaust(Exhausted::Stopped);
+        }
+    }
+
+    /// Evicts the lowest-priority scripts until about half of the cache is free.
+    fn evict(&mut self) {
+        let mut all: Vec<_> = self.cached.drain().collect();
+        all.sort_unstable_by_key(|(_, cached)| {
+            std::cmp::Reverse((cached.is_loaded, cached.last_use))
+        });
+
+        self.size = 0;
+        for (name, cached) in all {
+            if self.size < CACHE_SIZE_MAX / 2 {
+                self.size += cached.script.body.len() + CACHE_ENTRY_OVERHEAD;
+                self.cached.insert(name, cached);
+            }
+        }
     }
 }
 
@@ -256,10 +295,16 @@ fn within_limits(
     if call.session.is_script_killed {
         return refuse(KILLED);
     }
-    let (server, is_short) = (call.data.server, call.data.blocks_other_clients());
+
+    let server = call.data.server;
+    let is_short = call.data.blocks_other_clients();
     let idle = server.scripts.with_user(call.session, |own| own.idle.pop());
-    let made = idle.map_or_else(|| Interpreter::new(server.runtime.random_u64()), Ok);
-    let mut interpreter = made.map_err(|error| RequestError::plain(error.to_string()))?;
+    let mut interpreter = match idle {
+        Some(interpreter) => interpreter,
+        None => Interpreter::new(server.runtime.random_u64())
+            .map_err(|error| RequestError::plain(error.to_string()))?,
+    };
+
     let now_us = server.runtime.monotonic_us();
     let spent_us = now_us - *call.data.scripts_began_us.get_or_insert(now_us);
     let time_us = match (is_short, call.data.may_block) {
@@ -275,16 +320,23 @@ fn within_limits(
             budget.exhaust(Exhausted::Stopped);
         }
     }
+
     let done = work(call, &mut interpreter);
     // A script can be slow, so make the dispatcher read the clock after this command and check
     // whether the client's time slice is over.
     call.data.handled_size = usize::MAX / 2;
+
     let mut reusable = interpreter.into_reusable();
     let exhausted = server.scripts.with_user(call.session, |own| {
         own.running.retain(|other| !Arc::ptr_eq(other, &budget));
-        own.idle.extend(reusable.take_if(|_| own.idle.len() < IDLE_MAX));
+        if own.idle.len() < IDLE_MAX
+            && let Some(interpreter) = reusable.take()
+        {
+            own.idle.push(interpreter);
+        }
         budget.exhausted()
     });
+
     let why = match exhausted {
         None | Some(Exhausted::Refused) => return done,
         Some(_) if is_short => return Err(RequestError::TooExpensive),

@@ -201,7 +201,8 @@ impl ServerState {
     /// As [`Db::get`].
     pub(crate) fn new(
         db: Arc<Db>,
-        (parameters, users): (Parameters, UserFile),
+        parameters: Parameters,
+        users: UserFile,
         address: std::net::SocketAddr,
         dir: std::path::PathBuf,
     ) -> Result<ServerState> {
@@ -210,6 +211,7 @@ impl ServerState {
         let run_id = format!("{}{}{}", random(), random(), &random()[..8]);
         let now_ms = runtime.now_ms();
         let memory_max = usize::try_from(db.stats().memory.budget).unwrap_or(usize::MAX);
+
         Ok(ServerState {
             node: OnceLock::new(),
             term: AtomicU64::new(0),
@@ -334,8 +336,11 @@ impl ServerState {
     /// Updates `is_disk_full`. If only the space reserved for deletes is left, first tries to free
     /// space by deleting the retained WAL.
     pub(crate) fn check_disk_space(&self) {
-        let is_full = || is_nearly_full(&self.db);
-        let is_full = is_full() && (!self.db.remove_retained_wals() || is_full());
+        let mut is_full = is_nearly_full(&self.db);
+        if is_full && self.db.remove_retained_wals() {
+            is_full = is_nearly_full(&self.db);
+        }
+
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {
                 tracing::error!("the disk is nearly full: keys can only be read and deleted");
@@ -354,7 +359,9 @@ impl ServerState {
     /// Tells the cluster about a command's error, which may reveal corruption.
     #[cold]
     pub(crate) fn note_error(&self, error: &RequestError) {
-        if let (RequestError::Store(error), Some(node)) = (error, self.node.get()) {
+        if let RequestError::Store(error) = error
+            && let Some(node) = self.node.get()
+        {
             node.note_error(error);
         }
     }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::clients::client::Client;
 use super::clients::forwarded_session::ForwardedSession;
 use super::commands::COMMANDS;
-use super::execution::commit::{CommitGroup, run_group};
+use super::execution::commit::{CommitGroup, GroupMember, run_group};
 use super::execution::dispatch::{BlockReason, process_blocking};
 use super::state::{ClientInfo, ServerState};
 use super::store::databases::HeldDatabases;
@@ -28,18 +28,24 @@ fn open(vfs: &SimVfs) -> Db {
     options.vfs(Arc::new(vfs.clone())).runtime(runtime).open(DIR).unwrap()
 }
 
+fn server_of(db: Db) -> ServerState {
+    let address = ([127, 0, 0, 1], 0).into();
+    let dir = PathBuf::from(DIR);
+    ServerState::new(Arc::new(db), Default::default(), Default::default(), address, dir).unwrap()
+}
+
 fn request(words: &[&str]) -> Vec<u8> {
-    let words = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
-    [vec![format!("*{}\r\n", words.len())], words.collect()].concat().concat().into_bytes()
+    let mut request = format!("*{}\r\n", words.len());
+    for word in words {
+        request += &format!("${}\r\n{word}\r\n", word.len());
+    }
+    request.into_bytes()
 }
 
 #[test]
 fn a_forwarded_client_never_falls_back_to_another_keyspace() {
-    let new_server = || {
-        let (db, address) = (Arc::new(open(&SimVfs::new())), ([127, 0, 0, 1], 0).into());
-        ServerState::new(db, Default::default(), address, PathBuf::from(DIR)).unwrap()
-    };
-    let (follower, leader) = (new_server(), new_server());
+    let follower = server_of(open(&SimVfs::new()));
+    let leader = server_of(open(&SimVfs::new()));
     let mut session = Client::new(ClientInfo::default()).session;
     let mut held = HeldDatabases::new();
     for name in ["users", "orders"] {
@@ -47,8 +53,10 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
         let mut shared = follower.databases.write();
         session.database = copy.select(&mut shared, name, &mut session.held_databases).unwrap();
     }
+
     let forwarded = ForwardedSession::capture(&session, &follower).unwrap();
     let database = forwarded.database(&leader, &mut held).unwrap();
+
     assert_eq!(leader.databases.read().names[database], "orders");
     assert!(held.contains_key(&database));
 }
@@ -56,12 +64,12 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
 /// The event loop may serve a client before it closes the connections that a reload has marked.
 #[test]
 fn a_client_that_is_marked_for_disconnection_gets_no_further_request() {
-    let (db, address) = (Arc::new(open(&SimVfs::new())), ([127, 0, 0, 1], 0).into());
-    let server = ServerState::new(db, Default::default(), address, PathBuf::from(DIR)).unwrap();
+    let server = server_of(open(&SimVfs::new()));
     let mut client = Client::new(ClientInfo { is_killed: true, ..ClientInfo::default() });
     let bytes = request(&["GET", "key"]);
     client.input.space()[..bytes.len()].copy_from_slice(&bytes);
     client.input.filled(bytes.len());
+
     assert_eq!(process_blocking(&mut client, &server, BlockReason::Disk), BlockReason::Input);
     assert!(client.output.is_empty() && client.session.close_after_reply);
 }
@@ -97,12 +105,10 @@ fn check(db: &Db, answered: &Acknowledged) {
 #[test]
 fn answers_survive_a_loss_of_power() {
     let vfs = SimVfs::new();
-    let address = ([127, 0, 0, 1], 0).into();
-    let state =
-        ServerState::new(Arc::new(open(&vfs)), Default::default(), address, PathBuf::from(DIR));
-    let state = Arc::new(state.unwrap());
+    let state = Arc::new(server_of(open(&vfs)));
     let answered = Arc::new(Mutex::new(Acknowledged::default()));
-    let (seen, plans) = (Arc::clone(&answered), CrashPlan::all(7).collect::<Vec<_>>());
+    let seen = Arc::clone(&answered);
+    let plans: Vec<_> = CrashPlan::all(7).collect();
     let crashes = Arc::new(Mutex::new(0));
     let counted = Arc::clone(&crashes);
     vfs.set_observer(Box::new(move |operation, disk| {
@@ -110,12 +116,14 @@ fn answers_survive_a_loss_of_power() {
         check(&open(&crashed), &seen.lock().clone());
         *counted.lock() += 1;
     }));
+
     let new = |id| Box::new(Client::new(ClientInfo { id, ..ClientInfo::default() }));
     let mut clients: Vec<_> = (0..3).map(new).collect();
-    let waits = |(at, client)| (at, client, BlockReason::Transaction);
+    let waits = |index, client| GroupMember { index, client, reason: BlockReason::Transaction };
     for round in 1..=by_tier(8, 60u64) {
         for (at, client) in clients.iter_mut().enumerate() {
-            let (value, race) = (format!("{round:<70}"), format!("race{round}"));
+            let value = format!("{round:<70}");
+            let race = format!("race{round}");
             let bytes = [
                 request(&["MULTI"]),
                 request(&["SET", &format!("left{at}"), &value]),
@@ -131,12 +139,16 @@ fn answers_survive_a_loss_of_power() {
             client.input.space()[..bytes.len()].copy_from_slice(&bytes);
             client.input.filled(bytes.len());
         }
-        let (mut counters, mut races) = (Vec::new(), Vec::new());
-        let mut next: CommitGroup = clients.drain(..).enumerate().map(waits).collect();
+
+        // Commit until every client has all its replies.
+        let mut counters = Vec::new();
+        let mut races = Vec::new();
+        let mut next: CommitGroup =
+            clients.drain(..).enumerate().map(|(index, client)| waits(index, client)).collect();
         while !next.is_empty() {
             let group = Arc::new(Mutex::new(std::mem::take(&mut next)));
             state.db.transact(run_group(&state, &group, false)).unwrap();
-            for (at, mut client, reason) in std::mem::take(&mut *group.lock()) {
+            for GroupMember { index, mut client, reason } in std::mem::take(&mut *group.lock()) {
                 client.confirm();
                 if reason == BlockReason::Disk {
                     process_blocking(&mut client, &state, reason);
@@ -144,9 +156,10 @@ fn answers_survive_a_loss_of_power() {
                 if reason != BlockReason::Input {
                     // The client has not finished its requests. On a slow machine, they always need
                     // several time slices.
-                    next.push(waits((at, client)));
+                    next.push(waits(index, client));
                     continue;
                 }
+
                 let output = String::from_utf8(std::mem::take(&mut client.output)).unwrap();
                 let (_, last) = output.split_once("*2\r\n+OK\r\n+OK\r\n:").expect("its answers");
                 let (counter, race) = last.split_once("\r\n").expect("two more");
@@ -155,10 +168,12 @@ fn answers_survive_a_loss_of_power() {
                 races.push(race.trim_end().to_owned());
                 clients.push(client);
                 let mut answered = answered.lock();
-                answered.keys[at] = round;
-                (answered.counter, answered.race) = (answered.counter.max(counter), round);
+                answered.keys[index] = round;
+                answered.counter = answered.counter.max(counter);
+                answered.race = round;
             }
         }
+
         // Restore the order of the clients, because a client that needed an extra time slice was
         // moved to the end.
         clients.sort_by_key(|client| client.session.id);
@@ -167,6 +182,7 @@ fn answers_survive_a_loss_of_power() {
         assert!(counters.iter().copied().eq(3 * round - 2..=3 * round), "{counters:?}");
         assert_eq!(races, ["$-1", "$-1", "+OK"]);
     }
+
     vfs.clear_observer();
     assert!(*crashes.lock() > by_tier(50, 500), "{} losses of power", crashes.lock());
 }
@@ -209,6 +225,7 @@ fn command_list() -> String {
     let mut commands: Vec<_> = COMMANDS.values().collect();
     commands.retain(|command| !NOT_IN_REDIS.split(' ').any(|name| name == command.name));
     commands.sort_by_key(|command| (!["get", "set"].contains(&command.name), command.name));
+
     let mut list = String::new();
     for (group, title) in GROUPS {
         let names = commands.extract_if(.., |command| command.group == group).map(|command| {
@@ -220,6 +237,7 @@ fn command_list() -> String {
         list += &format!("- **{title}:** {}\n", names.collect::<Vec<_>>().join(", "));
     }
     assert!(commands.is_empty(), "their group has no title: {commands:?}");
+
     list += "\nBeachDB adds these commands:\n\n";
     for command in NOT_IN_REDIS.split(' ').map(|name| COMMANDS[name]) {
         let alone = command.subcommands.is_empty().then_some(command);
@@ -238,9 +256,11 @@ fn the_page_lists_all_commands() {
     let rows = command_list();
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/server/redis.md");
     let page = std::fs::read_to_string(path).unwrap();
-    let (begin, end) = ("<!-- commands -->\n", "<!-- end of commands -->\n");
+    let begin = "<!-- commands -->\n";
+    let end = "<!-- end of commands -->\n";
     let (before, rest) = page.split_once(begin).unwrap();
     let (shown, after) = rest.split_once(end).unwrap();
+
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, format!("{before}{begin}{rows}{end}{after}")).unwrap();
     } else {

@@ -47,12 +47,15 @@ impl ClientLog {
         if !tracing::enabled!(tracing::Level::WARN) || !self.slow_commands.has_room() {
             return;
         }
+
         let count: u64 = client.answered.iter().map(|(_, count)| count).sum();
         // Log enough command names to identify the client program.
         let names: Vec<_> = client.answered.iter().take(5).map(|(command, _)| *command).collect();
         let (wait, wait_us) = client.waits.longest(took_us);
-        let (info, why) = (client.session.info.lock(), <&str>::from(wait));
-        let (command, address) = (&*names.join(" "), &*info.address);
+        let why = <&str>::from(wait);
+        let command = &*names.join(" ");
+        let info = client.session.info.lock();
+        let address = &*info.address;
         tracing::warn!(command, count, took_us, why, wait_us, address, "slow");
     }
 

@@ -56,8 +56,12 @@ pub(crate) struct ServerMetrics {
 
 impl Default for ServerMetrics {
     fn default() -> ServerMetrics {
-        let (commands, errors) = (BTreeMap::new(), BTreeMap::new());
-        ServerMetrics { commands, commits: Histogram::new(SIZES), errors, reopened: 0 }
+        ServerMetrics {
+            commands: BTreeMap::new(),
+            commits: Histogram::new(SIZES),
+            errors: BTreeMap::new(),
+            reopened: 0,
+        }
     }
 }
 
@@ -116,16 +120,17 @@ impl PrometheusText {
     }
 
     /// Writes the lines of a histogram. Its bounds and sum are divided by `unit`.
-    fn histogram(&mut self, name: &str, labels: &str, it: &Histogram, unit: f64) {
+    fn histogram(&mut self, name: &str, labels: &str, histogram: &Histogram, unit: f64) {
         let comma = if labels.is_empty() { "" } else { "," };
-        let bounds = it.bounds.iter().map(|bound| (*bound as f64 / unit).to_string());
+        let bounds = histogram.bounds.iter().map(|bound| (*bound as f64 / unit).to_string());
         let mut count = 0;
-        for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&it.counts) {
+        for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&histogram.counts) {
             count += more;
             let labels = format!("{labels}{comma}le=\"{bound}\"");
             self.value(&format!("{name}_bucket"), &labels, count as f64);
         }
-        self.value(&format!("{name}_sum"), labels, it.sum as f64 / unit);
+
+        self.value(&format!("{name}_sum"), labels, histogram.sum as f64 / unit);
         self.value(&format!("{name}_count"), labels, count as f64);
     }
 }
@@ -167,8 +172,10 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     let stats = &server.stats;
     let value = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed) as f64;
     let flag = |flag: bool| f64::from(u8::from(flag));
+
     out.begin("beachdb_build_info", "gauge", "1, with the version as a label.");
     out.value("beachdb_build_info", concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1.0);
+
     let metrics = server.metrics.lock();
     let help = "From reading a command to sending its reply, including its fsync.";
     out.begin("beachdb_command_duration_seconds", "histogram", help);
@@ -184,6 +191,7 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     let help = "How often the store was opened again because the outcome of a write was unknown.";
     out.metric("beachdb_store_reopened_total", help, metrics.reopened as f64);
     drop(metrics);
+
     let clients = server.clients.lock().len() as f64;
     out.metric("beachdb_connections", "Connected clients.", clients);
     let most = server.parameters.clients_max() as f64;
@@ -196,6 +204,7 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     ];
     let help = "Clients disconnected: there were too many, one used most of the memory, or did not read its replies.";
     out.labelled("beachdb_connections_dropped_total", help, "reason", ended);
+
     let bytes = [("in", value(&stats.read_bytes)), ("out", value(&stats.written_bytes))];
     let help = "Bytes of requests and replies.";
     out.labelled("beachdb_network_bytes_total", help, "direction", bytes);
@@ -204,6 +213,7 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.labelled("beachdb_key_reads_total", help, "result", keys);
     let help = "Commands that had to wait for the disk.";
     out.metric("beachdb_cold_commands_total", help, value(&stats.cold));
+
     let is_full = flag(server.is_disk_full.load(Ordering::Acquire));
     let help = "Whether only reads and deletes are accepted.";
     out.metric("beachdb_disk_nearly_full", help, is_full);
@@ -218,10 +228,12 @@ fn cluster_metrics(out: &mut PrometheusText, status: &DetailedStatus) {
     let is_led = f64::from(u8::from(status.leader.is_some()));
     let help = "Whether this server is in contact with a leader that reaches a majority.";
     out.metric("beachdb_raft_has_leader", help, is_led);
+
     let help = "How often this server has seen a different server become the leader.";
     out.metric("beachdb_raft_leader_changes_total", help, status.leader_changes as f64);
     let help = "Proposals of this server that failed or timed out.";
     out.metric("beachdb_raft_proposals_failed_total", help, status.proposals_failed as f64);
+
     let unhealthy = status.members.iter().filter(|it| it.health != MemberHealth::Healthy).count();
     let help = "Members that are unreachable, unfit or behind; 0 unless this server is the leader.";
     out.metric("beachdb_raft_members_unhealthy", help, leads * unhealthy as f64);
@@ -234,10 +246,12 @@ fn cluster_metrics(out: &mut PrometheusText, status: &DetailedStatus) {
         "reason",
         reasons,
     );
+
     let clocks =
         status.members.iter().filter_map(|it| Some((it.node, it.clock_ahead_ms? as f64 / 1000.0)));
     let help = "How far another server's clock is ahead of this server's.";
     out.labelled("beachdb_raft_clock_ahead_seconds", help, "node", clocks);
+
     out.metric(
         "beachdb_raft_log_bytes",
         "Disk space of the Raft log.",
@@ -255,6 +269,7 @@ fn cluster_metrics(out: &mut PrometheusText, status: &DetailedStatus) {
         "which",
         entries,
     );
+
     let others = || status.members.iter().filter(|it| it.node != status.node);
     let behind =
         others().filter_map(|it| Some((it.node, status.last.saturating_sub(it.last?) as f64)));
@@ -271,6 +286,7 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     let syncs = Histogram { bounds: TIMES_US, counts, sum: stats.sync_us };
     out.begin("beachdb_sync_duration_seconds", "histogram", "Duration of each fsync of the WAL.");
     out.histogram("beachdb_sync_duration_seconds", "", &syncs, SECOND);
+
     let stalls = [
         ("compaction", stats.stalls.debt),
         ("memory", stats.stalls.memory),
@@ -281,6 +297,7 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.labelled("beachdb_write_stalls_total", help, "reason", how_often);
     let how_long = stalls.map(|(reason, (_, us))| (reason, us as f64 / SECOND));
     out.labelled("beachdb_write_stall_seconds_total", "How long they waited.", "reason", how_long);
+
     let help = "Bytes that compactions still have to read to catch up.";
     out.metric("beachdb_compaction_debt_bytes", help, stats.debt_bytes as f64);
     let help = "Sorted runs that one read may have to check.";
@@ -289,10 +306,12 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.metric("beachdb_space_amplification", help, stats.space_amplification.unwrap_or(1.0));
     let help = "Bytes of SSTables written for each byte of keys and values.";
     out.metric("beachdb_write_amplification", help, stats.write_amplification().unwrap_or(1.0));
+
     let tables = (0..).zip(stats.levels.map(|it| it.tables as f64));
     out.labelled("beachdb_tables", "SSTables by their level.", "level", tables);
     let bytes = (0..).zip(stats.levels.map(|it| it.bytes as f64));
     out.labelled("beachdb_table_bytes", "Bytes of SSTables by their level.", "level", bytes);
+
     out.metric("beachdb_log_bytes_total", "Bytes written to WALs.", stats.wal_bytes as f64);
     out.metric("beachdb_flushes_total", "Memtables written as SSTables.", stats.flushes as f64);
     out.metric("beachdb_compactions_total", "Compactions.", stats.compactions as f64);
@@ -300,10 +319,12 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
         [("read", stats.compacted_bytes_in as f64), ("written", stats.compacted_bytes_out as f64)];
     let help = "Bytes of SSTables that compactions read and wrote.";
     out.labelled("beachdb_compaction_bytes_total", help, "direction", compacted);
+
     let blocks =
         [("hit", stats.reads.cache_hits as f64), ("miss", stats.reads.cache_misses as f64)];
     let help = "Blocks of SSTables, by whether they were in memory.";
     out.labelled("beachdb_block_reads_total", help, "result", blocks);
+
     let memory = stats.memory;
     let clients: usize = server.clients.lock().values().map(|it| it.lock().memory_size).sum();
     let parts = [
@@ -315,6 +336,7 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     ];
     out.labelled("beachdb_memory_bytes", "Memory, by what it is for.", "part", parts);
     out.metric("beachdb_memory_budget_bytes", "Memory limit for all parts.", memory.budget as f64);
+
     let help = "Flushes and compactions that failed; they are retried.";
     out.metric("beachdb_background_errors_total", help, stats.background_errors as f64);
     if let Some((free, all)) = server.db.disk_space() {

@@ -106,11 +106,14 @@ impl Parameters {
     pub(crate) fn set(&self, pairs: &[(&[u8], &[u8])]) -> Result<(), String> {
         let mut changed = Vec::new();
         for (name, value) in pairs {
-            let known = PARAMETERS.iter().find(|(it, ..)| name.eq_ignore_ascii_case(it.as_bytes()));
-            let name = String::from_utf8_lossy(name);
-            let (name, _, setting) = known.ok_or_else(|| {
-                format!("Unknown option or number of arguments for CONFIG SET - '{name}'")
-            })?;
+            let known =
+                PARAMETERS.iter().find(|(known, ..)| name.eq_ignore_ascii_case(known.as_bytes()));
+            let Some((name, _, setting)) = known else {
+                let name = String::from_utf8_lossy(name);
+                return Err(format!(
+                    "Unknown option or number of arguments for CONFIG SET - '{name}'"
+                ));
+            };
             if changed.iter().any(|(other, _)| other == name) {
                 return Err(format!(
                     "CONFIG SET failed (possibly related to argument '{name}') - duplicate parameter"
@@ -121,6 +124,7 @@ impl Parameters {
             })?;
             changed.push((*name, value));
         }
+
         self.values.write().extend(changed);
         self.refresh_cached();
         Ok(())
@@ -195,10 +199,10 @@ impl Setting {
                 let words: Vec<&[u8]> =
                     value.split(|it| *it == b' ').filter(|it| !it.is_empty()).collect();
                 let is_number = |word: &&[u8]| parse_integer(word).is_some_and(|it| it > 0);
-                match words.len().is_multiple_of(2) && words.iter().all(is_number) {
-                    true => Ok(text()),
-                    false => Err("Invalid save parameters".to_owned()),
+                if !words.len().is_multiple_of(2) || !words.iter().all(is_number) {
+                    return Err("Invalid save parameters".to_owned());
                 }
+                Ok(text())
             }
             Setting::Number(from, to) => match parse_integer(value) {
                 None => Err("argument couldn't be parsed into an integer".to_owned()),
@@ -225,9 +229,11 @@ mod tests {
     fn parameters_are_set_all_or_none() {
         let parameters = Parameters::default();
         assert!(parameters.is_synced());
+
         let wrong = parameters.set(&[(b"AppendFsync", b"no"), (b"timeout", b"soon")]);
         assert!(wrong.unwrap_err().contains("'timeout'"));
         assert!(parameters.is_synced());
+
         parameters.set(&[(b"AppendFsync", b"No"), (b"timeout", b"5")]).unwrap();
         assert_eq!((parameters.is_synced(), parameters.timeout_s()), (false, 5));
         assert!(parameters.set(&[(b"port", b"1")]).is_err());

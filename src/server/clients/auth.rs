@@ -65,8 +65,12 @@ pub struct User {
 
 /// The built-in admin user, which is assigned to clients that need no password.
 pub(crate) static OWNER: LazyLock<Arc<User>> = LazyLock::new(|| {
-    let (prefixes, hash) = (Vec::new(), String::new());
-    Arc::new(User { name: DEFAULT_USER.to_owned(), role: Role::Admin, prefixes, hash })
+    Arc::new(User {
+        name: DEFAULT_USER.to_owned(),
+        role: Role::Admin,
+        prefixes: Vec::new(),
+        hash: String::new(),
+    })
 });
 
 /// The user name that is assumed when a client authenticates with only a password.
@@ -91,6 +95,7 @@ impl User {
                 "{name:?} is not a valid user name: use ASCII letters, digits and punctuation, with no spaces and no leading #"
             ));
         }
+
         let hash = Argon2::default().hash_password(password);
         let hash = hash.map_err(|error| format!("the password cannot be hashed: {error}"))?;
         Ok(User { name: name.to_owned(), role, prefixes, hash: hash.to_string() })
@@ -117,6 +122,7 @@ impl User {
         else {
             return Err("a user needs a name, a role and a hash".to_owned());
         };
+
         let role = role
             .parse()
             .map_err(|_| format!("{role:?} is not a role; use read, write or admin"))?;
@@ -145,10 +151,13 @@ impl User {
         if self.role == Role::Admin && self.prefixes.is_empty() || command.is(NO_AUTH) {
             return Ok(());
         }
-        let needed = match command {
-            _ if command.is(ADMIN) => Role::Admin,
-            _ if command.is(WRITE) => Role::Write,
-            _ => Role::Read,
+
+        let needed = if command.is(ADMIN) {
+            Role::Admin
+        } else if command.is(WRITE) {
+            Role::Write
+        } else {
+            Role::Read
         };
         if self.role < needed {
             return Err(format!(
@@ -156,13 +165,14 @@ impl User {
                 command.name
             ));
         }
-        match self.prefixes.is_empty() || self.allows_keys_of(command, args) {
-            true => Ok(()),
-            false => Err(
+
+        if !self.prefixes.is_empty() && !self.allows_keys_of(command, args) {
+            return Err(
                 "NOPERM this user has no permissions to access one of the keys used as arguments"
                     .to_owned(),
-            ),
+            );
         }
+        Ok(())
     }
 
     /// Whether a command touches only this user's keys.
@@ -171,10 +181,13 @@ impl User {
         match command.name {
             // Each command that the script calls is checked separately.
             _ if command.is(SCRIPTED) => true,
-            "range" | "delrange" => self.allows_range(range_bounds(args)),
+            "range" | "delrange" => {
+                let (from, to) = range_bounds(args);
+                self.allows_range(from, &to)
+            }
             DEL_MATCH => self.allows_pattern(arg(2)),
-            DEL_RANGE | ANY => self.allows_range((arg(2), arg(3).to_vec())),
-            SCAN => self.allows_range((arg(3), arg(4).to_vec())),
+            DEL_RANGE | ANY => self.allows_range(arg(2), arg(3)),
+            SCAN => self.allows_range(arg(3), arg(4)),
             "keys" => self.allows_pattern(arg(1)),
             "scan" => {
                 // `SCAN` uses only its last `MATCH` pattern, but this check requires every pattern
@@ -204,12 +217,12 @@ impl User {
     }
 
     /// Whether all keys from `from` up to `to` share one allowed prefix.
-    fn allows_range(&self, (from, to): (&[u8], Vec<u8>)) -> bool {
-        let is_last = |prefix: &Vec<u8>| match range_tombstone::after_prefix(prefix) {
-            Some(end) => !to.is_empty() && to <= end,
+    fn allows_range(&self, from: &[u8], to: &[u8]) -> bool {
+        let ends_within = |prefix: &Vec<u8>| match range_tombstone::after_prefix(prefix) {
+            Some(end) => !to.is_empty() && to <= end.as_slice(),
             None => true,
         };
-        self.prefixes.iter().any(|prefix| from.starts_with(prefix) && is_last(prefix))
+        self.prefixes.iter().any(|prefix| from.starts_with(prefix) && ends_within(prefix))
     }
 }
 
@@ -218,8 +231,10 @@ type Users = BTreeMap<String, Arc<User>>;
 
 fn parse(text: &str) -> std::result::Result<Users, String> {
     let mut users = Users::new();
-    let is_user = |line: &&str| !line.trim().is_empty() && !line.starts_with('#');
-    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| is_user(line)) {
+    for (number, line) in (1..).zip(text.lines()) {
+        if line.trim().is_empty() || line.starts_with('#') {
+            continue;
+        }
         let user = User::parse(line).map_err(|why| format!("line {number}: {why}"))?;
         if let Some(twice) = users.insert(user.name.clone(), Arc::new(user)) {
             return Err(format!("line {number}: {} is listed twice", twice.name));
@@ -272,6 +287,7 @@ impl UserFile {
             .map_err(|error| Error::io("read", path, error))?;
         let wrong = |why| Error::InvalidArgument(format!("{}: {why}", path.display()));
         *self.users.write() = parse(&text).map_err(wrong)?;
+
         let mut proxied = self.proxied.lock();
         for (_, revoke) in proxied.extract_if(.., |(user, _)| !self.is_current(user)) {
             // An error means that the client has already disconnected.
@@ -298,6 +314,7 @@ impl UserFile {
             }
             None => {}
         }
+
         async move {
             if revoked.await.is_err() {
                 // The client has no user from the file, so no reload can affect it.
@@ -313,7 +330,9 @@ impl UserFile {
 
     fn fast_hash(&self, name: &str, password: &[u8]) -> FastHash {
         let mut hash = Blake2s256::new();
-        self.secret.iter().for_each(|part| hash.update(part.to_le_bytes()));
+        for part in self.secret {
+            hash.update(part.to_le_bytes());
+        }
         hash.update((name.len() as u64).to_le_bytes());
         hash.update(name);
         hash.update(password);
@@ -323,8 +342,8 @@ impl UserFile {
     /// Returns the user if this password was verified before and the user is unchanged in the file.
     /// Does not compute the slow hash.
     pub(crate) fn authenticate_cached(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
-        let (user, mark) = self.login_cache.read().get(name).cloned()?;
-        (mark == self.fast_hash(name, password) && self.is_current(&user)).then_some(user)
+        let (user, hash) = self.login_cache.read().get(name).cloned()?;
+        (hash == self.fast_hash(name, password) && self.is_current(&user)).then_some(user)
     }
 
     /// Returns the user with this name, if the password is correct. An unknown name takes as long
@@ -342,10 +361,11 @@ impl UserFile {
     fn verified(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
         let users = self.users.read();
         let named = users.get(name).cloned();
-        let any = named.clone().or_else(|| users.values().next().cloned());
+        // For an unknown name, check another user's hash, so that the rejection takes as long.
+        let checked = named.clone().or_else(|| users.values().next().cloned());
         drop(users);
-        let is_right = any?.is_password(password);
-        named.filter(|_| is_right)
+
+        if checked?.is_password(password) { named } else { None }
     }
 
     /// The user with this name.
@@ -378,11 +398,14 @@ mod tests {
         let write = |text: String| std::fs::write(&path, text).expect("a file");
         write(format!("kept read {hash}\nchanged write {hash}\nremoved read {hash}"));
         let file = UserFile::open(Some(path.clone()))?;
+
         let users = ["kept", "changed", "removed"].map(|name| file.named(name));
         let revocations = users.each_ref().map(|user| file.revocation(user.as_ref()));
         let owner = file.revocation(Some(&*OWNER));
+
         write(format!("kept read {hash}\nchanged read {hash}"));
         file.reload()?;
+
         assert_eq!(revocations.map(is_done), [false, true, true]);
         assert!(!is_done(owner));
         assert!(is_done(file.revocation(users[2].as_ref())));

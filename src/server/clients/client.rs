@@ -77,11 +77,13 @@ impl InputBuffer {
     /// the size that a request announces.
     pub(crate) fn space(&mut self) -> &mut [u8] {
         if self.start == self.end {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         }
         if self.bytes.len() - self.end < READ_SIZE / 2 && self.start > 0 {
             self.bytes.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
+            self.end -= self.start;
+            self.start = 0;
         }
         if self.bytes.len() - self.end < READ_SIZE / 2 {
             let more = self.bytes.len().clamp(READ_SIZE, SPARE_BUFFER_SIZE_MAX);
@@ -157,7 +159,8 @@ impl InputBuffer {
             // Free the large buffer now, because the store is about to make another copy of the
             // value.
             self.bytes = self.unread().to_vec();
-            (self.start, self.end) = (0, self.bytes.len());
+            self.start = 0;
+            self.end = self.bytes.len();
         }
         self.parser.reset();
     }
@@ -207,7 +210,8 @@ pub(crate) fn each_request<E>(
     mut rest: &[u8],
     mut run: impl FnMut(&'static Command, Arguments<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
-    let (mut parser, mut last) = (RequestParser::default(), None);
+    let mut parser = RequestParser::default();
+    let mut last = None;
     while let Ok(Some(size)) = parser.parse(rest, RequestLimits::AUTHENTICATED) {
         let args = parser.arguments(rest);
         if let Ok(command) = commands::find(args, &mut last) {
@@ -284,7 +288,7 @@ impl ClientSession {
     /// forwarded by a server that cannot take it back.
     pub(crate) fn is_pinned(&self) -> bool {
         let is_unrepeatable =
-            |it: &QueuedRequests| it.is_aborted || self.reply_mode != ReplyMode::All;
+            |queue: &QueuedRequests| queue.is_aborted || self.reply_mode != ReplyMode::All;
         self.queue.as_ref().is_some_and(is_unrepeatable)
             || !self.watched.is_empty()
             || self.is_monitor
@@ -310,7 +314,7 @@ impl ClientSession {
         expires_ms: Option<u64>,
     ) {
         if !self.watched.contains_key(&key) {
-            self.watched_size += key.1.len() + WATCH_SIZE;
+            self.watched_size += key.key.len() + WATCH_SIZE;
             let watched = server.watches.watch(&key, expires_ms);
             self.watched.insert(key, watched);
         }
@@ -327,7 +331,9 @@ impl ClientSession {
     /// Stops watching all keys.
     pub(crate) fn unwatch(&mut self, server: &ServerState) {
         self.watched_size = 0;
-        std::mem::take(&mut self.watched).keys().for_each(|key| server.watches.release(key));
+        for key in std::mem::take(&mut self.watched).keys() {
+            server.watches.release(key);
+        }
     }
 
     /// Releases the named databases that the client has not selected and watches no key in. No
@@ -337,12 +343,13 @@ impl ClientSession {
         if self.held_databases.is_empty() {
             return;
         }
-        let (selected, watched) = (self.database, &self.watched);
+
         let is_watched = |database: usize| {
-            let first: DatabaseKey = (database, Vec::new());
-            watched.range(first..).next().is_some_and(|(key, _)| key.0 == database)
+            let first = DatabaseKey { database, key: Vec::new() };
+            self.watched.range(first..).next().is_some_and(|(key, _)| key.database == database)
         };
-        self.held_databases.retain(|database, _| *database == selected || is_watched(*database));
+        self.held_databases
+            .retain(|database, _| *database == self.database || is_watched(*database));
     }
 
     /// Resets the session to its state after connecting.
@@ -351,22 +358,22 @@ impl ClientSession {
         if self.is_monitor {
             server.monitors.fetch_sub(1, std::sync::atomic::Ordering::AcqRel);
         }
+
         let mut info = self.info.lock();
-        (info.name, info.is_monitor) = (String::new(), false);
+        info.name = String::new();
+        info.is_monitor = false;
         let user = info.is_owner.then(|| Arc::clone(&OWNER));
         drop(info);
-        let (info, claim) = (Arc::clone(&self.info), std::mem::take(&mut self.claim));
-        // The current transaction may have written to these databases.
-        let (id, held_databases) = (self.id, std::mem::take(&mut self.held_databases));
-        let (is_forwarded, handback_marker) = (self.is_forwarded, self.handback_marker.take());
+
         *self = ClientSession {
-            id,
-            info,
+            id: self.id,
+            info: Arc::clone(&self.info),
             user,
-            claim,
-            held_databases,
-            is_forwarded,
-            handback_marker,
+            claim: std::mem::take(&mut self.claim),
+            // The current transaction may have written to these databases.
+            held_databases: std::mem::take(&mut self.held_databases),
+            is_forwarded: self.is_forwarded,
+            handback_marker: self.handback_marker.take(),
             ..ClientSession::default()
         };
     }
@@ -408,8 +415,11 @@ pub(crate) struct Client {
 impl Client {
     /// A client that has just connected.
     pub(crate) fn new(info: ClientInfo) -> Client {
-        let (id, info) = (info.id, Arc::new(Mutex::new(info)));
-        let session = ClientSession { id, info, ..ClientSession::default() };
+        let session = ClientSession {
+            id: info.id,
+            info: Arc::new(Mutex::new(info)),
+            ..ClientSession::default()
+        };
         Client { session, ..Client::default() }
     }
 
@@ -430,14 +440,17 @@ impl Client {
 
     /// Records the latency of the replies that are now being sent.
     pub(crate) fn record_latency(&mut self, server: &ServerState) {
-        let Some(since_us) = self.since_us.take().filter(|_| !self.answered.is_empty()) else {
+        let Some(since_us) = self.since_us.take() else { return };
+        if self.answered.is_empty() {
             return;
-        };
+        }
+
         let took_us = server.runtime.monotonic_us().saturating_sub(since_us);
         if u64::try_from(server.parameters.slower_than_us()).is_ok_and(|least| took_us >= least) {
             server.log.slow_commands(self, took_us);
         }
         self.waits = Waits::default();
+
         let mut metrics = server.metrics.lock();
         for (command, count) in self.answered.drain(..) {
             metrics.record_command(command, count, took_us);
@@ -458,7 +471,8 @@ impl Client {
     pub(crate) fn return_memory(&mut self, spare: &mut SpareMemory) {
         if self.input.size() == 0 {
             spare.inputs.keep(std::mem::take(&mut self.input.bytes));
-            (self.input.start, self.input.end) = (0, 0);
+            self.input.start = 0;
+            self.input.end = 0;
         }
         if self.output.is_empty() {
             spare.outputs.keep(std::mem::take(&mut self.output));
@@ -513,8 +527,10 @@ impl Client {
     /// The commit failed: replaces each unconfirmed reply with this error.
     pub(crate) fn fail_unconfirmed(&mut self, why: &str) {
         let Some(first) = self.unconfirmed.first() else { return };
-        let after = self.output.split_off(first.start);
-        let (mut at, offset) = (0, first.start);
+        let offset = first.start;
+        let after = self.output.split_off(offset);
+
+        let mut at = 0;
         for unconfirmed in std::mem::take(&mut self.unconfirmed) {
             self.output.extend_from_slice(&after[at..unconfirmed.start - offset]);
             self.output.extend_from_slice(format!("-{why}\r\n").as_bytes());
@@ -554,6 +570,7 @@ mod tests {
                 input.filled(piece.len());
             }
         }
+
         for _ in 0..3 {
             assert!(input.has_request(LIMITS).unwrap());
             assert_eq!(&input.request()[1], value);

@@ -86,17 +86,20 @@ impl Connection {
     /// buffered, unless a single request is larger.
     pub(crate) fn read(&mut self, spare: &mut SpareMemory, room: usize) -> usize {
         let room = if self.block_reason == BlockReason::Memory { 0 } else { room };
-        let (mut size, mut waiting) = (0, 0);
+        let mut waiting = 0;
         if let Some(client) = &mut self.client {
             client.borrow_memory(spare);
             waiting = if self.block_reason == BlockReason::Input { 0 } else { client.input.size() };
         }
+
+        let mut size = 0;
         while waiting + size < room && self.may_read() {
             let Some(client) = &mut self.client else { break };
             let space = client.input.space();
             match self.socket.read(space) {
                 Ok(0) => {
-                    (self.is_read_closed, self.is_readable) = (true, false);
+                    self.is_read_closed = true;
+                    self.is_readable = false;
                     client.session.close_after_reply |= client.input.size() == 0;
                 }
                 Ok(read) => {
@@ -112,6 +115,7 @@ impl Connection {
                 Err(error) => self.is_readable = self.should_retry(&error),
             }
         }
+
         if let Some(client) = &mut self.client {
             client.is_active |= size > 0;
         }
@@ -132,20 +136,21 @@ impl Connection {
                 Err(error) => self.is_writable = self.should_retry(&error),
             }
         }
+
         let size = self.sent - begin;
         if size > 0 {
             self.stalled_ms = None;
         }
         let Some(client) = &mut self.client else { return size };
         client.is_active |= size > 0;
+
         if self.sent == client.output.len() {
             self.sent = 0;
             client.output.clear();
             client.answered_size = 0;
-            self.is_closed |= client.session.close_after_reply
-                || self.is_read_closed
-                    && !self.is_readable
-                    && self.block_reason == BlockReason::Input;
+            let has_answered_all =
+                self.is_read_closed && !self.is_readable && self.block_reason == BlockReason::Input;
+            self.is_closed |= client.session.close_after_reply || has_answered_all;
         }
         size
     }

@@ -54,7 +54,11 @@ mod tests {
         let first = cursors.insert(b"a".to_vec());
         assert_eq!((cursors.key(first), cursors.key(first + 1)), (Some(&b"a"[..]), None));
         assert!(first < 1 << 53);
-        let last = (0..200).map(|_| cursors.insert(vec![0; 64 << 10])).last();
+
+        let mut last = None;
+        for _ in 0..200 {
+            last = Some(cursors.insert(vec![0; 64 << 10]));
+        }
         assert!(cursors.key(first).is_none() && cursors.key(last.unwrap()).is_some());
         assert!(cursors.size <= SIZE_MAX);
     }

@@ -39,16 +39,17 @@ impl ForwardedSession {
         if session.is_pinned() {
             return None;
         }
+
         let info = session.info.lock();
-        let name_of_user =
-            |it: &Arc<crate::server::clients::auth::User>| match Arc::ptr_eq(it, &OWNER) {
-                true => None,
-                false => Some(it.name.clone()),
-            };
+        let user = match &session.user {
+            None => Some(String::new()),
+            Some(user) if Arc::ptr_eq(user, &OWNER) => None,
+            Some(user) => Some(user.name.clone()),
+        };
         let keyspace = || server.databases.read().names[session.database].clone();
         Some(ForwardedSession {
             address: info.address.clone(),
-            user: session.user.as_ref().map_or(Some(String::new()), name_of_user),
+            user,
             name: info.name.clone(),
             database: session.database,
             keyspace: (session.database >= DATABASES).then(keyspace),
@@ -90,9 +91,13 @@ impl ForwardedSession {
             None => Some(Arc::clone(&OWNER)),
             Some(name) => server.users.named(name),
         };
-        (info.user, info.name) = (session.user.clone(), self.name);
+        info.user = session.user.clone();
+        info.name = self.name;
         drop(info);
-        (session.is_resp3, session.reply_mode) = (self.is_resp3, self.answers);
-        (session.is_forwarded, session.handback_marker) = (true, self.handback_marker);
+
+        session.is_resp3 = self.is_resp3;
+        session.reply_mode = self.answers;
+        session.is_forwarded = true;
+        session.handback_marker = self.handback_marker;
     }
 }

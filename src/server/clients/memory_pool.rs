@@ -52,9 +52,11 @@ impl MemoryClaim {
     /// Tries again to grow the claim to the needed size, in the same pool as before.
     #[inline]
     pub(crate) fn try_again(&mut self) -> bool {
-        let Some(pool) = self.pool.as_ref().filter(|_| self.needed > self.held) else {
+        let Some(pool) = &self.pool else { return true };
+        if self.needed <= self.held {
             return true;
-        };
+        }
+
         let grown = |taken: usize| {
             let all = taken + self.needed - self.held;
             (all <= pool.size || taken == self.held).then_some(all)
@@ -73,7 +75,9 @@ impl MemoryClaim {
     /// Releases all but `size` bytes.
     #[inline]
     pub(crate) fn shrink_to(&mut self, size: usize) {
-        if let Some(pool) = self.pool.as_ref().filter(|_| size < self.held) {
+        if size < self.held
+            && let Some(pool) = &self.pool
+        {
             pool.taken.fetch_sub(self.held - size, Ordering::AcqRel);
             self.held = size;
         }
@@ -104,9 +108,12 @@ pub(crate) struct LargeValues {
 
 impl LargeValues {
     pub(crate) fn new(memory_max: usize) -> LargeValues {
-        let [replies, lookups, requests, overflow] =
-            [memory_max / 2, memory_max / 8, memory_max / 8, 0].map(MemoryPool::new);
-        LargeValues { replies, lookups, requests, overflow }
+        LargeValues {
+            replies: MemoryPool::new(memory_max / 2),
+            lookups: MemoryPool::new(memory_max / 8),
+            requests: MemoryPool::new(memory_max / 8),
+            overflow: MemoryPool::new(0),
+        }
     }
 
     /// Tries to reserve memory in `claim` for receiving a request of this size. Returns whether
@@ -118,8 +125,13 @@ impl LargeValues {
         if claim.is_in(&self.overflow) {
             return claim.grow(&self.overflow, size);
         }
+
         let mut alone = MemoryClaim::default();
-        alone.grow(&self.overflow, size).then(|| *claim = alone).is_some()
+        if !alone.grow(&self.overflow, size) {
+            return false;
+        }
+        *claim = alone;
+        true
     }
 
     /// The total claimed memory, in bytes.

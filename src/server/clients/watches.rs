@@ -6,7 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 /// A key and its database.
-pub(crate) type DatabaseKey = (usize, Vec<u8>);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct DatabaseKey {
+    pub(crate) database: usize,
+    pub(crate) key: Vec<u8>,
+}
 
 /// The watched keys of all clients.
 #[derive(Debug, Default)]
@@ -65,20 +69,23 @@ impl Watches {
 
     /// Records that a key has changed.
     pub(crate) fn touch(&self, database: usize, key: &[u8]) {
-        if let Some(watch) = self.keys.lock().get_mut(&(database, key.to_vec())) {
+        if let Some(watch) = self.keys.lock().get_mut(&DatabaseKey { database, key: key.to_vec() })
+        {
             watch.changes += 1;
         }
     }
 
     /// Records that any key may have changed.
     pub(crate) fn touch_all(&self) {
-        self.keys.lock().values_mut().for_each(|watch| watch.changes += 1);
+        for watch in self.keys.lock().values_mut() {
+            watch.changes += 1;
+        }
     }
 
     /// The watched keys of a database.
     pub(crate) fn keys(&self, database: usize) -> Vec<Vec<u8>> {
         let keys = self.keys.lock();
-        keys.keys().filter(|(other, _)| *other == database).map(|(_, key)| key.clone()).collect()
+        keys.keys().filter(|it| it.database == database).map(|it| it.key.clone()).collect()
     }
 }
 
@@ -89,15 +96,20 @@ mod tests {
     #[test]
     fn a_watch_detects_only_later_changes() {
         let watches = Watches::default();
-        let key = |database| (database, b"a".to_vec());
+        let key = |database| DatabaseKey { database, key: b"a".to_vec() };
         watches.touch(0, b"a");
-        let (early, other) = (watches.watch(&key(0), None), watches.watch(&key(1), None));
+        let early = watches.watch(&key(0), None);
+        let other = watches.watch(&key(1), None);
         watches.touch(0, b"a");
         let late = watches.watch(&key(0), None);
+
         assert_eq!(watches.keys(1), [b"a"]);
         assert!(watches.has_changed(&key(0), &early));
         assert!(!watches.has_changed(&key(1), &other) && !watches.has_changed(&key(0), &late));
-        [0, 1, 0].into_iter().for_each(|database| watches.release(&key(database)));
+
+        for database in [0, 1, 0] {
+            watches.release(&key(database));
+        }
         assert!(!watches.any());
     }
 }

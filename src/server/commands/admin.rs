@@ -16,47 +16,47 @@ use crate::server::admin::metrics;
 use crate::server::store::checkpoint;
 
 const OPERATION: Family = Family { group: "server", flags: LOADING | STALE, keys: NO_KEY };
-const MEMORY: Family = Family { group: "server", flags: 0, keys: (2, 2, 1) };
+const MEMORY: Family = Family { group: "server", flags: 0, keys: SUBCOMMAND_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    OPERATION.command(DANGEROUS, ("info", "[section ...]"), info, "Returns information and statistics about the server"),
-    OPERATION.command(DANGEROUS, ("metrics", ""), |call| call.reply.bulk(metrics::render(call.data.server)).finish(), "Returns all metrics in the Prometheus text format"),
-    OPERATION.command(READ | FAST | LOCAL, ("events", ""), |call| { call.session.is_observer = true; call.reply.ok().finish() }, "Returns OK if this client has permission to read /v1/events"),
-    OPERATION.command(READ | SLOW | LOCAL | NO_SCRIPT | NO_MULTI, ("changes", ""), sync_changes, "Fsyncs the WAL, so that buffered writes appear in the change feed. It does not return the changes"),
-    OPERATION.command(WRITE | GROWS | NO_AUTH, ("ready", ""), ready, "Checks that writes succeed, for health checks. It makes a test write unless a write succeeded within the last second"),
-    OPERATION.command(FAST, ("time", ""), time, "Returns the time in seconds and microseconds"),
-    OPERATION.command(ADMIN | FAST | DANGEROUS, ("lastsave", ""), last_save, "Returns when the last checkpoint was made, in seconds since 1970"),
-    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("save", ""), save, "Makes a checkpoint of the store beside it, and answers when it is there"),
-    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("bgsave", "[SCHEDULE]"), background_save, "Makes a checkpoint of the store beside it, and answers at once"),
-    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("backup", "[directory]"), back_up, "Makes a verified backup in the server's --backup-dir, and returns its path"),
-    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("compact", "[LOG | keyspace from to]"), compact, "Compacts all SSTables or a key range, and returns statistics. With LOG, it only flushes the memtable"),
-    OPERATION.command(NO_SCRIPT | NO_MULTI | SLOW, ("waitaof", "numlocal numreplicas timeout"), sync, "Answers once everything written so far is on disk, whatever --durability is"),
-    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | DANGEROUS, ("shutdown", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"), shut_down, "Ends the server; everything is in the store"),
-    OPERATION.command(ADMIN | NO_SCRIPT | FAST | DANGEROUS, ("role", ""), role, "Says that this server follows no other"),
-    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("monitor", ""), monitor, "Shows all commands as they come"),
+    OPERATION.command(DANGEROUS, "info", "[section ...]", info, "Returns information and statistics about the server"),
+    OPERATION.command(DANGEROUS, "metrics", "", |call| call.reply.bulk(metrics::render(call.data.server)).finish(), "Returns all metrics in the Prometheus text format"),
+    OPERATION.command(READ | FAST | LOCAL, "events", "", |call| { call.session.is_observer = true; call.reply.ok().finish() }, "Returns OK if this client has permission to read /v1/events"),
+    OPERATION.command(READ | SLOW | LOCAL | NO_SCRIPT | NO_MULTI, "changes", "", sync_changes, "Fsyncs the WAL, so that buffered writes appear in the change feed. It does not return the changes"),
+    OPERATION.command(WRITE | GROWS | NO_AUTH, "ready", "", ready, "Checks that writes succeed, for health checks. It makes a test write unless a write succeeded within the last second"),
+    OPERATION.command(FAST, "time", "", time, "Returns the time in seconds and microseconds"),
+    OPERATION.command(ADMIN | FAST | DANGEROUS, "lastsave", "", last_save, "Returns when the last checkpoint was made, in seconds since 1970"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, "save", "", save, "Makes a checkpoint of the store beside it, and answers when it is there"),
+    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "bgsave", "[SCHEDULE]", background_save, "Makes a checkpoint of the store beside it, and answers at once"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, "backup", "[directory]", back_up, "Makes a verified backup in the server's --backup-dir, and returns its path"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, "compact", "[LOG | keyspace from to]", compact, "Compacts all SSTables or a key range, and returns statistics. With LOG, it only flushes the memtable"),
+    OPERATION.command(NO_SCRIPT | NO_MULTI | SLOW, "waitaof", "numlocal numreplicas timeout", sync, "Answers once everything written so far is on disk, whatever --durability is"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | DANGEROUS, "shutdown", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", shut_down, "Ends the server; everything is in the store"),
+    OPERATION.command(ADMIN | NO_SCRIPT | FAST | DANGEROUS, "role", "", role, "Says that this server follows no other"),
+    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "monitor", "", monitor, "Shows all commands as they come"),
     Command::group_of("server", "config", "Parameters of the server", &[
-        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|get", "parameter [parameter ...]"), get_parameters, "Returns parameters; the names may be patterns"),
-        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|set", "parameter value [parameter value ...]"), set_parameters, "Sets parameters until the server ends, all or none"),
-        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|resetstat", ""), reset_stats, "Resets the statistics of INFO"),
-        OPERATION.command(NO_SCRIPT, ("config|help", ""), help, "Lists these commands"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "config|get", "parameter [parameter ...]", get_parameters, "Returns parameters; the names may be patterns"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "config|set", "parameter value [parameter value ...]", set_parameters, "Sets parameters until the server ends, all or none"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "config|resetstat", "", reset_stats, "Resets the statistics of INFO"),
+        OPERATION.command(NO_SCRIPT, "config|help", "", help, "Lists these commands"),
     ]),
     Command::group_of("server", "slowlog", "Commands that took long", &[
-        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|get", "[count]"), slowlog_get, "Returns the last slow commands"),
-        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|len", ""), |call| call.reply.count(call.data.server.slowlog.lock().len()).finish(), "Returns how many are kept"),
-        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|reset", ""), |call| { call.server().slowlog.lock().clear(); call.reply.ok().finish() }, "Forgets them"),
-        OPERATION.command(0, ("slowlog|help", ""), help, "Lists these commands"),
+        OPERATION.command(ADMIN | DANGEROUS, "slowlog|get", "[count]", slowlog_get, "Returns the last slow commands"),
+        OPERATION.command(ADMIN | DANGEROUS, "slowlog|len", "", |call| call.reply.count(call.data.server.slowlog.lock().len()).finish(), "Returns how many are kept"),
+        OPERATION.command(ADMIN | DANGEROUS, "slowlog|reset", "", |call| { call.server().slowlog.lock().clear(); call.reply.ok().finish() }, "Forgets them"),
+        OPERATION.command(0, "slowlog|help", "", help, "Lists these commands"),
     ]),
     Command::group_of("server", "latency", "What took long in the server", &[
-        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|latest", ""), latest_latencies, "Returns the last of each kind of delay above latency-monitor-threshold"),
-        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|history", "event"), latency_history, "Returns the last delays of one kind"),
-        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|reset", "[event ...]"), reset_latencies, "Forgets them"),
-        OPERATION.command(0, ("latency|help", ""), help, "Lists these commands"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "latency|latest", "", latest_latencies, "Returns the last of each kind of delay above latency-monitor-threshold"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "latency|history", "event", latency_history, "Returns the last delays of one kind"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "latency|reset", "[event ...]", reset_latencies, "Forgets them"),
+        OPERATION.command(0, "latency|help", "", help, "Lists these commands"),
     ]),
     Command::group_of("server", "memory", "How much space keys take", &[
-        MEMORY.command(READ, ("memory|usage", "key [SAMPLES count]"), usage, "Returns about how many bytes a key and its value take in the store"),
-        OPERATION.command(0, ("memory|help", ""), help, "Lists these commands"),
+        MEMORY.command(READ, "memory|usage", "key [SAMPLES count]", usage, "Returns about how many bytes a key and its value take in the store"),
+        OPERATION.command(0, "memory|help", "", help, "Lists these commands"),
     ]),
 ];
 
@@ -67,12 +67,14 @@ fn info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         let all = ["all", "everything", "default"];
         sections.is_empty() || sections.iter().any(|it| it == name || all.contains(&it.as_str()))
     };
+
     // The number of all keys is hidden from a user who is limited to prefixes, as with `DBSIZE`.
     let may_count = call.session.user.as_ref().is_none_or(|user| user.prefixes.is_empty());
     if may_count && is_wanted("keyspace") {
         // Counting keys may need the disk.
         call.data.make_irrevocable()?;
     }
+
     let server = call.server();
     let mut text = String::new();
     for (name, section) in SECTIONS {
@@ -140,7 +142,8 @@ fn clients_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, St
 fn memory_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
     let memory = server.db.stats().memory;
     let held = memory.memtable_bytes + memory.block_cache_bytes + memory.index_bytes;
-    let (used, resident) = (held + memory.filter_bytes, usage::rss_bytes().unwrap_or_default());
+    let used = held + memory.filter_bytes;
+    let resident = usage::rss_bytes().unwrap_or_default();
     let (scripts, scripts_size) = server.scripts.cache_stats();
     fields(&[
         ("used_memory", &used),
@@ -203,21 +206,22 @@ fn cpu_section(_: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
 /// Formats a byte count as Redis does: `1.50M`.
 fn human(bytes: u64) -> String {
     let units = [(1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")];
-    let unit = units.into_iter().find(|(size, _)| bytes >= *size);
-    unit.map_or_else(
-        || format!("{bytes}B"),
-        |(size, name)| format!("{:.2}{name}", bytes as f64 / size as f64),
-    )
+    match units.into_iter().find(|(size, _)| bytes >= *size) {
+        Some((size, name)) => format!("{:.2}{name}", bytes as f64 / size as f64),
+        None => format!("{bytes}B"),
+    }
 }
 
 fn command_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
-    let tallies = server.metrics.lock();
-    let line = |(name, times): (&&str, &metrics::Histogram)| {
-        let (calls, us) = (times.count(), times.sum);
+    let mut lines = Vec::new();
+    for (name, times) in &server.metrics.lock().commands {
+        let calls = times.count();
+        let us = times.sum;
         let mean = us as f64 / calls.max(1) as f64;
-        (format!("cmdstat_{name}"), format!("calls={calls},usec={us},usec_per_call={mean:.2}"))
-    };
-    tallies.commands.iter().map(line).collect()
+        let value = format!("calls={calls},usec={us},usec_per_call={mean:.2}");
+        lines.push((format!("cmdstat_{name}"), value));
+    }
+    lines
 }
 
 fn replication_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
@@ -238,15 +242,16 @@ fn replication_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String
 /// The `Keyspace` section of `INFO`. For large databases its key counts are estimates. `DBSIZE`
 /// counts more keys exactly before it resorts to an estimate.
 fn keyspace_section(_: &ServerState, data: &mut Dataset<'_>) -> Vec<(String, String)> {
-    let counted =
-        data.used_databases().map(|database| (database, count_keys(data, database, 10_000)));
-    // Ignore corruption here. It is reported to the clients that read the affected keys.
-    let counted = counted.filter_map(|(database, count)| Some((database, count.ok()?)));
-    let used = counted.filter(|(_, count)| *count > 0);
-    used.map(|(database, count)| {
-        (format!("db{database}"), format!("keys={count},expires=0,avg_ttl=0"))
-    })
-    .collect()
+    let mut lines = Vec::new();
+    for database in data.used_databases() {
+        // Ignore corruption here. It is reported to the clients that read the affected keys.
+        if let Ok(count) = count_keys(data, database, 10_000)
+            && count > 0
+        {
+            lines.push((format!("db{database}"), format!("keys={count},expires=0,avg_ttl=0")));
+        }
+    }
+    lines
 }
 
 fn time(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -261,10 +266,10 @@ fn last_save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn begin_saving(server: &ServerState) -> Result<(), RequestError> {
-    match server.is_saving.swap(true, Ordering::AcqRel) {
-        true => refuse("ERR Background save already in progress"),
-        false => Ok(()),
+    if server.is_saving.swap(true, Ordering::AcqRel) {
+        return refuse("ERR Background save already in progress");
     }
+    Ok(())
 }
 
 fn save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -304,13 +309,15 @@ fn background_save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError
 }
 
 fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let (server, argument) = (call.server(), call.args.get(1));
+    let server = call.server();
+    let argument = call.args.get(1);
     // A client that may choose the path could overwrite files outside the store.
     if argument.is_some() && !call.session.info.lock().is_owner {
         return refuse(
             "NOPERM only the store's owner, connected through its Unix socket, may choose a directory; send BACKUP without one, or run beach backup",
         );
     }
+
     let own = server.parameters.get("backup-dir");
     let dir = argument.map_or(Path::new(&own), |argument| Path::new(OsStr::from_bytes(argument)));
     if argument.is_none() && own.is_empty() {
@@ -321,12 +328,16 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if !dir.is_absolute() {
         return refuse("ERR the directory must be an absolute path");
     }
-    let staleness = server.node.get().map_or(Ok(None), Replica::prepare_full_read);
-    if let Some(why) = staleness.or_else(|why| refuse(format!("LOADING {why}")))? {
+
+    if let Some(node) = server.node.get()
+        && let Some(why) =
+            node.prepare_full_read().or_else(|why| refuse(format!("LOADING {why}")))?
+    {
         tracing::warn!(%why, "the backup may lack recent writes of the cluster");
     }
-    let made = BackupDir::open(dir, &server.dir)
-        .and_then(|backups| backups.make(&server.db, Some(&CheckOptions::default())))?;
+
+    let made =
+        BackupDir::open(dir, &server.dir)?.make(&server.db, Some(&CheckOptions::default()))?;
     for error in &made.remains {
         tracing::warn!(%error, "could not remove the leftover files of an earlier backup");
     }
@@ -345,12 +356,15 @@ fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             // The keyspace is passed as an argument, because a `KEYSPACE` command would get the
             // client forwarded to the cluster's leader, and the compaction must run on this server.
             let keyspace = server.db.snapshot().keyspace(&call.text(1))?;
-            let to = Some(call.arg(3)).filter(|to| !to.is_empty());
-            let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
+            let to = match call.arg(3) {
+                [] => Bound::Unbounded,
+                to => Bound::Excluded(keyspace.key(to)),
+            };
             (Bound::Included(keyspace.key(call.arg(2))), to)
         }
         _ => return refuse(SYNTAX_ERROR),
     };
+
     if server.is_stopping.load(Ordering::Acquire) {
         return refuse("TRYAGAIN the server is stopping");
     }
@@ -358,14 +372,15 @@ fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if server.is_compacting.swap(true, Ordering::AcqRel) {
         return refuse("BUSY another COMPACT is running");
     }
+
     let before = server.db.stats().compaction_counters();
     let compacted = server.db.compact((from, to));
     server.is_compacting.store(false, Ordering::Release);
     compacted.map_err(|error| RequestError::Error(format!("IOERR {error}").into()))?;
+
     call.reply.map(before.len());
-    for ((name, after), (_, before)) in
-        server.db.stats().compaction_counters().into_iter().zip(before)
-    {
+    let after = server.db.stats().compaction_counters();
+    for ((name, after), (_, before)) in after.into_iter().zip(before) {
         call.reply.bulk(name).count((after - before) as usize);
     }
     Ok(())
@@ -374,7 +389,9 @@ fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 /// `WAITAOF`, as in Redis without replicas. A cluster acknowledges a write only after a majority of
 /// its servers have it on disk.
 fn sync(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    (1..=3).try_for_each(|index| call.integer(index).map(drop))?;
+    for index in 1..=3 {
+        call.integer(index)?;
+    }
     call.server().db.sync()?;
     call.reply.array(2).integer(1).integer(0).finish()
 }
@@ -419,6 +436,7 @@ fn set_parameters(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError>
     if !call.args.count().is_multiple_of(2) {
         return refuse("ERR wrong number of arguments for 'config|set' command");
     }
+
     let mut names = (2..call.args.count()).step_by(2);
     let opens = names.any(|at| call.args.is(at, "requirepass") && call.arg(at + 1).is_empty());
     if opens && call.server().is_public {
@@ -426,10 +444,12 @@ fn set_parameters(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError>
             "ERR cannot remove the password: other machines can reach this server and could then change the store",
         );
     }
+
     let words: Vec<&[u8]> = call.args.from(2).collect();
     let pairs: Vec<_> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     let was_synced = call.server().parameters.is_synced();
     call.server().parameters.set(&pairs).map_err(RequestError::plain)?;
+
     // If this command enabled an fsync for every write, fsync the earlier buffered writes too. From
     // now on, a reply must not depend on data that is not durable. Inside a transaction, the commit
     // does the fsync.
@@ -474,6 +494,7 @@ fn slowlog_get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         Some(Some(count)) if count >= 0 => count,
         _ => return refuse("ERR count should be greater than or equal to -1"),
     };
+
     let commands = call.data.server.slowlog.lock();
     let asked = commands.iter().take(usize::try_from(count).unwrap_or(usize::MAX));
     call.reply.array(asked.len());

@@ -8,27 +8,27 @@ use crate::server::limits::PAIR_SIZE;
 use crate::text::expiry;
 use crate::{Error, Listing};
 
-const OPERATION: Family = Family { group: "generic", flags: 0, keys: (2, 2, 1) };
+const OPERATION: Family = Family { group: "generic", flags: 0, keys: SUBCOMMAND_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
     Command::group_of("generic", "apply", "The operations of the command line", &[
-        OPERATION.command(WRITE | GROWS, ("apply|put", "key value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]"), apply, "Runs the operation put"),
-        OPERATION.command(WRITE | GROWS, ("apply|append", "prefix value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]"), apply, "Runs the operation append"),
-        OPERATION.command(WRITE | GROWS, ("apply|incr", "key increment"), apply, "Runs the operation incr"),
-        OPERATION.command(READ, ("apply|expect", "key [value]"), apply, "Runs the operation expect"),
-        OPERATION.command(WRITE, ("apply|del", "key"), apply, "Runs the operation del"),
-        OPERATION.with_keys((2, 3, 1)).command(WRITE, (DEL_RANGE, "from [to]"), apply, "Runs the operation del_range"),
-        OPERATION.command(WRITE | GROWS, ("apply|reserve", "prefix number"), apply, "Makes an append log continue after this number, or a higher one"),
-        OPERATION.command(WRITE, ("apply|expire", "key [milliseconds]"), apply, "Sets or removes the TTL of a key, as beach expire does"),
-        OPERATION.with_keys((2, 3, 1)).command(WRITE, ("apply|rename", "key newkey [NX]"), apply, "Renames a key, as beach rename does"),
-        OPERATION.command(WRITE, (DEL_MATCH, "pattern"), apply, "Deletes the keys that match a pattern, and returns their number"),
-        OPERATION.with_keys((2, 3, 1)).command(READ | ORDERED, (ANY, "from [to]"), apply, "Returns whether a range has a key"),
-        OPERATION.with_keys((3, -1, 1)).command(READ | VALUES | NO_MULTI | NO_SCRIPT, ("apply|get", "keyspace key [key ...]"), get, "Returns values of any tag from one snapshot, with their expiry times and tags"),
-        OPERATION.with_keys(NO_KEY).command(READ | SLOW | LOCAL | VALUES | NO_MULTI | NO_SCRIPT, (SCAN, "keyspace from to count [REV]"), scan, "Returns a short range of this server's own data, with expiry times and tags"),
-        OPERATION.with_keys(NO_KEY).command(0, (BEGIN, ""), |call| call.reply.ok().finish(), "Inside MULTI, works like ATOMIC, but makes EXEC describe a failure in JSON"),
-        OPERATION.with_keys(NO_KEY).command(LOADING | STALE, ("apply|help", ""), help, "Lists these commands"),
+        OPERATION.command(WRITE | GROWS, "apply|put", "key value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]", apply, "Runs the operation put"),
+        OPERATION.command(WRITE | GROWS, "apply|append", "prefix value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]", apply, "Runs the operation append"),
+        OPERATION.command(WRITE | GROWS, "apply|incr", "key increment", apply, "Runs the operation incr"),
+        OPERATION.command(READ, "apply|expect", "key [value]", apply, "Runs the operation expect"),
+        OPERATION.command(WRITE, "apply|del", "key", apply, "Runs the operation del"),
+        OPERATION.with_keys(TWO_SUBCOMMAND_KEYS).command(WRITE, DEL_RANGE, "from [to]", apply, "Runs the operation del_range"),
+        OPERATION.command(WRITE | GROWS, "apply|reserve", "prefix number", apply, "Makes an append log continue after this number, or a higher one"),
+        OPERATION.command(WRITE, "apply|expire", "key [milliseconds]", apply, "Sets or removes the TTL of a key, as beach expire does"),
+        OPERATION.with_keys(TWO_SUBCOMMAND_KEYS).command(WRITE, "apply|rename", "key newkey [NX]", apply, "Renames a key, as beach rename does"),
+        OPERATION.command(WRITE, DEL_MATCH, "pattern", apply, "Deletes the keys that match a pattern, and returns their number"),
+        OPERATION.with_keys(TWO_SUBCOMMAND_KEYS).command(READ | ORDERED, ANY, "from [to]", apply, "Returns whether a range has a key"),
+        OPERATION.with_keys(KeyArguments { first: 3, ..ALL_KEYS }).command(READ | VALUES | NO_MULTI | NO_SCRIPT, "apply|get", "keyspace key [key ...]", get, "Returns values of any tag from one snapshot, with their expiry times and tags"),
+        OPERATION.with_keys(NO_KEY).command(READ | SLOW | LOCAL | VALUES | NO_MULTI | NO_SCRIPT, SCAN, "keyspace from to count [REV]", scan, "Returns a short range of this server's own data, with expiry times and tags"),
+        OPERATION.with_keys(NO_KEY).command(0, BEGIN, "", |call| call.reply.ok().finish(), "Inside MULTI, works like ATOMIC, but makes EXEC describe a failure in JSON"),
+        OPERATION.with_keys(NO_KEY).command(LOADING | STALE, "apply|help", "", help, "Lists these commands"),
     ]),
 ];
 
@@ -63,14 +63,21 @@ fn apply(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let database = call.data.databases.find(&call.text(2)).map_err(|_| not_served())?;
     let has_keyspace = database.is_some_and(|it| call.data.keyspace(it).is_some());
+
     let keys: Vec<&[u8]> = call.args.from(3).collect();
     let mut view = ServedView { data: call.data, database, is_too_large: false };
     let found = operation::look_up(&mut view, &keys);
     if view.is_too_large {
         return Err(not_served().into());
     }
-    let found = found.inspect_err(|error| call.server().note_error(error));
-    let found = found.map_err(|error| Failure::reply_for(error, None, call.session))?;
+    let found = match found {
+        Ok(found) => found,
+        Err(error) => {
+            call.server().note_error(&error);
+            return Err(Failure::reply_for(error, None, call.session));
+        }
+    };
+
     call.reply.array(2 + keys.len()).bulk(found.now_ms.to_string()).flag(has_keyspace);
     for found in found.values {
         call.data.count_read(found.is_some());
@@ -90,29 +97,35 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     const SIZE_MAX: usize = 4 << 20;
 
     let is_reverse = call.args.is(6, "REV");
-    let count = usize::try_from(call.integer(5)?).ok();
-    let Some(count) = count.filter(|_| call.args.count() == 6 + usize::from(is_reverse)) else {
+    let Ok(count) = usize::try_from(call.integer(5)?) else { return refuse(SYNTAX_ERROR) };
+    if call.args.count() != 6 + usize::from(is_reverse) {
         return refuse(SYNTAX_ERROR);
-    };
+    }
+
     // The table of databases rejects reserved keyspaces, but only a leader keeps it up to date.
     call.data.databases.find(&call.text(2)).map_err(|_| not_served())?;
     let snapshot = call.server().db.snapshot();
     let keyspace = snapshot.keyspace(&call.text(2))?;
     let to = Some(call.arg(4)).filter(|to| !to.is_empty());
+
     let mut pairs = Vec::new();
     let mut size = 0;
     snapshot.list(keyspace, Listing { from: call.arg(3), to, count, is_reverse }, |pair| {
         size += pair.key().len() + pair.value().len() + PAIR_SIZE;
         call.data.count_value(pair.value().len())?;
-        pairs.extend(pair.value_pinned().map(|value| (pair.key().to_vec(), value)));
+        if let Some(value) = pair.value_pinned() {
+            pairs.push((pair.key().to_vec(), value));
+        }
         Ok::<_, RequestError>(size <= SIZE_MAX)
     })?;
+
     let is_expired =
         |value: &Value| value.attributes().expires_ms.is_some_and(|at| at <= call.data.now_ms());
     // A member's stored time may lag behind the clock, so leave such a listing to the client too.
     if size > SIZE_MAX || pairs.iter().any(|(_, value)| is_expired(value)) {
         return Err(not_served().into());
     }
+
     call.reply.array(pairs.len());
     for (key, value) in pairs {
         let attributes = expiry::to_system_clock(value.attributes(), call.data.ahead_ms());
@@ -145,14 +158,19 @@ impl ReadView for ServedView<'_, '_> {
 
     fn get_all(&mut self, keys: &[&[u8]]) -> Result<Vec<Option<Value>>, RequestError> {
         let Some(database) = self.database else { return Ok(vec![None; keys.len()]) };
+
+        let mut values = Vec::new();
         let mut size = 0;
-        let get = |key: &&[u8]| {
+        for key in keys {
             let value = self.data.get(database, key)?;
             size += value.as_ref().map_or(0, |value| value.len());
-            check_reply_size(size).inspect_err(|_| self.is_too_large = true)?;
-            Ok(value)
-        };
-        keys.iter().map(get).collect()
+            if let Err(error) = check_reply_size(size) {
+                self.is_too_large = true;
+                return Err(error);
+            }
+            values.push(value);
+        }
+        Ok(values)
     }
 
     fn now_ms(&self) -> u64 {

@@ -8,13 +8,13 @@ const BITS: Family = Family { group: "bitmap", flags: 0, keys: ONE_KEY };
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    BITS.command(WRITE | GROWS, ("setbit", "key offset value"), set_bit, "Sets a bit and returns the old one"),
-    BITS.command(READ | FAST, ("getbit", "key offset"), get_bit, "Returns a bit"),
-    BITS.command(READ, ("bitcount", "key [start end [BYTE | BIT]]"), count_bits, "Counts the bits that are 1"),
-    BITS.command(READ, ("bitpos", "key bit [start [end [BYTE | BIT]]]"), find_bit, "Finds the first bit that is 1, or 0"),
-    BITS.with_keys((2, -1, 1)).command(WRITE | GROWS, ("bitop", "operation destkey key [key ...]"), combine, "Stores what AND, OR, XOR or NOT make of strings, and returns its length"),
-    BITS.command(WRITE | GROWS, ("bitfield", "key [GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW behaviour ...]"), bitfield, "Reads and changes whole numbers of any width within a string"),
-    BITS.command(READ | FAST, ("bitfield_ro", "key [GET encoding offset ...]"), bitfield, "Reads whole numbers of any width within a string"),
+    BITS.command(WRITE | GROWS, "setbit", "key offset value", set_bit, "Sets a bit and returns the old one"),
+    BITS.command(READ | FAST, "getbit", "key offset", get_bit, "Returns a bit"),
+    BITS.command(READ, "bitcount", "key [start end [BYTE | BIT]]", count_bits, "Counts the bits that are 1"),
+    BITS.command(READ, "bitpos", "key bit [start [end [BYTE | BIT]]]", find_bit, "Finds the first bit that is 1, or 0"),
+    BITS.with_keys(KeyArguments { first: 2, ..ALL_KEYS }).command(WRITE | GROWS, "bitop", "operation destkey key [key ...]", combine, "Stores what AND, OR, XOR or NOT make of strings, and returns its length"),
+    BITS.command(WRITE | GROWS, "bitfield", "key [GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW behaviour ...]", bitfield, "Reads and changes whole numbers of any width within a string"),
+    BITS.command(READ | FAST, "bitfield_ro", "key [GET encoding offset ...]", bitfield, "Reads whole numbers of any width within a string"),
 ];
 
 const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
@@ -44,6 +44,7 @@ fn set_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         b"1" => true,
         _ => return refuse("ERR bit is not an integer or out of range"),
     };
+
     let value = call.string(1)?;
     let mut new = value.as_deref().unwrap_or_default().to_vec();
     let old = bit(&new, offset);
@@ -64,7 +65,10 @@ fn get_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 /// Parses the optional `BYTE` or `BIT` argument at `index`, and returns whether the range is given
 /// in bits.
 fn in_bits(call: &CommandContext<'_, '_>, index: usize) -> Result<bool, RequestError> {
-    call.args.get(index).map_or(Ok(false), |_| call.choice(index, [("BYTE", false), ("BIT", true)]))
+    if index >= call.args.count() {
+        return Ok(false);
+    }
+    call.choice(index, [("BYTE", false), ("BIT", true)])
 }
 
 /// Converts an inclusive range of byte or bit positions, in a string of `size` bytes, to a range of
@@ -82,7 +86,8 @@ fn count_bits(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let range = match call.args.count() {
         2 => 0..value.len() * 8,
         4 | 5 => {
-            let (start, end) = (call.integer(2)?, call.integer(3)?);
+            let start = call.integer(2)?;
+            let end = call.integer(3)?;
             if is_backwards(start, end) {
                 0..0
             } else {
@@ -91,6 +96,8 @@ fn count_bits(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         }
         _ => return refuse(SYNTAX_ERROR),
     };
+
+    // Count the whole bytes at once, and the bits around them one by one.
     let whole = range.start.div_ceil(8)..range.end / 8;
     let count = if whole.start < whole.end {
         let bytes = &value[whole.clone()];
@@ -112,6 +119,7 @@ fn find_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let Some(value) = call.string(1)? else {
         return call.reply.integer(if wanted { -1 } else { 0 }).finish();
     };
+
     let has_end = call.args.count() > 4;
     let start = if call.args.count() > 3 { call.integer(3)? } else { 0 };
     let in_bits = in_bits(call, 5)?;
@@ -119,6 +127,8 @@ fn find_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.args.count() > 6 {
         return refuse(SYNTAX_ERROR);
     }
+
+    // Skip a whole byte at a time if none of its bits is the wanted one.
     let range = covered(start, end, value.len(), in_bits);
     let other = if wanted { 0 } else { 0xff };
     let mut at = range.start;
@@ -126,6 +136,7 @@ fn find_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         let is_whole = at.is_multiple_of(8) && value[at / 8] == other;
         at += if is_whole { 8 } else { 1 };
     }
+
     // Without an explicit end, the string is treated as padded with zeros.
     let is_found = at < range.end || !wanted && !has_end && !range.is_empty();
     let position = if at < range.end { at } else { range.end };
@@ -138,23 +149,31 @@ type BitOperation = fn(u8, u8) -> u8;
 fn combine(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let operations: [(&str, BitOperation); 4] =
         [("AND", |a, b| a & b), ("OR", |a, b| a | b), ("XOR", |a, b| a ^ b), ("NOT", |a, _| !a)];
-    let (operation, is_not) = (call.choice(1, operations)?, call.args.is(1, "NOT"));
+    let operation = call.choice(1, operations)?;
+    let is_not = call.args.is(1, "NOT");
     if is_not && call.args.count() != 4 {
         return refuse("ERR BITOP NOT must be called with a single source key.");
     }
+
     let sources = (3..call.args.count()).map(|index| call.string(index));
     let sources = sources.collect::<Result<Vec<_>, _>>()?;
     let sources: Vec<&[u8]> = sources.iter().map(|it| it.as_deref().unwrap_or_default()).collect();
     let size = sources.iter().map(|source| source.len()).max().unwrap_or(0);
+
     let mut result = sources[0].to_vec();
     result.resize(size, 0);
     if is_not {
-        result.iter_mut().for_each(|byte| *byte = operation(*byte, 0));
+        for byte in &mut result {
+            *byte = operation(*byte, 0);
+        }
     }
     for source in &sources[1..] {
         let padded = source.iter().chain(std::iter::repeat(&0));
-        result.iter_mut().zip(padded).for_each(|(byte, other)| *byte = operation(*byte, *other));
+        for (byte, other) in result.iter_mut().zip(padded) {
+            *byte = operation(*byte, *other);
+        }
     }
+
     if size > 0 {
         call.put(2, &result, Attributes::default())?;
     } else if call.lookup(2)?.is_some() {
@@ -206,6 +225,7 @@ impl BitField {
         let width =
             width.filter(|it| (1..=most).contains(it)).and_then(|it| u32::try_from(it).ok());
         let Some(width) = width else { return refuse(bad) };
+
         let (digits, step) = match offset_text {
             [b'#', digits @ ..] => (digits, width as usize),
             digits => (digits, 1),
@@ -223,8 +243,11 @@ impl BitField {
     }
 
     fn get(self, bytes: &[u8]) -> i64 {
-        let positions = self.offset..self.offset + self.width as usize;
-        self.wrap(positions.fold(0, |number, at| number << 1 | i128::from(bit(bytes, at))))
+        let mut number = 0;
+        for at in self.offset..self.offset + self.width as usize {
+            number = number << 1 | i128::from(bit(bytes, at));
+        }
+        self.wrap(number)
     }
 
     fn set(self, bytes: &mut [u8], number: i64) {
@@ -248,15 +271,18 @@ impl BitField {
     /// treated as too large instead of too small.
     fn sum(self, number: i64, by: i64, overflow: Overflow) -> Option<i64> {
         let half = 1i128 << (self.width - 1);
-        let (least, most) = if self.is_signed { (-half, half - 1) } else { (0, 2 * half - 1) };
-        let (least, most) = (least as i64, most as i64);
-        let (up, down) = (most.wrapping_sub(number), least.wrapping_sub(number));
+        let least = if self.is_signed { -half as i64 } else { 0 };
+        let most = if self.is_signed { (half - 1) as i64 } else { (2 * half - 1) as i64 };
+        let up = most.wrapping_sub(number);
+        let down = least.wrapping_sub(number);
+
         let is_narrow = self.is_signed && self.width < 64;
         let is_beyond = if self.is_signed { number > most } else { number as u64 > most as u64 };
         let is_above =
             is_beyond || (is_narrow || by > 0 && (number >= 0 || !self.is_signed)) && by > up;
         let is_below = self.is_signed && number < least
             || (is_narrow || by < 0 && (number < 0 || !self.is_signed)) && by < down;
+
         match overflow {
             _ if !is_above && !is_below => Some(number.wrapping_add(by)),
             Overflow::Wrap => Some(self.wrap(i128::from(number) + i128::from(by))),
@@ -268,36 +294,43 @@ impl BitField {
 
 fn bitfield(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let operations = parse_field_operations(call)?;
-    let writes = |it: &&FieldOperation| !matches!(it.change, FieldChange::Get);
+
+    // Pad the string so that it contains every field that may be written.
+    let writes = |operation: &&FieldOperation| !matches!(operation.change, FieldChange::Get);
     let value = call.string(1)?;
     let mut bytes = value.as_deref().unwrap_or_default().to_vec();
     let old_size = bytes.len();
     let size = operations.iter().filter(writes).map(|it| it.field.size()).max().unwrap_or(0);
     bytes.resize(old_size.max(size), 0);
-    let (mut answers, mut has_changed) = (Vec::new(), false);
+
+    let mut answers = Vec::new();
+    let mut has_changed = false;
     for FieldOperation { field, change, overflow } in operations {
         let old = field.get(&bytes);
-        let (new, answers_new) = match change {
-            FieldChange::Get => (None, false),
-            FieldChange::Set(number) => (Some(field.sum(number, 0, overflow)), false),
-            FieldChange::Add(by) => (Some(field.sum(old, by, overflow)), true),
+        let new = match change {
+            FieldChange::Get => {
+                answers.push(Some(old));
+                continue;
+            }
+            FieldChange::Set(number) => field.sum(number, 0, overflow),
+            FieldChange::Add(by) => field.sum(old, by, overflow),
         };
-        if let Some(Some(new)) = new {
-            field.set(&mut bytes, new);
-            has_changed |= new != old || bytes.len() > old_size;
-        }
-        answers.push(match new {
-            Some(None) => None,
-            Some(new) if answers_new => new,
-            _ => Some(old),
-        });
+        let Some(new) = new else {
+            answers.push(None);
+            continue;
+        };
+        field.set(&mut bytes, new);
+        has_changed |= new != old || bytes.len() > old_size;
+        answers.push(Some(if matches!(change, FieldChange::Add(_)) { new } else { old }));
     }
+
     let attributes = attributes_of(value.as_ref());
     if has_changed {
         call.put(1, &bytes, attributes)?;
     } else if bytes.len() > old_size {
         call.data.put_silently(call.session.database, call.arg(1), &bytes, attributes)?;
     }
+
     call.reply.array(answers.len());
     for answer in answers {
         match answer {
@@ -313,11 +346,12 @@ fn parse_field_operations(
     call: &CommandContext<'_, '_>,
 ) -> Result<Vec<FieldOperation>, RequestError> {
     let mut operations = Vec::new();
-    let (mut overflow, mut index) = (Overflow::Wrap, 2);
+    let mut overflow = Overflow::Wrap;
+    let mut index = 2;
     while index < call.args.count() {
         let left = call.args.count() - index - 1;
         let is = |word| call.args.is(index, word);
-        let words = if is("OVERFLOW") && left >= 1 {
+        if is("OVERFLOW") && left >= 1 {
             let choices =
                 [("WRAP", Overflow::Wrap), ("SAT", Overflow::Saturate), ("FAIL", Overflow::Fail)];
             let Some(chosen) = call.args.choice(index + 1, choices) else {
@@ -326,7 +360,9 @@ fn parse_field_operations(
             overflow = chosen;
             index += 2;
             continue;
-        } else if is("GET") && left >= 2 {
+        }
+
+        let words = if is("GET") && left >= 2 {
             3
         } else if (is("SET") || is("INCRBY")) && left >= 3 {
             4

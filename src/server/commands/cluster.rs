@@ -16,13 +16,13 @@ const RAFT: Family = Family { group: "cluster", flags: LOADING | STALE, keys: NO
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
     Command::group_of("cluster", "raft", "The cluster that the server belongs to", &[
-        RAFT.command(NO_SCRIPT | DANGEROUS, ("raft|status", ""), status, "Returns this server's view of the cluster, as JSON"),
-        RAFT.command(NO_SCRIPT | NO_MULTI | SLOW, ("raft|catchup", "milliseconds"), catch_up, "Waits up to this long, and at most a minute, until this server has applied every acknowledged write"),
-        RAFT.command(CHANGE, ("raft|promote", "node"), |call| change(call, MemberChange::Promote), "Makes a server a voting member without waiting for its automatic promotion"),
-        RAFT.command(CHANGE, ("raft|remove", "node"), |call| change(call, MemberChange::Remove), "Removes a server from the cluster permanently"),
-        RAFT.command(CHANGE, ("raft|transfer", "node"), transfer, "Makes another server the leader"),
-        RAFT.command(ADMIN | NO_SCRIPT | DANGEROUS, ("raft|isolate", "ON | OFF"), isolate, "Disconnects this server from the other members, or reconnects it, to test a network partition"),
-        RAFT.command(0, ("raft|help", ""), help, "Lists these commands"),
+        RAFT.command(NO_SCRIPT | DANGEROUS, "raft|status", "", status, "Returns this server's view of the cluster, as JSON"),
+        RAFT.command(NO_SCRIPT | NO_MULTI | SLOW, "raft|catchup", "milliseconds", catch_up, "Waits up to this long, and at most a minute, until this server has applied every acknowledged write"),
+        RAFT.command(CHANGE, "raft|promote", "node", |call| change(call, MemberChange::Promote), "Makes a server a voting member without waiting for its automatic promotion"),
+        RAFT.command(CHANGE, "raft|remove", "node", |call| change(call, MemberChange::Remove), "Removes a server from the cluster permanently"),
+        RAFT.command(CHANGE, "raft|transfer", "node", transfer, "Makes another server the leader"),
+        RAFT.command(ADMIN | NO_SCRIPT | DANGEROUS, "raft|isolate", "ON | OFF", isolate, "Disconnects this server from the other members, or reconnects it, to test a network partition"),
+        RAFT.command(0, "raft|help", "", help, "Lists these commands"),
     ]),
 ];
 
@@ -58,12 +58,14 @@ fn isolate(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 fn transfer(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let server = call.server();
     node(call)?;
+
     server.handover.pause();
     let until_ms = server.ticks_ms() + HANDOVER_PAUSE_MS;
     // The client that sent this command is running too.
     while server.handover.running_count() > 1 && server.ticks_ms() < until_ms {
         server.runtime.sleep_us(200);
     }
+
     let transferred = change(call, MemberChange::Transfer);
     server.handover.end();
     transferred

@@ -16,27 +16,27 @@ const CONNECTION: Family = Family { group: "connection", flags: 0, keys: NO_KEY 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    CONNECTION.command(FAST, ("ping", "[message]"), ping, "Answers PONG, or the message"),
-    CONNECTION.command(LOADING | STALE | FAST, ("echo", "message"), |call| call.reply.bulk(&call.args[1]).finish(), "Returns the message"),
-    CONNECTION.command(HANDSHAKE, ("hello", "[protover [AUTH username password] [SETNAME clientname]]"), hello, "Chooses RESP2 or RESP3, and describes the server"),
-    CONNECTION.command(HANDSHAKE, ("auth", "[username] password"), authenticate, "Authenticates the connection"),
-    CONNECTION.command(LOADING | STALE | FAST, ("select", "index"), select, "Chooses one of the 16 databases"),
-    CONNECTION.command(ORDERED | FAST, ("keyspace", "name"), choose_keyspace, "Selects a keyspace by name, as `beach --keyspace` does"),
-    CONNECTION.command(READ | ORDERED, ("keyspaces", ""), list_keyspaces, "Returns the names of the default keyspace and of every keyspace that has been written to"),
-    CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, ("quit", ""), quit, "Ends the connection"),
-    CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, ("reset", ""), reset, "Resets the connection to its initial state"),
+    CONNECTION.command(FAST, "ping", "[message]", ping, "Answers PONG, or the message"),
+    CONNECTION.command(LOADING | STALE | FAST, "echo", "message", |call| call.reply.bulk(&call.args[1]).finish(), "Returns the message"),
+    CONNECTION.command(HANDSHAKE, "hello", "[protover [AUTH username password] [SETNAME clientname]]", hello, "Chooses RESP2 or RESP3, and describes the server"),
+    CONNECTION.command(HANDSHAKE, "auth", "[username] password", authenticate, "Authenticates the connection"),
+    CONNECTION.command(LOADING | STALE | FAST, "select", "index", select, "Chooses one of the 16 databases"),
+    CONNECTION.command(ORDERED | FAST, "keyspace", "name", choose_keyspace, "Selects a keyspace by name, as `beach --keyspace` does"),
+    CONNECTION.command(READ | ORDERED, "keyspaces", "", list_keyspaces, "Returns the names of the default keyspace and of every keyspace that has been written to"),
+    CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, "quit", "", quit, "Ends the connection"),
+    CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, "reset", "", reset, "Resets the connection to its initial state"),
     Command::group_of("connection", "client", "What the server knows about its clients", &[
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|id", ""), |call| call.reply.integer(call.session.id as i64).finish(), "Returns the number of this connection"),
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|getname", ""), name, "Returns the name of this connection"),
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|setname", "connection-name"), set_name, "Gives this connection a name"),
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|setinfo", "LIB-NAME libname | LIB-VER libver"), set_library, "Says which library the client uses"),
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|info", ""), info, "Describes this connection"),
-        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|list", "[TYPE type] [ID client-id [client-id ...]]"), list, "Describes all connections"),
-        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|kill", "address-or-filter [value ...]"), kill, "Ends connections: by ADDR, LADDR, ID, TYPE, USER, SKIPME"),
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|reply", "ON | OFF | SKIP"), set_reply_mode, "Chooses which commands are answered"),
-        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|no-evict", "ON | OFF"), set_no_evict, "Chooses whether this connection may never be closed for its memory use"),
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|no-touch", "ON | OFF"), accept_switch, "Changes nothing: the server does not record when a key is read"),
-        CONNECTION.command(LOADING | STALE, ("client|help", ""), help, "Lists these commands"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, "client|id", "", |call| call.reply.integer(call.session.id as i64).finish(), "Returns the number of this connection"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, "client|getname", "", name, "Returns the name of this connection"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, "client|setname", "connection-name", set_name, "Gives this connection a name"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, "client|setinfo", "LIB-NAME libname | LIB-VER libver", set_library, "Says which library the client uses"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, "client|info", "", info, "Describes this connection"),
+        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, "client|list", "[TYPE type] [ID client-id [client-id ...]]", list, "Describes all connections"),
+        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, "client|kill", "address-or-filter [value ...]", kill, "Ends connections: by ADDR, LADDR, ID, TYPE, USER, SKIPME"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, "client|reply", "ON | OFF | SKIP", set_reply_mode, "Chooses which commands are answered"),
+        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, "client|no-evict", "ON | OFF", set_no_evict, "Chooses whether this connection may never be closed for its memory use"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, "client|no-touch", "ON | OFF", accept_switch, "Changes nothing: the server does not record when a key is read"),
+        CONNECTION.command(LOADING | STALE, "client|help", "", help, "Lists these commands"),
     ]),
 ];
 
@@ -49,14 +49,16 @@ fn ping(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn hello(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let version = match call.args.get(1).map(parse_integer) {
+    let wants_resp3 = match call.args.get(1).map(parse_integer) {
         None => None,
         Some(Some(2)) => Some(false),
         Some(Some(3)) => Some(true),
         Some(Some(_)) => return refuse("NOPROTO unsupported protocol version"),
         Some(None) => return refuse("ERR Protocol version is not an integer or out of range"),
     };
-    let (mut name, mut index) = (None, 2);
+
+    let mut name = None;
+    let mut index = 2;
     while index < call.args.count() {
         let left = call.args.count() - index - 1;
         if call.args.is(index, "AUTH") && left >= 2 {
@@ -75,10 +77,12 @@ fn hello(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         );
     }
+
     if let Some(name) = name {
         call.session.info.lock().name = name;
     }
-    call.session.is_resp3 = version.unwrap_or(call.session.is_resp3);
+    call.session.is_resp3 = wants_resp3.unwrap_or(call.session.is_resp3);
+
     let reply = &mut call.reply;
     reply.is_resp3 = call.session.is_resp3;
     reply.map(7);
@@ -114,7 +118,9 @@ fn check_password(
     password: usize,
 ) -> Result<(), RequestError> {
     let name = user.map_or(DEFAULT_USER.into(), |index| call.text(index));
-    let (server, password) = (call.server(), call.arg(password));
+    let server = call.server();
+    let password = call.arg(password);
+
     let is_owner =
         name == DEFAULT_USER && (server.parameters.has_password() || !server.users.is_used());
     let found = if is_owner {
@@ -124,17 +130,17 @@ fn check_password(
         server.users.authenticate(&name, password)
     } else {
         // The password hash is slow by design, so it must be computed on a login thread.
-        Some(
-            server
-                .users
-                .authenticate_cached(&name, password)
-                .ok_or(RequestError::NeedsPasswordCheck)?,
-        )
+        let cached = server.users.authenticate_cached(&name, password);
+        if cached.is_none() {
+            return Err(RequestError::NeedsPasswordCheck);
+        }
+        cached
     };
     let Some(found) = found else {
         server.log.refused_login(&call.session.info.lock().address, &name);
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     };
+
     call.session.info.lock().user = Some(Arc::clone(&found));
     // Now that the user is recorded in `info`, every later reload of the users file checks this
     // client. A reload between the password check and this point would have missed the client, so
@@ -184,10 +190,10 @@ fn valid_name(name: &[u8]) -> Result<String, RequestError> {
     if name.len() > NAME_SIZE_MAX {
         return refuse(format!("ERR Client names cannot have more than {NAME_SIZE_MAX} bytes."));
     }
-    match name.iter().all(|byte| byte.is_ascii_graphic()) {
-        true => Ok(String::from_utf8_lossy(name).into_owned()),
-        false => refuse("ERR Client names cannot contain spaces, newlines or special characters."),
+    if !name.iter().all(|byte| byte.is_ascii_graphic()) {
+        return refuse("ERR Client names cannot contain spaces, newlines or special characters.");
     }
+    Ok(String::from_utf8_lossy(name).into_owned())
 }
 
 fn name(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -212,7 +218,9 @@ fn set_library(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 fn client_line(info: &ClientInfo, now_ms: u64) -> String {
     let ClientInfo { id, address, local_address, name, driver, driver_version, .. } = info;
     let seconds = |since_ms: u64| now_ms.saturating_sub(since_ms) / 1000;
-    let (age, idle, db) = (seconds(info.since_ms), seconds(info.active_ms), info.database);
+    let age = seconds(info.since_ms);
+    let idle = seconds(info.active_ms);
+    let db = info.database;
     let flags = if info.is_monitor {
         "O"
     } else if info.queued.is_some() {
@@ -221,9 +229,13 @@ fn client_line(info: &ClientInfo, now_ms: u64) -> String {
         "N"
     };
     let multi = info.queued.map_or(-1, |count| count as i64);
-    let (input, output, watch) = (info.input_size, info.output_size, info.watched);
-    let (command, resp) = (info.command, info.protocol);
+    let input = info.input_size;
+    let output = info.output_size;
+    let watch = info.watched;
+    let command = info.command;
+    let resp = info.protocol;
     let user = info.user.as_ref().map_or(DEFAULT_USER, |user| &user.name);
+
     format!(
         "id={id} addr={address} laddr={local_address} fd=0 name={name} age={age} idle={idle} flags={flags} db={db} sub=0 psub=0 ssub=0 multi={multi} watch={watch} qbuf={input} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={} events=r cmd={command} user={user} redir=-1 resp={resp} lib-name={driver} lib-ver={driver_version}\n",
         info.memory_size
@@ -239,10 +251,10 @@ fn info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
 fn check_client_type(kind: &str) -> Result<(), RequestError> {
     let known = ["normal", "master", "replica", "slave", "pubsub"];
-    match known.iter().any(|it| kind.eq_ignore_ascii_case(it)) {
-        true => Ok(()),
-        false => refuse(format!("ERR Unknown client type '{kind}'")),
+    if !known.iter().any(|it| kind.eq_ignore_ascii_case(it)) {
+        return refuse(format!("ERR Unknown client type '{kind}'"));
     }
+    Ok(())
 }
 
 fn list(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -259,6 +271,7 @@ fn list(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     } else if call.args.count() > 2 {
         return refuse(SYNTAX_ERROR);
     }
+
     let now_ms = call.server().ticks_ms();
     let clients = call.server().clients.lock();
     let is_asked = |id: u64| ids.as_ref().is_none_or(|ids| ids.contains(&(id as i64)));
@@ -267,21 +280,19 @@ fn list(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.text(&lines).finish()
 }
 
-fn kill(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let is_old_form = call.args.count() == 3;
-    if !is_old_form && !call.args.count().is_multiple_of(2) {
+/// A condition that a client must meet to be killed.
+type ClientFilter = Box<dyn Fn(&ClientInfo) -> bool>;
+
+/// Parses the arguments of `CLIENT KILL` in the form `filter value [filter value ...]`.
+fn kill_filters(call: &CommandContext<'_, '_>) -> Result<Vec<ClientFilter>, RequestError> {
+    if !call.args.count().is_multiple_of(2) {
         return refuse(SYNTAX_ERROR);
     }
-    let own = call.session.id;
-    let (mut skips_own, mut filters) =
-        (!is_old_form, Vec::<Box<dyn Fn(&ClientInfo) -> bool>>::new());
-    let text = |index| call.text(index).into_owned();
-    if is_old_form {
-        let address = text(2);
-        filters.push(Box::new(move |info| info.address == address));
-    }
-    for index in (2..call.args.count()).step_by(2).filter(|_| !is_old_form) {
-        let value = text(index + 1);
+
+    let mut filters: Vec<ClientFilter> = Vec::new();
+    let mut skips_own = true;
+    for index in (2..call.args.count()).step_by(2) {
+        let value = call.text(index + 1).into_owned();
         if call.args.is(index, "ID") {
             let Some(id) = parse_integer(call.arg(index + 1)).filter(|id| *id > 0) else {
                 return refuse("ERR client-id should be greater than 0");
@@ -307,10 +318,28 @@ fn kill(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             return refuse(SYNTAX_ERROR);
         }
     }
+
+    if skips_own {
+        let own = call.session.id;
+        filters.push(Box::new(move |info| info.id != own));
+    }
+    Ok(filters)
+}
+
+fn kill(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    // The old form has only an address.
+    let is_old_form = call.args.count() == 3;
+    let filters: Vec<ClientFilter> = if is_old_form {
+        let address = call.text(2).into_owned();
+        vec![Box::new(move |info| info.address == address)]
+    } else {
+        kill_filters(call)?
+    };
+
     let mut count = 0;
     for info in call.data.server.clients.lock().values() {
         let mut info = info.lock();
-        if filters.iter().all(|it| it(&info)) && !(skips_own && info.id == own) {
+        if filters.iter().all(|filter| filter(&info)) {
             info.is_killed = true;
             count += 1;
         }
@@ -318,6 +347,7 @@ fn kill(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if count > 0 {
         call.server().has_killed_clients.store(true, Ordering::Release);
     }
+
     match (is_old_form, count) {
         (true, 0) => refuse("ERR No such client"),
         (true, _) => call.reply.ok().finish(),

@@ -13,12 +13,12 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     syntax: "[subcommand [argument ...]]",
     arity: -1,
     ..Command::group_of("server", "command", "Information about the commands", &[
-        DESCRIBING.command(0, ("command|count", ""), |call| call.reply.count(COMMANDS_BY_NAME.len()).finish(), "Returns how many there are"),
-        DESCRIBING.command(0, ("command|info", "[command-name ...]"), command_info, "Returns the properties of commands"),
-        DESCRIBING.command(0, ("command|docs", "[command-name ...]"), docs, "Returns how commands are called and what they do"),
-        DESCRIBING.command(0, ("command|list", "[FILTERBY MODULE module-name | ACLCAT category | PATTERN pattern]"), list, "Returns the names of the commands"),
-        DESCRIBING.command(0, ("command|getkeys", "command arg [arg ...]"), keys_of, "Returns the keys of a command line"),
-        DESCRIBING.command(0, ("command|help", ""), help, "Lists these commands"),
+        DESCRIBING.command(0, "command|count", "", |call| call.reply.count(COMMANDS_BY_NAME.len()).finish(), "Returns how many there are"),
+        DESCRIBING.command(0, "command|info", "[command-name ...]", command_info, "Returns the properties of commands"),
+        DESCRIBING.command(0, "command|docs", "[command-name ...]", docs, "Returns how commands are called and what they do"),
+        DESCRIBING.command(0, "command|list", "[FILTERBY MODULE module-name | ACLCAT category | PATTERN pattern]", list, "Returns the names of the commands"),
+        DESCRIBING.command(0, "command|getkeys", "command arg [arg ...]", keys_of, "Returns the keys of a command line"),
+        DESCRIBING.command(0, "command|help", "", help, "Lists these commands"),
     ])
 }];
 
@@ -41,7 +41,9 @@ fn named(name: &[u8]) -> Option<&'static Command> {
 fn all(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let commands = sorted();
     call.reply.array(commands.len());
-    commands.into_iter().for_each(|command| row(&mut call.reply, command));
+    for command in commands {
+        row(&mut call.reply, command);
+    }
     Ok(())
 }
 
@@ -53,7 +55,9 @@ fn command_info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     for name in call.args.from(2) {
         match named(name) {
             Some(command) => row(&mut call.reply, command),
-            None => _ = call.reply.null(),
+            None => {
+                call.reply.null();
+            }
         }
     }
     Ok(())
@@ -70,6 +74,7 @@ fn categories(command: &Command) -> Vec<&'static str> {
         "scripting" => "@scripting",
         _ => "",
     };
+
     let is_simple = command.subcommands.is_empty();
     let all = [
         (group, is_simple && !group.is_empty()),
@@ -88,24 +93,28 @@ fn row(reply: &mut Reply<'_>, command: &'static Command) {
     let flags: Vec<_> =
         FLAGS.iter().filter(|(flag, _)| command.is(*flag)).map(|(_, name)| *name).collect();
     reply.array(10).bulk(command.name).integer(command.arity).words(&flags);
-    let (first, last, step) = command.keys;
+    let KeyArguments { first, last, step } = command.keys;
     reply.integer(first.into()).integer(last.into()).integer(step.into());
     reply.words(&categories(command)).array(0);
     key_specification(reply, command);
     reply.array(command.subcommands.len());
-    command.subcommands.iter().for_each(|command| row(reply, command));
+    for subcommand in command.subcommands {
+        row(reply, subcommand);
+    }
 }
 
 fn key_specification(reply: &mut Reply<'_>, command: &Command) {
-    let (first, last, step) = command.keys;
+    let KeyArguments { first, last, step } = command.keys;
     if first == 0 && !command.is(SCRIPTED) {
         reply.array(0);
         return;
     }
+
     let last = if last < 0 { last } else { last - first };
     reply.array(1).map(3).bulk("flags");
     let writes = command.is(WRITE) || command.is(SCRIPTED) && !command.is(READ);
     reply.words(if writes { &["RW", "access", "update"] } else { &["RO", "access"] });
+
     reply.bulk("begin_search").map(2).bulk("type").bulk("index").bulk("spec").map(1).bulk("index");
     if command.is(SCRIPTED) {
         reply.integer(2).bulk("find_keys").map(2).bulk("type").bulk("keynum").bulk("spec").map(3);
@@ -125,7 +134,9 @@ fn docs(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         _ => call.args.from(2).filter_map(named).collect(),
     };
     call.reply.map(asked.len());
-    asked.into_iter().for_each(|command| doc(&mut call.reply, command));
+    for command in asked {
+        doc(&mut call.reply, command);
+    }
     Ok(())
 }
 
@@ -137,12 +148,15 @@ fn doc(reply: &mut Reply<'_>, command: &'static Command) {
     reply.bulk("summary").bulk(command.summary);
     reply.bulk("since").bulk(env!("CARGO_PKG_VERSION"));
     reply.bulk("group").bulk(command.group);
+
     if !parts.is_empty() {
         arguments(reply.bulk("arguments"), &parts);
     }
     if !command.subcommands.is_empty() {
         reply.bulk("subcommands").map(command.subcommands.len());
-        command.subcommands.iter().for_each(|command| doc(reply, command));
+        for subcommand in command.subcommands {
+            doc(reply, subcommand);
+        }
     }
 }
 
@@ -159,6 +173,7 @@ fn arguments(reply: &mut Reply<'_>, parts: &[SyntaxPart]) {
         let flags = [("optional", part.is_optional), ("multiple", part.is_repeated)];
         let flags: Vec<_> =
             flags.iter().filter(|(_, holds)| *holds).map(|(name, _)| *name).collect();
+
         let optional = [is_word, !flags.is_empty(), inner.is_some()];
         reply.map(2 + optional.into_iter().filter(|is_present| *is_present).count());
         reply.bulk("name").bulk(&part.name);
@@ -192,6 +207,7 @@ fn list(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         }
         _ => return refuse(SYNTAX_ERROR),
     };
+
     let commands = sorted();
     let all = commands.iter().flat_map(|it| std::iter::once(*it).chain(it.subcommands));
     let found: Vec<_> = all.filter(|command| asked(command)).map(|it| it.name).collect();

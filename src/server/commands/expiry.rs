@@ -12,15 +12,15 @@ const AT_MS: TimeUnit = TimeUnit { is_seconds: false, is_absolute: true };
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    EXPIRY.command(WRITE, ("expire", "key seconds [NX | XX | GT | LT]"), |call| expire(call, S), "Makes a key expire after a time in seconds"),
-    EXPIRY.command(WRITE, ("pexpire", "key milliseconds [NX | XX | GT | LT]"), |call| expire(call, MS), "Makes a key expire after a time in milliseconds"),
-    EXPIRY.command(WRITE, ("expireat", "key unix-time-seconds [NX | XX | GT | LT]"), |call| expire(call, AT_S), "Makes a key expire at a time, in seconds since 1970"),
-    EXPIRY.command(WRITE, ("pexpireat", "key unix-time-milliseconds [NX | XX | GT | LT]"), |call| expire(call, AT_MS), "Makes a key expire at a time, in milliseconds since 1970"),
-    EXPIRY.command(WRITE, ("persist", "key"), persist, "Removes the expiry of a key"),
-    EXPIRY.command(READ, ("ttl", "key"), |call| ttl(call, S), "Returns the time until a key expires, in seconds; -1 if it never does, -2 if it is absent"),
-    EXPIRY.command(READ, ("pttl", "key"), |call| ttl(call, MS), "Returns the time until a key expires, in milliseconds; -1 if it never does, -2 if it is absent"),
-    EXPIRY.command(READ, ("expiretime", "key"), |call| ttl(call, AT_S), "Returns when a key expires, in seconds since 1970"),
-    EXPIRY.command(READ, ("pexpiretime", "key"), |call| ttl(call, AT_MS), "Returns when a key expires, in milliseconds since 1970"),
+    EXPIRY.command(WRITE, "expire", "key seconds [NX | XX | GT | LT]", |call| expire(call, S), "Makes a key expire after a time in seconds"),
+    EXPIRY.command(WRITE, "pexpire", "key milliseconds [NX | XX | GT | LT]", |call| expire(call, MS), "Makes a key expire after a time in milliseconds"),
+    EXPIRY.command(WRITE, "expireat", "key unix-time-seconds [NX | XX | GT | LT]", |call| expire(call, AT_S), "Makes a key expire at a time, in seconds since 1970"),
+    EXPIRY.command(WRITE, "pexpireat", "key unix-time-milliseconds [NX | XX | GT | LT]", |call| expire(call, AT_MS), "Makes a key expire at a time, in milliseconds since 1970"),
+    EXPIRY.command(WRITE, "persist", "key", persist, "Removes the expiry of a key"),
+    EXPIRY.command(READ, "ttl", "key", |call| ttl(call, S), "Returns the time until a key expires, in seconds; -1 if it never does, -2 if it is absent"),
+    EXPIRY.command(READ, "pttl", "key", |call| ttl(call, MS), "Returns the time until a key expires, in milliseconds; -1 if it never does, -2 if it is absent"),
+    EXPIRY.command(READ, "expiretime", "key", |call| ttl(call, AT_S), "Returns when a key expires, in seconds since 1970"),
+    EXPIRY.command(READ, "pexpiretime", "key", |call| ttl(call, AT_MS), "Returns when a key expires, in milliseconds since 1970"),
 ];
 
 /// The unit of a time argument, and whether the time is absolute or relative.
@@ -76,7 +76,10 @@ impl ExpiryOption {
     ) -> Result<Option<u64>, RequestError> {
         let ExpiryOption::Until(unit, index) = self else { return Ok(None) };
         let time = call.integer(index)?;
-        let deadline = unit.to_expires_ms(call, time).filter(|_| time > 0);
+        if time <= 0 {
+            return refuse(invalid_time(call));
+        }
+        let deadline = unit.to_expires_ms(call, time);
         match deadline.and_then(|at| u64::try_from(at).ok()) {
             Some(at) => Ok(Some(at)),
             None => refuse(invalid_time(call)),
@@ -104,7 +107,10 @@ fn invalid_time(call: &CommandContext<'_, '_>) -> String {
 }
 
 fn expire(call: &mut CommandContext<'_, '_>, unit: TimeUnit) -> Result<(), RequestError> {
-    let [mut if_none, mut if_some, mut if_later, mut if_earlier] = [false; 4];
+    let mut if_none = false;
+    let mut if_some = false;
+    let mut if_later = false;
+    let mut if_earlier = false;
     for index in 3..call.args.count() {
         let options = [
             ("NX", &mut if_none),
@@ -123,11 +129,13 @@ fn expire(call: &mut CommandContext<'_, '_>, unit: TimeUnit) -> Result<(), Reque
     if if_later && if_earlier {
         return refuse("ERR GT and LT options at the same time are not compatible");
     }
+
     let time = call.integer(2)?;
     let Some(deadline) = unit.to_expires_ms(call, time) else { return refuse(invalid_time(call)) };
     let Some(value) = call.lookup(1)? else {
         return call.reply.flag(false).finish();
     };
+
     let new = u64::try_from(deadline).unwrap_or(0);
     let old = value.attributes().expires_ms;
     let is_done = !(if_none && old.is_some()

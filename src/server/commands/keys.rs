@@ -8,21 +8,21 @@ const GENERIC: Family = Family { group: "generic", flags: 0, keys: ONE_KEY };
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    GENERIC.with_keys(ALL_KEYS).command(WRITE, ("del", "key [key ...]"), delete, "Deletes keys and returns how many there were"),
-    GENERIC.with_keys(ALL_KEYS).command(WRITE | FAST, ("unlink", "key [key ...]"), delete, "Deletes keys and returns how many there were; the same as DEL"),
-    GENERIC.with_keys(ALL_KEYS).command(READ | FAST, ("exists", "key [key ...]"), count_existing, "Returns how many of the keys are there"),
-    GENERIC.with_keys(ALL_KEYS).command(READ | FAST, ("touch", "key [key ...]"), count_existing, "Returns how many of the keys are there"),
-    GENERIC.command(READ | FAST, ("type", "key"), kind, "Returns the type of a value"),
-    GENERIC.with_keys(TWO_KEYS).command(WRITE, ("rename", "key newkey"), rename, "Gives a value another key"),
-    GENERIC.with_keys(TWO_KEYS).command(WRITE | FAST, ("renamenx", "key newkey"), rename_if_absent, "Gives a value another key if that is absent"),
-    GENERIC.with_keys(TWO_KEYS).command(WRITE | GROWS, ("copy", "source destination [DB destination-db] [REPLACE]"), copy, "Copies a value to another key"),
-    GENERIC.command(WRITE | FAST, ("move", "key db"), move_key, "Moves a key to another database"),
+    GENERIC.with_keys(ALL_KEYS).command(WRITE, "del", "key [key ...]", delete, "Deletes keys and returns how many there were"),
+    GENERIC.with_keys(ALL_KEYS).command(WRITE | FAST, "unlink", "key [key ...]", delete, "Deletes keys and returns how many there were; the same as DEL"),
+    GENERIC.with_keys(ALL_KEYS).command(READ | FAST, "exists", "key [key ...]", count_existing, "Returns how many of the keys are there"),
+    GENERIC.with_keys(ALL_KEYS).command(READ | FAST, "touch", "key [key ...]", count_existing, "Returns how many of the keys are there"),
+    GENERIC.command(READ | FAST, "type", "key", kind, "Returns the type of a value"),
+    GENERIC.with_keys(TWO_KEYS).command(WRITE, "rename", "key newkey", rename, "Gives a value another key"),
+    GENERIC.with_keys(TWO_KEYS).command(WRITE | FAST, "renamenx", "key newkey", rename_if_absent, "Gives a value another key if that is absent"),
+    GENERIC.with_keys(TWO_KEYS).command(WRITE | GROWS, "copy", "source destination [DB destination-db] [REPLACE]", copy, "Copies a value to another key"),
+    GENERIC.command(WRITE | FAST, "move", "key db", move_key, "Moves a key to another database"),
     Command::group_of("generic", "object", "What the server knows about a value", &[
-        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|encoding", "key"), encoding, "Returns how Redis would keep the value"),
-        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|freq", "key"), frequency, "Always fails: the server does not count how often a key is read"),
-        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|idletime", "key"), idle, "Returns 0: the server does not record when a key was read"),
-        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|refcount", "key"), references, "Returns 1"),
-        GENERIC.with_keys(NO_KEY).command(LOADING | STALE, ("object|help", ""), help, "Lists these commands"),
+        GENERIC.with_keys(SUBCOMMAND_KEY).command(READ, "object|encoding", "key", encoding, "Returns how Redis would keep the value"),
+        GENERIC.with_keys(SUBCOMMAND_KEY).command(READ, "object|freq", "key", frequency, "Always fails: the server does not count how often a key is read"),
+        GENERIC.with_keys(SUBCOMMAND_KEY).command(READ, "object|idletime", "key", idle, "Returns 0: the server does not record when a key was read"),
+        GENERIC.with_keys(SUBCOMMAND_KEY).command(READ, "object|refcount", "key", references, "Returns 1"),
+        GENERIC.with_keys(NO_KEY).command(LOADING | STALE, "object|help", "", help, "Lists these commands"),
     ]),
 ];
 
@@ -90,7 +90,9 @@ pub(super) fn database(call: &CommandContext<'_, '_>, index: usize) -> Result<us
 const SAME_PLACE: &str = "ERR source and destination objects are the same";
 
 fn copy(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let (mut target, mut replaces, mut index) = (call.session.database, false, 3);
+    let mut target = call.session.database;
+    let mut replaces = false;
+    let mut index = 3;
     while index < call.args.count() {
         if call.args.is(index, "REPLACE") {
             replaces = true;
@@ -102,6 +104,7 @@ fn copy(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         }
         index += 1;
     }
+
     if target == call.session.database && call.arg(1) == call.arg(2) {
         return refuse(SAME_PLACE);
     }

@@ -8,11 +8,11 @@ const NUMBER: Family = Family { group: "string", flags: WRITE | GROWS | FAST, ke
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    NUMBER.command(0, ("incr", "key"), |call| add(call, 1), "Adds 1 to a whole number and returns the sum"),
-    NUMBER.command(0, ("decr", "key"), |call| add(call, -1), "Subtracts 1 from a whole number and returns the difference"),
-    NUMBER.command(0, ("incrby", "key increment"), |call| { let by = call.integer(2)?; add(call, by) }, "Adds to a whole number and returns the sum"),
-    NUMBER.command(0, ("decrby", "key decrement"), subtract, "Subtracts from a whole number and returns the difference"),
-    NUMBER.command(0, ("incrbyfloat", "key increment"), add_float, "Adds to a number with a fraction and returns the sum"),
+    NUMBER.command(0, "incr", "key", |call| add(call, 1), "Adds 1 to a whole number and returns the sum"),
+    NUMBER.command(0, "decr", "key", |call| add(call, -1), "Subtracts 1 from a whole number and returns the difference"),
+    NUMBER.command(0, "incrby", "key increment", |call| { let by = call.integer(2)?; add(call, by) }, "Adds to a whole number and returns the sum"),
+    NUMBER.command(0, "decrby", "key decrement", subtract, "Subtracts from a whole number and returns the difference"),
+    NUMBER.command(0, "incrbyfloat", "key increment", add_float, "Adds to a number with a fraction and returns the sum"),
 ];
 
 fn add(call: &mut CommandContext<'_, '_>, by: i64) -> Result<(), RequestError> {
@@ -35,10 +35,12 @@ fn subtract(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
 fn add_float(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let old = call.string(1)?;
-    let number = LongDouble::parse(old.as_deref().unwrap_or(b"0"));
-    let (Some(number), Some(by)) = (number, LongDouble::parse(call.arg(2))) else {
-        return refuse("ERR value is not a valid float");
+    let parse = |text| {
+        LongDouble::parse(text).ok_or(RequestError::Error("ERR value is not a valid float".into()))
     };
+    let number = parse(old.as_deref().unwrap_or(b"0"))?;
+    let by = parse(call.arg(2))?;
+
     let sum = number + by;
     if !sum.is_finite() {
         return refuse("ERR increment would produce NaN or Infinity");

@@ -14,25 +14,25 @@ const WHOLE: Family = Family { group: "server", flags: 0, keys: NO_KEY };
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    RANGE.command(READ | SLOW, ("scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]"), scan, "Returns some keys, in order, and a cursor to continue with"),
-    RANGE.command(READ | SLOW, ("keys", "pattern"), all_matching, "Returns all keys that match a pattern"),
-    RANGE.command(READ | SLOW | VALUES, ("range", "from to [PREFIX prefix] [LIMIT count] [SIZE bytes] [REV] [KEYSONLY] [COUNT]"), range, "Returns the keys and values in a range, in key order, or their number with COUNT. The range excludes `to`, and an empty bound means no limit"),
-    RANGE.command(READ | SLOW, ("randomkey", ""), random, "Returns some key"),
-    RANGE.with_keys(TWO_KEYS).command(WRITE, ("delrange", "from to [PREFIX prefix]"), delete_range, "Deletes all keys in a range of any size. The range excludes `to`, and an empty bound means no limit"),
-    WHOLE.command(READ | SLOW, ("dbsize", ""), count_all, "Returns the number of keys; above a million, an estimate"),
-    WHOLE.command(WRITE | DANGEROUS, ("flushdb", "[ASYNC | SYNC]"), flush_one, "Deletes all keys of the database, however many"),
-    WHOLE.command(WRITE | DANGEROUS, ("flushall", "[ASYNC | SYNC]"), flush_all, "Deletes all keys of all databases, however many"),
-    WHOLE.command(WRITE | FAST | DANGEROUS, ("swapdb", "index1 index2"), swap, "Swaps the keys of two databases, atomically"),
+    RANGE.command(READ | SLOW, "scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]", scan, "Returns some keys, in order, and a cursor to continue with"),
+    RANGE.command(READ | SLOW, "keys", "pattern", all_matching, "Returns all keys that match a pattern"),
+    RANGE.command(READ | SLOW | VALUES, "range", "from to [PREFIX prefix] [LIMIT count] [SIZE bytes] [REV] [KEYSONLY] [COUNT]", range, "Returns the keys and values in a range, in key order, or their number with COUNT. The range excludes `to`, and an empty bound means no limit"),
+    RANGE.command(READ | SLOW, "randomkey", "", random, "Returns some key"),
+    RANGE.with_keys(TWO_KEYS).command(WRITE, "delrange", "from to [PREFIX prefix]", delete_range, "Deletes all keys in a range of any size. The range excludes `to`, and an empty bound means no limit"),
+    WHOLE.command(READ | SLOW, "dbsize", "", count_all, "Returns the number of keys; above a million, an estimate"),
+    WHOLE.command(WRITE | DANGEROUS, "flushdb", "[ASYNC | SYNC]", flush_one, "Deletes all keys of the database, however many"),
+    WHOLE.command(WRITE | DANGEROUS, "flushall", "[ASYNC | SYNC]", flush_all, "Deletes all keys of all databases, however many"),
+    WHOLE.command(WRITE | FAST | DANGEROUS, "swapdb", "index1 index2", swap, "Swaps the keys of two databases, atomically"),
 ];
 
 /// The maximum size of a reply that is built in memory.
 const REPLY_SIZE_MAX: usize = 256 << 20;
 
 pub(super) fn check_reply_size(size: usize) -> Result<(), RequestError> {
-    match size > REPLY_SIZE_MAX {
-        true => refuse("ERR the reply would be larger than 256 MiB; request less data at a time"),
-        false => Ok(()),
+    if size > REPLY_SIZE_MAX {
+        return refuse("ERR the reply would be larger than 256 MiB; request less data at a time");
     }
+    Ok(())
 }
 
 /// Returns the key range that contains all matches of a pattern: the keys that start with its
@@ -46,7 +46,11 @@ fn matching_range(pattern: &[u8]) -> (Vec<u8>, Vec<u8>) {
 fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let cursor = str::from_utf8(call.arg(1)).ok().and_then(|text| text.parse::<u64>().ok());
     let Some(cursor) = cursor else { return refuse("ERR invalid cursor") };
-    let (mut pattern, mut count, mut of_type, mut index) = (None, 10, true, 2);
+
+    let mut pattern = None;
+    let mut count = 10;
+    let mut of_type = true;
+    let mut index = 2;
     while index < call.args.count() {
         let Some(value) = call.args.get(index + 1) else { return refuse(SYNTAX_ERROR) };
         if call.args.is(index, "MATCH") {
@@ -63,6 +67,7 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         }
         index += 2;
     }
+
     let from = match cursor {
         0 => Vec::new(),
         _ => match call.server().cursors.lock().key(cursor) {
@@ -71,12 +76,15 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             None => return refuse("ERR unknown cursor; restart the scan with cursor 0"),
         },
     };
-    let (mut keys, mut next) = (Vec::new(), None);
-    let mut size = 0;
+
     let (first, end) = matching_range(pattern.unwrap_or_default());
     let from = from.as_slice().max(&first);
     // The cursor may come from a scan with another pattern, and lie past all matches.
     let from = if end.is_empty() { from } else { from.min(&end) };
+
+    let mut keys = Vec::new();
+    let mut next = None;
+    let mut size = 0;
     let pairs = call.data.range(call.session.database, from, &end);
     for pair in pairs.take(usize::try_from(count).unwrap_or(usize::MAX)) {
         let (key, value) = pair?;
@@ -93,13 +101,18 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             keys.push(key);
         }
     }
-    let cursor = next.map_or(0, |key| call.server().cursors.lock().insert(key));
+
+    let cursor = match next {
+        Some(key) => call.server().cursors.lock().insert(key),
+        None => 0,
+    };
     call.reply.array(2).bulk(cursor.to_string()).bulks(&keys).finish()
 }
 
 fn all_matching(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let pattern = call.arg(1);
-    let (mut keys, mut size) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut size = 0;
     let (first, end) = matching_range(pattern);
     for pair in call.data.range(call.session.database, &first, &end) {
         let (key, _) = pair?;
@@ -121,9 +134,13 @@ pub(crate) fn range_bounds(args: Arguments<'_>) -> (&[u8], Vec<u8>) {
 }
 
 fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let (mut limit, mut size_max) = (i64::MAX, i64::MAX);
-    let (mut is_reversed, mut only_keys, mut index) = (false, false, 3);
-    let (mut has_prefix, mut only_count) = (false, false);
+    let mut limit = i64::MAX;
+    let mut size_max = i64::MAX;
+    let mut is_reversed = false;
+    let mut only_keys = false;
+    let mut only_count = false;
+    let mut has_prefix = false;
+    let mut index = 3;
     while index < call.args.count() {
         if call.args.is(index, "REV") {
             is_reversed = true;
@@ -132,7 +149,8 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         } else if call.args.is(index, "COUNT") {
             only_count = true;
         } else if call.args.is(index, "PREFIX") && index + 1 < call.args.count() && !has_prefix {
-            (has_prefix, index) = (true, index + 1);
+            has_prefix = true;
+            index += 1;
         } else if call.args.is(index, "LIMIT") && index + 1 < call.args.count() {
             index += 1;
             limit = call.integer(index)?;
@@ -145,15 +163,22 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         index += 1;
     }
     let Ok(limit) = usize::try_from(limit) else { return refuse("ERR LIMIT must not be negative") };
+
     let (from, to) = range_bounds(call.args);
     let pairs = call.data.range(call.session.database, from, &to);
     if only_count {
-        let count = pairs.take(limit).try_fold(0, |count, pair| pair.map(|_| count + 1))?;
+        let mut count = 0;
+        for pair in pairs.take(limit) {
+            pair?;
+            count += 1;
+        }
         return call.reply.count(count).finish();
     }
+
     let pairs: Box<dyn Iterator<Item = _>> =
         if is_reversed { Box::new(pairs.rev()) } else { Box::new(pairs) };
-    let (mut found, mut size) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut size = 0;
     for pair in pairs.take(limit) {
         let (key, value) = pair?;
         let value_size = if only_keys { 0 } else { value.len() };
@@ -165,6 +190,7 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             break;
         }
     }
+
     // Reply with nested pairs in RESP3 and with a flat list in RESP2, as Redis does for the members
     // and scores of a sorted set.
     let is_flat = only_keys || !call.reply.is_resp3;
@@ -186,19 +212,25 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 fn random(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let database = call.session.database;
     let mut ends = call.data.range(database, b"", b"");
-    let (first, last) = (ends.next().transpose()?, ends.next_back().transpose()?);
+    let first = ends.next().transpose()?;
+    let last = ends.next_back().transpose()?;
     let Some((first, _)) = first else {
         return call.reply.null().finish();
     };
     let last = last.map_or_else(|| first.clone(), |(key, _)| key);
+
+    // The random string has the common prefix of the first and last key, and its next byte lies
+    // between theirs.
     let common = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
     let random = call.server().runtime.random_u64();
-    let bound = |key: &[u8], other| u64::from(key.get(common).copied().unwrap_or(other));
-    let (low, high) = (bound(&first, 0), bound(&last, 0));
+    let next_byte = |key: &[u8]| u64::from(key.get(common).copied().unwrap_or(0));
+    let low = next_byte(&first);
+    let high = next_byte(&last);
     let byte = low + random % (high.max(low) - low + 1);
     let mut from = first[..common].to_vec();
     from.push(byte as u8);
     from.extend(random.to_be_bytes().iter().map(|byte| byte & 0x7f));
+
     let next = call.data.range(database, &from, b"").next().transpose()?;
     call.reply.bulk(next.map_or(first, |(key, _)| key)).finish()
 }
@@ -236,16 +268,22 @@ pub(super) fn count_keys(
     database: usize,
     counted_max: usize,
 ) -> Result<usize, RequestError> {
-    let (mut count, mut last) = (0, None);
+    let mut count = 0;
+    let mut last = None;
     for pair in data.range(database, b"", b"").take(counted_max) {
-        (count, last) = (count + 1, Some(pair?.0));
+        let (key, _) = pair?;
+        count += 1;
+        last = Some(key);
     }
-    let (Some(last), Some(keyspace)) = (last, data.keyspace(database)) else { return Ok(0) };
+    let Some(last) = last else { return Ok(0) };
+    let Some(keyspace) = data.keyspace(database) else { return Ok(0) };
     if count < counted_max {
         return Ok(count);
     }
+
     // Extrapolate, assuming that the remaining keys have the same average size.
-    let (db, first) = (&data.server.db, keyspace.key(b""));
+    let db = &data.server.db;
+    let first = keyspace.key(b"");
     let counted = db.approximate_size(first.clone()..keyspace.key(last))?.max(1);
     let all = db.approximate_size((Bound::Included(first), Bound::Unbounded))?.max(counted);
     Ok((u128::from(all) * count as u128 / u128::from(counted)) as usize)

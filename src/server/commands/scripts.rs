@@ -11,17 +11,17 @@ const CACHE: Family = Family { group: "scripting", flags: NO_SCRIPT | LEADER, ke
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    EVAL.command(ORDERED, ("eval", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script in Lua, as one transaction"),
-    EVAL.command(READ, ("eval_ro", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that only reads, for which no writer waits"),
-    EVAL.command(ORDERED, ("evalsha", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before"),
-    EVAL.command(READ, ("evalsha_ro", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before and only reads"),
+    EVAL.command(ORDERED, "eval", "script numkeys [key [key ...]] [arg [arg ...]]", evaluate, "Runs a script in Lua, as one transaction"),
+    EVAL.command(READ, "eval_ro", "script numkeys [key [key ...]] [arg [arg ...]]", evaluate, "Runs a script that only reads, for which no writer waits"),
+    EVAL.command(ORDERED, "evalsha", "sha1 numkeys [key [key ...]] [arg [arg ...]]", evaluate, "Runs a script that was sent before"),
+    EVAL.command(READ, "evalsha_ro", "sha1 numkeys [key [key ...]] [arg [arg ...]]", evaluate, "Runs a script that was sent before and only reads"),
     Command::group_of("scripting", "script", "The scripts that the server keeps", &[
-        CACHE.command(STALE, ("script|load", "script"), load, "Keeps a script and returns its SHA-1"),
-        CACHE.command(0, ("script|exists", "sha1 [sha1 ...]"), exists, "Returns which of the scripts are kept"),
-        CACHE.command(0, ("script|flush", "[ASYNC | SYNC]"), flush, "Forgets the user's scripts; for an admin, everybody's"),
-        CACHE.command(0, ("script|kill", ""), kill, "Ends the user's running scripts and undoes what they wrote; for an admin, everybody's"),
-        CACHE.command(0, ("script|debug", "YES | SYNC | NO"), debug, "Takes only NO: there is no debugger"),
-        Family { flags: 0, ..CACHE }.command(LOADING | STALE, ("script|help", ""), help, "Lists these commands"),
+        CACHE.command(STALE, "script|load", "script", load, "Keeps a script and returns its SHA-1"),
+        CACHE.command(0, "script|exists", "sha1 [sha1 ...]", exists, "Returns which of the scripts are kept"),
+        CACHE.command(0, "script|flush", "[ASYNC | SYNC]", flush, "Forgets the user's scripts; for an admin, everybody's"),
+        CACHE.command(0, "script|kill", "", kill, "Ends the user's running scripts and undoes what they wrote; for an admin, everybody's"),
+        CACHE.command(0, "script|debug", "YES | SYNC | NO", debug, "Takes only NO: there is no debugger"),
+        Family { flags: 0, ..CACHE }.command(LOADING | STALE, "script|help", "", help, "Lists these commands"),
     ]),
 ];
 
@@ -43,9 +43,10 @@ fn evaluate(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         return refuse(UNKNOWN);
     }
     let key_count = key_count(call.args)?;
-    let script = match is_named {
-        true => call.server().scripts.find(call.session, call.arg(1)),
-        false => Some(LuaScript::new(call.arg(1))?),
+    let script = if is_named {
+        call.server().scripts.find(call.session, call.arg(1))
+    } else {
+        Some(LuaScript::new(call.arg(1))?)
     };
     let Some(script) = script else { return refuse(UNKNOWN) };
     if call.command.is(READ) && script.writes == Some(true) {
@@ -78,10 +79,10 @@ fn flush(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn kill(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    match call.server().scripts.kill(call.session) {
-        true => call.reply.ok().finish(),
-        false => refuse("NOTBUSY No scripts in execution right now."),
+    if !call.server().scripts.kill(call.session) {
+        return refuse("NOTBUSY No scripts in execution right now.");
     }
+    call.reply.ok().finish()
 }
 
 fn debug(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {

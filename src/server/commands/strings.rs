@@ -10,26 +10,26 @@ const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    STRING.command(READ | FAST | VALUES, ("get", "key"), get, "Returns a value"),
-    STRING.command(READ | SLOW, ("explain", "key"), explain, "Returns each step of reading the key, as JSON"),
-    STRING.command(WRITE | GROWS, ("set", "key value [NX | XX | IFEQ old-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"), set, "Stores a value, perhaps only if the key is absent or present, and perhaps for a time"),
-    STRING.command(WRITE | GROWS | FAST, ("setnx", "key value"), set_if_absent, "Stores a value if the key is absent"),
-    STRING.command(WRITE | GROWS, ("setex", "key seconds value"), |call| set_with_ttl(call, S), "Stores a value for a time in seconds"),
-    STRING.command(WRITE | GROWS, ("psetex", "key milliseconds value"), |call| set_with_ttl(call, MS), "Stores a value for a time in milliseconds"),
-    STRING.command(WRITE | GROWS | FAST | VALUES, ("getset", "key value"), get_and_set, "Stores a value and returns the old one"),
-    STRING.command(WRITE | FAST | VALUES, ("getdel", "key"), get_and_delete, "Returns a value and deletes the key"),
-    STRING.command(WRITE | FAST, ("delifeq", "key value"), delete_if_equal, "Deletes a key if it has this value. Returns 1 if the key was deleted, and 0 otherwise"),
-    STRING.command(WRITE | FAST | VALUES, ("getex", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"), get_and_expire, "Returns a value and changes when it expires"),
-    STRING.with_keys(ALL_KEYS).command(READ | FAST | VALUES, ("mget", "key [key ...]"), get_many, "Returns the values of several keys, as of one moment"),
-    STRING.with_keys(PAIRS).command(WRITE | GROWS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
-    STRING.with_keys(PAIRS).command(WRITE | GROWS, ("msetnx", "key value [key value ...]"), set_many_if_absent, "Stores several pairs if all keys are absent"),
-    STRING.command(WRITE | GROWS | FAST, ("append", "key value"), append, "Adds to the end of a string and returns its length"),
-    STRING.command(WRITE | GROWS | FAST, ("logadd", "prefix value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]"), add_to_log, "Adds a value to an append log, and returns the key that it was given"),
-    STRING.command(READ | FAST, ("strlen", "key"), length, "Returns the length of a string"),
-    STRING.command(READ | VALUES, ("getrange", "key start end"), get_range, "Returns a part of a string"),
-    STRING.command(READ | VALUES, ("substr", "key start end"), get_range, "Returns a part of a string; the older name of GETRANGE"),
-    STRING.command(WRITE | GROWS, ("setrange", "key offset value"), set_range, "Writes over a part of a string, from an offset on"),
-    STRING.with_keys(TWO_KEYS).command(READ | SLOW, ("lcs", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]"), common_subsequence, "Finds the longest sequence of bytes that two strings have in common"),
+    STRING.command(READ | FAST | VALUES, "get", "key", get, "Returns a value"),
+    STRING.command(READ | SLOW, "explain", "key", explain, "Returns each step of reading the key, as JSON"),
+    STRING.command(WRITE | GROWS, "set", "key value [NX | XX | IFEQ old-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]", set, "Stores a value, perhaps only if the key is absent or present, and perhaps for a time"),
+    STRING.command(WRITE | GROWS | FAST, "setnx", "key value", set_if_absent, "Stores a value if the key is absent"),
+    STRING.command(WRITE | GROWS, "setex", "key seconds value", |call| set_with_ttl(call, S), "Stores a value for a time in seconds"),
+    STRING.command(WRITE | GROWS, "psetex", "key milliseconds value", |call| set_with_ttl(call, MS), "Stores a value for a time in milliseconds"),
+    STRING.command(WRITE | GROWS | FAST | VALUES, "getset", "key value", get_and_set, "Stores a value and returns the old one"),
+    STRING.command(WRITE | FAST | VALUES, "getdel", "key", get_and_delete, "Returns a value and deletes the key"),
+    STRING.command(WRITE | FAST, "delifeq", "key value", delete_if_equal, "Deletes a key if it has this value. Returns 1 if the key was deleted, and 0 otherwise"),
+    STRING.command(WRITE | FAST | VALUES, "getex", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]", get_and_expire, "Returns a value and changes when it expires"),
+    STRING.with_keys(ALL_KEYS).command(READ | FAST | VALUES, "mget", "key [key ...]", get_many, "Returns the values of several keys, as of one moment"),
+    STRING.with_keys(PAIRS).command(WRITE | GROWS, "mset", "key value [key value ...]", set_many, "Stores several pairs, all or none"),
+    STRING.with_keys(PAIRS).command(WRITE | GROWS, "msetnx", "key value [key value ...]", set_many_if_absent, "Stores several pairs if all keys are absent"),
+    STRING.command(WRITE | GROWS | FAST, "append", "key value", append, "Adds to the end of a string and returns its length"),
+    STRING.command(WRITE | GROWS | FAST, "logadd", "prefix value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]", add_to_log, "Adds a value to an append log, and returns the key that it was given"),
+    STRING.command(READ | FAST, "strlen", "key", length, "Returns the length of a string"),
+    STRING.command(READ | VALUES, "getrange", "key start end", get_range, "Returns a part of a string"),
+    STRING.command(READ | VALUES, "substr", "key start end", get_range, "Returns a part of a string; the older name of GETRANGE"),
+    STRING.command(WRITE | GROWS, "setrange", "key offset value", set_range, "Writes over a part of a string, from an offset on"),
+    STRING.with_keys(TWO_KEYS).command(READ | SLOW, "lcs", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", common_subsequence, "Finds the longest sequence of bytes that two strings have in common"),
 ];
 
 fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -48,14 +48,15 @@ fn get_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.array(count);
     let begin = call.reply.size();
     for index in 1..=count {
-        if let Some(later) =
-            call.args.get(index + crate::Db::READS_AHEAD).filter(|_| call.data.may_block)
+        if call.data.may_block
+            && let Some(later) = call.args.get(index + crate::Db::READS_AHEAD)
         {
             call.data.prefetch(call.session.database, later);
         }
         if index > 1 && (index - 1).is_multiple_of(crate::Db::STAGED_KEYS) {
             prefetch_more(call.data, call.session.database, call.args.from(index));
         }
+
         let found = call.lookup(index)?.filter(is_string);
         check_reply_size(call.reply.size() - begin)?;
         call.data.count_read(found.is_some());
@@ -76,7 +77,8 @@ struct SetOptions<'a> {
 }
 
 fn set_options<'a>(call: &CommandContext<'a, '_>) -> Result<SetOptions<'a>, RequestError> {
-    let (mut options, mut index) = (SetOptions::default(), 3);
+    let mut options = SetOptions::default();
+    let mut index = 3;
     while index < call.args.count() {
         if call.args.is(index, "NX") && options.if_exists != Some(true) {
             options.if_exists = Some(false);
@@ -89,7 +91,8 @@ fn set_options<'a>(call: &CommandContext<'a, '_>) -> Result<SetOptions<'a>, Requ
             && options.if_exists != Some(false)
         {
             index += 1;
-            (options.if_equal, options.if_exists) = (call.args.get(index), Some(true));
+            options.if_equal = call.args.get(index);
+            options.if_exists = Some(true);
         } else {
             index += options.expiry.parse(call.args, index, "KEEPTTL")?;
         }
@@ -104,11 +107,13 @@ fn set(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         _ => set_options(call)?,
     };
     let deadline = expiry.expires_ms(call)?;
+
     let needs_old = returns_old || if_exists.is_some() || matches!(expiry, ExpiryOption::Same);
     let old = if needs_old { call.lookup(1)? } else { None };
     if returns_old && old.as_ref().is_some_and(|old| !is_string(old)) {
         return refuse(WRONG_TYPE);
     }
+
     let is_equal = if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
     let is_done = is_equal && if_exists.is_none_or(|expected| expected == old.is_some());
     if is_done {
@@ -116,6 +121,7 @@ fn set(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         let expires_ms = if matches!(expiry, ExpiryOption::Same) { kept } else { deadline };
         call.put(1, call.arg(2), Attributes { expires_ms, tag: 0 })?;
     }
+
     match (returns_old, is_done) {
         (true, _) => call.reply.bulk_or_null(old).finish(),
         (false, true) => call.reply.ok().finish(),
@@ -171,10 +177,12 @@ fn delete_if_equal(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError
 }
 
 fn get_and_expire(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let (mut expiry, mut index) = (ExpiryOption::default(), 2);
+    let mut expiry = ExpiryOption::default();
+    let mut index = 2;
     while index < call.args.count() {
         index += 1 + expiry.parse(call.args, index, "PERSIST")?;
     }
+
     let Some(value) = call.string(1)? else {
         return call.reply.null().finish();
     };
@@ -238,7 +246,8 @@ fn length(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 pub(super) fn clamp_range(start: i64, end: i64, count: usize) -> std::ops::Range<usize> {
     let count = i64::try_from(count).unwrap_or(i64::MAX);
     let from_end = |at: i64| if at < 0 { at.saturating_add(count).max(0) } else { at };
-    let (start, end) = (from_end(start), from_end(end).min(count - 1));
+    let start = from_end(start);
+    let end = from_end(end).min(count - 1);
     if start <= end { start as usize..end as usize + 1 } else { 0..0 }
 }
 
@@ -248,7 +257,8 @@ pub(super) fn is_backwards(start: i64, end: i64) -> bool {
 }
 
 fn get_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let (start, end) = (call.integer(2)?, call.integer(3)?);
+    let start = call.integer(2)?;
+    let end = call.integer(3)?;
     let value = call.string(1)?;
     let value = value.as_deref().unwrap_or_default();
     let range = if is_backwards(start, end) { 0..0 } else { clamp_range(start, end, value.len()) };
@@ -256,12 +266,14 @@ fn get_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn set_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let (offset, part) = (call.integer(2)?, call.arg(3));
+    let offset = call.integer(2)?;
+    let part = call.arg(3);
     let Ok(offset) = usize::try_from(offset) else { return refuse("ERR offset is out of range") };
     let old = call.string(1)?;
     if part.is_empty() {
         return call.reply.count(old.map_or(0, |old| old.len())).finish();
     }
+
     let end = offset.saturating_add(part.len());
     check_size(end)?;
     let mut new = old.as_deref().unwrap_or_default().to_vec();
@@ -276,12 +288,17 @@ fn set_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 const LCS_CELLS_MAX: usize = 64 << 20;
 
 fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let (a, b) = (call.lookup(1)?, call.lookup(2)?);
+    let a = call.lookup(1)?;
+    let b = call.lookup(2)?;
     if !a.iter().chain(&b).all(is_string) {
         return refuse("ERR The specified keys must contain string values");
     }
     let [a, b] = [&a, &b].map(|value| value.as_deref().unwrap_or_default());
-    let (mut only_length, mut places, mut least, mut with_length) = (false, false, 0, false);
+
+    let mut only_length = false;
+    let mut places = false;
+    let mut least = 0;
+    let mut with_length = false;
     let mut index = 3;
     while index < call.args.count() {
         if call.args.is(index, "LEN") {
@@ -306,6 +323,7 @@ fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestEr
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         );
     }
+
     let (common, mut matches) = longest_common(a, b);
     if only_length {
         return call.reply.count(common.len()).finish();
@@ -313,9 +331,10 @@ fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestEr
     if !places {
         return call.reply.bulk(common).finish();
     }
-    matches.retain(|(.., size)| *size >= least);
+
+    matches.retain(|run| run.size >= least);
     call.reply.map(2).bulk("matches").array(matches.len());
-    for (in_a, in_b, size) in matches {
+    for CommonRun { in_a, in_b, size } in matches {
         call.reply.array(2 + usize::from(with_length));
         for begin in [in_a, in_b] {
             call.reply.array(2).count(begin).count(begin + size - 1);
@@ -327,31 +346,44 @@ fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestEr
     call.reply.bulk("len").count(common.len()).finish()
 }
 
-/// Returns the longest common subsequence, and its contiguous matches as (start in `a`, start in
-/// `b`, length), last match first.
-fn longest_common(a: &[u8], b: &[u8]) -> (Vec<u8>, Vec<(usize, usize, usize)>) {
+/// A contiguous part of a common subsequence, with its start in each of the two strings.
+struct CommonRun {
+    in_a: usize,
+    in_b: usize,
+    size: usize,
+}
+
+/// Returns the longest common subsequence, and its contiguous parts, last part first.
+fn longest_common(a: &[u8], b: &[u8]) -> (Vec<u8>, Vec<CommonRun>) {
+    // Row `i` and column `j` hold the length of the result for `a[..i]` and `b[..j]`.
     let width = b.len() + 1;
     let mut lengths = vec![0u32; (a.len() + 1) * width];
     for (i, byte) in a.iter().enumerate() {
         for (j, other) in b.iter().enumerate() {
             let at = (i + 1) * width + j + 1;
-            lengths[at] = match byte == other {
-                true => lengths[at - width - 1] + 1,
-                false => lengths[at - width].max(lengths[at - 1]),
+            lengths[at] = if byte == other {
+                lengths[at - width - 1] + 1
+            } else {
+                lengths[at - width].max(lengths[at - 1])
             };
         }
     }
-    let (mut i, mut j) = (a.len(), b.len());
-    let (mut common, mut matches) = (Vec::new(), Vec::<(usize, usize, usize)>::new());
+
+    // Trace the result back from the ends of the strings.
+    let mut i = a.len();
+    let mut j = b.len();
+    let mut common = Vec::new();
+    let mut matches: Vec<CommonRun> = Vec::new();
     while i > 0 && j > 0 {
         if a[i - 1] == b[j - 1] {
-            (i, j) = (i - 1, j - 1);
+            i -= 1;
+            j -= 1;
             common.push(a[i]);
             match matches.last_mut() {
-                Some((in_a, in_b, size)) if (*in_a, *in_b) == (i + 1, j + 1) => {
-                    (*in_a, *in_b, *size) = (i, j, *size + 1);
+                Some(run) if run.in_a == i + 1 && run.in_b == j + 1 => {
+                    *run = CommonRun { in_a: i, in_b: j, size: run.size + 1 };
                 }
-                _ => matches.push((i, j, 1)),
+                _ => matches.push(CommonRun { in_a: i, in_b: j, size: 1 }),
             }
         } else if lengths[(i - 1) * width + j] > lengths[i * width + j - 1] {
             i -= 1;

@@ -29,14 +29,14 @@ pub(crate) fn parts(syntax: &str) -> Vec<SyntaxPart> {
     alternatives(&mut spaced.split_whitespace())
 }
 
+fn part(name: &str, kind: SyntaxKind, is_optional: bool) -> SyntaxPart {
+    SyntaxPart { name: name.to_lowercase(), kind, is_optional, is_repeated: false }
+}
+
+/// Parses words up to the closing bracket, or up to the end.
 fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart> {
-    let (mut all, mut parts) = (Vec::new(), Vec::<SyntaxPart>::new());
-    let part = |name: &str, kind, is_optional| SyntaxPart {
-        name: name.to_lowercase(),
-        kind,
-        is_optional,
-        is_repeated: false,
-    };
+    let mut all = Vec::new();
+    let mut parts: Vec<SyntaxPart> = Vec::new();
     while let Some(word) = words.next() {
         match word {
             "]" => break,
@@ -46,27 +46,7 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
                     last.is_repeated = true;
                 }
             }
-            "[" => {
-                let mut inner = alternatives(words);
-                // `key [key ...]` is one repeatable argument.
-                let again = inner.last().is_some_and(|it| it.is_repeated);
-                let before = parts.len().saturating_sub(inner.len());
-                let names = parts[before..].iter().map(|it| &it.name);
-                let same = again && names.eq(inner.iter().map(|it| &it.name));
-                if same {
-                    let mut repeated = parts.split_off(before);
-                    let whole = match repeated.len() {
-                        1 => repeated.remove(0),
-                        _ => part("data", SyntaxKind::Block(repeated), false),
-                    };
-                    parts.push(SyntaxPart { is_repeated: true, ..whole });
-                } else if inner.len() == 1 {
-                    parts.push(SyntaxPart { is_optional: true, ..inner.remove(0) });
-                } else {
-                    let name = inner.first().map_or(String::new(), |it| it.name.clone());
-                    parts.push(part(&name, SyntaxKind::Block(inner), true));
-                }
-            }
+            "[" => add_bracketed(&mut parts, alternatives(words)),
             _ => {
                 let is_word = word.bytes().all(|byte| !byte.is_ascii_lowercase());
                 let kind = if is_word { SyntaxKind::Word } else { SyntaxKind::Argument };
@@ -77,6 +57,7 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
     if all.is_empty() {
         return parts;
     }
+
     all.push(parts);
     let choice = all.into_iter().map(|mut parts| match parts.len() {
         1 => parts.remove(0),
@@ -85,24 +66,59 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
     vec![part("choice", SyntaxKind::OneOf(choice.collect()), false)]
 }
 
+/// Appends `inner`, the contents of a pair of brackets, to the parts before it.
+fn add_bracketed(parts: &mut Vec<SyntaxPart>, mut inner: Vec<SyntaxPart>) {
+    // `key [key ...]` is one repeatable argument.
+    let is_repeated = inner.last().is_some_and(|it| it.is_repeated);
+    let before = parts.len().saturating_sub(inner.len());
+    let names = parts[before..].iter().map(|it| &it.name);
+    let repeats_previous = is_repeated && names.eq(inner.iter().map(|it| &it.name));
+
+    if repeats_previous {
+        let mut repeated = parts.split_off(before);
+        let whole = match repeated.len() {
+            1 => repeated.remove(0),
+            _ => part("data", SyntaxKind::Block(repeated), false),
+        };
+        parts.push(SyntaxPart { is_repeated: true, ..whole });
+    } else if inner.len() == 1 {
+        parts.push(SyntaxPart { is_optional: true, ..inner.remove(0) });
+    } else {
+        let name = inner.first().map_or(String::new(), |it| it.name.clone());
+        parts.push(part(&name, SyntaxKind::Block(inner), true));
+    }
+}
+
 /// Computes the arity: the number of arguments, including the one or two words of the command's
 /// name. It is negative if more arguments may follow.
 pub(crate) const fn arity(name: &str, syntax: &str) -> i64 {
-    let (mut rest, mut words) = (name.as_bytes(), 1);
+    let mut words = 1;
+    let mut rest = name.as_bytes();
     while let [byte, after @ ..] = rest {
-        (rest, words) = (after, words + (*byte == b'|') as i64);
+        if *byte == b'|' {
+            words += 1;
+        }
+        rest = after;
     }
+
     // Alternatives outside brackets have the same number of words, so only the first is counted.
-    let (mut rest, mut depth, mut is_open, mut before) = (syntax.as_bytes(), 0, false, b' ');
+    let mut rest = syntax.as_bytes();
+    let mut depth = 0;
+    let mut is_open = false;
+    let mut before = b' ';
     while let [byte, after @ ..] = rest {
         match byte {
-            b'[' => (depth, is_open) = (depth + 1, true),
+            b'[' => {
+                depth += 1;
+                is_open = true;
+            }
             b']' => depth -= 1,
             b'|' if depth == 0 => break,
             _ if depth == 0 && before == b' ' => words += 1,
             _ => {}
         }
-        (rest, before) = (after, *byte);
+        rest = after;
+        before = *byte;
     }
     if is_open { -words } else { words }
 }

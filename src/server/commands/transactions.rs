@@ -3,6 +3,7 @@
 use super::ranges::check_reply_size;
 use super::*;
 use crate::server::batch::failure::Failure;
+use crate::server::clients::watches::DatabaseKey;
 
 const TRANSACTION: Family =
     Family { group: "transactions", flags: NO_SCRIPT | LOADING | STALE, keys: NO_KEY };
@@ -11,13 +12,13 @@ const CONDITION: Family = Family { group: "transactions", flags: FAST, keys: ONE
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    TRANSACTION.command(IMMEDIATE | FAST, ("multi", ""), begin, "Queues the following commands until EXEC"),
-    TRANSACTION.command(IMMEDIATE, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
-    TRANSACTION.command(IMMEDIATE | FAST, ("discard", ""), discard, "Discards the queued commands"),
-    TRANSACTION.with_keys(ALL_KEYS).command(IMMEDIATE | ORDERED | FAST, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
-    CONDITION.command(READ, (EXPECT, "key [value]"), expect, "Fails unless the key has this value. Without a value, fails if the key exists. Inside MULTI, a failure makes EXEC write nothing"),
-    CONDITION.with_keys(NO_KEY).command(0, (ATOMIC, ""), |call| call.reply.ok().finish(), "Inside MULTI, makes EXEC fail and write nothing if a later command fails"),
-    TRANSACTION.command(FAST, ("unwatch", ""), unwatch, "Stops watching all keys"),
+    TRANSACTION.command(IMMEDIATE | FAST, "multi", "", begin, "Queues the following commands until EXEC"),
+    TRANSACTION.command(IMMEDIATE, EXEC, "", execute, "Runs the queued commands, if no watched key has changed"),
+    TRANSACTION.command(IMMEDIATE | FAST, "discard", "", discard, "Discards the queued commands"),
+    TRANSACTION.with_keys(ALL_KEYS).command(IMMEDIATE | ORDERED | FAST, "watch", "key [key ...]", watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
+    CONDITION.command(READ, EXPECT, "key [value]", expect, "Fails unless the key has this value. Without a value, fails if the key exists. Inside MULTI, a failure makes EXEC write nothing"),
+    CONDITION.with_keys(NO_KEY).command(0, ATOMIC, "", |call| call.reply.ok().finish(), "Inside MULTI, makes EXEC fail and write nothing if a later command fails"),
+    TRANSACTION.command(FAST, "unwatch", "", unwatch, "Stops watching all keys"),
 ];
 
 /// The command that runs the queued commands.
@@ -65,6 +66,7 @@ fn run_queued(
     if call.session.has_watched_key_changed(call.data.server) {
         return call.reply.null_array().finish();
     }
+
     call.reply.array(queue.count);
     let begin = call.reply.size();
     let mut number = 0;
@@ -77,26 +79,29 @@ fn run_queued(
         let reply = Reply::new(call.reply.output(), call.session.is_resp3);
         let mut call =
             CommandContext { args, data: call.data, session: call.session, reply, command };
+
         let attempt = |call: &mut CommandContext<'_, '_>| {
             check_reply_size(call.reply.size() - begin)?;
             let at = call.reply.size();
             call.attempt_nested()?;
             // A script writes its error as a reply instead of failing. After `ATOMIC`, turn such a
             // reply into a failure, so that the transaction rolls back.
-            match call.reply.output()[at..].strip_prefix(b"-").filter(|_| is_atomic) {
-                Some(why) => refuse(String::from_utf8_lossy(why.trim_ascii_end()).into_owned()),
-                None => Ok(()),
+            if is_atomic && let Some(why) = call.reply.output()[at..].strip_prefix(b"-") {
+                return refuse(String::from_utf8_lossy(why.trim_ascii_end()).into_owned());
             }
+            Ok(())
         };
-        match is_atomic || command.name == EXPECT {
-            true if is_typed => attempt(&mut call)
-                .inspect_err(|why| call.server().note_error(why))
-                .map_err(|why| Failure::reply_for(why, Some(number), call.session)),
-            true => attempt(&mut call)
-                .inspect_err(|why| call.server().note_error(why))
-                .or_else(|why| refuse(format!("{UNDONE}{number}: {}", why.into_text()?))),
-            false => call.run_and_reply(attempt),
+        if !is_atomic && command.name != EXPECT {
+            return call.run_and_reply(attempt);
         }
+
+        // A failure of this command rolls back the whole transaction.
+        let Err(why) = attempt(&mut call) else { return Ok(()) };
+        call.server().note_error(&why);
+        if is_typed {
+            return Err(Failure::reply_for(why, Some(number), call.session));
+        }
+        refuse(format!("{UNDONE}{number}: {}", why.into_text()?))
     })
 }
 
@@ -119,14 +124,18 @@ fn watch(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.session.queue.is_some() {
         return refuse("ERR WATCH inside MULTI is not allowed");
     }
+
     let database = call.session.database;
     let mut found = Vec::new();
     for index in 1..call.args.count() {
         found.push(call.lookup(index)?.map(|value| value.attributes().expires_ms));
     }
-    for (index, found) in (1..).zip(found).filter(|_| !call.data.is_dry_run) {
-        let key = (database, call.arg(index).to_vec());
-        call.session.watch(call.data.server, key, found.flatten());
+
+    if !call.data.is_dry_run {
+        for (index, found) in (1..).zip(found) {
+            let key = DatabaseKey { database, key: call.arg(index).to_vec() };
+            call.session.watch(call.data.server, key, found.flatten());
+        }
     }
     call.reply.ok().finish()
 }

@@ -24,9 +24,11 @@ const GATHER_US: u64 = 200;
 
 /// Fails the pending replies of each client whose requests ran in a Raft term other than `term`.
 fn fail_stale_replies(group: &mut CommitGroup, term: u64) {
-    for (_, client, _) in group.iter_mut().filter(|(_, client, _)| client.term != term) {
-        client.fail_unconfirmed(LEADER_CHANGED);
-        client.term = term;
+    for GroupMember { client, .. } in group {
+        if client.term != term {
+            client.fail_unconfirmed(LEADER_CHANGED);
+            client.term = term;
+        }
     }
 }
 
@@ -34,7 +36,8 @@ impl EventLoop {
     /// Detects a change of term and reloads the databases, which another leader may have changed.
     pub(super) fn refresh_term(&mut self) {
         let Some(node) = self.state.node.get() else { return };
-        let (has_resumed, term) = (self.state.handover.resume_if_ended(), node.term());
+        let has_resumed = self.state.handover.resume_if_ended();
+        let term = node.term();
         let has_changed = self.state.term.swap(term, Ordering::AcqRel) != term;
         if has_resumed || has_changed {
             self.wake_leaderless();
@@ -42,6 +45,7 @@ impl EventLoop {
         if !has_changed {
             return;
         }
+
         match Databases::load(&self.state.db) {
             Ok(found) => {
                 let mut databases = self.state.databases.write();
@@ -58,9 +62,12 @@ impl EventLoop {
         for index in 0..self.connections.len() {
             let Some(connection) = &mut self.connections[index] else { continue };
             let waits = connection.block_reason == BlockReason::Leader;
-            let Some(client) = connection.client.as_mut().filter(|_| waits) else {
-                connection.leaderless_ms = None;
-                continue;
+            let client = match &mut connection.client {
+                Some(client) if waits => client,
+                _ => {
+                    connection.leaderless_ms = None;
+                    continue;
+                }
             };
             if *connection.leaderless_ms.get_or_insert(now_ms) + timeout_ms < now_ms {
                 connection.leaderless_ms = None;
@@ -75,10 +82,9 @@ impl EventLoop {
         // HTTP clients must stop using their sessions with the former leader, which will be closed.
         self.state.swaps.fetch_add(1, Ordering::AcqRel);
         for index in 0..self.connections.len() {
-            if self.connections[index].as_ref().is_some_and(|it| {
-                it.block_reason == BlockReason::Leader
-                    || it.client.as_ref().is_some_and(|it| it.session.is_forwarded)
-            }) {
+            let Some(connection) = &self.connections[index] else { continue };
+            let is_forwarded = connection.client.as_ref().is_some_and(|it| it.session.is_forwarded);
+            if connection.block_reason == BlockReason::Leader || is_forwarded {
                 self.schedule(index);
             }
         }
@@ -89,7 +95,9 @@ impl EventLoop {
     pub(super) fn defer_unconfirmed(&mut self, index: usize, reason: BlockReason) -> bool {
         let Some(connection) = &mut self.connections[index] else { return false };
         let unconfirmed = connection.client.take_if(|client| !client.unconfirmed.is_empty());
-        unconfirmed.map(|client| self.reading.push((index, client, reason))).is_some()
+        let Some(client) = unconfirmed else { return false };
+        self.reading.push(GroupMember { index, client, reason });
+        true
     }
 
     /// Starts to confirm that this server is still the leader. One confirmation covers all read
@@ -105,7 +113,9 @@ impl EventLoop {
             self.waiting.append(&mut self.reading);
             return self.commit();
         }
-        let (term, mut group) = (self.state.term.load(Ordering::Acquire), Vec::new());
+
+        let term = self.state.term.load(Ordering::Acquire);
+        let mut group = Vec::new();
         group.append(&mut self.reading);
         fail_stale_replies(&mut group, term);
         self.is_confirming = true;
@@ -121,8 +131,9 @@ impl EventLoop {
     ) {
         self.is_confirming = false;
         self.confirm_reads();
+
         let why = end.err().map(|why| self.handle_commit_error(CommitError::Cluster(why)));
-        for (index, mut client, reason) in group {
+        for GroupMember { index, mut client, reason } in group {
             match &why {
                 None => client.confirm(),
                 Some(why) => client.fail_unconfirmed(why),
@@ -157,6 +168,8 @@ impl EventLoop {
     ) {
         let term = self.state.term.load(Ordering::Acquire);
         fail_stale_replies(&mut group.lock(), term);
+
+        // Run the requests, and turn their writes into a proposal instead of committing them.
         let state = Arc::clone(&self.state);
         let evaluate = move |tx: &mut Transaction| {
             // Wait for the disk if necessary. Otherwise a cache miss would restart the transaction,
@@ -167,6 +180,7 @@ impl EventLoop {
                 // failed. Any watched key may therefore have changed.
                 state.watches.touch_all();
             }
+
             let run = work(tx)?;
             let mut batch = tx.take_batch();
             let must_commit_time = state.expiry_seen_ms.load(Ordering::Acquire) > state.db.now_ms();
@@ -177,7 +191,10 @@ impl EventLoop {
             batch.check().map_err(Error::InvalidArgument)?;
             Ok((run, Some(Proposal { after: Some(after), batch: Arc::new(batch) })))
         };
-        let (state, done) = (Arc::clone(&self.state), self.workers.notifier());
+
+        // Replicate the proposal, and report the outcome to the event loop.
+        let state = Arc::clone(&self.state);
+        let done = self.workers.notifier();
         let shared_group = Arc::clone(&group);
         let propose = move |evaluated: Result<(GroupRun, Option<Proposal>)>| {
             let report = move |end| done.send(LoopEvent::Committed(shared_group, end));
@@ -195,6 +212,7 @@ impl EventLoop {
                 (Err(error), _) => report(Err(error.into())),
             }
         };
+
         self.is_committing = true;
         if is_inline {
             return propose(self.state.db.transact_with(Durability::Buffered, evaluate));
@@ -212,8 +230,9 @@ impl EventLoop {
             return false;
         }
         let client = self.connections[index].as_ref().and_then(|it| it.client.as_ref());
-        let can_return = client.is_some_and(|it| {
-            it.session.is_forwarded && !it.session.is_pinned() && !it.session.close_after_reply
+        let can_return = client.is_some_and(|client| {
+            let session = &client.session;
+            session.is_forwarded && !session.is_pinned() && !session.close_after_reply
         });
         match reason {
             BlockReason::Leader => {
@@ -228,14 +247,13 @@ impl EventLoop {
     /// client has state that cannot move, its connection is closed instead.
     pub(super) fn move_client(&mut self, index: usize) {
         let state = Arc::clone(&self.state);
-        let (Some(connection), Some(node)) = (&mut self.connections[index], state.node.get())
-        else {
-            return;
-        };
-        let (socket, output) =
-            (connection.socket.as_fd().try_clone_to_owned(), connection.unsent().to_vec());
+        let Some(node) = state.node.get() else { return };
+        let Some(connection) = &mut self.connections[index] else { return };
+        let socket = connection.socket.as_fd().try_clone_to_owned();
+        let output = connection.unsent().to_vec();
         let Some(client) = &mut connection.client else { return };
         let session = ForwardedSession::capture(&client.session, &state);
+
         // During a shutdown, an error reply tells a forwarded client that its request did not run.
         if session.is_none()
             && client.session.is_forwarded
@@ -244,7 +262,9 @@ impl EventLoop {
             reject_next(client, &state, LEADER_CHANGED);
             return self.flush_and_reschedule(index, BlockReason::Yield);
         }
-        if let (Ok(socket), Some(session)) = (socket, session)
+
+        if let Ok(socket) = socket
+            && let Some(session) = session
             && let Ok(introduction) = serde_json::to_string(&session)
             && let Some(marker) = session.handback_marker
         {

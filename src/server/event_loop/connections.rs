@@ -12,12 +12,12 @@ impl EventLoop {
             keep_alive(&socket, self.state.parameters.keep_alive());
             let local = socket.local_addr().map_or_else(|_| String::new(), |it| it.to_string());
             // On an error, the socket is dropped, which closes the client's connection.
-            let _ =
-                self.add_connection(Box::new(socket), (address.to_string(), local), false, None);
+            let _ = self.add_connection(Box::new(socket), address.to_string(), local, false, None);
         }
+
         while let Some(Ok((socket, _))) = self.local_listener.as_ref().map(UnixListener::accept) {
-            let addresses = (self.state.dir.display().to_string(), String::new());
-            let _ = self.add_connection(Box::new(socket), addresses, true, None);
+            let address = self.state.dir.display().to_string();
+            let _ = self.add_connection(Box::new(socket), address, String::new(), true, None);
         }
     }
 
@@ -26,7 +26,8 @@ impl EventLoop {
     pub(super) fn add_connection(
         &mut self,
         mut socket: Box<dyn Socket>,
-        (address, local_address): (String, String),
+        address: String,
+        local_address: String,
         is_owner: bool,
         forwarded: Option<ForwardedSession>,
     ) -> io::Result<()> {
@@ -37,16 +38,23 @@ impl EventLoop {
             count(&state.stats.rejected, 1);
             return io::Write::write_all(&mut socket, b"-ERR max number of clients reached\r\n");
         }
+
         let mut held = HeldDatabases::new();
-        let database = match forwarded.as_ref().map_or(Ok(0), |it| it.database(state, &mut held)) {
+        let selected = match &forwarded {
+            Some(forwarded) => forwarded.database(state, &mut held),
+            None => Ok(0),
+        };
+        let database = match selected {
             Ok(database) => database,
             Err(why) => {
                 return io::Write::write_all(&mut socket, format!("-ERR {why}\r\n").as_bytes());
             }
         };
+
         let index = self.free.pop().unwrap_or(self.connections.len());
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll.registry().register(&mut *socket, Token(index), both)?;
+
         self.last_id += 1;
         let now_ms = state.ticks_ms();
         let info = ClientInfo {
@@ -64,9 +72,11 @@ impl EventLoop {
         // List the client before it gets its user, so that a reload of the users file checks it.
         state.clients.lock().insert(self.last_id, Arc::clone(&client.session.info));
         if let Some(forwarded) = forwarded {
-            (client.session.database, client.session.held_databases) = (database, held);
+            client.session.database = database;
+            client.session.held_databases = held;
             forwarded.apply(&mut client.session, state);
         }
+
         if index == self.connections.len() {
             self.connections.push(None);
         }

@@ -28,7 +28,7 @@ impl EventLoop {
             let sizes = self.connections.iter().enumerate().filter_map(|(index, connection)| {
                 let connection = connection.as_ref()?;
                 let may_go = !connection.client.as_ref()?.session.no_evict;
-                Some((connection.memory_size, index)).filter(|_| may_go)
+                may_go.then_some((connection.memory_size, index))
             });
             let Some((size, index)) = sizes.max() else { break };
             if self.clients_memory - size < memory_max / 2 {
@@ -43,15 +43,18 @@ impl EventLoop {
     /// store's memory budget.
     pub(super) fn grant_memory(&mut self) {
         for index in std::mem::take(&mut self.memory_waiters) {
-            let waits = self.connections[index]
-                .as_mut()
-                .filter(|it| it.block_reason == BlockReason::Memory);
-            let Some(client) = waits.and_then(|it| it.client.as_mut()) else { continue };
-            match client.claim_memory(&self.state.large_values) {
-                true => self.schedule(index),
-                false => self.memory_waiters.push(index),
+            let Some(connection) = &mut self.connections[index] else { continue };
+            if connection.block_reason != BlockReason::Memory {
+                continue;
+            }
+            let Some(client) = &mut connection.client else { continue };
+            if client.claim_memory(&self.state.large_values) {
+                self.schedule(index);
+            } else {
+                self.memory_waiters.push(index);
             }
         }
+
         if self.state.large_values.taken() > self.reserved_memory {
             self.reserve_memory();
         }
@@ -70,6 +73,7 @@ impl EventLoop {
         if !self.is_committing && self.state.wants_flush.swap(false, Ordering::AcqRel) {
             self.workers.submit(BlockingTask::Flush);
         }
+
         if self.state.has_killed_clients.swap(false, Ordering::AcqRel) {
             for index in 0..self.connections.len() {
                 let Some(connection) = &mut self.connections[index] else { continue };
@@ -86,6 +90,7 @@ impl EventLoop {
                 }
             }
         }
+
         if self.state.monitors.load(Ordering::Acquire) > 0 {
             let lines = std::mem::take(&mut *self.state.monitored.lock());
             self.feed_monitors(&lines);
@@ -93,7 +98,11 @@ impl EventLoop {
     }
 
     fn feed_monitors(&mut self, lines: &[u8]) {
-        for index in (0..self.connections.len()).filter(|_| !lines.is_empty()) {
+        if lines.is_empty() {
+            return;
+        }
+
+        for index in 0..self.connections.len() {
             let Some(connection) = &mut self.connections[index] else { continue };
             let Some(client) = connection.client.as_mut().filter(|it| it.session.is_monitor) else {
                 continue;
@@ -115,26 +124,36 @@ impl EventLoop {
         let before = std::mem::replace(&mut self.commands_at_tick, commands);
         self.state.ops_per_sec.store(commands.saturating_sub(before), Ordering::Relaxed);
         self.state.log.tick();
+
         self.accept();
         self.time_out_leaderless(now_ms);
         self.state.check_disk_space();
+
         let wrote_ms = self.state.wrote_ms.load(Ordering::Acquire);
         // Log that writes work again only if a write succeeded more than one tick after the last
         // rejected write. Small writes may succeed while larger ones are still rejected.
         if self.refused_ms.take_if(|refused_ms| *refused_ms + TICK_MS < wrote_ms).is_some() {
             tracing::info!("writes are accepted again");
         }
+
         let is_full = self.state.is_disk_full.load(Ordering::Acquire);
         if self.is_dirty && is_full {
             // Deletes free disk space only after they are flushed to an SSTable.
             self.state.wants_flush.store(true, Ordering::Release);
         }
         self.reserve_memory();
+
         let is_lazy = self.state.parameters.get("appendfsync") == "no";
         if self.is_dirty && !is_lazy {
             self.is_dirty = false;
             self.workers.submit(BlockingTask::Sync);
         }
+
+        self.close_inactive_clients(now_ms);
+    }
+
+    /// Updates each client's `CLIENT LIST` entry, and disconnects the idle and stalled clients.
+    fn close_inactive_clients(&mut self, now_ms: u64) {
         let timeout_ms = self.state.parameters.timeout_s() * 1000;
         for index in 0..self.connections.len() {
             let Some(connection) = &mut self.connections[index] else { continue };
@@ -142,9 +161,11 @@ impl EventLoop {
             let Some(client) = &mut connection.client else { continue };
             client.is_active |= connection.block_reason == BlockReason::Memory;
             client.update_info(now_ms);
+
             let active_ms = client.session.info.lock().active_ms;
             let is_quiet = client.session.is_monitor || client.session.is_observer;
             let is_idle = timeout_ms > 0 && active_ms + timeout_ms < now_ms && !is_quiet;
+
             let since_ms = has_output.then(|| connection.stalled_ms.unwrap_or(now_ms));
             connection.stalled_ms = since_ms;
             let blocks_others = client.input.claim.held() > 0
@@ -158,6 +179,7 @@ impl EventLoop {
             let stall_ms = if reply_blocks_others { BLOCKING_STALL_MS_MAX } else { STALL_MS_MAX };
             let is_stalled = since_ms.is_some_and(|since_ms| since_ms + stall_ms < now_ms)
                 || blocks_others && is_silent;
+
             if is_idle || is_stalled {
                 count(&self.state.stats.stalled, u64::from(is_stalled));
                 self.close(index);

@@ -46,6 +46,7 @@ impl EventLoop {
                 Ok(None) => break self.drain(&mut events, listeners),
                 Err(error) => break Err(error),
             };
+
             let slot = self.state_slot.clone();
             let Some(mut slot) = slot.lock_exclusive(self.reopening.lock_timeout_ms()) else {
                 self.reopening.postpone("a long command is running", &self.state);
@@ -62,6 +63,7 @@ impl EventLoop {
             *slot = Arc::downgrade(&self.state);
             self.reopening.done();
         };
+
         if self.state.is_compacting.load(Ordering::Acquire) {
             // A worker thread is blocked on the compaction, so stop the compaction before waiting
             // for the workers.
@@ -81,10 +83,8 @@ impl EventLoop {
             {
                 return Ok(Some(options));
             }
-            self.run_once(
-                events,
-                if self.reopening.is_needed() { REOPEN_POLL_MS } else { TICK_MS },
-            )?;
+            let wait_ms = if self.reopening.is_needed() { REOPEN_POLL_MS } else { TICK_MS };
+            self.run_once(events, wait_ms)?;
         }
         Ok(None)
     }
@@ -92,8 +92,10 @@ impl EventLoop {
     /// Stops accepting connections, and sends the remaining replies.
     fn drain(&mut self, events: &mut Events, listeners: Option<&ListenerState>) -> Result<()> {
         self.state.service_manager.stopping();
-        (self.listener, self.local_listener) = (None, None);
+        self.listener = None;
+        self.local_listener = None;
         let stopped_ms = self.state.ticks_ms();
+
         // An HTTP request can consist of several commands, so the loop must still read requests.
         if let Some(listeners) = listeners {
             listeners.is_stopping.send_replace(true);
@@ -104,30 +106,39 @@ impl EventLoop {
             let limit_ms = SHUTDOWN_GRACE_MS + leaderless.as_millis() as u64;
             self.serve_while(events, stopped_ms, limit_ms, |_| listeners.has_writes())?;
         }
+
         if self.state.node.get().is_some() {
             self.hand_over(events, stopped_ms)?;
         }
+
         let began_ms = self.state.ticks_ms();
-        (0..self.connections.len()).for_each(|connection| self.schedule(connection));
-        let is_busy = |this: &EventLoop| {
-            let has_output = this.connections.iter().flatten().any(Connection::has_output);
-            let awaits_commit = this.is_committing || this.is_confirming;
-            has_output
-                || this.clients_on_workers > 0
-                || awaits_commit
-                || !this.scheduled.is_empty()
-                || !this.memory_waiters.is_empty()
-        };
-        while is_busy(self) && self.state.ticks_ms() < began_ms + SHUTDOWN_GRACE_MS {
+        for index in 0..self.connections.len() {
+            self.schedule(index);
+        }
+        while self.has_pending_work() && self.state.ticks_ms() < began_ms + SHUTDOWN_GRACE_MS {
             self.run_once(events, 50)?;
             self.is_closing = true;
             if self.state.ticks_ms() > stopped_ms + SCRIPTS_MS {
                 self.state.scripts.close();
             }
         }
+
         self.state.is_drained.store(true, Ordering::Release);
         self.state.log.tick();
-        self.failure.take().map_or(Ok(()), Err)
+        match self.failure.take() {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether any request is unfinished, or any reply is unsent.
+    fn has_pending_work(&self) -> bool {
+        self.connections.iter().flatten().any(Connection::has_output)
+            || self.clients_on_workers > 0
+            || self.is_committing
+            || self.is_confirming
+            || !self.scheduled.is_empty()
+            || !self.memory_waiters.is_empty()
     }
 
     /// Transfers leadership, and hands back the clients that other servers have forwarded here.
@@ -135,9 +146,12 @@ impl EventLoop {
         self.state.handover.pause();
         let is_running = |this: &EventLoop| this.state.handover.running_count() > 0;
         self.serve_while(events, stopped_ms, HANDOVER_PAUSE_MS, is_running)?;
-        self.state.node.get().into_iter().for_each(Replica::hand_over);
+        if let Some(node) = self.state.node.get() {
+            node.hand_over();
+        }
         self.state.handover.end();
         self.refresh_term();
+
         // If a forwarded client's connection closed with a request unread, the client could not
         // tell whether that request ran.
         self.serve_while(events, stopped_ms, HAND_BACK_MS, |this| {

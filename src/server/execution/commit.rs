@@ -17,9 +17,18 @@ use crate::{Error, Result, Transaction};
 /// clients wait for a later group.
 const SCRIPTS_US_MAX: u64 = 50_000;
 
-/// The clients that commit together, each with its connection index and the reason why it is
-/// blocked.
-pub(crate) type CommitGroup = Vec<(usize, Box<Client>, BlockReason)>;
+/// A client in a commit group.
+#[derive(Debug)]
+pub(crate) struct GroupMember {
+    /// The index of the client's connection.
+    pub(crate) index: usize,
+    pub(crate) client: Box<Client>,
+    /// Why the client's next request is blocked.
+    pub(crate) reason: BlockReason,
+}
+
+/// The clients that commit together.
+pub(crate) type CommitGroup = Vec<GroupMember>;
 
 /// A commit group that is shared with the transaction that runs it.
 pub(crate) type SharedGroup = Arc<Mutex<CommitGroup>>;
@@ -52,15 +61,17 @@ pub(crate) fn run_group(
     group: &SharedGroup,
     is_inline: bool,
 ) -> impl FnMut(&mut Transaction) -> Result<GroupRun> + Send + 'static {
-    let (state, group) = (Arc::clone(state), Arc::clone(group));
+    let state = Arc::clone(state);
+    let group = Arc::clone(group);
     move |tx| {
         tx.without_giving_way(|tx| {
             let began_us = state.runtime.monotonic_us();
             let mut group = group.lock();
             let mut data = Dataset::in_transaction(&state, tx).shared_by(group.len());
             data.is_inline = is_inline;
+
             let mut is_late = false;
-            for (_, client, reason) in group.iter_mut() {
+            for GroupMember { client, reason, .. } in group.iter_mut() {
                 // Dry runs load a request's blocks into the cache in advance. If the blocks were
                 // still missing after several dry runs, let the request wait for the disk.
                 data.may_block = client.cold_tries >= COLD_TRIES_MAX;
@@ -73,9 +84,10 @@ pub(crate) fn run_group(
                     && data.scripts_began_us.is_some()
                     && state.runtime.monotonic_us() > began_us + SCRIPTS_US_MAX;
             }
+
             let has_written = data.written_size > 0;
-            let (databases, ended_us) = (data.databases, state.runtime.monotonic_us());
-            Ok(GroupRun { databases, has_written, began_us, ended_us })
+            let ended_us = state.runtime.monotonic_us();
+            Ok(GroupRun { databases: data.databases, has_written, began_us, ended_us })
         })
     }
 }

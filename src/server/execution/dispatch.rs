@@ -85,11 +85,14 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
     // connections of such clients.
     let is_killed = client.session.info.lock().is_killed;
     client.session.close_after_reply |= is_killed;
-    let (mut answered, mut prefetched) = (0, 0);
+
+    let mut answered = 0;
+    let mut prefetched = 0;
     let slower_than_us = server.parameters.slower_than_us();
     let mut began_us = server.runtime.monotonic_us();
     let ends_us = began_us + TURN_US;
-    let (waiting, unread) = (client.input.size(), client.output.len());
+    let waiting = client.input.size();
+    let unread = client.output.len();
     let reason = loop {
         if client.session.close_after_reply {
             break BlockReason::Input;
@@ -104,6 +107,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         if data.written_size > COMMIT_SIZE || is_over || began_us > ends_us {
             break BlockReason::Yield;
         }
+
         match client.input.has_request(limits(client, server)) {
             Ok(true) => {}
             Ok(false) if client.input.is_admitted(&server.large_values) => {
@@ -117,6 +121,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
                 break BlockReason::Input;
             }
         }
+
         if client.reads && answered >= prefetched {
             prefetched = answered + prefetch::prefetch_keys(client, data);
         }
@@ -124,6 +129,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
             break reason;
         }
         client.reads = std::mem::take(&mut data.has_read);
+
         // Reading the clock costs as much as a small command. So read it only if the command may
         // have blocked, much data was handled, or the slow log's threshold is very low.
         let is_strict = (0..SMALL_US).contains(&slower_than_us);
@@ -131,16 +137,19 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
             let now_us = server.runtime.monotonic_us();
             let took_us = i64::try_from(now_us - began_us).unwrap_or(i64::MAX);
             client.waits.add(classify_last_command(client, data), now_us - began_us);
-            (began_us, data.handled_size) = (now_us, 0);
+            began_us = now_us;
+            data.handled_size = 0;
             if slower_than_us >= 0 && took_us >= slower_than_us {
                 add_to_slowlog(client, server, took_us);
             }
         }
+
         client.answered_size += client.input.request_bytes().len();
         client.input.advance();
         client.note_answered();
-        (client.cold_tries, client.needs_background_commit, client.session.claim.needed) =
-            (0, false, 0);
+        client.cold_tries = 0;
+        client.needs_background_commit = false;
+        client.session.claim.needed = 0;
         if std::mem::take(&mut data.had_dry_run) {
             // The next request must not wait for the disk here. If its data is not in memory, it
             // gets its own dry run.
@@ -148,6 +157,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         }
         answered += 1;
     };
+
     data.prefetched.clear();
     client.needs_background_commit |= reason == BlockReason::LargeWrite;
     count(&server.stats.commands, answered as u64);
@@ -179,7 +189,9 @@ fn process_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Block
         session.close_after_reply = true;
         return Ok(());
     }
-    let (begin, reply_mode) = (output.len(), session.reply_mode);
+
+    let begin = output.len();
+    let reply_mode = session.reply_mode;
     session.reply_mode = reply_mode.after_one();
     let is_unconfirmed = match find_allowed(args, session, data.server) {
         Err(why) => {
@@ -190,22 +202,28 @@ fn process_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Block
             data.server.record_error(&why);
             false
         }
-        Ok(command) => match session.queue.as_mut().filter(|_| !command.is(IMMEDIATE)) {
-            Some(queue) => {
+        Ok(command) => match &mut session.queue {
+            Some(queue) if !command.is(IMMEDIATE) => {
                 queue.add(input.request_bytes());
                 Reply::new(output, session.is_resp3).simple("QUEUED");
                 false
             }
-            None => run_now(command, args, data, session, output).inspect_err(|_| {
-                session.reply_mode = reply_mode;
-            })?,
+            _ => match run_now(command, args, data, session, output) {
+                Ok(is_unconfirmed) => is_unconfirmed,
+                Err(reason) => {
+                    session.reply_mode = reply_mode;
+                    return Err(reason);
+                }
+            },
         },
     };
+
     let is_public = session.last_command.is_some_and(|last| !last.is(ADMIN | NO_AUTH));
     if is_public && data.server.monitors.load(Ordering::Acquire) > 0 {
         data.monitor_request(args, session);
     }
     data.end_request();
+
     if reply_mode == ReplyMode::SkipNext || session.reply_mode != ReplyMode::All {
         output.truncate(begin);
     }
@@ -227,7 +245,8 @@ pub(crate) fn reject_next(client: &mut Client, server: &ServerState, why: &str) 
     }
     session.reply_mode = session.reply_mode.after_one();
     server.record_error(why);
-    (session.claim.needed, session.is_script_killed) = (0, false);
+    session.claim.needed = 0;
+    session.is_script_killed = false;
     input.advance();
 }
 
@@ -256,18 +275,24 @@ fn run_now(
     if !session.claim.try_again() {
         return Err(BlockReason::Memory);
     }
+
     let reads_several =
         || command.is(SCRIPTED) || command.key_positions(args.count()).nth(1).is_some();
     if !data.is_writable() && reads_several() {
         data.snapshot = Some(data.server.db.snapshot());
     }
+
+    // Lend the client's memory claim to the dataset while the command runs.
     let may_block = data.may_block;
     data.returns_values = command.is(VALUES) || runs_queue;
     std::mem::swap(&mut data.claim, &mut session.claim);
     data.begin_request();
     let done = commands::run(command, args, data, session, output);
-    (data.may_block, data.snapshot, data.large_size) = (may_block, None, 0);
+    data.may_block = may_block;
+    data.snapshot = None;
+    data.large_size = 0;
     std::mem::swap(&mut data.claim, &mut session.claim);
+
     match done {
         Err(RequestError::TooExpensive) if data.is_inline => return Err(BlockReason::LargeWrite),
         Err(RequestError::TooExpensive) => return Err(BlockReason::Slow),
@@ -279,6 +304,7 @@ fn run_now(
         }
         Ok(()) => {}
     }
+
     session.is_script_killed &= data.is_dry_run;
     let is_unconfirmed = data.is_writable() || data.server.node.get().is_some();
     let is_about_keys = command.is(READ | WRITE | SCRIPTED) && !command.is(LOCAL);
@@ -312,6 +338,7 @@ pub(crate) fn check_allowed(
         }
         None => {}
     }
+
     if session.is_forwarded && command.is(ADMIN) && !command.needs_leader() {
         let why = "ERR this connection is forwarded to the leader; to run this command on a specific server, reconnect and send it before any command that uses keys";
         return Err(why.to_owned());
@@ -319,6 +346,7 @@ pub(crate) fn check_allowed(
     if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) {
         return Err(DISK_FULL.to_owned());
     }
+
     // Reject logins inside `MULTI`, because hashing a password is slow and a transaction blocks all
     // other writers.
     let hashes = || server.users.is_used() && matches!(command.name, "auth" | "hello");
@@ -345,6 +373,7 @@ pub(crate) fn process_blocking(
         client.session.close_after_reply = true;
         return BlockReason::Input;
     }
+
     let reason = process_requests(client, &mut data);
     count(&server.stats.cold, 1);
     if reason == BlockReason::Transaction {
@@ -358,15 +387,20 @@ pub(crate) fn process_blocking(
 /// afterwards.
 fn dry_run(client: &mut Client, server: &ServerState, allows_slow: bool) -> BlockReason {
     let began_us = server.runtime.monotonic_us();
-    let (args, session) = (client.input.request(), &mut client.session);
+    let args = client.input.request();
+    let session = &mut client.session;
     let database = session.database;
     let Ok(command) = commands::find(args, &mut None) else { return BlockReason::Transaction };
+
     let done = server.db.dry_run(|tx| {
         let mut data = Dataset::in_transaction(server, tx);
-        (data.is_dry_run, data.may_block, data.allows_slow) = (true, true, allows_slow);
+        data.is_dry_run = true;
+        data.may_block = true;
+        data.allows_slow = allows_slow;
         run_now(command, args, &mut data, session, &mut Vec::new())
     });
     session.database = database;
+
     let took_us = server.runtime.monotonic_us() - began_us;
     client.waits.add(Wait::Disk, took_us);
     if done == Err(BlockReason::Slow) {
@@ -388,6 +422,7 @@ fn add_to_slowlog(client: &Client, server: &ServerState, took_us: i64) {
     let is_secret = client.session.last_command.is_some_and(|last| last.is(ADMIN | NO_AUTH));
     let shown = if is_secret { 1 } else { SLOW_ARGUMENTS_MAX };
     let cut = |argument: &[u8]| argument[..argument.len().min(SLOW_ARGUMENT_SIZE_MAX)].to_vec();
+
     let info = client.session.info.lock();
     let id = server.slowlog_next_id.fetch_add(1, Ordering::AcqRel);
     let mut slow = server.slowlog.lock();

@@ -21,11 +21,15 @@ const LOOKAHEAD_SIZE: usize = 64 << 10;
 /// Calls `visit` for up to `most` keys that the client's pending requests will read. Returns the
 /// number of requests examined, which is at least one.
 fn each_key(client: &Client, most: usize, mut visit: impl FnMut(&[u8])) -> usize {
-    let (input, mut left, mut requests) = (&client.input, most, 0);
+    let input = &client.input;
     let Ok(first) = commands::find(input.request(), &mut client.session.last_command.clone())
     else {
         return 1;
     };
+
+    // The closure returns an error to stop the scan at a limit.
+    let mut left = most;
+    let mut requests = 0;
     let mut take = |command: &'static Command, args: Arguments<'_>| {
         let reads = command.is(READ) || command.name == first.name;
         for position in command.key_positions(args.count()).take(if reads { left } else { 0 }) {
@@ -35,9 +39,11 @@ fn each_key(client: &Client, most: usize, mut visit: impl FnMut(&[u8])) -> usize
         requests += 1;
         if left > 0 && requests < most { Ok(()) } else { Err(()) }
     };
-    let later = &input.unread()[input.request_bytes().len()..];
-    let _ = take(first, input.request())
-        .and_then(|()| each_request(&later[..later.len().min(LOOKAHEAD_SIZE)], take));
+
+    if take(first, input.request()).is_ok() {
+        let later = &input.unread()[input.request_bytes().len()..];
+        let _ = each_request(&later[..later.len().min(LOOKAHEAD_SIZE)], take);
+    }
     requests
 }
 
@@ -78,13 +84,17 @@ impl PrefetchedKeys {
         if self.spans.len() < 2 {
             return;
         }
+
         let keys: Vec<_> = self.spans.iter().map(|span| &self.bytes[span.clone()]).collect();
         if !keeps_values {
             return db.prefetch(&keys);
         }
         let (seqno, values) = db.get_staged(&keys, snapshot);
-        let answered = self.spans.drain(..).zip(values);
-        self.values.extend(answered.filter_map(|(span, value)| Some((span, value?))));
+        for (span, value) in self.spans.drain(..).zip(values) {
+            if let Some(value) = value {
+                self.values.push_back((span, value));
+            }
+        }
         self.seqno = seqno;
     }
 
@@ -109,15 +119,15 @@ impl PrefetchedKeys {
 /// Prefetches the data for the client's next lookups. Returns the number of pending requests that
 /// the prefetch covers.
 pub(crate) fn prefetch_keys(client: &Client, data: &mut Dataset<'_>) -> usize {
-    let Some(keyspace) = data.keyspace(client.session.database).filter(|_| !has_single_key(client))
-    else {
+    if has_single_key(client) {
         return 1;
-    };
-    data.prefetched.clear();
-    let requests = each_key(client, Db::STAGED_KEYS, |key| data.prefetched.push(keyspace, key));
+    }
+
     let only_reads = client.session.last_command.is_some_and(|last| !last.is(WRITE));
-    let keeps_values = only_reads && data.uses_prefetched_values();
-    data.prefetched.fetch(&data.server.db, None, keeps_values);
+    let mut requests = 1;
+    refill(data, client.session.database, only_reads, |prefetched, keyspace| {
+        requests = each_key(client, Db::STAGED_KEYS, |key| prefetched.push(keyspace, key));
+    });
     requests
 }
 
@@ -127,10 +137,27 @@ pub(crate) fn prefetch_more<'k>(
     database: usize,
     keys: impl Iterator<Item = &'k [u8]>,
 ) {
+    refill(data, database, true, |prefetched, keyspace| {
+        for key in keys.take(Db::STAGED_KEYS) {
+            prefetched.push(keyspace, key);
+        }
+    });
+}
+
+/// Replaces the prefetched keys with those that `add_keys` pushes, and fetches them. Their values
+/// are kept only if `only_reads` is set. Does nothing if the database has never held a key.
+fn refill(
+    data: &mut Dataset<'_>,
+    database: usize,
+    only_reads: bool,
+    add_keys: impl FnOnce(&mut PrefetchedKeys, Keyspace),
+) {
     let Some(keyspace) = data.keyspace(database) else { return };
     data.prefetched.clear();
-    keys.take(Db::STAGED_KEYS).for_each(|key| data.prefetched.push(keyspace, key));
-    let keeps_values = data.uses_prefetched_values();
+    add_keys(&mut data.prefetched, keyspace);
+
+    // There is a snapshot only while a command that reads several keys is running.
+    let keeps_values = only_reads && data.uses_prefetched_values();
     data.prefetched.fetch(&data.server.db, data.snapshot.as_ref(), keeps_values);
 }
 
@@ -151,13 +178,15 @@ mod tests {
     #[test]
     fn pipelined_read_keys_are_visited_up_to_a_limit() {
         let seen = |sent: &str, most| {
-            let (mut client, mut keys) = (Client::default(), String::new());
+            let mut client = Client::default();
+            let mut keys = String::new();
             client.input.space()[..sent.len()].copy_from_slice(sent.as_bytes());
             client.input.filled(sent.len());
             assert_eq!(client.input.has_request(RequestLimits::AUTHENTICATED), Ok(true));
             let requests = each_key(&client, most, |key| keys += &String::from_utf8_lossy(key));
             (keys, requests)
         };
+
         let mixed = "INCR a\nSET x 1\nMGET b c\nNONSENSE y\nINCR d\nGET\nGET e\nGET unfinished";
         assert_eq!(seen(mixed, 16), ("abcde".to_owned(), 5));
         assert_eq!(seen("GET a\nMGET b c d\nGET e\n", 3), ("abc".to_owned(), 2));

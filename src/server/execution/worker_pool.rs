@@ -56,8 +56,14 @@ pub(crate) enum LoopEvent {
 /// The tasks that wait for a worker thread.
 #[derive(Debug, Default)]
 struct TaskQueue {
-    state: Mutex<(VecDeque<BlockingTask>, bool)>,
+    state: Mutex<QueueState>,
     added: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct QueueState {
+    tasks: VecDeque<BlockingTask>,
+    is_closed: bool,
 }
 
 impl TaskQueue {
@@ -65,8 +71,8 @@ impl TaskQueue {
     fn next(&self) -> Option<BlockingTask> {
         let mut state = self.state.lock();
         loop {
-            match state.0.pop_front() {
-                None if !state.1 => self.added.wait(&mut state),
+            match state.tasks.pop_front() {
+                None if !state.is_closed => self.added.wait(&mut state),
                 next => return next,
             }
         }
@@ -136,10 +142,19 @@ impl WorkerPool {
         let queues = <[Arc<TaskQueue>; 3]>::default();
         let (sender, receiver) = channel();
         let notifier = LoopNotifier { sender, waker: Arc::clone(waker), is_woken: Arc::default() };
-        let start = |index: usize| {
-            let (server, notifier) = (server.clone(), notifier.clone());
-            let lane = usize::from(index >= THREADS) + usize::from(index >= THREADS + SLOW_THREADS);
-            let tasks = Arc::clone(&queues[lane]);
+
+        let mut threads = Vec::new();
+        for index in 0..THREADS + SLOW_THREADS + LOGIN_THREADS {
+            let queue = if index < THREADS {
+                &queues[0]
+            } else if index < THREADS + SLOW_THREADS {
+                &queues[1]
+            } else {
+                &queues[2]
+            };
+            let tasks = Arc::clone(queue);
+            let server = server.clone();
+            let notifier = notifier.clone();
             let work = move || {
                 while let Some(task) = tasks.next()
                     && let Some(done) = server.with(|server| run(task, server))
@@ -148,10 +163,8 @@ impl WorkerPool {
                 }
             };
             let started = thread::Builder::new().name(format!("beach helper {index}")).spawn(work);
-            started.map_err(|error| Error::io("start", "a thread", error))
-        };
-        let threads = THREADS + SLOW_THREADS + LOGIN_THREADS;
-        let threads = (0..threads).map(start).collect::<Result<_>>()?;
+            threads.push(started.map_err(|error| Error::io("start", "a thread", error))?);
+        }
         Ok(WorkerPool { queues, receiver, notifier, threads })
     }
 
@@ -169,7 +182,7 @@ impl WorkerPool {
             | BlockingTask::Flush => &self.queues[1],
             BlockingTask::Client(..) | BlockingTask::Sync => &self.queues[0],
         };
-        queue.state.lock().0.push_back(task);
+        queue.state.lock().tasks.push_back(task);
         queue.added.notify_one();
     }
 
@@ -183,7 +196,7 @@ impl WorkerPool {
     /// Waits until all work is done, and ends the threads.
     pub(crate) fn shutdown(mut self) {
         for queue in &self.queues {
-            queue.state.lock().1 = true;
+            queue.state.lock().is_closed = true;
             queue.added.notify_all();
         }
         for thread in self.threads.drain(..) {

@@ -44,7 +44,10 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const CUT_OFF_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Encoded lines of the change feed, and the permit for the memory that they use.
-type HeldLines = (Vec<u8>, Option<MemoryPermit>);
+struct HeldLines {
+    bytes: Vec<u8>,
+    permit: Option<MemoryPermit>,
+}
 
 impl HttpClient<'_> {
     /// `GET /v1/changes`
@@ -55,18 +58,26 @@ impl HttpClient<'_> {
         let query = query_of(request, &["since", "follow"])?;
         let since = find(&query, "since").map(String::from_utf8_lossy);
         let follows = find(&query, "follow").is_some_and(|it| !matches!(it, b"0" | b"false"));
+
         // Use a new connection: the previous one may have been forwarded to the cluster's leader.
         let mut conn = self.log_in(request.headers().get(hyper::header::AUTHORIZATION)).await?;
         check_reply(conn.call(&["CHANGES"]).await?)?;
+
         let is_stale = block_in_place(|| catch_up(self.state))?;
         let feed = block_in_place(|| {
             self.state.server.with(|it| ChangeLines::since(&it.db, since.as_deref()))
         });
         let feed = feed.unwrap_or(Err(Error::Closed))?;
-        let (state, peer) = (Arc::clone(self.state), Arc::clone(&self.peer));
-        let mut consumer = ChangeConsumer { state, peer, conn, feed, follows };
+        let mut consumer = ChangeConsumer {
+            state: Arc::clone(self.state),
+            peer: Arc::clone(&self.peer),
+            conn,
+            feed,
+            follows,
+        };
         // Read before sending the status, because the position may no longer be available.
         let first = consumer.read().await?;
+
         let (mut out, mut response) = streamed("application/x-ndjson");
         if is_stale {
             response.headers_mut().insert("beach-stale", HeaderValue::from_static("true"));
@@ -75,7 +86,8 @@ impl HttpClient<'_> {
             match consumer.run(first, &mut out).await {
                 Some(Ok(())) => finish(Vec::new(), out).await,
                 Some(Err(error)) => {
-                    let (status, error) = (status_of(&error).as_u16(), error.to_string());
+                    let status = status_of(&error).as_u16();
+                    let error = error.to_string();
                     finish(json::line(&fields!("error", error, status)), out).await;
                 }
                 None => out.abort(io::ErrorKind::ConnectionAborted.into()),
@@ -105,17 +117,25 @@ impl ChangeConsumer {
         loop {
             // A slow client must not hold on to a store that the server needs to reopen.
             let mut sent = std::pin::pin!(send_lines(lines, out));
-            while timeout(SYNC_INTERVAL, &mut sent).await.ok().transpose().ok()?.is_none() {
-                (!self.feed.changes.is_closed()).then_some(())?;
+            loop {
+                match timeout(SYNC_INTERVAL, &mut sent).await {
+                    Ok(Ok(())) => break,
+                    Ok(Err(_)) => return None,
+                    Err(_) if self.feed.changes.is_closed() => return None,
+                    Err(_) => {}
+                }
             }
+
             lines = loop {
                 // If the user loses permission, the event loop closes `conn`, and the check below
                 // ends the stream.
                 let next = self.feed.changes.next_write()?;
-                (self.conn.is_connected() && !self.feed.changes.is_closed()).then_some(())?;
+                if !self.conn.is_connected() || self.feed.changes.is_closed() {
+                    return None;
+                }
                 match self.read().await {
                     Err(error) => return Some(Err(error)),
-                    Ok(lines) if !lines.0.is_empty() => break lines,
+                    Ok(lines) if !lines.bytes.is_empty() => break lines,
                     Ok(_) if is_cut_off(&self.state) => {
                         let why = io::Error::other(CUT_OFF);
                         return Some(Err(Error::io("follow", "the cluster", why)));
@@ -124,7 +144,9 @@ impl ChangeConsumer {
                     Ok(_) if self.feed.changes.awaits_sync => {
                         sleep(SYNC_INTERVAL).await;
                         let reply = check_reply(self.conn.call(&["CHANGES"]).await.ok()?);
-                        (reply.is_ok() || is_cut_off(&self.state)).then_some(())?;
+                        if reply.is_err() && !is_cut_off(&self.state) {
+                            return None;
+                        }
                     }
                     Ok(_) => tokio::select! {
                         () = next => {}
@@ -141,7 +163,8 @@ impl ChangeConsumer {
     /// Reads the next lines. They are empty if the consumer has caught up and has already been sent
     /// its position.
     async fn read(&mut self) -> Result<HeldLines, Error> {
-        let (mut lines, mut held) = (Vec::new(), None);
+        let mut lines = Vec::new();
+        let mut held = None;
         self.feed.changes.batch_size_max = LINES_SIZE;
         loop {
             let feed = &mut self.feed;
@@ -153,6 +176,7 @@ impl ChangeConsumer {
                 }
                 Ok::<(), Error>(())
             })?;
+
             let needed = feed.changes.oversized_batch_size;
             if needed == 0 || !lines.is_empty() {
                 feed.add_position(&mut lines);
@@ -162,8 +186,9 @@ impl ChangeConsumer {
                     let permit = self.peer.memory.acquire_for_feed(lines.len()).await;
                     held = Some(permit.ok_or(Error::NotInMemory)?);
                 }
-                return Ok((lines, held));
+                return Ok(HeldLines { bytes: lines, permit: held });
             }
+
             // Reserve memory for three copies: the WAL record, the decoded batch and its lines.
             drop(held.take());
             let permit = self.peer.memory.acquire_for_feed(3 * needed).await;
@@ -175,10 +200,8 @@ impl ChangeConsumer {
 
 /// Sends a chunk. If the chunk has reserved memory, also waits until it is consumed, so that a
 /// paused consumer holds the memory of only one chunk.
-async fn send_lines(
-    (value, permit): HeldLines,
-    out: &mut Sender<Bytes, io::Error>,
-) -> Result<(), SendError> {
+async fn send_lines(lines: HeldLines, out: &mut Sender<Bytes, io::Error>) -> Result<(), SendError> {
+    let HeldLines { bytes: value, permit } = lines;
     let Some(permit) = permit else { return out.send_data(value.into()).await };
     let (held, taken) = oneshot::channel::<()>();
     out.send_data(Bytes::from_owner(HeldValue { value, _held: (permit, held) })).await?;

@@ -42,8 +42,10 @@ impl HttpClient<'_> {
         query_of(request, &[])?;
         let mut session = self.take_session(request.headers(), None).await?;
         check_reply(session.conn.call(&["EVENTS"]).await?)?;
+
         let (out, mut response) = streamed("text/event-stream");
-        let (server, peer) = (self.state.server.clone(), Arc::clone(&self.peer));
+        let server = self.state.server.clone();
+        let peer = Arc::clone(&self.peer);
         tokio::spawn(async move {
             // Ignore the error: the stream has ended, so there is no client to report it to.
             let _ = watch(&server, &peer, session, out).await;
@@ -69,6 +71,7 @@ async fn watch(
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut silent = 0;
+
     loop {
         let lines = tokio::select! {
             // Poll in this order, because the full state must be sent first.
@@ -78,10 +81,12 @@ async fn watch(
             _ = session.conn.read_header() => return Ok(()),
             _ = ticks.tick() => with_state(server, |server| {
                 let times = server.metrics.lock().reopened;
-                let mut lines = match reopened.replace(times) == Some(times) {
-                    true => Vec::new(),
-                    false => vec![observer.hello(&server.db, &server.feed)?, ObserverState::opened(&server.db)],
-                };
+                let mut lines = Vec::new();
+                if reopened != Some(times) {
+                    reopened = Some(times);
+                    lines.push(observer.hello(&server.db, &server.feed)?);
+                    lines.push(ObserverState::opened(&server.db));
+                }
                 let now_us = server.runtime.monotonic_us();
                 lines.extend(observer.tick(&server.db, &server.feed, now_us)?);
                 Ok(lines)
@@ -100,6 +105,7 @@ async fn watch(
                 Err(RecvError::Closed) => return Err(io::ErrorKind::UnexpectedEof.into()),
             },
         };
+
         silent = if lines.is_empty() { silent + 1 } else { 0 };
         if silent == SILENT_TICKS || silent >= PROBE_TICKS && peer.is_read_closed() {
             silent = 0;

@@ -43,18 +43,25 @@ fn etag_of(hash: u128) -> String {
     format!("\"{hash:032x}\"")
 }
 
-/// Evaluates `If-Match` and `If-None-Match` against the current value's entity tag, and returns
-/// whether each of them holds. `If-None-Match` uses weak comparison.
-fn check_preconditions(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
+/// Which of a request's preconditions hold. A missing header holds.
+struct Preconditions {
+    if_match: bool,
+    if_none_match: bool,
+}
+
+/// Evaluates `If-Match` and `If-None-Match` against the current value's entity tag.
+/// `If-None-Match` uses weak comparison.
+fn check_preconditions(headers: &HeaderMap, tag: Option<&str>) -> Preconditions {
     let is_in = |list: &HeaderValue, weak_counts: bool| {
         let list = list.to_str().unwrap_or_default();
         let is_same =
             |it: &str| it == "*" || Some(it) == tag || weak_counts && it.strip_prefix("W/") == tag;
         tag.is_some() && list.split(',').map(str::trim).any(is_same)
     };
-    let is_match = headers.get_all(IF_MATCH).iter().all(|list| is_in(list, false));
-    let is_other = !headers.get_all(IF_NONE_MATCH).iter().any(|list| is_in(list, true));
-    (is_match, is_other)
+    Preconditions {
+        if_match: headers.get_all(IF_MATCH).iter().all(|list| is_in(list, false)),
+        if_none_match: !headers.get_all(IF_NONE_MATCH).iter().any(|list| is_in(list, true)),
+    }
 }
 
 fn is_conditional(headers: &HeaderMap) -> bool {
@@ -100,7 +107,10 @@ async fn execute(state: &ListenerState, conn: &mut AsyncRespClient) -> Result<()
         // Another client has just changed a key that the conditions depend on.
         RespValue::List(None) => Err(precondition_failed()),
         RespValue::List(Some(answers)) => {
-            answers.into_iter().try_for_each(|it| check_reply(it).map(drop))
+            for answer in answers {
+                check_reply(answer)?;
+            }
+            Ok(())
         }
         other => Err(other.into()),
     }
@@ -109,7 +119,8 @@ async fn execute(state: &ListenerState, conn: &mut AsyncRespClient) -> Result<()
 /// Parses the request body of a batch. A `commit` is allowed only as the last operation, which is
 /// where the change feed puts it.
 fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions), HttpError> {
-    let (mut batch, mut conditions) = (PendingBatch::new(keyspace), Conditions::default());
+    let mut batch = PendingBatch::new(keyspace);
+    let mut conditions = Conditions::default();
     let mut is_committed = false;
     for (number, text) in (1..).zip(body.split(|byte| *byte == b'\n')) {
         if text.trim_ascii().is_empty() {
@@ -165,8 +176,8 @@ impl HttpClient<'_> {
             Method::GET | Method::HEAD => {
                 self.get(&mut session.conn, request.headers(), key).await?
             }
-            Method::POST => self.append(&mut session.conn, request, (key, &query)).await?,
-            _ => self.write(&mut session.conn, request, (key, &query)).await?,
+            Method::POST => self.append(&mut session.conn, request, key, &query).await?,
+            _ => self.write(&mut session.conn, request, key, &query).await?,
         };
         self.keep_session(session).await;
         Ok(response)
@@ -181,11 +192,14 @@ impl HttpClient<'_> {
         check_unconditional(request.headers())?;
         let keyspace = keyspace_in(&query);
         let mut session = self.take_session(request.headers(), Some(keyspace)).await?;
+
         let (body, _held) = self.collect_body(request).await?;
         let (batch, conditions) = parse_batch(&body, &String::from_utf8_lossy(keyspace))?;
         drop(body);
-        let (count, end) = (batch.count(), commit(self.state, &mut session.conn, &batch).await?);
+        let count = batch.count();
+        let end = commit(self.state, &mut session.conn, &batch).await?;
         self.keep_session(session).await;
+
         match end {
             BatchEnd::Written(results) => {
                 let results: Vec<_> = results.iter().map(OperationResult::fields).collect();
@@ -210,16 +224,20 @@ impl HttpClient<'_> {
         &self,
         conn: &mut AsyncRespClient,
         request: &mut Request<Incoming>,
-        (prefix, query): (&[u8], &Query),
+        prefix: &[u8],
+        query: &Query,
     ) -> Result<HttpResponse, HttpError> {
         check_unconditional(request.headers())?;
-        let (answer, tag) = self.put(conn, request, (prefix, query), false, false).await?;
+        let (answer, tag) = self.put(conn, request, prefix, query, false, false).await?;
         let RespValue::Bytes(Some(key)) = answer else { return Err(answer.into()) };
+
         let mut response = object(StatusCode::CREATED, &fields!("result", key: ByteString(&key)));
         let encoded = |bytes| percent_encode(bytes, NON_ALPHANUMERIC);
         let keyspace = find(query, "in").map(|name| format!("?in={}", encoded(name)));
         let place = format!("/v1/keys/{}{}", encoded(&key), keyspace.unwrap_or_default());
-        response.headers_mut().extend(HeaderValue::from_str(&place).map(|place| (LOCATION, place)));
+        if let Ok(place) = HeaderValue::from_str(&place) {
+            response.headers_mut().insert(LOCATION, place);
+        }
         Ok(with_etag(response, &tag))
     }
 
@@ -233,13 +251,17 @@ impl HttpClient<'_> {
         write_request(&mut requests, &[b"GET", key]);
         write_request(&mut requests, &[b"PEXPIRETIME", key]);
         conn.send(&requests).await?;
+
         let value = match conn.read_header().await? {
             RespHeader::Bytes(size) => {
                 let held =
                     self.peer.memory.acquire(size).await.ok_or_else(HttpError::memory_exhausted)?;
                 Some(HeldValue { value: conn.read_bulk(size).await?, _held: held })
             }
-            RespHeader::Whole(answer) => check_reply(answer).map(|_| None)?,
+            RespHeader::Whole(answer) => {
+                check_reply(answer)?;
+                None
+            }
             RespHeader::List(_) => return Err(RespValue::List(None).into()),
         };
         let expires = conn.read_reply().await?;
@@ -247,11 +269,16 @@ impl HttpClient<'_> {
             let what = "there is no such key".to_owned();
             return Err(HttpError::Status(StatusCode::NOT_FOUND, what));
         };
+
         let tag = etag_of(xxh3_128(&value.value));
-        let mut response = match check_preconditions(headers, Some(&tag)) {
-            (false, _) => return Err(precondition_failed()),
-            (true, false) => empty(StatusCode::NOT_MODIFIED),
-            _ => text(StatusCode::OK, "application/octet-stream", Bytes::from_owner(value)),
+        let holds = check_preconditions(headers, Some(&tag));
+        if !holds.if_match {
+            return Err(precondition_failed());
+        }
+        let mut response = if holds.if_none_match {
+            text(StatusCode::OK, "application/octet-stream", Bytes::from_owner(value))
+        } else {
+            empty(StatusCode::NOT_MODIFIED)
         };
         if let RespValue::Number(expires_ms @ 0..) = expires {
             response.headers_mut().insert(EXPIRES_MS, expires_ms.into());
@@ -265,13 +292,15 @@ impl HttpClient<'_> {
         &self,
         conn: &mut AsyncRespClient,
         request: &mut Request<Incoming>,
-        (key, query): (&[u8], &Query),
+        key: &[u8],
+        query: &Query,
     ) -> Result<HttpResponse, HttpError> {
         let headers = request.headers();
         if headers.contains_key(CONTENT_RANGE) {
             let what = "Content-Range is not supported: a value can only be replaced as a whole";
             return Err(HttpError::bad_request(what.to_owned()));
         }
+
         let mut is_new = false;
         // For `If-Match: *`, the command itself checks atomically that the key exists.
         let must_exist =
@@ -285,14 +314,17 @@ impl HttpClient<'_> {
                 _ => None,
             };
             is_new = tag.is_none();
-            if check_preconditions(headers, tag.as_deref()) != (true, true) {
+            let holds = check_preconditions(headers, tag.as_deref());
+            if !holds.if_match || !holds.if_none_match {
                 check_reply(conn.call(&["UNWATCH"]).await?)?;
                 return Err(precondition_failed());
             }
             check_reply(conn.call(&["MULTI"]).await?)?;
         }
+
         let tag = if request.method() == Method::PUT {
-            Some(self.put(conn, request, (key, query), has_conditions, must_exist).await?.1)
+            let (_, tag) = self.put(conn, request, key, query, has_conditions, must_exist).await?;
+            Some(tag)
         } else if has_conditions {
             check_reply(conn.call(&[b"DEL", key]).await?)?;
             None
@@ -308,12 +340,10 @@ impl HttpClient<'_> {
         if has_conditions {
             execute(self.state, conn).await?;
         }
-        let is_new = is_new && tag.is_some();
-        let response = empty(if is_new { StatusCode::CREATED } else { StatusCode::NO_CONTENT });
-        Ok(match tag {
-            Some(tag) => with_etag(response, &tag),
-            None => response,
-        })
+
+        let Some(tag) = tag else { return Ok(empty(StatusCode::NO_CONTENT)) };
+        let status = if is_new { StatusCode::CREATED } else { StatusCode::NO_CONTENT };
+        Ok(with_etag(empty(status), &tag))
     }
 
     /// Stores the request body, streaming it if its length is known. Returns the reply and the
@@ -322,7 +352,8 @@ impl HttpClient<'_> {
         &self,
         conn: &mut AsyncRespClient,
         request: &mut Request<Incoming>,
-        (key, query): (&[u8], &Query),
+        key: &[u8],
+        query: &Query,
         is_queued: bool,
         must_exist: bool,
     ) -> Result<(RespValue, String), HttpError> {
@@ -331,6 +362,8 @@ impl HttpClient<'_> {
             return Err(HttpError::bad_request("ttl: must be at least 1 ms".to_owned()));
         }
         let ms = ttl.map(|ttl| ttl.as_millis().min(i64::MAX as u128 / 2).to_string());
+
+        // Send the command up to the end of its value.
         let command = if request.method() == Method::POST { "LOGADD" } else { "SET" };
         let begin = |size: u64| {
             let words = 3 + 2 * usize::from(ms.is_some()) + usize::from(must_exist);
@@ -357,6 +390,8 @@ impl HttpClient<'_> {
                 conn.send(&body).await?;
             }
         }
+
+        // Send the options, which complete the command.
         let mut end = b"\r\n".to_vec();
         if let Some(ms) = ms {
             write_bulk(&mut end, b"PX");
@@ -388,20 +423,25 @@ impl HttpClient<'_> {
             return Err(too_large(BODY_SIZE_MAX));
         }
         let announced = request.body().size_hint().exact().map(|size| size as usize);
-        let (mut all, mut held, mut room) = (Vec::new(), None, 0);
+
+        let mut all = Vec::new();
+        let mut held = None;
+        let mut room = 0;
         // The body's size, and the time, when the upload last made progress.
-        let mut progress = (0, Instant::now());
+        let mut progress_size = 0;
+        let mut progress_time = Instant::now();
         loop {
             let chunk = tokio::select! {
                 biased;
                 chunk = next_chunk(request.body_mut()) => chunk?,
-                error = self.paused_too_long(progress.1) => return Err(error),
+                error = self.paused_too_long(progress_time) => return Err(error),
             };
             let Some(chunk) = chunk else { return Ok((all, held)) };
             all.extend_from_slice(&chunk);
             if all.len() > BODY_SIZE_MAX {
                 return Err(too_large(BODY_SIZE_MAX));
             }
+
             if all.len() > room {
                 // Each new permit comes from the memory pool of a larger size class than the
                 // previous permit. Waiting for a pool while holding some of its memory could
@@ -417,10 +457,11 @@ impl HttpClient<'_> {
                     self.peer.memory.acquire(room).await.ok_or_else(HttpError::memory_exhausted)?,
                 );
                 // The time spent waiting for memory is not the client's pause.
-                progress.1 = Instant::now();
+                progress_time = Instant::now();
             }
-            if all.len() >= progress.0 + PROGRESS_SIZE {
-                progress = (all.len(), Instant::now());
+            if all.len() >= progress_size + PROGRESS_SIZE {
+                progress_size = all.len();
+                progress_time = Instant::now();
             }
         }
     }

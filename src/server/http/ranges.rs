@@ -64,19 +64,32 @@ impl HttpClient<'_> {
         let query = query_of(request, &known)?;
         let given = |name| find(&query, name).unwrap_or_default();
         let is_set = |name| find(&query, name).is_some_and(|it| it != b"false" && it != b"0");
-        let (is_reversed, has_values) = (is_set("reverse"), !is_set("keys_only"));
+        let is_reversed = is_set("reverse");
+        let has_values = !is_set("keys_only");
         let after = find(&query, "after").map(|key| [key, b"\0"].concat()).unwrap_or_default();
         let from = given("from").max(&after);
         let (from, to) = range_tombstone::within_prefix(from, given("to"), given("prefix"));
-        let limit = find(&query, "limit").or((!is_set("count")).then_some(PAGE_LIMIT));
+        let default_limit = if is_set("count") { None } else { Some(PAGE_LIMIT) };
+        let limit = find(&query, "limit").or(default_limit);
+
         let size = PAGE_SIZE.to_string();
         let mut words = vec![b"RANGE", from, &to, b"SIZE", size.as_bytes()];
-        words.extend(limit.into_iter().flat_map(|limit| [b"LIMIT", limit]));
-        words.extend(is_reversed.then_some(&b"REV"[..]));
-        words.extend((!has_values).then_some(&b"KEYSONLY"[..]));
-        words.extend(is_set("count").then_some(&b"COUNT"[..]));
+        if let Some(limit) = limit {
+            words.push(b"LIMIT");
+            words.push(limit);
+        }
+        if is_reversed {
+            words.push(b"REV");
+        }
+        if !has_values {
+            words.push(b"KEYSONLY");
+        }
+        if is_set("count") {
+            words.push(b"COUNT");
+        }
         let mut command = Vec::new();
         write_request(&mut command, &words);
+
         // Limit the wait, because a client may vanish without closing its connection.
         let until =
             duration_in(&query, "wait")?.map(|wait| Instant::now() + wait.min(IDLE_TIMEOUT));
@@ -96,13 +109,17 @@ impl HttpClient<'_> {
             if count > 0 && !is_count {
                 break (Some(session), count);
             }
+
             self.keep_session(session).await;
-            if let Some(until) = until.filter(|_| count == 0 && limit != Some(b"0"))
-                && self.wait_for_key(keyspace_in(&query), (from, &to), until).await
+            if let Some(until) = until
+                && count == 0
+                && limit != Some(b"0")
+                && self.wait_for_key(keyspace_in(&query), from, &to, until).await
             {
-                if std::mem::replace(&mut has_retried, true) {
+                if has_retried {
                     sleep(RETRY_DELAY).await;
                 }
+                has_retried = true;
             } else if is_count {
                 let end = fields!("summary", records: count, complete: true);
                 return Ok(object(StatusCode::OK, &end));
@@ -110,6 +127,7 @@ impl HttpClient<'_> {
                 break (None, 0);
             }
         };
+
         let pairs = if has_values { count / 2 } else { count };
         let limit = limit.and_then(|it| str::from_utf8(it).ok()?.parse().ok()).unwrap_or(0);
         let peer = Arc::clone(&self.peer);
@@ -137,12 +155,7 @@ impl HttpClient<'_> {
     /// Waits until this server's store has a key in the range, or until reading the store fails.
     /// Returns `false` on timeout or shutdown, or if the connection slot is needed. The event loop
     /// is not involved.
-    async fn wait_for_key(
-        &self,
-        keyspace: &[u8],
-        (from, to): (&[u8], &[u8]),
-        until: Instant,
-    ) -> bool {
+    async fn wait_for_key(&self, keyspace: &[u8], from: &[u8], to: &[u8], until: Instant) -> bool {
         let first = |db: &Db| {
             let keyspace = db.snapshot().keyspace(&String::from_utf8_lossy(keyspace))?;
             let end = Bound::Excluded(keyspace.key(to));
@@ -153,8 +166,9 @@ impl HttpClient<'_> {
             Err(Error::NotInMemory) => matches!(block_in_place(|| first(db)), Ok(None)),
             found => matches!(found, Ok(None)),
         };
-        let (waiting, mut end) =
-            (Arc::clone(&self.state.waiting), self.state.is_stopping.subscribe());
+
+        let waiting = Arc::clone(&self.state.waiting);
+        let mut end = self.state.is_stopping.subscribe();
         let mut must_give_way = std::pin::pin!(self.must_give_way());
         while Instant::now() < until {
             // Subscribe before checking, so that no write is missed in between.
@@ -198,24 +212,23 @@ impl RangeLines {
         out: &mut Sender<Bytes, io::Error>,
     ) -> io::Result<()> {
         let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-        let (mut last, mut size, mut lines) = (Vec::new(), 0, Vec::new());
+        let mut last = Vec::new();
+        let mut size = 0;
+        let mut lines = Vec::new();
         for _ in 0..self.pairs {
             let key_size = next_size(conn).await?;
             last = conn.read_bulk(key_size).await?;
-            let (mut value, mut held) = (None, None);
+            let mut value = None;
+            let mut held = None;
             if self.has_values {
                 let value_size = next_size(conn).await?;
                 if value_size > LINES_SIZE {
-                    held = Some(
-                        self.peer
-                            .memory
-                            .acquire(value_size)
-                            .await
-                            .ok_or(io::ErrorKind::TimedOut)?,
-                    );
+                    let permit = self.peer.memory.acquire(value_size).await;
+                    held = Some(permit.ok_or(io::ErrorKind::TimedOut)?);
                 }
                 value = Some(conn.read_bulk(value_size).await?);
             }
+
             size += last.len() + value.as_ref().map_or(0, Vec::len) + PAIR_SIZE;
             lines.extend(line(
                 &fields!("entry", key: ByteString(&last), value: value.as_deref().map(ByteString)),
@@ -226,6 +239,7 @@ impl RangeLines {
                 out.send_data(Bytes::from_owner(chunk)).await.map_err(gone)?;
             }
         }
+
         lines.extend(self.summary(last, size));
         // The channel can lose its last chunk if the sender is dropped before the chunk is
         // consumed.

@@ -62,8 +62,11 @@ impl HttpError {
                 (StatusCode::METHOD_NOT_ALLOWED, what)
             }
         };
+
         let mut response = object(status, &fields!("error", error: &what));
-        response.headers_mut().extend(allowed.map(|methods| (ALLOW, methods)));
+        if let Some(methods) = allowed {
+            response.headers_mut().insert(ALLOW, methods);
+        }
         if status == StatusCode::UNAUTHORIZED {
             let how = HeaderValue::from_static("Basic realm=\"BeachDB\"");
             response.headers_mut().insert(WWW_AUTHENTICATE, how);

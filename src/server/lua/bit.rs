@@ -9,10 +9,14 @@ pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
         [("band", |a, b| a & b), ("bor", |a, b| a | b), ("bxor", |a, b| a ^ b)];
     for (name, operation) in of_many {
         bit.add(name, move |call| {
-            let mut others = (2..=call.arguments.len()).rev();
-            others.try_fold(bits(call, 1)?, |so_far, it| Ok(operation(so_far, bits(call, it)?)))
+            let mut result = bits(call, 1)?;
+            for number in (2..=call.arguments.len()).rev() {
+                result = operation(result, bits(call, number)?);
+            }
+            Ok(result)
         })?;
     }
+
     let shifts: [BitFunction; 5] = [
         ("lshift", |a, by| a << by),
         ("rshift", |a, by| (a as u32 >> by) as i32),
@@ -23,6 +27,7 @@ pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
     for (name, shift) in shifts {
         bit.add(name, move |call| Ok(shift(bits(call, 1)?, bits(call, 2)? & 31)))?;
     }
+
     bit.add("tobit", |call| bits(call, 1))?;
     bit.add("bnot", |call| Ok(!bits(call, 1)?))?;
     bit.add("bswap", |call| Ok(bits(call, 1)?.swap_bytes()))?;

@@ -110,8 +110,11 @@ pub(crate) struct LuaBuffer<'a> {
 
 impl LuaBuffer<'_> {
     pub(crate) fn push(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Exhausted> {
-        let (bytes, budget, had) = (bytes.as_ref(), self.budget, self.bytes.capacity());
+        let bytes = bytes.as_ref();
+        let budget = self.budget;
         budget.spend(1 + bytes.len())?;
+
+        let had = self.bytes.capacity();
         if bytes.len() > had - self.bytes.len() {
             let more = bytes.len().max(had / 4).max(256);
             if self.lua.used_memory() + budget.buffered.load(Relaxed) + more > budget.memory_max {

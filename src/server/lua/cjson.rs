@@ -73,24 +73,29 @@ fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<Share
     library.table.set("_NAME", "cjson")?;
     library.table.set("_VERSION", "2.1.0")?;
     library.table.set("null", Value::NULL)?;
+
     let shared = Arc::new(Mutex::new(default_settings()));
     let handle = SharedJsonSettings(Arc::clone(&shared));
     for (name, ..) in &SETTINGS[2..] {
         let shared = shared.clone();
         library.add(name, move |call| configure(call, name, &mut shared.lock()))?;
     }
-    let of_one = move |call: &NativeCall<'_>| match call.arguments.len() {
+
+    // `encode` and `decode` take exactly one argument.
+    let settings_for = move |call: &NativeCall<'_>| match call.arguments.len() {
         1 => Ok(*shared.lock()),
         _ => Err(NativeError::Argument(1, "expected 1 argument".into())),
     };
-    let (settings, own) = (of_one.clone(), originals.clone());
+    let settings = settings_for.clone();
+    let own = originals.clone();
     library.add("encode", move |call| {
         JsonEncoder { call, settings: settings(call)?, originals: &own, json: call.buffer() }.run()
     })?;
     library.add("decode", move |call| {
-        let [.., depth_max, takes_invalid_numbers] = of_one(call)?;
+        let [.., depth_max, takes_invalid_numbers] = settings_for(call)?;
         decode::decode(call, depth_max.min(DEPTH_MAX), takes_invalid_numbers == 1)
     })?;
+
     library.add("new", move |&NativeCall { lua, budget, .. }| {
         let library = LuaLibrary { lua, budget, table: lua.create_table()? };
         fill(&library, originals.clone())?;
@@ -108,6 +113,7 @@ fn configure(
     if call.arguments.len() > own.len() {
         return Err(NativeError::Argument(own.len() + 1, "found too many arguments".into()));
     }
+
     let mut results = MultiValue::new();
     for (number, ((_, choice, _), setting)) in (1..).zip(own) {
         *setting = match (choice, call.get(number)) {
@@ -152,7 +158,8 @@ struct JsonEncoder<'a> {
 
 impl JsonEncoder<'_> {
     fn run(mut self) -> Result<Value, NativeError> {
-        let (mut open, mut next) = (Vec::new(), Some(self.call.get(1).clone()));
+        let mut open = Vec::new();
+        let mut next = Some(self.call.get(1).clone());
         loop {
             self.call.budget.spend(VALUE_STEPS)?;
             match next {
@@ -160,7 +167,9 @@ impl JsonEncoder<'_> {
                     open.push((self.begin(&table, open.len() + 1)?, table))
                 }
                 Some(value) => self.scalar(&value)?,
-                None => drop(open.pop()),
+                None => {
+                    open.pop();
+                }
             }
             let Some((progress, table)) = open.last_mut() else {
                 return self.call.text(&self.json);
@@ -174,12 +183,14 @@ impl JsonEncoder<'_> {
         if depth > depth_max.min(DEPTH_MAX) {
             return Err(format!("Cannot serialise, excessive nesting ({depth})").into());
         }
+
         let (count, last) = super::shape_of(self.call.budget, table)?;
         let last = last.unwrap_or(0);
         let is_sparse = ratio > 0 && last > (count * ratio as u64).max(safe as u64);
         if is_sparse && sparse_as_object == 0 {
             return Err("Cannot serialise table: excessively sparse array".into());
         }
+
         let is_array = last > 0 && !is_sparse;
         self.json.push(if is_array { "[" } else { "{" })?;
         Ok(if is_array { JsonProgress::Array(0, last) } else { JsonProgress::Object(Value::Nil) })
@@ -202,13 +213,17 @@ impl JsonEncoder<'_> {
             JsonProgress::Object(last) => {
                 let (key, value): (Value, Value) = self.originals.next.call((table, &*last))?;
                 let quote = match key {
-                    Value::Nil => return Ok(self.json.push("}").map(|()| None)?),
+                    Value::Nil => {
+                        self.json.push("}")?;
+                        return Ok(None);
+                    }
                     Value::String(_) => "",
                     Value::Integer(_) | Value::Number(_) => "\"",
                     _ => {
                         return Err(cannot_serialise(&key, "table key must be a number or string"));
                     }
                 };
+
                 self.json.push(if last.is_nil() { "" } else { "," })?;
                 self.json.push(quote)?;
                 self.scalar(&key)?;

@@ -24,7 +24,9 @@ pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
             return Err(NativeError::Argument(0, "MessagePack pack needs input.".into()));
         }
         let mut packed = call.buffer();
-        call.arguments.iter().try_for_each(|value| pack(call, value, 0, &mut packed))?;
+        for value in &call.arguments {
+            pack(call, value, 0, &mut packed)?;
+        }
         call.text(&packed)
     })?;
     library.add("unpack", |call| unpack(call, 0, 0))?;
@@ -39,6 +41,7 @@ fn pack(
     packed: &mut LuaBuffer<'_>,
 ) -> Result<(), NativeError> {
     call.budget.spend(VALUE_STEPS)?;
+
     // Writing to a `Vec` cannot fail.
     let mut head = Vec::new();
     match (value, number_of(value)) {
@@ -46,31 +49,42 @@ fn pack(
             let (count, last) = super::shape_of(call.budget, table)?;
             let is_array = last == Some(count);
             let write = if is_array { encode::write_array_len } else { encode::write_map_len };
-            drop(write(&mut head, count as u32));
+            let _ = write(&mut head, count as u32);
             packed.push(head)?;
-            let mut element = |value: Value| pack(call, &value, depth + 1, packed);
-            return if is_array {
-                (1..=count).try_for_each(|index| element(table.raw_get(index)?))
+
+            if is_array {
+                for index in 1..=count {
+                    pack(call, &table.raw_get(index)?, depth + 1, packed)?;
+                }
             } else {
-                table.pairs().try_for_each(|pair| {
-                    <[_; 2]>::from(pair?).into_iter().try_for_each(&mut element)
-                })
-            };
+                for pair in table.pairs() {
+                    let (key, value) = pair?;
+                    pack(call, &key, depth + 1, packed)?;
+                    pack(call, &value, depth + 1, packed)?;
+                }
+            }
+            return Ok(());
         }
         (Value::String(text), _) => {
-            drop(encode::write_str_len(&mut head, text.as_bytes().len() as u32));
+            let _ = encode::write_str_len(&mut head, text.as_bytes().len() as u32);
             packed.push(head)?;
             return Ok(packed.push(text.as_bytes())?);
         }
-        (Value::Boolean(truth), _) => drop(encode::write_bool(&mut head, *truth)),
+        (Value::Boolean(truth), _) => {
+            let _ = encode::write_bool(&mut head, *truth);
+        }
         (_, Some(number)) if number.fract() == 0.0 && i64::try_from(number as i128).is_ok() => {
-            drop(encode::write_sint(&mut head, number as i64));
+            let _ = encode::write_sint(&mut head, number as i64);
         }
         (_, Some(number)) if f64::from(number as f32) == number => {
-            drop(encode::write_f32(&mut head, number as f32));
+            let _ = encode::write_f32(&mut head, number as f32);
         }
-        (_, Some(number)) => drop(encode::write_f64(&mut head, number)),
-        _ => drop(encode::write_nil(&mut head)),
+        (_, Some(number)) => {
+            let _ = encode::write_f64(&mut head, number);
+        }
+        _ => {
+            let _ = encode::write_nil(&mut head);
+        }
     }
     Ok(packed.push(head)?)
 }
@@ -78,13 +92,17 @@ fn pack(
 /// Returns the offset of the next value (-1 at the end), followed by up to `limit` values from
 /// `offset`. If `limit` and `offset` are both 0, returns all values and no offset.
 fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, NativeError> {
-    let (packed, mut values) = (call.string(1)?.as_bytes(), MultiValue::new());
-    let (size, is_all) = (packed.len(), limit == 0 && offset == 0);
+    let packed = call.string(1)?.as_bytes();
+    let size = packed.len();
     if offset < 0 || limit < 0 {
-        Err(format!("Invalid request to unpack with offset of {offset} and limit of {size}."))?;
+        let why = format!("Invalid request to unpack with offset of {offset} and limit of {size}.");
+        return Err(why.into());
     }
     let too_far = || format!("Start offset {offset} greater than input length {size}.");
     let mut rest = packed.get(offset as usize..).ok_or_else(too_far)?;
+
+    let is_all = limit == 0 && offset == 0;
+    let mut values = MultiValue::new();
     while !rest.is_empty() && (is_all || values.len() < limit as usize) {
         if values.len() == RESULTS_MAX {
             return Err(OVERFLOW.into());
@@ -101,6 +119,8 @@ fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, 
 fn unpack_one(call: &NativeCall<'_>, rest: &mut &[u8], depth: usize) -> Result<Value, NativeError> {
     use Marker::*;
     call.budget.spend(VALUE_STEPS)?;
+
+    // Read the marker, and the number or length that belongs to it.
     let mut take = |size: u64| rest.split_off(..size as usize).ok_or("Missing bytes in input.");
     let marker = Marker::from_u8(take(1)?[0]);
     let size = match marker {
@@ -114,16 +134,18 @@ fn unpack_one(call: &NativeCall<'_>, rest: &mut &[u8], depth: usize) -> Result<V
         FixPos(small) | FixStr(small) | FixArray(small) | FixMap(small) => small.into(),
         _ => take(size)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)),
     };
+
     Ok(match marker {
         FixArray(_) | Array16 | Array32 | FixMap(_) | Map16 | Map32 => {
-            let (table, is_map) =
-                (call.lua.create_table()?, matches!(marker, FixMap(_) | Map16 | Map32));
+            let table = call.lua.create_table()?;
+            let is_map = matches!(marker, FixMap(_) | Map16 | Map32);
             let mut next = || match depth {
                 UNPACKED_DEPTH_MAX => Err(OVERFLOW.into()),
                 _ => unpack_one(call, rest, depth + 1),
             };
             for index in 1..=number as i64 {
-                let (key, value) = (if is_map { next()? } else { Value::Integer(index) }, next()?);
+                let key = if is_map { next()? } else { Value::Integer(index) };
+                let value = next()?;
                 if key.is_nil() || key.as_number().is_some_and(f64::is_nan) {
                     let text =
                         format!("table index is {}", if key.is_nil() { "nil" } else { "NaN" });

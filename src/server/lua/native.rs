@@ -152,33 +152,40 @@ pub(super) fn raising(lua: &Lua, inner: &Function, state: Value) -> mlua::Result
 /// Wraps a built-in function. If a script calls the function with at least `count` arguments, the
 /// `guard` closure first checks and rewrites them.
 pub(super) fn guard(
-    within: (&Lua, &Arc<ScriptBudget>),
-    function: (&Table, &str),
+    lua: &Lua,
+    budget: &Arc<ScriptBudget>,
+    library: &Table,
+    name: &str,
     count: usize,
     guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, NativeError> + Send + 'static,
 ) -> mlua::Result<()> {
-    install_guard(within, function, count, Box::new(guard), guarded)
+    install_guard(lua, budget, library, name, count, Box::new(guard), guarded)
 }
 
 /// Like [`guard`], for a function that writes to its first argument without calling metamethods.
 /// The wrapped function rejects a read-only view.
 pub(super) fn guard_writer(
-    within: (&Lua, &Arc<ScriptBudget>),
-    function: (&Table, &str),
+    lua: &Lua,
+    budget: &Arc<ScriptBudget>,
+    library: &Table,
+    name: &str,
     count: usize,
     guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, NativeError> + Send + 'static,
 ) -> mlua::Result<()> {
-    install_guard(within, function, count, Box::new(guard), guarded_writer)
+    install_guard(lua, budget, library, name, count, Box::new(guard), guarded_writer)
 }
 
 fn install_guard(
-    (lua, budget): (&Lua, &Arc<ScriptBudget>),
-    (library, name): (&Table, &str),
+    lua: &Lua,
+    budget: &Arc<ScriptBudget>,
+    library: &Table,
+    name: &str,
     count: usize,
     guard: NativeBody,
     wrapper: ffi::lua_CFunction,
 ) -> mlua::Result<()> {
-    let (guard, original) = (reporting(lua, budget, guard)?, built_in(library, name)?);
+    let guard = reporting(lua, budget, guard)?;
+    let original = built_in(library, name)?;
     let upvalues = (guard, Value::Nil, original, count, memory_reporter(lua, budget)?);
     // SAFETY: the stack holds the five upvalues; the closure is left as the result.
     let wrapped: Function =
@@ -212,7 +219,8 @@ pub(super) fn report_caught_memory_errors(
     lua: &Lua,
     budget: &Arc<ScriptBudget>,
 ) -> mlua::Result<()> {
-    let (globals, reporter) = (lua.globals(), memory_reporter(lua, budget)?);
+    let globals = lua.globals();
+    let reporter = memory_reporter(lua, budget)?;
     let coroutine: Table = globals.get("coroutine")?;
     let replacements: [(&Table, &str, ffi::lua_CFunction); 3] =
         [(&globals, "pcall", pcall), (&globals, "xpcall", xpcall), (&coroutine, "resume", resume)];
@@ -264,6 +272,7 @@ unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int
             }
         }
         ffi::lua_call(state, ffi::lua_gettop(state) - 1, ffi::LUA_MULTRET);
+
         match ffi::lua_type(state, 1) {
             ffi::LUA_TNIL => {
                 ffi::luaL_where(state, 1);
@@ -295,11 +304,15 @@ unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
             ffi::lua_pushstring(state, c"not enough memory".as_ptr());
             ffi::lua_error(state);
         }
+
         if f64::from(ffi::lua_gettop(state)) >= ffi::lua_tonumber(state, ffi::lua_upvalueindex(4)) {
             return_or_raise(state);
             ffi::lua_remove(state, 1);
         }
-        ffi::lua_tocfunction(state, ffi::lua_upvalueindex(3)).map_or(0, |original| original(state))
+        match ffi::lua_tocfunction(state, ffi::lua_upvalueindex(3)) {
+            Some(original) => original(state),
+            None => 0,
+        }
     }
 }
 

@@ -63,8 +63,15 @@ impl<'a> PatternMatcher<'a> {
         budget.spend(pattern.len())?;
         let is_anchored = may_anchor && pattern.starts_with(b"^");
         let pattern = &before_nul(pattern)[usize::from(is_anchored)..];
-        let (at, captures, choices) = Default::default();
-        Ok(PatternMatcher { subject, pattern, budget, is_anchored, at, captures, choices })
+        Ok(PatternMatcher {
+            subject,
+            pattern,
+            budget,
+            is_anchored,
+            at: MatchPoint::default(),
+            captures: Vec::new(),
+            choices: Vec::new(),
+        })
     }
 
     /// The first match that begins at `from` or later.
@@ -106,7 +113,10 @@ impl<'a> PatternMatcher<'a> {
     /// Matches the next item of the pattern, if it can.
     fn advance(&mut self) -> Result<bool, NativeError> {
         self.budget.spend(4)?;
-        let (here, rest) = (self.at.subject, &self.subject[self.at.subject..]);
+        let here = self.at.subject;
+        let rest = &self.subject[here..];
+
+        // `size` is the number of bytes that the item matches in the subject, if it matches.
         let (item_size, size) = match self.pattern[self.at.pattern..] {
             [b'(', b')', ..] => (2, self.begin(Captured::Position(here))?),
             [b'(', ..] => (1, self.begin(Captured::Text(here..here))?),
@@ -131,7 +141,10 @@ impl<'a> PatternMatcher<'a> {
             [b'%', digit @ b'0'..=b'9', ..] => {
                 let index = usize::from(digit.wrapping_sub(b'1'));
                 let captured = self.captures[..self.at.capture_count].get(index);
-                match captured.filter(|_| self.at.open >> index & 1 == 0) {
+                match captured {
+                    Some(_) if self.at.open >> index & 1 == 1 => {
+                        return Err("invalid capture index".into());
+                    }
                     Some(Captured::Text(range)) => {
                         self.budget.spend(range.len())?;
                         (2, rest.starts_with(&self.subject[range.clone()]).then_some(range.len()))
@@ -142,6 +155,7 @@ impl<'a> PatternMatcher<'a> {
             }
             _ => return self.repeat(),
         };
+
         self.at.pattern += item_size;
         self.at.subject += size.unwrap_or(0);
         Ok(size.is_some())
@@ -149,7 +163,8 @@ impl<'a> PatternMatcher<'a> {
 
     /// Matches a character class with its optional quantifier.
     fn repeat(&mut self) -> Result<bool, NativeError> {
-        let (begin, start) = (self.at.pattern, self.at.subject);
+        let begin = self.at.pattern;
+        let start = self.at.subject;
         let class = self.class_at(begin)?;
         let sign = self.pattern.get(begin + class.len());
         let (least, most, sign_size) = match sign {
@@ -159,12 +174,14 @@ impl<'a> PatternMatcher<'a> {
             Some(b'-') => (0, 0, 1),
             _ => (1, 1, 0),
         };
+
         let mut count = 0;
         while count < most && self.has(class, start + count)? {
             count += 1;
         }
         self.at.pattern += class.len() + sign_size;
         self.at.subject += count;
+
         if count > least {
             self.choices.push((self.at, Repetition::Shorter(start + least)));
         } else if most == 0 {

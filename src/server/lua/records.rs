@@ -12,9 +12,10 @@ pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
     library.add("pack", pack)?;
     library.add("unpack", unpack)?;
     library.add("size", |call| {
-        let (format, mut total) = (call.string(1)?.as_bytes(), 0);
+        let format = call.string(1)?.as_bytes();
         let mut format = RecordFormat::new(&format);
-        while let Some((letter, size, padding)) = format.next(call, total)? {
+        let mut total = 0;
+        while let Some(RecordField { letter, size, padding }) = format.next(call, total)? {
             if let (b's', _) | (b'c', 0) = (letter, size) {
                 let name = if letter == b's' { "s" } else { "c0" };
                 return Err(NativeError::Argument(1, format!("option '{name}' has no fixed size")));
@@ -32,18 +33,25 @@ struct RecordFormat<'a> {
     alignment: usize,
 }
 
+/// One option of a format string.
+struct RecordField {
+    letter: u8,
+    size: usize,
+    /// The number of bytes that must precede the field to align it.
+    padding: usize,
+}
+
 impl RecordFormat<'_> {
     fn new(format: &[u8]) -> RecordFormat<'_> {
         RecordFormat { rest: before_nul(format), is_big_endian: false, alignment: 1 }
     }
 
-    /// Parses the next option. Returns its letter, its size, and the padding that it needs at
-    /// `offset`.
+    /// Parses the next option, which describes the field at `offset` in the record.
     fn next(
         &mut self,
         call: &NativeCall<'_>,
         offset: usize,
-    ) -> Result<Option<(u8, usize, usize)>, NativeError> {
+    ) -> Result<Option<RecordField>, NativeError> {
         call.budget.spend(4)?;
         let Some(&letter) = self.rest.split_off_first() else { return Ok(None) };
         let size = match letter {
@@ -53,7 +61,9 @@ impl RecordFormat<'_> {
             b'l' | b'L' | b'T' | b'd' => 8,
             b'i' | b'I' => match self.number_or(4)? {
                 size @ ..=INTEGER_SIZE_MAX => size,
-                size => Err(format!("integral size {size} is larger than limit of 32"))?,
+                size => {
+                    return Err(format!("integral size {size} is larger than limit of 32").into());
+                }
             },
             b'c' => self.number_or(1)?,
             b's' | b' ' => 0,
@@ -68,13 +78,15 @@ impl RecordFormat<'_> {
                 }
                 0
             }
-            _ => Err(NativeError::Argument(
-                1,
-                format!("invalid format option '{}'", letter as char),
-            ))?,
+            _ => {
+                let why = format!("invalid format option '{}'", letter as char);
+                return Err(NativeError::Argument(1, why));
+            }
         };
+
         let unit = if letter == b'c' { 1 } else { size.clamp(1, self.alignment) };
-        Ok(Some((letter, size, (unit - (offset & (unit - 1))) & (unit - 1))))
+        let padding = (unit - (offset & (unit - 1))) & (unit - 1);
+        Ok(Some(RecordField { letter, size, padding }))
     }
 
     fn number_or(&mut self, default: usize) -> Result<usize, NativeError> {
@@ -93,14 +105,17 @@ impl RecordFormat<'_> {
 }
 
 fn pack(call: &NativeCall<'_>) -> Result<Value, NativeError> {
-    let (format, mut record, mut argument) = (call.string(1)?.as_bytes(), call.buffer(), 2);
+    let format = call.string(1)?.as_bytes();
     let mut format = RecordFormat::new(&format);
-    while let Some((letter, size, padding)) = format.next(call, record.len())? {
+    let mut record = call.buffer();
+    let mut argument = 2;
+    while let Some(RecordField { letter, size, padding }) = format.next(call, record.len())? {
         let mut bytes = [0; INTEGER_SIZE_MAX];
         record.push(&bytes[..padding + usize::from(letter == b'x')])?;
         if b"x <>!".contains(&letter) {
             continue;
         }
+
         if argument > call.arguments.len() {
             let wanted = if b"cs".contains(&letter) { "string" } else { "number" };
             return Err(NativeError::Argument(argument, format!("{wanted} expected, got nil")));
@@ -129,13 +144,16 @@ fn pack(call: &NativeCall<'_>) -> Result<Value, NativeError> {
 }
 
 fn unpack(call: &NativeCall<'_>) -> Result<MultiValue, NativeError> {
-    let (format, record) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
-    let (mut format, mut results) = (RecordFormat::new(&format), MultiValue::new());
+    let format = call.string(1)?.as_bytes();
+    let mut format = RecordFormat::new(&format);
+    let record = call.string(2)?.as_bytes();
     let offset = (call.integer_or(3, 1)? as usize).checked_sub(1);
     let mut offset =
         offset.ok_or(NativeError::Argument(3, "offset must be 1 or greater".into()))?;
+
+    let mut results = MultiValue::new();
     let too_short = || NativeError::Argument(2, "data string too short".into());
-    while let Some((letter, mut size, padding)) = format.next(call, offset)? {
+    while let Some(RecordField { letter, mut size, padding }) = format.next(call, offset)? {
         offset = offset.saturating_add(padding);
         let rest = record.get(offset..).filter(|rest| rest.len() >= size).ok_or_else(too_short)?;
         match letter {
@@ -171,6 +189,7 @@ fn unpack(call: &NativeCall<'_>) -> Result<MultiValue, NativeError> {
         }
         offset += size;
     }
+
     results.push_back(Value::Integer(offset as i64 + 1));
     Ok(results)
 }

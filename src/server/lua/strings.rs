@@ -12,12 +12,14 @@ use super::{LuaLibrary, NativeCall, NativeError};
 pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
     string.add("find", |call| find(call, true))?;
     string.add("match", |call| find(call, false))?;
+
     let next = reporting(string.lua, string.budget, Box::new(next_match))?;
     string.add("gmatch", move |call| {
         let state = call.lua.create_sequence_from([call.string(1)?, call.string(2)?])?;
         Ok(raising(call.lua, &next, Value::Table(state))?)
     })?;
     string.table.set("gfind", string.table.get::<Function>("gmatch")?)?;
+
     // `pcall` passes a script's error value through unchanged, whereas `mlua` would convert it to a
     // string.
     let pcall: Function = string.lua.globals().get("pcall")?;
@@ -28,9 +30,12 @@ pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
 
 /// Implements `find` if `returns_position` is set, and `match` otherwise.
 fn find(call: &NativeCall<'_>, returns_position: bool) -> Result<MultiValue, NativeError> {
-    let (subject, pattern) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
-    let (from, size) = (call.integer_or(3, 1)?, subject.len() as i64);
+    let subject = call.string(1)?.as_bytes();
+    let pattern = call.string(2)?.as_bytes();
+    let from = call.integer_or(3, 1)?;
+    let size = subject.len() as i64;
     let from = if from < 0 { from + size } else { from - 1 }.clamp(0, size) as usize;
+
     let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
     let is_plain = !matches!(call.get(4), Value::Nil | Value::Boolean(false))
         || !before_nul(&pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte));
@@ -42,6 +47,7 @@ fn find(call: &NativeCall<'_>, returns_position: bool) -> Result<MultiValue, Nat
         matcher.find(from)?
     };
     let Some(found) = found else { return Ok(vec![Value::Nil].into()) };
+
     let mut results = captures(call, &subject, &matcher, &found, usize::from(!returns_position))?;
     if returns_position {
         results.push_front(Value::Integer(found.end as i64));
@@ -55,7 +61,8 @@ fn find(call: &NativeCall<'_>, returns_position: bool) -> Result<MultiValue, Nat
 fn next_match(call: &NativeCall<'_>) -> Result<MultiValue, NativeError> {
     let state = call.table(1)?;
     let part = |index| state.raw_get::<LuaString>(index).map(|part| part.as_bytes());
-    let (subject, pattern) = (part(1)?, part(2)?);
+    let subject = part(1)?;
+    let pattern = part(2)?;
     let mut matcher = PatternMatcher::new(&subject, &pattern, false, call.budget)?;
     let from = state.raw_get::<Option<usize>>(3)?.unwrap_or(0);
     let Some(found) = matcher.find(from)? else { return Ok(MultiValue::new()) };
@@ -69,24 +76,33 @@ fn substitute(
     pcall: &Function,
     index: &Function,
 ) -> Result<(Value, i64), NativeError> {
-    let (subject, pattern) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
+    let subject = call.string(1)?.as_bytes();
+    let pattern = call.string(2)?.as_bytes();
     let count_max = call.integer_or(4, i64::MAX)?;
-    let (template, replacement) = (call.string(3).ok(), call.get(3));
+    let template = call.string(3).ok();
+    let replacement = call.get(3);
     if template.is_none() && !replacement.is_function() && !replacement.is_table() {
         return Err(NativeError::Argument(3, "string/function/table expected".into()));
     }
+
     let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
-    let (mut result, mut count, mut copied, mut from) = (call.buffer(), 0, 0, 0);
+    let mut result = call.buffer();
+    let mut count = 0;
+    let mut copied = 0;
+    let mut from = 0;
     while count < count_max
         && (count == 0 || !matcher.is_anchored)
         && let Some(found) = matcher.find(from)?
     {
         result.push(&subject[copied..found.start])?;
-        (count, copied, from) = (count + 1, found.end, found.end + usize::from(found.is_empty()));
+        count += 1;
+        copied = found.end;
+        from = found.end + usize::from(found.is_empty());
         if let Some(template) = &template {
             expand(&template.as_bytes(), &subject, &matcher, &found, &mut result)?;
             continue;
         }
+
         call.budget.check()?;
         let (is_done, value): (bool, Value) = if replacement.is_table() {
             pcall.call((index, replacement, value_of(call, &subject, matcher.capture(0, &found)?)?))
@@ -104,6 +120,7 @@ fn substitute(
             }
         }
     }
+
     result.push(&subject[copied..])?;
     Ok((call.text(&result)?, count))
 }

@@ -14,11 +14,13 @@ const MEMORY_MAX: usize = 8 << 20;
 /// Runs `prepare`, then runs `script` with a budget of `time`. No hook is set, so only the
 /// libraries can stop the script.
 fn run(prepare: &str, script: &str, time: Duration) -> (String, Option<Exhausted>) {
-    let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));
+    let lua = Lua::new();
+    let budget = Arc::new(ScriptBudget::new(MEMORY_MAX));
     install(&lua, &budget).unwrap();
     lua.set_memory_limit(MEMORY_MAX).unwrap();
     budget.start(Duration::from_secs(600));
     lua.load(prepare).exec().unwrap();
+
     budget.start(time);
     let script = format!("return tostring(select(2, pcall(function() {script} end)))");
     (lua.load(script).set_name("=script").eval().unwrap(), budget.exhausted())
@@ -108,7 +110,8 @@ fn extreme_arguments_get_an_answer_at_once() {
 /// Compares with Lua's own matcher on short random patterns, most of which are valid.
 #[test]
 fn patterns_match_as_in_lua() {
-    let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));
+    let lua = Lua::new();
+    let budget = Arc::new(ScriptBudget::new(MEMORY_MAX));
     let script = "local find, gsub = string.find, string.gsub
         local function shown(_, ...) return table.concat({...}, ',') end
         return function(s, p) return
@@ -118,14 +121,17 @@ fn patterns_match_as_in_lua() {
     let both: Function = lua.load(script).eval().unwrap();
     install(&lua, &budget).unwrap();
     budget.start(Duration::from_secs(600));
+
     let mut random = SplitMix64::new(1);
     let mut text = |pieces: &str, count_max| -> String {
-        let (pieces, count): (Vec<_>, _) = (pieces.split(' ').collect(), random.below(count_max));
+        let pieces: Vec<_> = pieces.split(' ').collect();
+        let count = random.below(count_max);
         (0..count).map(|_| pieces[random.below(pieces.len() as u64) as usize]).collect()
     };
     let pieces = "a a b . . * * + - ? ( ) () (a*) (.-) (.) %1 %2 [ ] [^ [ab] ^ $ % %a %S %z %b() %f[a] %f \0";
     for _ in 0..by_tier(4000, 30_000) {
-        let (subject, pattern) = (text("a a a b b ( ) ] - ^ \x0b \0", 9), text(pieces, 7));
+        let subject = text("a a a b b ( ) ] - ^ \x0b \0", 9);
+        let pattern = text(pieces, 7);
         let (theirs, ours): (String, String) = both.call((&*subject, &*pattern)).unwrap();
         assert_eq!(ours, theirs, "{subject:?} {pattern:?}");
     }

@@ -91,7 +91,8 @@ impl MemoryAccount {
     }
 
     async fn acquire_from(&self, index: usize, size: usize) -> Option<MemoryPermit> {
-        let (share, own) = (&self.memory.0[index], &self.usage[index]);
+        let share = &self.memory.0[index];
+        let own = &self.usage[index];
         let kib = u32::try_from(size / 1024).unwrap_or(u32::MAX).clamp(1, share.all);
         let permit = match Arc::clone(&share.permits).try_acquire_many_owned(kib) {
             Ok(permit) => permit,

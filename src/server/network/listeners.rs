@@ -72,10 +72,11 @@ impl Listeners {
         let failed = |error| Error::io("open", "the server's listeners", error);
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
-            .thread_name("beach door")
+            .thread_name("beach listener")
             .enable_all()
             .build()
             .map_err(failed)?;
+
         let state = Arc::new(ListenerState::new(server, notifier, keys));
         for (listener, protocol) in listeners {
             listener.set_nonblocking(true).map_err(failed)?;
@@ -117,16 +118,24 @@ async fn accept(state: Arc<ListenerState>, listener: TcpListener, protocol: List
             tokio::time::sleep(RETRY).await;
             continue;
         };
+
         // Send small replies at once. If the option cannot be set, they are only delayed.
         let _ = socket.set_nodelay(true);
         let idle = state.server.with(|server| server.parameters.keep_alive());
         keep_alive(&socket, idle.unwrap_or_default());
+
         let state = Arc::clone(&state);
         tokio::spawn(async move {
             let slot = Arc::clone(&state.slots).acquire_owned();
             let slot = timeout(SLOT_TIMEOUT, slot).await.ok();
-            let waits = Some(waits).filter(|_| slot.is_none());
-            handle_connection(&state, socket, (address, protocol), slot.is_some()).await;
+            // A client without a slot counts as waiting until it has been rejected.
+            let waits = if slot.is_none() {
+                Some(waits)
+            } else {
+                drop(waits);
+                None
+            };
+            handle_connection(&state, socket, address, protocol, slot.is_some()).await;
             drop((slot, waits));
         });
     }
@@ -135,19 +144,20 @@ async fn accept(state: Arc<ListenerState>, listener: TcpListener, protocol: List
 async fn handle_connection(
     state: &Arc<ListenerState>,
     socket: TcpStream,
-    peer: (SocketAddr, ListenerProtocol),
+    address: SocketAddr,
+    protocol: ListenerProtocol,
     has_slot: bool,
 ) {
     let _here = state.is_stopping.subscribe();
     let socket = ClientSocket::new(socket, MemoryAccount::new(&state.memory));
     let handle = socket.handle();
     match &state.keys {
-        None => serve(state, socket, handle, peer, has_slot).await,
+        None => serve(state, socket, handle, address, protocol, has_slot).await,
         Some(keys) => {
             // If the TLS handshake fails or times out, just close the connection.
             if let Ok(Ok(socket)) = timeout(HANDSHAKE_TIMEOUT, keys.acceptor().accept(socket)).await
             {
-                serve(state, socket, handle, peer, has_slot).await;
+                serve(state, socket, handle, address, protocol, has_slot).await;
             }
         }
     }
@@ -174,7 +184,8 @@ async fn serve(
     state: &Arc<ListenerState>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     handle: Arc<ClientHandle>,
-    (address, protocol): (SocketAddr, ListenerProtocol),
+    address: SocketAddr,
+    protocol: ListenerProtocol,
     has_slot: bool,
 ) {
     let mut socket = TimeoutStream::new(socket);
@@ -185,6 +196,7 @@ async fn serve(
         idle_s.map_or(IDLE_TIMEOUT, Duration::from_secs).min(IDLE_TIMEOUT),
     ));
     let socket = Box::pin(socket);
+
     if !has_slot {
         state.server.with(|server| count(&server.stats.rejected, 1));
         return reject(socket, protocol).await;
@@ -195,6 +207,7 @@ async fn serve(
         }
         return;
     }
+
     let client = HttpClient::new(state, address, handle);
     let service = service_fn(|request| client.handle(request));
     let connection = http1::Builder::new()
@@ -205,6 +218,7 @@ async fn serve(
         // the value's memory permit too early.
         .writev(true)
         .serve_connection(TokioIo::new(socket), service);
+
     let mut connection = std::pin::pin!(connection);
     let mut end = state.is_stopping.subscribe();
     tokio::select! {

@@ -111,8 +111,7 @@ impl TlsFiles {
     }
 
     fn unusable<E: std::fmt::Display>(&self) -> impl Fn(E) -> Error {
-        let (certificate, key) = (self.certificate.display(), self.key.display());
-        let files = format!("{certificate} and {key}");
+        let files = format!("{} and {}", self.certificate.display(), self.key.display());
         move |error| Error::InvalidArgument(format!("{files} cannot be used: {error}"))
     }
 
@@ -127,6 +126,7 @@ impl TlsFiles {
             roots.add(certificate).map_err(self.unusable())?;
         }
         let roots = Arc::new(roots);
+
         let known = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
         let (chain, key) = self.read()?;
         let server = ServerConfig::builder_with_provider(provider())
@@ -141,6 +141,7 @@ impl TlsFiles {
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
             .map_err(self.unusable())?;
+
         Ok(PeerKeys {
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),

@@ -32,7 +32,10 @@ pub(crate) struct SocketPath {
 #[must_use]
 pub fn address_noted(dir: &Path, pid: u32) -> Option<String> {
     let path = dir.join(SOCKET);
-    let note = fs::metadata(&path).ok()?.is_file().then(|| fs::read_to_string(&path).ok())??;
+    if !path.is_file() {
+        return None;
+    }
+    let note = fs::read_to_string(&path).ok()?;
     let (holder, address) = note.trim_end().split_once(' ')?;
     // A killed server leaves a stale file behind.
     (holder == pid.to_string()).then(|| address.to_owned())
@@ -55,7 +58,10 @@ impl SocketPath {
     /// Returns the path if a socket exists in `dir`, even a stale one. Most stores have no socket,
     /// and this check is cheaper than a failed `connect`.
     pub(crate) fn existing(dir: &Path) -> Option<SocketPath> {
-        dir.join(SOCKET).exists().then(|| SocketPath::of(dir).ok())?
+        if !dir.join(SOCKET).exists() {
+            return None;
+        }
+        SocketPath::of(dir).ok()
     }
 
     /// Listens on the socket, for the current user only. The store must be locked, so any existing
@@ -99,13 +105,18 @@ impl SocketPath {
 /// path leads through a symbolic link to its directory, which exists only during the call.
 fn with_short_path<T>(socket: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let fits = |path: &Path| UnixAddress::from_pathname(path).is_ok();
-    let Some(dir) = socket.parent().filter(|_| !fits(socket)) else { return open(socket) };
+    if fits(socket) {
+        return open(socket);
+    }
+    let Some(dir) = socket.parent() else { return open(socket) };
+
     // The name is random, so that another user cannot take it first.
     let name = format!("beachdb-{:016x}", RandomState::new().hash_one(socket));
     let mut link = std::env::temp_dir().join(&name);
     if !fits(&link.join(SOCKET)) {
         link = Path::new("/tmp").join(&name);
     }
+
     symlink(std::path::absolute(dir)?, &link)?;
     let opened = open(&link.join(SOCKET));
     // A leftover link is harmless.
@@ -126,9 +137,11 @@ mod tests {
     #[test]
     fn a_client_reaches_the_server_however_long_their_paths_are() -> io::Result<()> {
         let root = tempfile::tempdir()?;
-        let (long, short) = (root.path().join("d".repeat(200)), root.path().join("s"));
+        let long = root.path().join("d".repeat(200));
+        let short = root.path().join("s");
         fs::create_dir(&long)?;
         symlink(&long, &short)?;
+
         for socket_in in [without_proc, SocketPath::of] {
             for (server, client) in [(&long, &long), (&long, &short), (&short, &long)] {
                 let socket = socket_in(server)?;

@@ -80,7 +80,10 @@ impl RespClient {
         timeout_handle.set_read_timeout(Some(BUSY_MAX)).ok()?;
         let mut client = RespClient::from_stream(stream);
         match client.call(&["PING"]) {
-            Ok(_) => timeout_handle.set_read_timeout(None).ok().map(|()| client),
+            Ok(_) => {
+                timeout_handle.set_read_timeout(None).ok()?;
+                Some(client)
+            }
             // The server is busy. The late reply may still arrive on this connection, so open a new
             // one.
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
@@ -168,7 +171,9 @@ impl RespClient {
 /// Encodes a request as a RESP array of bulk strings.
 pub(crate) fn write_request<W: AsRef<[u8]>>(requests: &mut Vec<u8>, words: &[W]) {
     requests.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    words.iter().for_each(|word| write_bulk(requests, word.as_ref()));
+    for word in words {
+        write_bulk(requests, word.as_ref());
+    }
 }
 
 /// Encodes one argument of a request as a bulk string.

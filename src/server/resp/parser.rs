@@ -81,6 +81,7 @@ impl RequestParser {
             }
             self.missing = usize::try_from(count).unwrap_or(0);
         }
+
         while self.missing > 0 {
             match input.get(self.size) {
                 None => return Ok(None),
@@ -95,9 +96,11 @@ impl RequestParser {
             if limits.is_unauthenticated && size > UNAUTHENTICATED_ARGUMENT_SIZE_MAX {
                 return Err("unauthenticated bulk length".to_owned());
             }
+
             let begin = self.size;
             if input.len() < begin + size + 2 {
-                (self.size, self.announced_size) = (before, begin + size + 2);
+                self.size = before;
+                self.announced_size = begin + size + 2;
                 return Ok(None);
             }
             self.spans.push((begin, begin + size));
@@ -126,7 +129,10 @@ impl RequestParser {
     pub(crate) fn reset(&mut self) {
         self.spans.clear();
         self.spans.shrink_to(SPANS_KEPT_MAX);
-        (self.words, self.missing, self.size, self.announced_size) = (None, 0, 0, 0);
+        self.words = None;
+        self.missing = 0;
+        self.size = 0;
+        self.announced_size = 0;
     }
 
     /// The arguments of a complete request; `input` must not have changed.
@@ -155,13 +161,15 @@ impl RequestParser {
         };
         let line = input[..end].strip_suffix(b"\r").unwrap_or(&input[..end]);
         let words = split_words(line).ok_or("unbalanced quotes in request")?;
+
         let mut bytes = Vec::new();
         for word in words {
             let begin = bytes.len();
             bytes.extend(word);
             self.spans.push((begin, bytes.len()));
         }
-        (self.words, self.size) = (Some(bytes), end + 1);
+        self.words = Some(bytes);
+        self.size = end + 1;
         Ok(Some(self.size))
     }
 }
@@ -173,7 +181,8 @@ const UNAUTHENTICATED_ARGUMENT_SIZE_MAX: usize = 16 << 10;
 
 /// Splits a line into words, which may be quoted. Returns `None` if a quote is not closed.
 fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let (mut words, mut rest) = (Vec::new(), line);
+    let mut words = Vec::new();
+    let mut rest = line;
     loop {
         rest = rest.trim_ascii_start();
         let mut word = Vec::new();
@@ -293,8 +302,10 @@ pub(crate) type ReadRequests = Result<Vec<Vec<Vec<u8>>>, String>;
 
 /// Parses all requests of an input that arrives `step` bytes at a time.
 pub(crate) fn read_all(input: &[u8], step: usize, limits: RequestLimits) -> ReadRequests {
-    let (mut parser, mut requests) = (RequestParser::default(), Vec::new());
-    let (mut begin, mut end) = (0, 0);
+    let mut parser = RequestParser::default();
+    let mut requests = Vec::new();
+    let mut begin = 0;
+    let mut end = 0;
     while end < input.len() {
         end = (end + step).min(input.len());
         while let Some(size) = parser.parse(&input[begin..end], limits)? {
@@ -328,6 +339,7 @@ mod tests {
             )
         );
         assert_eq!(expected.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1, 0, 0, 0, 4]);
+
         for step in 1..input.len() {
             assert_eq!(
                 read_all(input, step, LIMITS).as_ref(),

@@ -93,7 +93,11 @@ impl<'a> Reply<'a> {
 
     /// A whole array of byte strings.
     pub(crate) fn bulks(&mut self, all: &[impl AsRef<[u8]>]) -> &mut Self {
-        all.iter().fold(self.array(all.len()), Reply::bulk)
+        self.array(all.len());
+        for bytes in all {
+            self.bulk(bytes);
+        }
+        self
     }
 
     /// Null.
@@ -123,7 +127,11 @@ impl<'a> Reply<'a> {
 
     /// A complete set of distinct simple strings.
     pub(crate) fn words(&mut self, words: &[&str]) -> &mut Self {
-        words.iter().copied().fold(self.set(words.len()), Reply::simple)
+        self.set(words.len());
+        for word in words {
+            self.simple(word);
+        }
+        self
     }
 
     /// Human-readable text, as a verbatim string.
@@ -167,12 +175,15 @@ impl<'a> Reply<'a> {
 
 /// Writes a decimal number.
 fn push_decimal(out: &mut Vec<u8>, number: i64) {
-    let (mut digits, mut at, mut left) = ([0; 20], 20, number.unsigned_abs());
+    let mut digits = [0; 20];
+    let mut at = 20;
+    let mut left = number.unsigned_abs();
     while left > 0 || at == 20 {
         at -= 1;
         digits[at] = b'0' + (left % 10) as u8;
         left /= 10;
     }
+
     if number < 0 {
         out.push(b'-');
     }

@@ -100,7 +100,11 @@ pub(super) fn run(
     script: &LuaScript,
     key_count: usize,
 ) -> Result<(), RequestError> {
-    let (lua, budget, args) = (&interpreter.lua, &*interpreter.budget, call.args);
+    let lua = &interpreter.lua;
+    let budget = &*interpreter.budget;
+    let args = call.args;
+
+    // Create `KEYS` and `ARGV`.
     let size = args.from(3).map(|argument| argument.len() + 1).sum();
     let strings = |from, count| {
         lua.create_sequence_from(
@@ -109,6 +113,7 @@ pub(super) fn run(
     };
     let both = || mlua::Result::Ok((strings(3, key_count)?, strings(3 + key_count, usize::MAX)?));
     let (keys, others) = interpreter.checked(interpreter.with_relaxed_limit(size, both))?;
+
     let database = call.session.database;
     call.data.frozen_ms = Some(call.data.now_ms());
     let mut host = ScriptHost {
@@ -123,8 +128,13 @@ pub(super) fn run(
     };
     let result = lend(&mut host, || interpreter.run(script, keys, others));
     let ScriptHost { error, is_resp3: has_booleans, .. } = host;
-    (call.session.database, call.data.frozen_ms) = (database, None);
-    let result = error.map_or_else(|| interpreter.checked(result), Err)?;
+    call.session.database = database;
+    call.data.frozen_ms = None;
+    if let Some(error) = error {
+        return Err(error);
+    }
+    let result = interpreter.checked(result)?;
+
     let begin = call.reply.size();
     let mut writer = ReplyWriter { reply: &mut call.reply, interpreter, has_booleans, begin };
     interpreter.checked(writer.write(&result, 0))?;
@@ -160,11 +170,14 @@ pub(super) fn library(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Tab
     for (name, work) in functions {
         redis.raw_set(name, native(lua, budget, move |call| with_host(call, work))?)?;
     }
+
     let levels = ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().zip(0..);
     let targets = ["REPL_NONE", "REPL_AOF", "REPL_REPLICA", "REPL_ALL"].into_iter().zip(0..);
     let version = REDIS_VERSION.split('.').fold(0, |sum, it| sum << 8 | it.parse().unwrap_or(0));
     let others = [("REPL_SLAVE", 2), ("REDIS_VERSION_NUM", version)];
-    levels.chain(targets).chain(others).try_for_each(|(name, it)| redis.raw_set(name, it))?;
+    for (name, number) in levels.chain(targets).chain(others) {
+        redis.raw_set(name, number)?;
+    }
     redis.raw_set("REDIS_VERSION", REDIS_VERSION)?;
     Ok(redis)
 }
@@ -196,7 +209,9 @@ impl ScriptHost<'_, '_, '_> {
                 "ERR Please specify at least one argument for this redis lib call",
             );
         }
-        let (mut bytes, mut spans) = (call.buffer(), Vec::with_capacity(call.arguments.len()));
+
+        let mut bytes = call.buffer();
+        let mut spans = Vec::with_capacity(call.arguments.len());
         for argument in &call.arguments {
             let begin = bytes.len();
             match argument {
@@ -231,6 +246,7 @@ impl ScriptHost<'_, '_, '_> {
                 }
                 Err(why) => return failure(call, &format!("ERR {why}")),
             };
+
             match this.attempt(command, args) {
                 Ok(()) if this.call.data.written_size > this.written_max => {
                     this.abort(call, RequestError::Error(TRANSACTION_TOO_LARGE.into()))
@@ -271,11 +287,13 @@ impl ScriptHost<'_, '_, '_> {
         if command.is(SLOW) && data.blocks_other_clients() {
             return Err(RequestError::TooExpensive);
         }
+
         if !command.is(ADMIN) && data.server.monitors.load(Ordering::Acquire) > 0 {
             data.monitor(args, session.database, "lua");
         }
         self.output.clear();
-        let (reply, large_size) = (Reply::new(&mut self.output, self.is_resp3), data.large_size);
+        let reply = Reply::new(&mut self.output, self.is_resp3);
+        let large_size = data.large_size;
         let done = CommandContext { args, data, session, reply, command }.attempt_nested();
         // Remove the large values that the command read from the request's total. From here on,
         // they count towards the interpreter's memory instead.
@@ -317,6 +335,7 @@ impl ScriptHost<'_, '_, '_> {
             (_, Ok(level @ 0..=3)) => level,
             _ => return failure(call, "ERR Invalid debug level."),
         };
+
         if level >= 2 && self.logged < LOGGED_MAX {
             let words = (2..=call.arguments.len()).filter_map(|number| call.string(number).ok());
             let words = words.flat_map(|word| {

@@ -61,6 +61,7 @@ impl Interpreter {
         let random_state = Arc::new(AtomicU64::new(0));
         install_random(&lua, &budget, Arc::clone(&random_state))?;
         lua.globals().raw_set("redis", host::library(&lua, &budget)?)?;
+
         let helpers = (
             native(&lua, &budget, must_stop)?,
             native(&lua, &budget, script_position)?,
@@ -69,11 +70,13 @@ impl Interpreter {
         );
         let sandbox = lua.load(include_str!("sandbox.lua")).set_name(SANDBOX);
         let (compile, run, digits) = sandbox.call(helpers)?;
+
         let checked = Arc::clone(&budget);
         let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_UNCHECKED);
         lua.set_global_hook(triggers, move |_, _| {
             checked.check().map(|()| VmState::Continue).map_err(mlua::Error::external)
         })?;
+
         let fields = ReplyFields::new(&lua, digits)?;
         Ok(Interpreter {
             lua,
@@ -103,17 +106,25 @@ impl Interpreter {
     /// `mlua` makes a protected call for each value, which costs a sixth of a short script's time.
     pub(super) fn with_relaxed_limit<T>(&self, size: usize, make: impl FnOnce() -> T) -> T {
         let is_far = size <= 4096 && self.lua.used_memory() < IDLE_MEMORY_MAX;
-        let limit = is_far.then(|| self.lua.set_memory_limit(0).ok()).flatten();
+        if !is_far {
+            return make();
+        }
+
+        let limit = self.lua.set_memory_limit(0);
         let made = make();
-        limit.map(|limit| self.lua.set_memory_limit(limit));
+        if let Ok(limit) = limit {
+            let _ = self.lua.set_memory_limit(limit);
+        }
         made
     }
 
     /// Returns the interpreter for reuse, unless it retains too much memory.
     pub(super) fn into_reusable(self) -> Option<Interpreter> {
-        let is_collected =
-            || self.lua.gc_collect().is_ok() && self.lua.used_memory() < IDLE_MEMORY_MAX / 2;
-        (self.lua.used_memory() < IDLE_MEMORY_MAX || is_collected()).then_some(self)
+        if self.lua.used_memory() < IDLE_MEMORY_MAX {
+            return Some(self);
+        }
+        self.lua.gc_collect().ok()?;
+        (self.lua.used_memory() < IDLE_MEMORY_MAX / 2).then_some(self)
     }
 
     /// Compiles a script, unless that was done before.
@@ -176,11 +187,11 @@ fn must_stop(call: &NativeCall<'_>) -> Result<bool, NativeError> {
 
 /// Returns the script's current position, as in `@user_script:7`.
 fn script_position(call: &NativeCall<'_>) -> Result<Option<String>, NativeError> {
-    let of = |frame: &mlua::debug::Debug<'_>| {
+    let position_of = |frame: &mlua::debug::Debug<'_>| {
         let source = frame.source().source.filter(|source| !source.starts_with('='))?;
         Some(format!("{source:.1000}:{}", frame.current_line()?))
     };
-    Ok((0..20).find_map(|level| call.lua.inspect_stack(level, of)?))
+    Ok((0..20).find_map(|level| call.lua.inspect_stack(level, position_of)?))
 }
 
 /// Replaces the C library's random number generator, which all users would share, with Redis's
@@ -195,6 +206,7 @@ fn install_random(
         seeded.store(u64::from(call.number(1)? as i64 as u32) << 16 | 0x330e, Ordering::Relaxed);
         Ok(())
     };
+
     let random = move |call: &NativeCall<'_>| {
         let next = state.load(Ordering::Relaxed).wrapping_mul(0x5_deec_e66d).wrapping_add(11);
         state.store(next, Ordering::Relaxed);
@@ -206,13 +218,13 @@ fn install_random(
             2 => (call.number(1)?.trunc(), call.number(2)?.trunc()),
             _ => return Err("wrong number of arguments".into()),
         };
-        match low <= high {
-            true => Ok((fraction * (high - low + 1.0)).floor() + low),
-            false => {
-                Err(NativeError::Argument(call.arguments.len(), "interval is empty".to_owned()))
-            }
+        if low <= high {
+            Ok((fraction * (high - low + 1.0)).floor() + low)
+        } else {
+            Err(NativeError::Argument(call.arguments.len(), "interval is empty".to_owned()))
         }
     };
+
     let math: Table = lua.globals().raw_get("math")?;
     math.raw_set("randomseed", native(lua, budget, seed)?)?;
     math.raw_set("random", native(lua, budget, random)?)

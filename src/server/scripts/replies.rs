@@ -44,16 +44,20 @@ pub(super) fn read_reply(call: &NativeCall<'_>, rest: &mut &[u8]) -> Result<Valu
         .iter()
         .position(|byte| *byte == b'\r')
         .expect("every RESP reply starts with a line that ends in CRLF");
-    let (kind, line) = (rest[0], &rest[1..end]);
+    let kind = rest[0];
+    let line = &rest[1..end];
     *rest = &rest[end + 2..];
+
     let number = parse_integer(line).unwrap_or_default();
     let within = |field: &str, value: Value| -> Result<Value, NativeError> {
         Ok(Value::Table(lua.create_table_from([(field, value)])?))
     };
-    let Ok(count) = usize::try_from(if matches!(kind, b'+' | b'-' | b':') { 0 } else { number })
-    else {
+    // A negative length stands for null.
+    let length = if matches!(kind, b'+' | b'-' | b':') { 0 } else { number };
+    let Ok(count) = usize::try_from(length) else {
         return Ok(Value::Boolean(false));
     };
+
     match kind {
         b':' => Ok(Value::Number(number as f64)),
         b'+' => within("ok", call.text(line)?),
@@ -152,16 +156,24 @@ impl ReplyWriter<'_, '_> {
             };
             return self.check_size();
         }
+
         let count = table.sequence_values::<Value>().count();
         self.interpreter.budget.spend(count)?;
         self.reply.array(count);
-        (1..=count).try_for_each(|index| self.write(&table.raw_get(index)?, depth))?;
+        for index in 1..=count {
+            self.write(&table.raw_get(index)?, depth)?;
+        }
         self.check_size()
     }
 
     fn pairs(&mut self, table: &Table, is_map: bool, depth: usize) -> Result<(), NativeError> {
-        let count = shape_of(&self.interpreter.budget, table)?.0 as usize;
-        let _ = if is_map { self.reply.map(count) } else { self.reply.set(count) };
+        let (count, _) = shape_of(&self.interpreter.budget, table)?;
+        if is_map {
+            self.reply.map(count as usize);
+        } else {
+            self.reply.set(count as usize);
+        }
+
         for pair in table.pairs() {
             let (key, value) = pair?;
             self.write(&key, depth)?;

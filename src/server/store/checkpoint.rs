@@ -33,9 +33,12 @@ pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
 /// Replaces the checkpoint at `target`. Until the new checkpoint is complete, the previous one is
 /// kept, at `target` or with the extension `.old`.
 fn replace(server: &ServerState, target: &Path) -> Result<()> {
-    let [new, old] = ["new", "old"].map(|what| target.with_added_extension(what));
-    check_removable(target).and_then(|()| remove(&new))?;
+    let new = target.with_added_extension("new");
+    let old = target.with_added_extension("old");
+    check_removable(target)?;
+    remove(&new)?;
     server.db.checkpoint(&new)?;
+
     let failed = |error| Error::io("replace", target, error);
     // If `target` is missing, `old` is the only checkpoint and must be kept.
     if target.exists() {

@@ -52,8 +52,11 @@ impl Databases {
         if let Some(swapped) = snapshot.get(snapshot.keyspace(OWN_KEYSPACE)?.key(DATABASES_KEY))? {
             let swapped = String::from_utf8_lossy(&swapped).into_owned();
             let swapped = swapped.lines().filter(|line| Keyspace::check_name(line).is_ok());
-            names.iter_mut().zip(swapped).for_each(|(name, line)| *name = line.to_owned());
+            for (name, line) in names.iter_mut().zip(swapped) {
+                *name = line.to_owned();
+            }
         }
+
         // In a cluster, `keyspace_names` also makes the store load the keyspace numbers that
         // earlier leaders assigned.
         let mut known = vec![None; DATABASES];
@@ -95,6 +98,7 @@ impl Databases {
             Arc::make_mut(&mut self.names)[..DATABASES]
                 .clone_from_slice(&committed.names[..DATABASES]);
         }
+
         let known = Arc::make_mut(&mut self.known);
         for (index, (ours, theirs)) in known.iter_mut().zip(committed.known.iter()).enumerate() {
             let is_created =
@@ -122,6 +126,7 @@ impl Databases {
             Some(index) => self.names[index].clone(),
             None => name.to_owned(),
         };
+
         let found = shared.find(&name)?;
         let is_unused = |index: &&usize| self.known.get(**index).is_none_or(Option::is_none);
         if found.is_none_or(|index| shared.is_free(index))
@@ -132,6 +137,7 @@ impl Databases {
                 "too many keyspaces that never had a key are in use: select or watch at most {UNUSED_PER_CLIENT} of them at a time"
             ));
         }
+
         let index = found.unwrap_or_else(|| shared.add(&name));
         held.insert(index, shared.token(index));
         for missing in self.names.len()..index {
@@ -182,12 +188,14 @@ impl Databases {
 
     /// Replaces a database, or appends it if `index` is the length of the table.
     fn set(&mut self, index: usize, name: &str, keyspace: Option<Keyspace>) {
-        let (names, known) = (Arc::make_mut(&mut self.names), Arc::make_mut(&mut self.known));
+        let names = Arc::make_mut(&mut self.names);
+        let known = Arc::make_mut(&mut self.known);
         if index == names.len() {
             names.push(name.to_owned());
             known.push(keyspace);
         } else {
-            (names[index], known[index]) = (name.to_owned(), keyspace);
+            names[index] = name.to_owned();
+            known[index] = keyspace;
         }
     }
 
@@ -196,7 +204,8 @@ impl Databases {
         if let Some(token) = self.tokens.get(index).and_then(Weak::upgrade) {
             return token;
         }
-        let (token, tokens) = (Arc::new(()), Arc::make_mut(&mut self.tokens));
+        let token = Arc::new(());
+        let tokens = Arc::make_mut(&mut self.tokens);
         tokens.resize(self.names.len(), Weak::new());
         tokens[index] = Arc::downgrade(&token);
         token
@@ -239,13 +248,16 @@ mod tests {
     /// must find all of them, and still accept new keyspaces.
     #[test]
     fn existing_keyspaces_do_not_count_as_unused() -> Result<()> {
-        let (db, mut batch) = (open()?, WriteBatch::new());
+        let db = open()?;
+        let mut batch = WriteBatch::new();
         for number in 2..12_000 {
             let key = [b"\xff\xff\x01keyspace ", format!("tenant {number}").as_bytes()].concat();
             batch.put(StoredKey::from_stored(key), number.to_string());
         }
         db.write(batch, Durability::Buffered)?;
-        let (mut shared, mut held) = (Databases::load(&db)?, HeldDatabases::new());
+
+        let mut shared = Databases::load(&db)?;
+        let mut held = HeldDatabases::new();
         let known = select(&mut shared, "tenant 11999", &mut held).expect("it is there");
         assert_eq!(shared.known[known], db.keyspace("tenant 11999").ok());
         assert_eq!(select(&mut shared, "#11999", &mut held), Ok(known));
@@ -258,14 +270,17 @@ mod tests {
     #[test]
     fn one_client_cannot_use_up_the_keyspace_names() -> Result<()> {
         let mut shared = Databases::load(&open()?)?;
-        let (mut greedy, mut other) = (HeldDatabases::new(), HeldDatabases::new());
+        let mut greedy = HeldDatabases::new();
+        let mut other = HeldDatabases::new();
         for index in DATABASES..DATABASES + UNUSED_MAX {
             shared.set(index, &format!("tenant {index}"), None);
             greedy.insert(index, shared.token(index));
         }
+
         let refused = select(&mut shared, "more", &mut greedy).expect_err("it holds too many");
         assert!(refused.contains("never had a key"), "{refused}");
         assert_eq!(select(&mut shared, "fresh", &mut other), Ok(DATABASES + UNUSED_MAX));
+
         drop(greedy);
         assert_eq!(select(&mut shared, "more", &mut other), Ok(DATABASES));
         Ok(())
@@ -275,7 +290,9 @@ mod tests {
     #[test]
     fn a_commit_keeps_the_names_that_were_selected_meanwhile() -> Result<()> {
         let db = open()?;
-        let (mut shared, mut held) = (Databases::load(&db)?, HeldDatabases::new());
+        let mut shared = Databases::load(&db)?;
+        let mut held = HeldDatabases::new();
+
         let mut copy = shared.clone();
         let early = select(&mut shared, "early", &mut held).expect("there is room");
         let written = copy.select(&mut shared, "written", &mut held).expect("there is room");
@@ -283,6 +300,7 @@ mod tests {
         Arc::make_mut(&mut copy.known)[written] = keyspace;
         let late = select(&mut shared, "late", &mut held).expect("there is room");
         shared.merge(&copy);
+
         let found = [early, written, late].map(|at| (shared.names[at].as_str(), shared.known[at]));
         assert_eq!(found, [("early", None), ("written", keyspace), ("late", None)]);
         Ok(())

@@ -182,11 +182,13 @@ impl<'a> Dataset<'a> {
         let Some(keyspace) = self.keyspace(database) else { return Ok(None) };
         let key = keyspace.key_ref(key);
         self.has_read = true;
+
         let found = match (&mut self.transaction, self.may_block) {
             (Some(transaction), true) if !self.is_dry_run => transaction.get(key),
             (Some(transaction), false) => transaction.get_in_memory(key),
             (_, true) => loop {
-                let (server, snapshot) = (self.server, &self.snapshot);
+                let server = self.server;
+                let snapshot = &self.snapshot;
                 let allowed =
                     (self.claim.held() / 2).saturating_sub(self.large_size).max(LARGE_SIZE) as u64;
                 let read = Db::with_block_size_limit(allowed, || {
@@ -203,7 +205,8 @@ impl<'a> Dataset<'a> {
                 }
             },
             (None, false) => {
-                let (db, snapshot) = (&self.server.db, self.snapshot.as_ref());
+                let db = &self.server.db;
+                let snapshot = self.snapshot.as_ref();
                 match (self.prefetched.take(db, key, snapshot), snapshot) {
                     (Some(found), _) => Ok(found),
                     (None, Some(snapshot)) => snapshot.get_in_memory(key),
@@ -211,6 +214,7 @@ impl<'a> Dataset<'a> {
                 }
             }
         };
+
         let found = found?.filter(|value| !self.has_expired(value));
         let size = found.as_ref().map_or(0, |value| value.len());
         self.count_value(size)?;
@@ -220,7 +224,9 @@ impl<'a> Dataset<'a> {
 
     /// Starts to load a key that will be read soon, without waiting for the disk.
     pub(crate) fn prefetch(&self, database: usize, key: &[u8]) {
-        self.keyspace(database).map(|keyspace| self.server.db.get_in_memory(keyspace.key_ref(key)));
+        if let Some(keyspace) = self.keyspace(database) {
+            let _ = self.server.db.get_in_memory(keyspace.key_ref(key));
+        }
     }
 
     /// Reserves memory for a value that the command has read, if the value is large and the command
@@ -240,10 +246,10 @@ impl<'a> Dataset<'a> {
     fn claim(&mut self, size: usize) -> Result<(), RequestError> {
         let large = &self.server.large_values;
         let pool = if self.returns_values { &large.replies } else { &large.lookups };
-        self.claim
-            .grow(pool, 2 * (self.large_size + size))
-            .then_some(())
-            .ok_or(RequestError::NeedsMemory)
+        if !self.claim.grow(pool, 2 * (self.large_size + size)) {
+            return Err(RequestError::NeedsMemory);
+        }
+        Ok(())
     }
 
     /// Traces a get of `key`, and returns the trace in the format that observers of the store
@@ -357,10 +363,10 @@ impl<'a> Dataset<'a> {
             Some(_) => REPLICATED_SIZE_MAX,
             None => WRITTEN_SIZE_MAX,
         };
-        match self.written_size.saturating_add(size) > most {
-            true => refuse(TRANSACTION_TOO_LARGE),
-            false => Ok(()),
+        if self.written_size.saturating_add(size) > most {
+            return refuse(TRANSACTION_TOO_LARGE);
         }
+        Ok(())
     }
 
     /// Checks that this transaction has room for more deletes. A cluster has the same limit as a
@@ -397,6 +403,7 @@ impl<'a> Dataset<'a> {
                 self.notify_watchers(database, &key);
             }
         }
+
         let Some(keyspace) = self.keyspace(database) else { return Ok(()) };
         self.written_size += from.len() + to.len() + OPERATION_SIZE;
         let end = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(keyspace.key(to)) };
@@ -416,6 +423,7 @@ impl<'a> Dataset<'a> {
                 }
             }
         }
+
         let mut databases = self.databases.clone();
         self.with_io_mode(|this| databases.swap(this.writer(), a, b))?;
         self.databases = databases;
@@ -452,17 +460,21 @@ impl<'a> Dataset<'a> {
                 _ => self.server.db.range::<StoredKey, _>((from, to)),
             }
         });
+
         let is_drained = Arc::clone(&self.server.is_drained);
         let expiry_seen_ms = Arc::clone(&self.server.expiry_seen_ms);
-        let now_ms = self.server.node.get().map(|_| self.now_ms());
+        // Only in a cluster does the store return expired values.
+        let now_ms = self.server.node.get().is_some().then(|| self.now_ms());
         let is_unexpired = move |pair: &Result<(Vec<u8>, Value)>| match (now_ms, pair) {
             (Some(now_ms), Ok((_, value))) => !expired_by(value, now_ms, &expiry_seen_ms),
             _ => true,
         };
         let pairs = found.into_iter().flatten().filter(is_unexpired);
-        pairs.map(move |pair| match is_drained.load(Ordering::Relaxed) {
-            true => Err(Error::InvalidArgument("the server has stopped".to_owned())),
-            false => pair,
+        pairs.map(move |pair| {
+            if is_drained.load(Ordering::Relaxed) {
+                return Err(Error::InvalidArgument("the server has stopped".to_owned()));
+            }
+            pair
         })
     }
 
@@ -486,8 +498,9 @@ impl<'a> Dataset<'a> {
     /// expires values by the last committed time, but the leader uses its own clock. The leader's
     /// time is committed before any client gets the reply.
     fn has_expired(&self, value: &Value) -> bool {
-        let node = self.server.node.get().filter(|_| value.attributes().expires_ms.is_some());
-        node.is_some_and(|_| expired_by(value, self.now_ms(), &self.server.expiry_seen_ms))
+        self.server.node.get().is_some()
+            && value.attributes().expires_ms.is_some()
+            && expired_by(value, self.now_ms(), &self.server.expiry_seen_ms)
     }
 
     fn writer(&mut self) -> &mut Transaction {

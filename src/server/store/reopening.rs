@@ -97,7 +97,10 @@ impl Reopening {
     /// Returns the options for reopening if an attempt is due and the disk works. If the disk check
     /// fails, postpones the attempt.
     pub(crate) fn due(&mut self, state: &ServerState) -> Option<Options> {
-        self.due_ms.filter(|due_ms| state.ticks_ms() >= *due_ms)?;
+        let due_ms = self.due_ms?;
+        if state.ticks_ms() < due_ms {
+            return None;
+        }
         match check_disk_is_writable(&state.dir) {
             Ok(()) => self.options.clone(),
             Err(error) => {
@@ -172,11 +175,13 @@ pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<
         }
         std::thread::yield_now();
     };
+
     // Drop the old handle first: this ends its running jobs, and releases the lock that the new
     // handle needs.
     let why = "the store is being reopened".to_owned();
     old.feed.event(&Event::JobFailed { error: why });
     drop(old.db);
+
     let began_ms = old.runtime.monotonic_us() / 1000;
     let mut pause_us = 10_000;
     let db = loop {
@@ -194,6 +199,7 @@ pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<
         }
     };
     db.begin_serving();
+
     let databases = old.databases.read().replaced_by(&Databases::load(&db)?);
     // The writes with an unknown outcome may have been applied, so assume that every watched key
     // has changed and that databases were swapped.

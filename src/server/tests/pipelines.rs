@@ -10,11 +10,6 @@ use crate::{Attributes, Durability, WriteBatch};
 
 const KEYS: u64 = 300;
 
-fn server_of(db: Db) -> ServerState {
-    let address = ([127, 0, 0, 1], 0).into();
-    ServerState::new(Arc::new(db), Default::default(), address, PathBuf::from(DIR)).unwrap()
-}
-
 /// Sends the requests at once, and returns all replies.
 fn replies(server: &ServerState, client: &mut Client, requests: &[u8]) -> Vec<u8> {
     client.input.space()[..requests.len()].copy_from_slice(requests);
@@ -30,14 +25,17 @@ fn replies(server: &ServerState, client: &mut Client, requests: &[u8]) -> Vec<u8
 /// The keys are live, overwritten, deleted or absent, and lie in memtables and in several SSTables.
 #[test]
 fn pipelined_gets_and_a_long_mget_return_the_stored_values() {
-    let (server, mut random) = (server_of(open(&SimVfs::new())), SplitMix64::new(7));
+    let server = server_of(open(&SimVfs::new()));
+    let mut random = SplitMix64::new(7);
     let mut client = Client::new(ClientInfo::default());
     let mut model = std::collections::BTreeMap::new();
     let mut pick = || format!("order:{:04}", random.next_u64() % KEYS);
     Probe::take_counts();
+
     for round in 0..by_tier(20, 200) {
         for _ in 0..10 {
-            let (key, deleted) = (pick(), pick());
+            let key = pick();
+            let deleted = pick();
             server.db.put(&key, format!("{key} in round {round}")).unwrap();
             model.insert(key.clone(), format!("{key} in round {round}"));
             if round % 3 == 0 {
@@ -45,6 +43,7 @@ fn pipelined_gets_and_a_long_mget_return_the_stored_values() {
                 model.remove(&deleted);
             }
         }
+
         let keys: Vec<String> = (0..40).map(|_| pick()).collect();
         let reply = |key: &String| match model.get(key) {
             Some(value) => format!("${}\r\n{value}\r\n", value.len()),
@@ -53,6 +52,7 @@ fn pipelined_gets_and_a_long_mget_return_the_stored_values() {
         let values: String = keys.iter().map(reply).collect();
         let gets: Vec<u8> = keys.iter().flat_map(|key| request(&["GET", key])).collect();
         assert_eq!(replies(&server, &mut client, &gets), values.as_bytes());
+
         let words: Vec<&str> =
             ["MGET"].into_iter().chain(keys.iter().map(String::as_str)).collect();
         let expected = format!("*40\r\n{values}");
@@ -64,16 +64,19 @@ fn pipelined_gets_and_a_long_mget_return_the_stored_values() {
 #[test]
 fn a_prefetched_value_is_not_used_after_a_write_or_its_expiry() {
     let server = server_of(open(&SimVfs::new()));
-    let (db, mut batch) = (&server.db, WriteBatch::new());
+    let db = &server.db;
+    let mut batch = WriteBatch::new();
     let expires_ms = db.now_ms() + 500;
     batch.put("order", "old");
     batch.put_with("session", "open", Attributes { expires_ms: Some(expires_ms), tag: 0 });
     db.write(batch, Durability::Buffered).unwrap();
+
     let mut data = Dataset::read_only(&server, false);
     prefetch_more(&mut data, 0, [&b"order"[..], b"session"].into_iter());
     // The simulated clock advances whenever it is read.
     while db.now_ms() <= expires_ms {}
     assert_eq!(data.get(0, b"session").unwrap(), None);
+
     prefetch_more(&mut data, 0, [&b"order"[..], b"session"].into_iter());
     db.put("order", "new").unwrap();
     assert_eq!(data.get(0, b"order").unwrap().unwrap(), "new");

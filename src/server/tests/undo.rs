@@ -24,17 +24,19 @@ impl TestServer {
     fn start(vfs: &SimVfs, may_block: bool) -> TestServer {
         let options = Options::new().vfs(Arc::new(vfs.clone()));
         let db = options.runtime(Arc::new(InlineRuntime::new(1))).open(DIR).unwrap();
-        let address = ([127, 0, 0, 1], 0).into();
-        let state = ServerState::new(Arc::new(db), Default::default(), address, PathBuf::from(DIR));
+
         let client = Some(Box::new(Client::new(ClientInfo::default())));
-        TestServer { state: Arc::new(state.unwrap()), client, may_block }
+        TestServer { state: Arc::new(server_of(db)), client, may_block }
     }
 
     /// Runs one request as the event loop and its worker threads would.
     fn call(&mut self, words: &[&str]) -> String {
-        let (state, mut client, bytes) = (&self.state, self.client.take().unwrap(), request(words));
+        let state = &self.state;
+        let mut client = self.client.take().unwrap();
+        let bytes = request(words);
         client.input.space()[..bytes.len()].copy_from_slice(&bytes);
         client.input.filled(bytes.len());
+
         let mut reason = BlockReason::Yield;
         while client.input.size() > 0 {
             reason = match reason {
@@ -43,19 +45,22 @@ impl TestServer {
                 }
                 BlockReason::Transaction => {
                     if self.may_block {
-                        (client.cold_tries, client.needs_background_commit) =
-                            (COLD_TRIES_MAX, true);
+                        client.cold_tries = COLD_TRIES_MAX;
+                        client.needs_background_commit = true;
                     }
-                    let (is_inline, read) =
-                        (!client.needs_background_commit, state.db.stats().reads.blocks_read);
-                    let group = Arc::new(Mutex::new(vec![(0, client, reason)]));
+                    let is_inline = !client.needs_background_commit;
+                    let read = state.db.stats().reads.blocks_read;
+                    let group =
+                        Arc::new(Mutex::new(vec![GroupMember { index: 0, client, reason }]));
                     let run = state.db.transact(run_group(state, &group, is_inline)).unwrap();
                     state.databases.write().merge(&run.databases);
                     let waited = state.db.stats().reads.blocks_read > read;
                     assert!(self.may_block || !waited, "others have waited for the disk");
-                    (_, client, reason) = group.lock().pop().unwrap();
+
+                    let member = group.lock().pop().unwrap();
+                    client = member.client;
                     client.confirm();
-                    reason
+                    member.reason
                 }
                 _ => process_requests(&mut client, &mut Dataset::read_only(state, false)),
             };
@@ -72,12 +77,14 @@ impl TestServer {
 
 /// Returns a disk with keys in SSTables. Each value is the name of another key.
 fn filled() -> SimVfs {
-    let (vfs, mut batch) = (SimVfs::new(), WriteBatch::new());
+    let vfs = SimVfs::new();
+    let mut batch = WriteBatch::new();
     for number in 0..KEYS {
         batch.put(format!("k{number}"), format!("k{:<400}", (number * 7 + 1) % KEYS));
     }
     let db = Arc::clone(&TestServer::start(&vfs, true).state.db);
-    db.write(batch, Durability::Sync).and_then(|_| db.flush()).unwrap();
+    db.write(batch, Durability::Sync).unwrap();
+    db.flush().unwrap();
     vfs
 }
 
@@ -117,7 +124,9 @@ fn random_command(random: &mut SplitMix64) -> Vec<String> {
 /// Their replies, counters and keys must match.
 #[test]
 fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
-    let (disks, mut random, mut rehearsals) = ([filled(), filled()], SplitMix64::new(40), 0);
+    let disks = [filled(), filled()];
+    let mut random = SplitMix64::new(40);
+    let mut rehearsals = 0;
     for round in 0..by_tier(10, 60) {
         let mut servers = [TestServer::start(&disks[0], true), TestServer::start(&disks[1], false)];
         let mut commands: Vec<_> = (0..6).map(|_| random_command(&mut random)).collect();
@@ -125,18 +134,25 @@ fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
             commands =
                 [vec![vec!["MULTI".to_owned()]], commands, vec![vec!["EXEC".to_owned()]]].concat();
         }
+
         for command in &commands {
             let words: Vec<_> = command.iter().map(String::as_str).collect();
             assert_eq!(servers[0].call(&words), servers[1].call(&words), "{commands:?}");
         }
         assert_eq!(servers[0].counters(), servers[1].counters(), "{commands:?}");
         rehearsals += servers[1].state.stats.cold.load(Ordering::Relaxed);
+
+        // Compare the keyspaces, and in every tenth round all keys too.
         let [waiting, undoing] = servers.map(|mut server| {
             server.state.db.flush().unwrap();
-            let all = (0..16).filter(|_| round % 10 == 9).map(|database| {
-                server.call(&["SELECT", &database.to_string()]) + &server.call(&["RANGE", "", ""])
-            });
-            all.collect::<String>() + &server.call(&["KEYSPACES"])
+            let mut contents = String::new();
+            if round % 10 == 9 {
+                for database in 0..16 {
+                    contents += &server.call(&["SELECT", &database.to_string()]);
+                    contents += &server.call(&["RANGE", "", ""]);
+                }
+            }
+            contents + &server.call(&["KEYSPACES"])
         });
         assert!(waiting == undoing, "round {round}");
     }
@@ -168,6 +184,8 @@ fn a_transaction_with_lasting_commands_runs_once() {
         &["SCRIPT", "FLUSH"],
         &["DEL", "k500"],
     ];
-    commands.into_iter().for_each(|words| _ = server.call(words));
+    for words in commands {
+        server.call(words);
+    }
     assert_eq!(server.call(&["EXEC"]), "*4\r\n:1\r\n:1\r\n+OK\r\n:1\r\n");
 }

@@ -42,7 +42,10 @@ impl JsonDecoder<'_> {
         let mut open: Vec<(Table, Value)> = Vec::new();
         let mut token = self.token()?;
         loop {
-            if let Some((_, key)) = open.last_mut().filter(|(_, key)| !key.is_integer()) {
+            // Inside an object, a key and a colon precede the value.
+            if let Some((_, key)) = open.last_mut()
+                && !key.is_integer()
+            {
                 match token {
                     JsonToken::Scalar(name @ Value::String(_)) => *key = name,
                     other => return Err(self.unexpected(&other, "object key string")),
@@ -52,36 +55,37 @@ impl JsonDecoder<'_> {
                     other => return Err(self.unexpected(&other, "colon")),
                 }
             }
+
             let mut value = match token {
                 JsonToken::Scalar(value) => value,
                 JsonToken::Punct(sign @ (b'[' | b'{')) => {
                     if open.len() >= depth_max {
-                        let (depth, at) = (open.len() + 1, self.offset);
-                        Err(format!(
+                        let depth = open.len() + 1;
+                        let at = self.offset;
+                        let why = format!(
                             "Found too many nested data structures ({depth}) at character {at}"
-                        ))?;
+                        );
+                        return Err(why.into());
                     }
                     let table = self.call.lua.create_table()?;
                     token = self.token()?;
-                    if !matches!(
-                        (sign, &token),
-                        (b'[', JsonToken::Punct(b']')) | (b'{', JsonToken::Punct(b'}'))
-                    ) {
-                        open.push((
-                            table,
-                            if sign == b'[' { Value::Integer(1) } else { Value::Nil },
-                        ));
+                    let closing = if sign == b'[' { b']' } else { b'}' };
+                    if !matches!(token, JsonToken::Punct(next) if next == closing) {
+                        let first_key = if sign == b'[' { Value::Integer(1) } else { Value::Nil };
+                        open.push((table, first_key));
                         continue;
                     }
                     Value::Table(table)
                 }
                 other => return Err(self.unexpected(&other, "value")),
             };
+
+            // Store the value in its table, and close every table that ends here.
             token = loop {
-                let (after, innermost) = (self.token()?, open.pop());
-                let Some((table, key)) = innermost else {
+                let after = self.token()?;
+                let Some((table, key)) = open.pop() else {
                     let JsonToken::Punct(0) = after else {
-                        Err(self.unexpected(&after, "the end"))?
+                        return Err(self.unexpected(&after, "the end"));
                     };
                     return Ok(value);
                 };
@@ -107,6 +111,7 @@ impl JsonDecoder<'_> {
         self.call.budget.spend(VALUE_STEPS + blanks)?;
         self.offset += blanks;
         self.token_offset = self.offset;
+
         let (size, token) = match self.json[self.offset..] {
             [] => (0, JsonToken::Punct(0)),
             [sign @ (b'{' | b'}' | b'[' | b']' | b',' | b':'), ..] => (1, JsonToken::Punct(sign)),
@@ -135,11 +140,7 @@ impl JsonDecoder<'_> {
                     return Ok(JsonToken::Scalar(self.call.text(&text)?));
                 }
                 escapes @ [_, b'u', ..] => {
-                    let units = escapes.chunks_exact(6).map_while(|escape| {
-                        let mut digits =
-                            escape.strip_prefix(b"\\u")?.iter().map(|it| char::from(*it));
-                        digits.try_fold(0, |unit, it| Some(unit << 4 | it.to_digit(16)? as u16))
-                    });
+                    let units = escapes.chunks_exact(6).map_while(code_unit);
                     let Some(Ok(character)) = char::decode_utf16(units).next() else {
                         break "invalid unicode escape code";
                     };
@@ -154,6 +155,7 @@ impl JsonDecoder<'_> {
                 }
             }
         };
+
         self.token_offset = self.offset;
         Ok(JsonToken::Invalid(why))
     }
@@ -172,9 +174,13 @@ impl JsonDecoder<'_> {
         if !(matches!(rest[0], b'-' | b'0'..=b'9') || is_invalid && is_allowed) {
             return Ok(JsonToken::Invalid("invalid token"));
         }
+        if !is_allowed {
+            return Ok(JsonToken::Invalid("invalid number"));
+        }
+
         let size_max =
             rest.iter().take_while(|it| it.is_ascii_alphanumeric() || b"+-.".contains(it));
-        for size in (1..=size_max.count()).rev().take_while(|_| is_allowed) {
+        for size in (1..=size_max.count()).rev() {
             self.call.budget.spend(size)?;
             let number = match String::from_utf8_lossy(&rest[..size]).parse() {
                 Ok(decimal) => Some(decimal),
@@ -206,4 +212,13 @@ impl JsonDecoder<'_> {
         let at = self.token_offset + 1;
         format!("Expected {expected} but found {found} at character {at}").into()
     }
+}
+
+/// Parses an escape of the form `\uXXXX` as a UTF-16 code unit.
+fn code_unit(escape: &[u8]) -> Option<u16> {
+    let mut unit = 0;
+    for digit in escape.strip_prefix(b"\\u")? {
+        unit = unit << 4 | char::from(*digit).to_digit(16)? as u16;
+    }
+    Some(unit)
 }

@@ -61,7 +61,9 @@ impl Dataset<'_> {
     /// Starts a request. Earlier requests can no longer be rolled back.
     #[inline]
     pub(crate) fn begin_request(&mut self) {
-        self.transaction.as_deref_mut().map(Transaction::mark);
+        if let Some(transaction) = &mut self.transaction {
+            transaction.mark();
+        }
         self.scripts_began_us = None;
     }
 
@@ -78,9 +80,13 @@ impl Dataset<'_> {
 
     /// Rolls back everything since `mark`.
     pub(crate) fn undo_to(&mut self, mark: Savepoint) {
-        mark.writes.map(|writes| self.writer().undo_to(writes));
-        (self.written_size, self.effects.reads) = (mark.written_size, mark.reads);
+        if let Some(writes) = mark.writes {
+            self.writer().undo_to(writes);
+        }
+        self.written_size = mark.written_size;
+        self.effects.reads = mark.reads;
         self.effects.monitored.truncate(mark.monitored);
+
         for effect in self.effects.list.drain(mark.effects..).rev() {
             match effect {
                 Effect::Created(database) => {
@@ -95,13 +101,15 @@ impl Dataset<'_> {
     /// Ends a request and publishes its buffered side effects.
     #[inline]
     pub(crate) fn end_request(&mut self) {
-        let (server, effects) = (self.server, &mut self.effects);
+        let server = self.server;
+        let effects = &mut self.effects;
         let stats = [&server.stats.misses, &server.stats.hits];
         for (counter, reads) in stats.into_iter().zip(&mut effects.reads) {
             if *reads > 0 {
                 count(counter, std::mem::take(reads));
             }
         }
+
         if effects.list.is_empty() && effects.monitored.is_empty() {
             return;
         }
