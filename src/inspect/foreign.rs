@@ -96,8 +96,14 @@ pub struct ForeignStore {
     findings: Vec<Finding>,
 }
 
-/// The blob files by number, each with whether it is live.
-type BlobFiles = BTreeMap<u64, (Arc<dyn File>, bool)>;
+/// The blob files by number.
+type BlobFiles = BTreeMap<u64, StoreBlobFile>;
+
+#[derive(Clone, Debug)]
+struct StoreBlobFile {
+    file: Arc<dyn File>,
+    is_live: bool,
+}
 
 /// An SSTable, with its keyspace, key order and key range.
 #[derive(Clone, Debug)]
@@ -144,17 +150,18 @@ impl ForeignStore {
     /// other reads slow.
     pub(crate) fn open_without_scan(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let dialect = dialect_of(vfs, dir).unwrap_or(Dialect::LevelDb);
-        let look = || {
+        let discover = || {
             let store = discover::discover(vfs, dir, dialect)?;
             let corruptions: Vec<_> =
                 store.findings.iter().filter(|it| it.is_damage()).cloned().collect();
             Ok((store, corruptions))
         };
         let (mut store, _) =
-            live_files::retry_until_stable(dir, look, |(_, corruptions)| corruptions)?;
+            live_files::retry_until_stable(dir, discover, |(_, corruptions)| corruptions)?;
         if dialect == Dialect::LevelDb {
             return Ok(store);
         }
+
         // Fill in information that the manifest lacks from the files themselves.
         let mut tables = Arc::unwrap_or_clone(std::mem::take(&mut store.tables));
         let is_unplaced =
@@ -165,12 +172,16 @@ impl ForeignStore {
             }
         }
         store.tables = Arc::new(tables);
+
+        // Without a manifest, a column family may appear only in the WALs.
         if !store.has_manifest() {
             let mut logged = HashSet::new();
             store.replay(false, &mut ForeignNotes::default(), &mut |op, _, _| {
-                _ = logged.insert(op.family)
+                logged.insert(op.family);
             })?;
-            logged.into_iter().for_each(|number| _ = store.families.entry(number).or_default());
+            for number in logged {
+                store.families.entry(number).or_default();
+            }
         }
         Ok(store)
     }
@@ -187,17 +198,21 @@ impl ForeignStore {
             comparator: properties.comparator(),
             ..ColumnFamily::default()
         };
+
         if family.comparator.is_some() {
-            placed.shape = family
-                .key_format(properties.family().map_or(placed.shape.keyspace, family::keyspace));
+            let keyspace = properties.family().map_or(placed.shape.keyspace, family::keyspace);
+            placed.shape = family.key_format(keyspace);
+
             // Timestamps may have been switched on or off since the SSTable was written.
             let current = properties.family().and_then(|it| self.families.get(&it));
             placed.shape.has_timestamps = properties.stores_timestamps()
                 || current.unwrap_or(&family).key_format(placed.shape.keyspace).has_timestamps;
             placed.table.family_has_timestamps = Some(placed.shape.has_timestamps);
         }
-        (placed.table.keyspace, placed.span) = (placed.shape.keyspace, placed.shape.all());
-        Ok(properties.family().zip(Some(family)))
+
+        placed.table.keyspace = placed.shape.keyspace;
+        placed.span = placed.shape.all();
+        Ok(properties.family().map(|number| (number, family)))
     }
 
     /// Returns the format of a column family's keys in the WALs.
@@ -215,10 +230,17 @@ impl ForeignStore {
         let mut taken = HashSet::from([DEFAULT_NAME]);
         let mut all = vec![(DEFAULT_NAME.to_owned(), Keyspace::DEFAULT)];
         for (number, family) in self.families.range(1..).rev() {
-            let is_fit = |name: &&str| !name.starts_with('#') && Keyspace::check_name(name).is_ok();
-            let name = family.name.as_deref().filter(is_fit).filter(|name| taken.insert(name));
             let keyspace = family::keyspace(*number);
-            all.push((name.map_or(keyspace.to_string(), str::to_owned), keyspace));
+            let is_valid =
+                |name: &str| !name.starts_with('#') && Keyspace::check_name(name).is_ok();
+            if let Some(name) = family.name.as_deref()
+                && is_valid(name)
+                && taken.insert(name)
+            {
+                all.push((name.to_owned(), keyspace));
+            } else {
+                all.push((keyspace.to_string(), keyspace));
+            }
         }
         all[1..].reverse();
         all
@@ -228,10 +250,10 @@ impl ForeignStore {
     #[must_use]
     pub fn other_order(&self, keyspace: Keyspace) -> Option<&str> {
         let family = self.family_of(keyspace)?;
-        family
-            .comparator
-            .as_deref()
-            .filter(|_| family.key_format(keyspace).order != KeyOrder::Bytes)
+        if family.key_format(keyspace).order == KeyOrder::Bytes {
+            return None;
+        }
+        family.comparator.as_deref()
     }
 
     fn family_of(&self, keyspace: Keyspace) -> Option<&ColumnFamily> {
@@ -243,7 +265,9 @@ impl ForeignStore {
         if self.options.families.is_empty() {
             return None;
         }
-        self.options.families.get(self.family_of(Keyspace::split(key).0)?.name.as_ref()?)
+        let (keyspace, _) = Keyspace::split(key);
+        let name = self.family_of(keyspace)?.name.as_ref()?;
+        self.options.families.get(name)
     }
 
     /// Whether a keyspace belongs to a TTL database.
@@ -268,7 +292,9 @@ impl ForeignStore {
     pub(super) fn files(&self) -> Result<Du> {
         let files = self.tables.len() + self.logs.len() + self.blobs.len() + self.others.len();
         let mut du = Du { files: files as u64, ..Du::default() };
-        self.others.iter().for_each(|(what, size)| du.sums.add(*what, *size, 1));
+        for (what, size) in &self.others {
+            du.sums.add(*what, *size, 1);
+        }
         for file in self.data_files(false) {
             du.sums.add(ByteUse::Orphans, file.size()?, 1);
         }
@@ -280,8 +306,9 @@ impl ForeignStore {
     fn data_files(&self, is_live: bool) -> impl Iterator<Item = &Arc<dyn File>> {
         let tables = self.tables.iter().map(|it| (&it.table.file.file, it.table.file.is_live));
         let logs = self.logs.iter().map(|it| (&it.file, it.is_live));
-        let all = tables.chain(logs).chain(self.blobs.values().map(|it| (&it.0, it.1)));
-        all.filter(move |it| it.1 == is_live).map(|it| it.0)
+        let blobs = self.blobs.values().map(|it| (&it.file, it.is_live));
+        let all = tables.chain(logs).chain(blobs);
+        all.filter(move |(_, is_file_live)| *is_file_live == is_live).map(|(file, _)| file)
     }
 
     /// Returns the finding for a missing file. The finding quotes each directory setting in the

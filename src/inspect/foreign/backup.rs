@@ -24,8 +24,8 @@ pub(super) struct Backup {
 impl Backup {
     /// Returns the newest complete backup if `root` is a backup directory.
     pub(super) fn newest_in(vfs: &dyn Vfs, root: &Path) -> Option<Backup> {
-        let id =
-            vfs.list(&root.join("meta")).ok()?.iter().filter_map(|it| it.parse().ok()).max()?;
+        let names = vfs.list(&root.join("meta")).ok()?;
+        let id = names.iter().filter_map(|it| it.parse().ok()).max()?;
         let backup = Backup { root: root.to_owned(), id };
         let is_store = vfs.exists(&root.join(filename::CURRENT)).ok()?;
         (!is_store && vfs.exists(&backup.private_dir()).ok()?).then_some(backup)

@@ -101,6 +101,7 @@ pub(crate) fn record_value(
             }
         },
     };
+
     let blobs = attachments.into_iter().map(|(it, path)| BlobInfo {
         mime_type: it.mime_type,
         size: it.size,
@@ -125,16 +126,19 @@ pub(crate) fn embedded_text(bytes: &[u8]) -> Option<Box<RawValue>> {
 /// Extracts the runs of three or more printable characters, and joins them with spaces.
 fn extract_strings(bytes: &[u8]) -> Option<String> {
     // Zeros that alternate with letters are the high bytes of UTF-16 code units.
-    let is_half = |at: usize| {
+    let is_high_byte = |at: usize| {
         let near = |by| bytes.get(at.wrapping_add_signed(by)).copied();
         let is_between = [-1, 1].into_iter().all(|by| near(by) >= Some(b' '));
         bytes[at] == 0 && is_between && (near(-2) == Some(0) || near(2) == Some(0))
     };
-    let narrow: Vec<u8> = (0..bytes.len()).filter(|at| !is_half(*at)).map(|at| bytes[at]).collect();
+
+    let narrow: Vec<u8> =
+        (0..bytes.len()).filter(|at| !is_high_byte(*at)).map(|at| bytes[at]).collect();
     let latin = |byte: &u8| if (0xc0..0xff).contains(byte) { char::from(*byte) } else { '\0' };
     let chunks = narrow.utf8_chunks();
     let all: String =
         chunks.flat_map(|it| it.valid().chars().chain(it.invalid().iter().map(latin))).collect();
+
     let pieces: Vec<_> = all.split(char::is_control).filter(|it| it.chars().count() > 2).collect();
     (!pieces.is_empty()).then(|| pieces.join(" "))
 }
@@ -152,15 +156,12 @@ fn deserialize(stored: &[u8], blobs: &[BlobInfo]) -> DecodedJson {
     let Some(bytes) = decompressed(stored) else {
         return DecodedJson::placeholder("the value cannot be decompressed", stored);
     };
-    let decoded = javascript::deserialize(&bytes, blobs).and_then(|it| {
-        Some(DecodedJson {
-            json: RawValue::from_string(it.json).ok()?,
-            is_complete: it.is_complete,
-        })
-    });
-    decoded.unwrap_or_else(|| {
-        DecodedJson::placeholder("the value is invalid or has an unknown format", &bytes)
-    })
+    if let Some(value) = javascript::deserialize(&bytes, blobs)
+        && let Ok(json) = RawValue::from_string(value.json)
+    {
+        return DecodedJson { json, is_complete: value.is_complete };
+    }
+    DecodedJson::placeholder("the value is invalid or has an unknown format", &bytes)
 }
 
 /// Each type has the same form as in a value, except that the two infinities stay distinct.
@@ -213,10 +214,12 @@ fn site_metadata(key: &[u8], value: &[u8]) -> Option<DecodedJson> {
     /// Chromium counts microseconds from 1601.
     const EPOCH_US: u64 = 11_644_473_600_000_000;
     let mut reader = ByteReader::new(value);
-    let mut field = |tag| reader.u8().filter(|found| *found == tag).and_then(|_| reader.varint());
+    let mut field = |tag| if reader.u8()? == tag { reader.varint() } else { None };
+
     let time = crate::inspect::utc(field(0x08)?.checked_sub(EPOCH_US)? / 1000);
-    Some(DecodedJson::of(&match key.starts_with(b"METAACCESS:") {
-        true => serde_json::json!({ "accessed": time }),
-        false => serde_json::json!({ "modified": time, "size": field(0x10)? }),
-    }))
+    if key.starts_with(b"METAACCESS:") {
+        return Some(DecodedJson::of(&serde_json::json!({ "accessed": time })));
+    }
+    let size = field(0x10)?;
+    Some(DecodedJson::of(&serde_json::json!({ "modified": time, "size": size })))
 }

@@ -42,12 +42,14 @@ impl ForeignStore {
         let mut notes = ForeignNotes { findings: self.findings.clone(), ..ForeignNotes::default() };
         let mut survey = ForeignSurvey::default();
         let mut last = SeqNo(self.last_seqno.unwrap_or(0));
+
         let tables = || self.tables.iter().rev().filter(|it| it.table.file.is_live);
         let total = tables().map(|it| it.table.size).sum();
         for PlacedTable { table, shape, .. } in tables() {
             let before = notes.findings.len();
             let mut meta = table.survey(table.keys.is_some(), &mut notes)?;
             let keys = (meta.smallest.user.clone(), meta.largest.user.clone());
+
             // Range deletions may extend beyond the key range in the manifest, so skip SSTables
             // that have any.
             if notes.findings.len() == before
@@ -58,20 +60,28 @@ impl ForeignStore {
                 notes.findings.push(table.finding(Code::TableDisagrees, what));
             }
             table.check_filters(&mut notes)?;
+
+            // The summary shows the keys without their timestamps.
             for key in [&mut meta.smallest.user, &mut meta.largest.user] {
-                *key = shape.keyspace.key(shape.split(Keyspace::split(key).1).0).into_stored();
+                let (_, user_key) = Keyspace::split(key);
+                let (untimed, _) = shape.split(user_key);
+                *key = shape.keyspace.key(untimed).into_stored();
             }
             last = last.max(meta.max_seqno);
             survey.report.entries += meta.entries;
             survey.tables.push((table.file.level, meta));
             progress(notes.read, total);
         }
+
         survey.log_bytes = self.replay(false, &mut notes, &mut |op, _, dead| {
             if dead.is_none_or(DeadReason::is_read_if_foreign) {
-                (survey.log_ops, last) = (survey.log_ops + 1, last.max(op.trailer.seqno()));
+                survey.log_ops += 1;
+                last = last.max(op.trailer.seqno());
             }
         })?;
         survey.logs = self.logs.iter().filter(|log| log.is_live).count() as u64;
+
+        // Blob files are verified by reading every value that refers to them.
         if !self.blobs.is_empty() {
             let mut versions = ForeignVersions::new(self, VersionQuery::default())?;
             versions.wants_all_blobs = true;
@@ -80,18 +90,24 @@ impl ForeignStore {
             }
         }
         notes.findings.extend(self.overlaps());
+
         let mut sizes =
             self.data_files(true).map(|file| file.size()).collect::<Result<Vec<_>>>()?;
-        sizes.extend(self.others.iter().filter(|it| it.0 == ByteUse::Manifest).map(|it| it.1));
+        let manifests = self.others.iter().filter(|(what, _)| *what == ByteUse::Manifest);
+        sizes.extend(manifests.map(|(_, size)| *size));
+
         let what =
             format!("the manifest does not reference it; {} would remove it", self.dialect.name());
-        notes
-            .findings
-            .extend(self.data_files(false).map(|file| finding(Code::Orphan, file.path(), &what)));
+        for file in self.data_files(false) {
+            notes.findings.push(finding(Code::Orphan, file.path(), &what));
+        }
+
         let mut seen = HashSet::new();
         notes.findings.retain(|it| seen.insert(it.clone()));
+
         let report = &mut survey.report;
-        (report.files, report.bytes) = (sizes.len() as u64, sizes.iter().sum());
+        report.files = sizes.len() as u64;
+        report.bytes = sizes.iter().sum();
         report.entries += survey.log_ops;
         report.damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
         report.notices = notes.findings.len() as u64 - report.damaged;
@@ -105,6 +121,7 @@ impl ForeignStore {
         let mut tables: Vec<_> =
             tables.filter(|it| it.span.from.is_some() && it.span != it.shape.all()).collect();
         tables.sort_by_key(|it| (it.table.file.level, &it.span.from, &it.span.to));
+
         let overlap = |[a, b]: &[&PlacedTable; 2]| {
             let second = [b.span.from.as_deref()?, &[0]].concat();
             let what = format!("its keys overlap those of {}", a.table.file.path().display());

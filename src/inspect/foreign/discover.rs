@@ -12,7 +12,7 @@ use super::files::{FileOpener, ForeignName};
 use super::options::{self, StoreOptions};
 use super::records::{self, ForeignPart, RecordFile};
 use super::table::ForeignTable;
-use super::{ForeignNotes, ForeignStore, PlacedTable, finding, is_table};
+use super::{ForeignNotes, ForeignStore, PlacedTable, StoreBlobFile, finding, is_table};
 use crate::error::{Error, Result};
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
@@ -73,19 +73,21 @@ pub(super) fn manifest(
         let source = RecordFile::manifest(dialect);
         records::read(file, source, notes, &mut |it| state.apply_record(dialect, it.bytes))
     };
+
     let file = match current(vfs, dir, names)? {
         Ok(file) => file,
         Err(found) => {
             notes.findings.push(found);
             let newest = names.iter().rfind(|it| ForeignName::of(it) == ForeignName::Manifest);
-            if let Some(Some(file)) =
-                newest.map(|it| open_if_exists(vfs, &dir.join(it))).transpose()?
+            if let Some(name) = newest
+                && let Some(file) = open_if_exists(vfs, &dir.join(name))?
             {
                 read(&*file, &mut ForeignNotes::default())?;
             }
             return Ok((state, None));
         }
     };
+
     read(&*file, notes)?;
     if !notes.findings.iter().any(is_unrecoverable) && !state.is_complete(dialect) {
         let what = "the manifest ends before its list of live files is complete";
@@ -100,7 +102,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         ForeignName::Marker(number, name) => Some((number, name.to_owned())),
         _ => None,
     });
-    let (name, by) = if let Some((_, name)) = markers.max() {
+    let (name, referrer) = if let Some((_, name)) = markers.max() {
         (name, "a marker")
     } else {
         let path = dir.join(filename::CURRENT);
@@ -117,7 +119,9 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         }
         (String::from_utf8_lossy(&current).trim_end().to_owned(), filename::CURRENT)
     };
-    let (path, what) = (dir.join(name), format!("it is missing, but {by} references it"));
+
+    let path = dir.join(name);
+    let what = format!("it is missing, but {referrer} references it");
     Ok(open_if_exists(vfs, &path)?.ok_or_else(|| finding(Code::ManifestMissing, &path, what)))
 }
 
@@ -126,15 +130,22 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
     let dir = &newest_backup.as_ref().map_or_else(|| dir.to_owned(), Backup::private_dir);
     let mut notes = ForeignNotes::default();
     let (state, manifest) = manifest(vfs, dir, &live_files::list(vfs, dir)?, dialect, &mut notes)?;
-    let families = state.families.iter().map(|(number, it)| {
-        let (name, comparator) = (Some(it.name.clone()), it.comparator.clone());
-        (*number, ColumnFamily { name, comparator, log: it.log.unwrap_or(0), ..Default::default() })
+
+    let families = state.families.iter().map(|(number, recorded)| {
+        let family = ColumnFamily {
+            name: Some(recorded.name.clone()),
+            comparator: recorded.comparator.clone(),
+            log: recorded.log.unwrap_or(0),
+            ..Default::default()
+        };
+        (*number, family)
     });
+    let is_unreliable = notes.findings.iter().any(is_unrecoverable);
     let mut store = ForeignStore {
         dialect,
         dir: dir.to_owned(),
         key_map: None,
-        last_seqno: state.last_seqno.filter(|_| !notes.findings.iter().any(is_unrecoverable)),
+        last_seqno: if is_unreliable { None } else { state.last_seqno },
         families: families.collect(),
         tables: Arc::default(),
         logs: Vec::new(),
@@ -146,22 +157,28 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         hints: newest_backup.iter().map(Backup::hint).collect(),
         findings: notes.findings,
     };
+
     // List the files after reading the manifest. A WAL created in between is then included, and a
     // WAL deleted in between is reported as missing.
     let names = live_files::list(vfs, dir)?;
     store.options = Arc::new(StoreOptions::read(vfs, dir, &names)?);
+
     // A RocksDB checkpoint has the `wal_dir` option of its source, but not the source's WALs.
     let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK")
         || dialect == Dialect::Pebble && store.options.dir("wal_dir").is_some();
     let mut files = DataFiles::default();
-    store.classify_files(vfs, (dir, &names), manifest.as_deref(), &mut files)?;
+    store.classify_files(vfs, dir, &names, manifest.as_deref(), &mut files)?;
     match Backup::of_private_dir(vfs, dir) {
         Some(backup) => store.add_backup_files(vfs, &backup, &mut files)?,
         None => store.add_wal_dirs(vfs, was_opened, &mut files)?,
     }
-    if let Some(manifest) = manifest.filter(|_| store.has_manifest()) {
+
+    if let Some(manifest) = manifest
+        && store.has_manifest()
+    {
         let mut missing = store.missing_tables(&state, &files);
-        let logs = store.missing_logs((&state, &manifest), &files.logs, was_opened)?;
+        let logs = store.missing_logs(&state, &manifest, &files.logs, was_opened)?;
+
         // Newer SSTables alone do not prove that the manifest is out of date, since a running store
         // has them too. A referenced file must also be missing. RocksDB and Pebble can keep their
         // WALs in another directory, so for them a missing WAL is evidence only if this directory
@@ -177,6 +194,7 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         }
         store.findings.extend(missing);
     }
+
     store.register_files(&state, files)?;
     Ok(store)
 }
@@ -185,12 +203,15 @@ impl ForeignStore {
     fn classify_files(
         &mut self,
         vfs: &dyn Vfs,
-        (dir, names): (&Path, &[String]),
+        dir: &Path,
+        names: &[String],
         manifest: Option<&Path>,
         files: &mut DataFiles,
     ) -> Result<()> {
-        let (opener, first) = (FileOpener::new(vfs, dir)?, files.count);
+        let opener = FileOpener::new(vfs, dir)?;
+        let first = files.count;
         files.count += names.len() as u64;
+
         // The newest files are the most likely to be deleted soon, so hold them open first.
         for (count, name) in (first..).zip(names.iter().rev()) {
             let path = dir.join(name);
@@ -210,9 +231,10 @@ impl ForeignStore {
                 opened => opened?,
             };
             let Some(file) = file else { continue };
+
             // If both `.ldb` and `.sst` exist, LevelDB uses `.ldb`. It comes later in this loop, so
             // it replaces the other.
-            let (what, file) = match ForeignName::of(name) {
+            let (what, unread) = match ForeignName::of(name) {
                 ForeignName::Table(number) => (ByteUse::Orphans, files.tables.insert(number, file)),
                 ForeignName::Log(number) => {
                     (ByteUse::Orphans, files.logs.insert((number, 0), file))
@@ -231,7 +253,8 @@ impl ForeignStore {
                 _ if name == filename::CURRENT => (ByteUse::Names, Some(file)),
                 _ => (ByteUse::Unknown, Some(file)),
             };
-            let Some(file) = file else { continue };
+
+            let Some(file) = unread else { continue };
             if matches!(what, ByteUse::Unknown | ByteUse::Orphans) {
                 self.report_if_stray(&file)?;
             }
@@ -272,9 +295,13 @@ impl ForeignStore {
     ) -> Result<()> {
         let newest = self.newest_recorded_log();
         let needs_logs = was_opened && files.logs.range((newest, 0)..).next().is_none();
-        let primary = needs_logs.then(|| self.find_wal_dir(vfs, "wal_dir", Some(newest))).flatten();
+        let primary =
+            if needs_logs { self.find_wal_dir(vfs, "wal_dir", Some(newest)) } else { None };
+
         let secondary = self.find_wal_dir(vfs, "secondary_dir", None);
-        if let (None, Some(recorded)) = (&secondary, self.options.dir("secondary_dir")) {
+        if secondary.is_none()
+            && let Some(recorded) = self.options.dir("secondary_dir")
+        {
             let what = format!(
                 "the WAL failover directory {} was not found, and may hold newer writes{}",
                 recorded.escape_debug(),
@@ -282,10 +309,11 @@ impl ForeignStore {
             );
             self.findings.push(finding(Code::LogUnread, &self.dir, what));
         }
+
         for dir in primary.into_iter().chain(secondary) {
             let mut names = live_files::list(vfs, &dir)?;
             names.retain(|name| name.contains(".log"));
-            self.classify_files(vfs, (&dir, &names), None, files)?;
+            self.classify_files(vfs, &dir, &names, None, files)?;
         }
         Ok(())
     }
@@ -299,9 +327,10 @@ impl ForeignStore {
         let ending = if self.dialect == Dialect::LevelDb { "ldb" } else { "sst" };
         let mut found = Vec::new();
         for (id, family) in &state.families {
-            for ((level, number), named) in
-                family.tables.iter().filter(|it| !files.tables.contains_key(&it.0.1))
-            {
+            for ((level, number), named) in &family.tables {
+                if files.tables.contains_key(number) {
+                    continue;
+                }
                 let mut table =
                     self.missing(Code::TableMissing, &format!("{number:06}.{ending}"), "_paths=");
                 if named.path > 0 {
@@ -313,6 +342,7 @@ impl ForeignStore {
                 found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
             }
         }
+
         let blobs = state.live_blobs().filter(|number| !files.blobs.contains_key(number));
         found.extend(blobs.map(|number| self.missing_blobs(number)));
         found
@@ -322,18 +352,22 @@ impl ForeignStore {
     /// store that `was_opened` must have one.
     fn missing_logs(
         &self,
-        (state, manifest): (&ForeignState, &Path),
+        state: &ForeignState,
+        manifest: &Path,
         logs: &LogFiles,
         was_opened: bool,
     ) -> Result<Vec<Finding>> {
-        let (mut found, mut missing) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut missing = Vec::new();
         let newest = self.newest_recorded_log();
+
         // While RocksDB opens a store, it records a WAL number that may be below that of the actual
         // WAL. It creates that WAL next to the manifest, and before the OPTIONS file.
         let after_manifest = options::number_in(&manifest.to_string_lossy()).saturating_add(1);
         let may_date_from_open = |number: u64| {
             self.dialect == Dialect::RocksDb && number <= after_manifest.max(self.options.number)
         };
+
         let is_missing = match logs.range((newest, 0)..).next() {
             Some(((number, _), _)) if *number == newest => false,
             _ if self.dialect == Dialect::LevelDb => newest > 0,
@@ -348,20 +382,22 @@ impl ForeignStore {
             }
             None => was_opened && (newest > 0 || self.options.dir("wal_dir").is_some()),
         };
-        missing.extend(is_missing.then_some(newest));
+        if is_missing {
+            missing.push(newest);
+        }
+
         for (number, synced) in state.tracked_logs.range(state.log_to_keep.unwrap_or(0)..) {
             match (logs.get(&(*number, 0)), *synced) {
                 (None, Some(_)) if !missing.contains(number) => missing.push(*number),
                 (Some(file), Some(synced)) if file.size()? < synced => {
-                    let (size, what) = (
-                        file.size()?,
-                        format!("the manifest records that {synced} bytes were fsynced"),
-                    );
+                    let size = file.size()?;
+                    let what = format!("the manifest records that {synced} bytes were fsynced");
                     found.push(finding(Code::LogCut, file.path(), what).at(size, synced - size));
                 }
                 _ => {}
             }
         }
+
         for number in missing {
             let mut log = self.missing(Code::LogMissing, &format!("{number:06}.log"), "wal_dir=");
             if number == 0
@@ -369,7 +405,11 @@ impl ForeignStore {
             {
                 log.what += "; the WAL's actual number may be higher";
             }
-            log.what.extend(self.wal_dir_advice("wal_dir").filter(|_| logs.is_empty()));
+            if logs.is_empty()
+                && let Some(advice) = self.wal_dir_advice("wal_dir")
+            {
+                log.what += &advice;
+            }
             found.push(log);
         }
         Ok(found)
@@ -379,7 +419,8 @@ impl ForeignStore {
     /// `state` supplies the column families of the SSTables that it lists, and the sequence numbers
     /// of ingested SSTables.
     fn register_files(&mut self, state: &ForeignState, mut files: DataFiles) -> Result<()> {
-        let (has_manifest, dialect, mut tables) = (self.has_manifest(), self.dialect, Vec::new());
+        let has_manifest = self.has_manifest();
+        let dialect = self.dialect;
         let place = |file: StoreTable, shape: KeyFormat| -> Result<PlacedTable> {
             let table = ForeignTable {
                 dialect: Some(dialect),
@@ -389,6 +430,8 @@ impl ForeignStore {
             };
             Ok(PlacedTable { table, shape, span: KeyRange::default(), is_ordered: false })
         };
+
+        // Place the SSTables that the manifest lists, by level and then newest first.
         let all = state
             .families
             .iter()
@@ -397,28 +440,34 @@ impl ForeignStore {
         all.sort_by_key(|(_, ((level, number), named))| {
             (*level, Reverse((named.seqnos.map(|it| it.1), *number)))
         });
+        let mut tables = Vec::new();
         for (position, (id, ((level, number), named))) in all.into_iter().enumerate() {
             let Some(file) = files.tables.remove(number) else { continue };
             // Only in LevelDB does the manifest give the order in which a read goes through L0.
             let position = if dialect == Dialect::LevelDb { position } else { 0 };
-            let (file, level) =
-                (StoreTable::new(FileNumber(*number), file), has_manifest.then_some(Level(*level)));
-            let mut it = place(StoreTable { level, position, ..file }, self.key_format(id))?;
-            let wrong =
-                has_manifest.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
-            it.table.seqnos = named.seqnos.filter(|_| it.table.size == named.size);
-            it.table.omits_timestamps = named.lacks_times;
-            if wrong == Some(None) {
-                let shape = KeyFormat {
-                    has_timestamps: it.shape.has_timestamps && !named.lacks_times,
-                    ..it.shape
-                };
-                it.span = shape.range(&named.keys.0, &named.keys.1, !named.is_end_excluded);
-                it.is_ordered = shape.order == KeyOrder::Bytes;
+            let file = StoreTable::new(FileNumber(*number), file);
+            let level = has_manifest.then_some(Level(*level));
+            let mut placed = place(StoreTable { level, position, ..file }, self.key_format(id))?;
+
+            if has_manifest {
+                if let Some(mismatch) = placed.table.describe(named, placed.shape.is_plain())? {
+                    self.findings.push(mismatch);
+                } else {
+                    let has_timestamps = placed.shape.has_timestamps && !named.lacks_times;
+                    let shape = KeyFormat { has_timestamps, ..placed.shape };
+                    let (first, last) = &named.keys;
+                    placed.span = shape.range(first, last, !named.is_end_excluded);
+                    placed.is_ordered = shape.order == KeyOrder::Bytes;
+                }
             }
-            self.findings.extend(wrong.flatten());
-            tables.push(it);
+            if placed.table.size == named.size {
+                placed.table.seqnos = named.seqnos;
+            }
+            placed.table.omits_timestamps = named.lacks_times;
+            tables.push(placed);
         }
+
+        // The remaining SSTables are live only if there is no reliable manifest.
         let nameless = files.nameless.into_iter().map(|file| (0, file));
         for (number, file) in files.tables.into_iter().rev().chain(nameless) {
             let file =
@@ -427,6 +476,7 @@ impl ForeignStore {
         }
         tables.reverse();
         self.tables = Arc::new(tables);
+
         // RocksDB may still need a WAL that all column families have flushed, for a prepared
         // transaction.
         let first =
@@ -440,10 +490,15 @@ impl ForeignStore {
                 is_live,
             });
         }
-        let mut blobs: BTreeMap<_, _> =
-            files.blobs.into_iter().map(|(number, file)| (number, (file, !has_manifest))).collect();
+
+        let mut blobs = BTreeMap::new();
+        for (number, file) in files.blobs {
+            blobs.insert(number, StoreBlobFile { file, is_live: !has_manifest });
+        }
         for number in state.live_blobs() {
-            blobs.entry(number).and_modify(|it| it.1 = true);
+            if let Some(blob) = blobs.get_mut(&number) {
+                blob.is_live = true;
+            }
         }
         self.blobs = Arc::new(blobs);
         Ok(())
@@ -452,11 +507,16 @@ impl ForeignStore {
 
 /// Returns the first sequence number of a WAL, unless its first batch is corrupt or very large.
 fn first_seqno(source: RecordFile, file: &dyn File) -> Result<Option<u64>> {
+    // The outer option is set by the first record, even if that record is not usable.
     let mut first = None;
     source.walk::<Error>(file, file.size()?.min(HEAD_MAX), &mut |part| {
-        if let (ForeignPart::Record(record), None) = (part, first) {
-            let batch = ForeignBatch::decode(source.dialect, record.bytes).ok();
-            first = Some(batch.filter(|_| !record.is_skipped).map(|it| it.first));
+        if first.is_none()
+            && let ForeignPart::Record(record) = part
+        {
+            first = match ForeignBatch::decode(source.dialect, record.bytes) {
+                Ok(batch) if !record.is_skipped => Some(Some(batch.first)),
+                _ => Some(None),
+            };
         }
         Ok(())
     })?;

@@ -23,6 +23,7 @@ pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
     while walk.advance(&mut notes)? {}
     walk.table.range_deletions(&walk.head, &mut notes)?;
     walk.table.check_filters_of(&walk.head, &mut notes)?;
+
     let diagnosis = |finding: Finding| {
         let Some(&(offset, bit)) = finding.offset.and_then(|it| notes.flips.get(&it)) else {
             return Ok(Diagnosis { finding, causes: Vec::new(), cure: None });

@@ -85,8 +85,12 @@ impl KeyFormat {
 
     /// Splits a user key into the key without its timestamp, and the timestamp.
     pub(super) fn split(self, key: &[u8]) -> (&[u8], Option<u64>) {
-        let timed = key.split_last_chunk().filter(|_| self.has_timestamps);
-        timed.map_or((key, None), |(key, time)| (key, Some(u64::from_le_bytes(*time))))
+        if self.has_timestamps
+            && let Some((untimed, time)) = key.split_last_chunk()
+        {
+            return (untimed, Some(u64::from_le_bytes(*time)));
+        }
+        (key, None)
     }
 
     /// Converts a range of user keys in the comparator's order to a range of stored keys. Returns
@@ -123,14 +127,20 @@ pub(super) struct DeletionSweep {
 
 impl DeletionSweep {
     pub(super) fn add(&mut self, range: KeyRange, seqno: SeqNo) {
-        let ends = range.from.zip(range.to).filter(|(from, to)| from < to);
-        self.ahead.extend(ends.map(|(from, to)| Reverse((from, (seqno, to)))));
+        if let Some(from) = range.from
+            && let Some(to) = range.to
+            && from < to
+        {
+            self.ahead.push(Reverse((from, (seqno, to))));
+        }
     }
 
     /// Returns the sequence number of the newest range deletion that covers this key.
     pub(super) fn newest_covering(&mut self, key: &[u8]) -> Option<SeqNo> {
-        while self.ahead.peek().is_some_and(|next| *next.0.0 <= *key) {
-            self.begun.extend(self.ahead.pop().map(|Reverse((_, end))| end));
+        while self.ahead.peek().is_some_and(|Reverse((from, _))| **from <= *key)
+            && let Some(Reverse((_, end))) = self.ahead.pop()
+        {
+            self.begun.push(end);
         }
         while self.begun.peek().is_some_and(|(_, to)| **to <= *key) {
             self.begun.pop();
@@ -147,28 +157,28 @@ mod tests {
     /// compares the sweep with a brute-force check.
     #[test]
     fn the_newest_deletion_over_a_key_is_found_in_both_orders() {
-        for (order, ends) in [KeyOrder::Bytes, KeyOrder::Reversed]
-            .into_iter()
-            .flat_map(|it| (0..=255u8).map(move |ends| (it, ends)))
-        {
-            let shape = KeyFormat { keyspace: keyspace(3), order, has_timestamps: false };
-            let deletions =
-                [(ends & 3, ends >> 2 & 3, SeqNo(1)), (ends >> 4 & 3, ends >> 6, SeqNo(2))];
-            let mut sweep = DeletionSweep::default();
-            for (from, to, seqno) in deletions {
-                sweep.add(shape.range(&[from], &[to], false), seqno);
-            }
-            for key in 0..4 {
-                let covers = |(from, to, _): &&(u8, u8, _)| match order {
-                    KeyOrder::Bytes => *from <= key && key < *to,
-                    _ => *from >= key && key > *to,
-                };
-                let newest = deletions.iter().filter(covers).map(|it| it.2).max();
-                assert_eq!(
-                    sweep.newest_covering(&shape.keyspace.key([key]).into_stored()),
-                    newest,
-                    "{order:?} {deletions:?}"
-                );
+        for order in [KeyOrder::Bytes, KeyOrder::Reversed] {
+            for ends in 0..=255u8 {
+                let shape = KeyFormat { keyspace: keyspace(3), order, has_timestamps: false };
+                let deletions =
+                    [(ends & 3, ends >> 2 & 3, SeqNo(1)), (ends >> 4 & 3, ends >> 6, SeqNo(2))];
+                let mut sweep = DeletionSweep::default();
+                for (from, to, seqno) in deletions {
+                    sweep.add(shape.range(&[from], &[to], false), seqno);
+                }
+
+                for key in 0..4 {
+                    let covers = |(from, to, _): &&(u8, u8, _)| match order {
+                        KeyOrder::Bytes => *from <= key && key < *to,
+                        _ => *from >= key && key > *to,
+                    };
+                    let newest = deletions.iter().filter(covers).map(|(_, _, seqno)| *seqno).max();
+                    assert_eq!(
+                        sweep.newest_covering(&shape.keyspace.key([key]).into_stored()),
+                        newest,
+                        "{order:?} {deletions:?}"
+                    );
+                }
             }
         }
     }

@@ -40,13 +40,15 @@ impl ForeignName<'_> {
     pub(super) fn of(name: &str) -> ForeignName<'_> {
         let number = |digits: &str| {
             let is_number = digits.len() >= 6 && digits.bytes().all(|it| it.is_ascii_digit());
-            digits.parse::<u64>().ok().filter(|_| is_number)
+            if is_number { digits.parse::<u64>().ok() } else { None }
         };
         let found = match (name.split_once('.'), name.split_once('-')) {
             (Some((digits, "ldb" | "sst")), _) => number(digits).map(ForeignName::Table),
             (Some((stem, "log")), _) => match stem.split_once('-') {
-                Some((digits, index)) => (number(digits).zip(index.parse().ok()))
-                    .map(|(number, index)| ForeignName::Segment(number, index)),
+                Some((digits, index)) => match (number(digits), index.parse()) {
+                    (Some(number), Ok(index)) => Some(ForeignName::Segment(number, index)),
+                    _ => None,
+                },
                 None => number(stem).map(ForeignName::Log),
             },
             (Some((digits, "blob")), _) => number(digits).map(ForeignName::Blobs),
@@ -71,6 +73,7 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     if filename::decode_current(&current).is_ok() {
         return None;
     }
+
     let names = vfs.list(dir).ok().filter(|names| !is_go_store(vfs, dir, names))?;
     let is_ours = |name: &String| {
         let is_ours = |it: Arc<dyn File>| identify(&*it).is_ok_and(|it| it != FileType::Unknown);
@@ -79,6 +82,7 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     if Backup::newest_in(vfs, dir).is_some() && !names.iter().any(is_ours) {
         return Some(Dialect::RocksDb);
     }
+
     let is_foreign = |name: &String| match ForeignName::of(name) {
         ForeignName::Table(_) | ForeignName::Random => open(name).is_some_and(|it| is_table(&*it)),
         ForeignName::Log(_) | ForeignName::Segment(..) | ForeignName::Manifest => {
@@ -87,45 +91,49 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         }
         name => matches!(name, ForeignName::Marker(..)),
     };
+    let is_plain = foreign::is_plain_current(&current);
     let by_name = |name: &String| match ForeignName::of(name) {
         ForeignName::Marker(..) => Some(Dialect::Pebble),
         ForeignName::Options if head(name, 64)?.starts_with(b"[Version]") => Some(Dialect::Pebble),
         ForeignName::Options => Some(Dialect::RocksDb),
         _ => None,
     };
+    let named = names.iter().rev().find_map(by_name);
+
+    // A foreign CURRENT and an engine-specific file name are enough, which avoids opening thousands
+    // of SSTables.
+    if is_plain && named.is_some() {
+        return named;
+    }
+    let has_foreign_file = is_plain || names.iter().any(is_foreign);
+    if !has_foreign_file || names.iter().any(is_ours) {
+        return None;
+    }
+
+    // The store is foreign. Its file names, its SSTables or its manifest identify the engine.
+    if named.is_some() {
+        return named;
+    }
+    if names.iter().any(|name| name == "IDENTITY") {
+        return Some(Dialect::RocksDb);
+    }
     let by_table = |name: &String| match ForeignName::of(name) {
         ForeignName::Table(_) | ForeignName::Random => {
             let file = open(name)?;
             let size = file.size().ok()?;
             let end = read(&*file, size.saturating_sub(FOOTER_SIZE_MAX), FOOTER_SIZE_MAX).ok()?;
             let detected = ForeignFooter::decode(&end, size).ok()?.format.dialect;
-            Some(detected).filter(|it| *it != Dialect::LevelDb)
+            (detected != Dialect::LevelDb).then_some(detected)
         }
         _ => None,
     };
-    let by_manifest = || match discover::manifest(
-        vfs,
-        dir,
-        &names,
-        Dialect::LevelDb,
-        &mut ForeignNotes::default(),
-    ) {
-        Err(Error::Unsupported { .. }) => Dialect::RocksDb,
-        _ => Dialect::LevelDb,
-    };
-    let (is_plain, named) =
-        (foreign::is_plain_current(&current), names.iter().rev().find_map(by_name));
-    // A foreign CURRENT and an engine-specific file name are enough, which avoids opening thousands
-    // of SSTables.
-    if !(is_plain && named.is_some())
-        && (!(is_plain || names.iter().any(is_foreign)) || names.iter().any(is_ours))
-    {
-        return None;
+    if let Some(dialect) = names.iter().rev().find_map(by_table) {
+        return Some(dialect);
     }
-    let detected = named
-        .or_else(|| names.iter().any(|name| name == "IDENTITY").then_some(Dialect::RocksDb))
-        .or_else(|| names.iter().rev().find_map(by_table));
-    Some(detected.unwrap_or_else(by_manifest))
+    match discover::manifest(vfs, dir, &names, Dialect::LevelDb, &mut ForeignNotes::default()) {
+        Err(Error::Unsupported { .. }) => Some(Dialect::RocksDb),
+        _ => Some(Dialect::LevelDb),
+    }
 }
 
 /// The number of on-demand files that stay open after a read. The oldest is closed first.
@@ -150,8 +158,12 @@ impl FileOpener {
     pub(super) fn open(self: &Arc<Self>, path: &Path, count: u64) -> Result<Option<Arc<dyn File>>> {
         match open_if_exists(&*self.vfs, path)? {
             Some(file) if count >= limits::open_files_max() / 4 => {
-                let (opener, path, size) = (Arc::clone(self), path.to_owned(), file.size()?);
-                Ok(Some(Arc::new(LazyFile { opener, path, size })))
+                let size = file.size()?;
+                Ok(Some(Arc::new(LazyFile {
+                    opener: Arc::clone(self),
+                    path: path.to_owned(),
+                    size,
+                })))
             }
             file => Ok(file),
         }
@@ -176,6 +188,7 @@ impl File for LazyFile {
         {
             return file.read_at(buffer, offset);
         }
+
         let file = open_if_exists(&*self.opener.vfs, &self.path)?;
         recent.truncate(RECENT_MAX - 1);
         recent.push_front(file.ok_or_else(|| Error::Moved { path: self.path.clone() })?);

@@ -67,8 +67,14 @@ impl IndexedDb {
         if !store.is_indexeddb()? {
             return Ok(None);
         }
-        let (names, attachments, recovery) = Default::default();
-        let mut db = IndexedDb { vfs, blob_dir, names, attachments, recovery };
+
+        let mut db = IndexedDb {
+            vfs,
+            blob_dir,
+            names: BTreeMap::new(),
+            attachments: BTreeMap::new(),
+            recovery: Recovery::default(),
+        };
         let bookkeeping = store.with_key_map(|key| {
             use RowKind::{Attachments, DatabaseName, Scope, StoreName};
             let kind = RowKey::parse(key)?.kind()?;
@@ -76,8 +82,8 @@ impl IndexedDb {
                 .then(|| key.to_vec())
         });
         let query = VersionQuery { values: true, dead_files: true, ..VersionQuery::default() };
-        let (mut versions, mut last) =
-            (Versions::of_foreign(&bookkeeping, query)?, LastKey::default());
+        let mut versions = Versions::of_foreign(&bookkeeping, query)?;
+        let mut last = LastKey::default();
         while let Some(it) = versions.next()? {
             let is_newest =
                 it.dead.is_none_or(DeadReason::is_read_if_foreign) && last.move_to(it.key);
@@ -86,13 +92,17 @@ impl IndexedDb {
                 Some(RowKind::Attachments(_)) => {
                     let lists = db.attachments.entry(record_id(row)).or_default();
                     lists.versions.insert(it.seqno, it.value.to_vec());
-                    lists.newest = lists.newest.or(is_newest.then_some(it.seqno));
+                    if is_newest && lists.newest.is_none() {
+                        lists.newest = Some(it.seqno);
+                    }
                 }
                 _ if !it.is_value() => {}
                 Some(RowKind::Scope(scope)) if is_newest => db.recovery.add_row(scope, it.value),
                 _ => db.add_name(row, it.seqno, it.value),
             }
         }
+
+        // Apply the rows that the browser would restore when it undoes the open transactions.
         for (key, value) in db.recovery.finish() {
             let Some(row) = RowKey::parse(&key) else { continue };
             if let Some(RowKind::Attachments(_)) = row.kind() {
@@ -119,9 +129,11 @@ impl IndexedDb {
     /// Returns the names of a record's database and object store. A lost name is like `#2`.
     pub(crate) fn names(&self, row: RowKey<'_>) -> [String; 2] {
         let RowPrefix { database, store, .. } = row.prefix;
-        [((database, 0), database), ((database, store), store)].map(|(ids, id)| {
-            self.names.get(&ids).map_or_else(|| format!("#{id}"), |(_, name)| name.clone())
-        })
+        let name = |ids, id: u64| match self.names.get(&ids) {
+            Some((_, name)) => name.clone(),
+            None => format!("#{id}"),
+        };
+        [name((database, 0), database), name((database, store), store)]
     }
 
     /// Returns the attachments of a version of a record, with their paths.
@@ -140,15 +152,13 @@ impl IndexedDb {
                 seqnos.contains(seqno).then_some(list)
             }
         });
-        let with_path = |it: Attachment| {
-            let path = self.blob_dir.join(it.path(row.prefix.database));
-            (it, path)
+
+        let with_path = |attachment: Attachment| {
+            let path = self.blob_dir.join(attachment.path(row.prefix.database));
+            (attachment, path)
         };
-        list.and_then(|list| Attachment::parse_list(list))
-            .into_iter()
-            .flatten()
-            .map(with_path)
-            .collect()
+        let attachments = list.and_then(|list| Attachment::parse_list(list)).unwrap_or_default();
+        attachments.into_iter().map(with_path).collect()
     }
 
     /// Reads the file of a large value. The error is the reason why the value is unavailable.
@@ -194,7 +204,8 @@ impl ForeignStore {
         let mut store = ForeignStore { key_map: Some(key_map), ..self.clone() };
         // The order and range of an SSTable's keys do not hold for the mapped keys.
         for table in Arc::make_mut(&mut store.tables) {
-            (table.is_ordered, table.span) = (false, table.shape.all());
+            table.is_ordered = false;
+            table.span = table.shape.all();
         }
         store
     }

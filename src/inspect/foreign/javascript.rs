@@ -70,8 +70,10 @@ fn open_envelope(bytes: &[u8]) -> Option<(u8, &[u8])> {
             let mut reader = ByteReader::new(rest);
             let offset = u64::from_be_bytes(reader.array()?);
             let size = u32::from_be_bytes(reader.array()?) as usize;
-            let end =
-                bytes.len().checked_sub(size).filter(|end| size == 0 || *end as u64 == offset)?;
+            let end = bytes.len().checked_sub(size)?;
+            if size != 0 && end as u64 != offset {
+                return None;
+            }
             bytes.get(3 + reader.position()..end)?
         }
         _ => return None,

@@ -61,7 +61,8 @@ impl ForeignJournals {
     /// [`Error::Unsupported`]; [`Error::Io`].
     pub fn of(vfs: &dyn Vfs, path: &Path) -> Result<Option<ForeignJournals>> {
         if live_files::is_dir(vfs, path) {
-            return super::dialect_of(vfs, path).map(|it| Self::of_dir(vfs, path, it)).transpose();
+            let Some(dialect) = super::dialect_of(vfs, path) else { return Ok(None) };
+            return Self::of_dir(vfs, path, dialect).map(Some);
         }
         let Ok(file) = vfs.open(path, Access::Read) else { return Ok(None) };
         let found = ForeignJournal::recognise(file)?;
@@ -72,6 +73,7 @@ impl ForeignJournals {
         let dir =
             &Backup::newest_in(vfs, dir).map_or_else(|| dir.to_owned(), |it| it.private_dir());
         let names = live_files::list(vfs, dir)?;
+
         let mut notes = ForeignNotes::default();
         let (state, manifest) = match discover::manifest(vfs, dir, &names, dialect, &mut notes) {
             Ok((state, manifest)) => (Some(state), manifest),
@@ -80,24 +82,31 @@ impl ForeignJournals {
             Err(error) => return Err(error),
         };
         let findings = notes.findings;
-        let state = state.filter(|_| !findings.iter().any(discover::is_unrecoverable));
-        let store = match state.as_ref().map(|_| ForeignStore::open_without_scan(vfs, dir)) {
-            Some(Err(Error::Unsupported { .. })) => None,
-            store => store.transpose()?,
-        };
+        let state = if findings.iter().any(discover::is_unrecoverable) { None } else { state };
+
+        // The store determines which WALs are obsolete, lost or in another directory.
+        let mut store = None;
+        if state.is_some() {
+            match ForeignStore::open_without_scan(vfs, dir) {
+                Ok(opened) => store = Some(opened),
+                Err(Error::Unsupported { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let logs = store.iter().flat_map(|it| &it.logs);
         let old: HashSet<_> = logs.clone().filter(|it| !it.is_live).map(|it| it.number.0).collect();
         let elsewhere = logs.filter(|it| it.file.path().parent() != Some(dir));
         let mut files: Vec<_> = elsewhere
-            .map(|it| ForeignJournal {
-                file: Arc::clone(&it.file),
-                source: RecordFile::log(dialect, it.number.0),
+            .map(|log| ForeignJournal {
+                file: Arc::clone(&log.file),
+                source: RecordFile::log(dialect, log.number.0),
                 engines: vec![dialect],
-                is_live: it.is_live,
+                is_live: log.is_live,
             })
             .collect();
         let mut lost_logs = store.map(|it| it.findings).unwrap_or_default();
         lost_logs.retain(|it| matches!(it.code, Code::LogMissing | Code::LogCut | Code::LogUnread));
+
         for name in &names {
             let path = dir.join(name);
             let known = match ForeignName::of(name) {
@@ -113,13 +122,13 @@ impl ForeignJournals {
                 _ => continue,
             };
             let Some(file) = open_if_exists(vfs, &path)? else { continue };
-            files.extend(match known {
-                Some((source, is_live)) => {
-                    Some(ForeignJournal { file, source, engines: vec![dialect], is_live })
-                }
-                None => ForeignJournal::recognise(file)?,
-            });
+            if let Some((source, is_live)) = known {
+                files.push(ForeignJournal { file, source, engines: vec![dialect], is_live });
+            } else if let Some(journal) = ForeignJournal::recognise(file)? {
+                files.push(journal);
+            }
         }
+
         let listed: HashSet<_> = files.iter().map(|it| it.file.path()).collect();
         lost_logs.retain(|it| it.code != Code::LogUnread || !listed.contains(&*it.path));
         files.sort_by_key(|it| (it.source.number, segment_index(it.file.path())));
@@ -133,7 +142,11 @@ impl ForeignJournal {
         if identify(&*file)? != FileType::Unknown || super::is_table(&*file) {
             return Ok(None);
         }
-        let (mut engines, mut is_log, mut number) = (vec![LevelDb, RocksDb, Pebble], None, None);
+
+        // Each record narrows the candidate engines, unless none of them accepts it.
+        let mut engines = vec![LevelDb, RocksDb, Pebble];
+        let mut is_log = None;
+        let mut number = None;
         let mut narrow = |fits: &dyn Fn(Dialect) -> bool| {
             if engines.iter().any(|it| fits(*it)) {
                 engines.retain(|it| fits(*it));
@@ -154,13 +167,15 @@ impl ForeignJournal {
                     return Ok(());
                 }
             };
+
             number = number.or(record.log);
             narrow(&|it| it != LevelDb || record.log.is_none());
             let is_edit = |it| ForeignEdit::decode(it, record.bytes).is_ok();
             // A batch starts with an 8-byte sequence number, whose highest byte is zero.
             let is_batch =
                 || record.bytes.get(7) == Some(&0) && !is_edit(RocksDb) && !is_edit(Pebble);
-            match (role, *is_log.get_or_insert_with(|| role.is_some() || is_batch())) {
+            let is_in_log = *is_log.get_or_insert_with(|| role.is_some() || is_batch());
+            match (role, is_in_log) {
                 (Some(role), _) => {
                     narrow(&|it| it == if role == PieceRole::End { Pebble } else { RocksDb })
                 }
@@ -169,22 +184,22 @@ impl ForeignJournal {
             }
             Ok(())
         })?;
+
         // A WAL that was just created has no complete record, so only its name or its first
         // fragment identifies it.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
         let is_begun = !is_damaged
             && matches!(ForeignName::of(&name), ForeignName::Log(_) | ForeignName::Segment(..))
             || super::unverified::begins_with_batch(&*file)?;
-        let is_log = is_log.or(is_begun.then_some(true));
+        if is_log.is_none() && !is_begun {
+            return Ok(None);
+        }
+        let is_log = is_log.unwrap_or(true);
+
         // RocksDB's reader accepts the fragments of all three engines.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };
-        let source = |is_log| RecordFile { dialect, is_log, number: number.map(u64::from) };
-        Ok(is_log.map(|is_log| ForeignJournal {
-            file,
-            source: source(is_log),
-            engines,
-            is_live: true,
-        }))
+        let source = RecordFile { dialect, is_log, number: number.map(u64::from) };
+        Ok(Some(ForeignJournal { file, source, engines, is_live: true }))
     }
 
     /// Decodes a record in the format of the first candidate engine that accepts it. Returns `None`

@@ -68,6 +68,7 @@ impl ForeignStore {
             MergeKind::Uint64Add => PartialResult::Sum(0),
             MergeKind::None => return None,
         };
+
         Some(Merger {
             result: Some(result),
             needs_more: true,
@@ -94,15 +95,21 @@ impl Merger {
             Some(DeadReason::NoManifest) => {
                 // Obsolete files are read too, so an operand may occur twice. If the copies differ,
                 // one of them already includes an unknown number of the older operands.
-                let this = (version.seqno, crc32c::crc32c(version.value));
-                if let Some(last) = self.last.replace(this).filter(|last| last.0 == this.0) {
-                    self.result.take_if(|_| last != this);
+                let checksum = crc32c::crc32c(version.value);
+                if let Some((last_seqno, last_checksum)) =
+                    self.last.replace((version.seqno, checksum))
+                    && last_seqno == version.seqno
+                {
+                    if last_checksum != checksum {
+                        self.result = None;
+                    }
                     return;
                 }
             }
             Some(dead) if !dead.is_read_if_foreign() => return,
             _ => {}
         }
+
         self.needs_more = version.is_value() && version.detail.is_operand;
         if version.is_value() {
             self.is_wide = !version.detail.columns.is_empty();
@@ -120,16 +127,23 @@ impl Merger {
                 bytes
             }
         };
-        value.extend(self.write_time.iter().flatten());
+        if let Some(time) = self.write_time {
+            value.extend(time);
+        }
         Some(value)
     }
 
     fn add_value(&mut self, mut value: &[u8]) {
         if self.has_write_times {
             // RocksDB fails the merge of a value that is too short for a write time.
-            let Some((rest, time)) = value.split_last_chunk() else { return self.result = None };
-            (value, self.write_time) = (rest, self.write_time.or(Some(*time)));
+            let Some((rest, time)) = value.split_last_chunk() else {
+                self.result = None;
+                return;
+            };
+            value = rest;
+            self.write_time.get_or_insert(*time);
         }
+
         match &mut self.result {
             // RocksDB counts a value of any other size than eight bytes as zero.
             Some(PartialResult::Sum(sum)) => {

@@ -59,7 +59,8 @@ pub(crate) struct NearbyData {
 /// Finds the stores below `root`, and the recognizable files directly in it. Finds nothing if `root`
 /// is a store itself.
 pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
-    let (mut data, mut entries_left) = (NearbyData::default(), ENTRIES_MAX);
+    let mut data = NearbyData::default();
+    let mut entries_left = ENTRIES_MAX;
     let mut queue = VecDeque::from([(root.to_owned(), 0)]);
     while let Some((path, depth)) = queue.pop_front() {
         let Ok(names) = vfs.list(&path) else {
@@ -70,9 +71,12 @@ pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
                 _ if depth == 2 || path.iter().any(is_storage) => sqlite_kind(vfs, &path),
                 _ => None,
             };
-            data.found.extend(kind.map(|kind| (kind, path)));
+            if let Some(kind) = kind {
+                data.found.push((kind, path));
+            }
             continue;
         };
+
         // Even a store that has lost its CURRENT file gets a better error than a list of its files.
         if depth == 0
             && (is_store(&names)
@@ -88,6 +92,7 @@ pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
                 continue;
             }
         }
+
         // Symbolic links may form a loop.
         if depth == DEPTH_MAX || depth > 0 && path.is_symlink() {
             continue;
@@ -102,6 +107,7 @@ pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
         entries_left -= wanted.len();
         queue.extend(wanted.into_iter().map(|name| (path.join(name), depth + 1)));
     }
+
     data.found.sort_unstable();
     data
 }
@@ -142,10 +148,11 @@ fn sqlite_kind(vfs: &dyn Vfs, path: &Path) -> Option<DataKind> {
     {
         return None;
     }
+
     // Until SQLite's first checkpoint, the schema is only in SQLite's own WAL.
     let mut wal = path.as_os_str().to_owned();
     wal.push("-wal");
     let bytes = [head(path, 256 << 10), head(Path::new(&wal), 256 << 10)].concat();
     let has_schema = |schema: &[u8]| bytes.windows(schema.len()).any(|it| it == schema);
-    SQLITE_SCHEMAS.iter().find(|it| has_schema(it.0)).map(|it| it.1)
+    SQLITE_SCHEMAS.iter().find(|(schema, _)| has_schema(schema)).map(|(_, kind)| *kind)
 }

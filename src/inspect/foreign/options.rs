@@ -64,9 +64,11 @@ impl StoreOptions {
     }
 
     fn parse(text: &[u8]) -> StoreOptions {
-        let (mut options, mut family) = (StoreOptions::default(), DEFAULT_NAME.to_owned());
+        let mut options = StoreOptions::default();
+        let mut family = DEFAULT_NAME.to_owned();
         let mut current = FamilyOptions::default();
         let unescaped = |bytes| String::from_utf8_lossy(&unescape(bytes)).into_owned();
+
         for line in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
             if let Some(name) = between(line, "[CFOptions \"", "\"]") {
                 options.add_family(replace(&mut family, unescaped(name)), take(&mut current));
@@ -87,11 +89,13 @@ impl StoreOptions {
                     current.lifetime = lifetime(value).or(current.lifetime);
                 }
                 (name, value) => {
-                    let option = DIR_OPTIONS.into_iter().find(|it| it.as_bytes() == name);
-                    options.dirs.extend(option.map(|it| (it, unescaped(value))));
+                    if let Some(option) = DIR_OPTIONS.into_iter().find(|it| it.as_bytes() == name) {
+                        options.dirs.insert(option, unescaped(value));
+                    }
                 }
             }
         }
+
         options.add_family(family, current);
         options
     }
@@ -108,15 +112,17 @@ impl StoreOptions {
 fn lifetime(filter: &[u8]) -> Option<Lifetime> {
     let fields = str::from_utf8(between(filter, "{id=", ";}").unwrap_or(filter)).ok()?;
     let name = fields.split(';').next()?;
+    if !["TtlCompactionFilterFactory", "TtlCompactionFilter", "Delete By TTL"].contains(&name) {
+        return None;
+    }
+
     let seconds =
         fields.rsplit(';').find_map(|field| field.strip_prefix("ttl=")?.parse::<i32>().ok());
-    ["TtlCompactionFilterFactory", "TtlCompactionFilter", "Delete By TTL"]
-        .contains(&name)
-        .then_some(match seconds {
-            Some(seconds @ 1..) => Lifetime::Seconds(seconds.unsigned_abs().into()),
-            Some(_) => Lifetime::Unlimited,
-            None => Lifetime::Unknown,
-        })
+    Some(match seconds {
+        Some(seconds @ 1..) => Lifetime::Seconds(seconds.unsigned_abs().into()),
+        Some(_) => Lifetime::Unlimited,
+        None => Lifetime::Unknown,
+    })
 }
 
 /// Returns the number in a name such as `OPTIONS-000007` or `MANIFEST-000005`, or else 0.
@@ -128,8 +134,8 @@ pub(super) fn number_in(name: &str) -> u64 {
 fn merge_settings(value: &[u8]) -> MergeSettings {
     // The delimiter may itself be a semicolon, so only the first semicolon separates fields.
     let fields = between(value, "{id=", "}").unwrap_or(value);
-    let (name, rest) =
-        fields.split_at(fields.iter().position(|byte| *byte == b';').unwrap_or(fields.len()));
+    let name_end = fields.iter().position(|byte| *byte == b';').unwrap_or(fields.len());
+    let (name, rest) = fields.split_at(name_end);
     let kind = match name {
         b"StringAppendOperator" | b"StringAppendTESTOperator" => MergeKind::StringAppend,
         b"UInt64AddOperator" => MergeKind::Uint64Add,

@@ -83,11 +83,16 @@ impl ForeignStore {
 /// the extension `.ldb` or its first block.
 #[must_use]
 pub fn is_foreign_table(file: &Arc<dyn File>) -> bool {
-    is_table(&**file)
-        || identify(&**file).is_ok_and(|it| it == FileType::Unknown)
-            && lookalike(&**file).is_ok_and(|it| it.is_none())
-            && (file.path().extension().is_some_and(|it| it == "ldb")
-                || standalone_table(file).and_then(|it| it.begins_with_block()).unwrap_or(false))
+    if is_table(&**file) {
+        return true;
+    }
+    let is_unidentified = identify(&**file).is_ok_and(|it| it == FileType::Unknown)
+        && lookalike(&**file).is_ok_and(|it| it.is_none());
+    if !is_unidentified {
+        return false;
+    }
+    file.path().extension().is_some_and(|it| it == "ldb")
+        || standalone_table(file).and_then(|it| it.begins_with_block()).unwrap_or(false)
 }
 
 fn standalone_table(file: &Arc<dyn File>) -> Result<ForeignTable> {
@@ -119,7 +124,8 @@ pub fn read_foreign_table<E: From<Error>>(
     let has_key = |other: &[u8]| key.is_none_or(|key| key == other);
     let wanted =
         Wanted { range: &range, has_key: &has_key, is_done: &|| false, is_lookup: key.is_some() };
-    Ok(read(file, (wanted, with_entries), visit)?.0)
+    let (totals, _) = read(file, (wanted, with_entries), visit)?;
+    Ok(totals)
 }
 
 /// The entries to read from an SSTable.
@@ -144,21 +150,31 @@ pub(crate) fn read<E: From<Error>>(
     let Wanted { range, has_key, is_done, is_lookup } = wanted;
     let open = |notes: &mut ForeignNotes| -> Result<ForeignWalk> {
         let mut walk = walk(file, notes)?;
-        let stored = |key: &Vec<u8>| Keyspace::DEFAULT.key(key).into_stored();
-        let [from, to] =
-            [&range.from, &range.to].map(|it| it.as_ref().filter(|_| walk.is_ordered).map(stored));
-        walk.set_bounds(from.as_ref(), to.as_ref());
+        if walk.is_ordered {
+            let stored = |key: &Vec<u8>| Keyspace::DEFAULT.key(key).into_stored();
+            let from = range.from.as_ref().map(stored);
+            let to = range.to.as_ref().map(stored);
+            walk.set_bounds(from.as_ref(), to.as_ref());
+        }
         Ok(walk)
     };
-    let (notes, ignored) = (&mut ForeignNotes::default(), &mut ForeignNotes::default());
+    let notes = &mut ForeignNotes::default();
+    let ignored = &mut ForeignNotes::default();
+
     // A block's summary is visited before its entries. So the first iterator computes the summary,
     // and a second iterator reads the block again for the entries.
-    let (mut walk, mut second) = (open(notes)?, with_entries.then(|| open(ignored)).transpose()?);
+    let mut walk = open(notes)?;
+    let mut second = if with_entries { Some(open(ignored)?) } else { None };
     let is_timed = walk.head.properties.has_timestamps();
     let is_wanted = |entry: &ForeignEntry<'_>| {
-        let untimed = entry.key.split_last_chunk::<8>().filter(|_| is_timed).map(|it| it.0);
-        has_key(untimed.unwrap_or(entry.key)) || is_lookup && has_key(entry.key)
+        let untimed = match entry.key.split_last_chunk::<8>() {
+            Some((untimed, _)) if is_timed => untimed,
+            _ => entry.key,
+        };
+        has_key(untimed) || is_lookup && has_key(entry.key)
     };
+
+    // Visit the metadata.
     walk.read_index(notes)?;
     let is_bounded = *range != KeyRange::default();
     if !is_bounded {
@@ -167,32 +183,47 @@ pub(crate) fn read<E: From<Error>>(
     let damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
     let mut totals = TableTotals { damaged, ..TableTotals::default() };
     visit(ForeignItem::Head(&walk.head, &std::mem::take(&mut notes.findings)))?;
-    let others = walk.head.meta_blocks().into_iter().map(|it| it.0).chain(walk.head.index());
+
+    // Visit the data blocks, which end where the first other block starts.
+    let others =
+        walk.head.meta_blocks().into_iter().map(|(handle, _)| handle).chain(walk.head.index());
     let mut unread = others.map(|handle| handle.offset).min().unwrap_or(0);
     while !is_done() && walk.next_block(notes)? {
-        let ((handle, position), packing) = (walk.block(), walk.packing);
+        let (handle, position) = walk.block();
         unread = unread.saturating_sub(handle.end() - handle.offset);
-        let mut block =
-            ForeignBlock { position: Some(position), handle, packing, ..ForeignBlock::default() };
+        let mut block = ForeignBlock {
+            position: Some(position),
+            handle,
+            packing: walk.packing,
+            ..ForeignBlock::default()
+        };
         while walk.next_entry(notes)? {
-            Some(entry_of(&walk)).filter(is_wanted).inspect(|it| block.add(it, &mut totals));
+            let entry = entry_of(&walk);
+            if is_wanted(&entry) {
+                block.add(&entry, &mut totals);
+            }
         }
         totals.blocks += 1;
         visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
+
         if let Some(second) = &mut second
             && second.next_block(ignored)?
         {
             while block.entries > 0 && second.next_entry(ignored)? {
-                Some(entry_of(second))
-                    .filter(is_wanted)
-                    .map_or(Ok(()), |it| visit(ForeignItem::Entry(it)))?;
+                let entry = entry_of(second);
+                if is_wanted(&entry) {
+                    visit(ForeignItem::Entry(entry))?;
+                }
             }
         }
     }
     let unread = if is_done() || is_bounded && walk.is_ordered { unread } else { 0 };
-    let Some(handle) = walk.head.ranges().filter(|_| !is_done()) else {
+
+    // Visit the range deletions.
+    let Some(handle) = walk.head.ranges() else { return Ok((totals, unread)) };
+    if is_done() {
         return Ok((totals, unread));
-    };
+    }
     let ranges = walk.table.range_deletions(&walk.head, notes)?;
     let entries = (0..).zip(&ranges).map(|(position, range)| {
         let [key, value] = [&range.from, &range.to].map(|it| Keyspace::split(it).1);
@@ -205,23 +236,33 @@ pub(crate) fn read<E: From<Error>>(
         }
     });
     let keys = KeySelection { keyspace: None, range };
-    let covers = |it: &ForeignEntry<'_>| match walk.is_ordered {
-        true => keys.overlaps(it.key, Some(it.value)),
-        false => !is_lookup,
+    let covers = |entry: &ForeignEntry<'_>| {
+        if walk.is_ordered { keys.overlaps(entry.key, Some(entry.value)) } else { !is_lookup }
     };
-    let mut entries = entries.filter(|it| is_wanted(it) || covers(it));
+    let entries = entries.filter(|it| is_wanted(it) || covers(it));
+
     let mut block = ForeignBlock { handle, ..ForeignBlock::default() };
-    entries.clone().for_each(|it| block.add(&it, &mut totals));
+    for entry in entries.clone() {
+        block.add(&entry, &mut totals);
+    }
     visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
     if with_entries {
-        entries.try_for_each(|it| visit(ForeignItem::Entry(it)))?;
+        for entry in entries {
+            visit(ForeignItem::Entry(entry))?;
+        }
     }
     Ok((totals, unread))
 }
 
 fn entry_of(walk: &ForeignWalk) -> ForeignEntry<'_> {
-    let (key, seqno) = (Keyspace::split(&walk.key).1, walk.trailer.seqno());
-    ForeignEntry { position: walk.location().2, key, seqno, kind: walk.kind, value: walk.value() }
+    let (_, key) = Keyspace::split(&walk.key);
+    ForeignEntry {
+        position: walk.entry_index(),
+        key,
+        seqno: walk.trailer.seqno(),
+        kind: walk.kind,
+        value: walk.value(),
+    }
 }
 
 impl ForeignEntry<'_> {
@@ -244,9 +285,12 @@ impl ForeignBlock {
 
     fn add(&mut self, entry: &ForeignEntry<'_>, totals: &mut TableTotals) {
         let owned = |_| (entry.key.to_vec(), entry.seqno, entry.kind);
-        let [_, last] = self.bounds.get_or_insert_with(|| std::array::from_fn(owned));
-        entry.key.clone_into(&mut last.0);
-        (last.1, last.2) = (entry.seqno, entry.kind);
+        let [_, (last_key, last_seqno, last_kind)] =
+            self.bounds.get_or_insert_with(|| std::array::from_fn(owned));
+        entry.key.clone_into(last_key);
+        *last_seqno = entry.seqno;
+        *last_kind = entry.kind;
+
         self.entries += 1;
         totals.tombstones += u64::from(entry.is_tombstone());
     }

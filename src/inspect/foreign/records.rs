@@ -12,6 +12,8 @@
 //!   at the old bytes, so it returns the WAL as it was at that moment.
 //! - The engine renames the open file and reuses it for a newer WAL. That is [`Error::Moved`].
 
+use std::ops::Range;
+
 use super::{ForeignNotes, finding, none_if_malformed};
 use crate::error::{Error, Result};
 use crate::format::foreign::content::ForeignDecodeError;
@@ -124,7 +126,8 @@ pub(super) fn read(
     notes: &mut ForeignNotes,
     visit: &mut dyn FnMut(ForeignRecord<'_>) -> Result<(), ForeignDecodeError>,
 ) -> Result<()> {
-    let (size, limit) = (file.size()?, notes.findings.len() + FINDINGS_MAX);
+    let size = file.size()?;
+    let limit = notes.findings.len() + FINDINGS_MAX;
     let mut counted = 0;
     source.walk::<Error>(file, size, &mut |part| {
         let (what, size, found) = match part {
@@ -144,6 +147,7 @@ pub(super) fn read(
             ForeignPart::Remains(_, size, _) => (ByteUse::LogDead, size, None),
             ForeignPart::Unused(_, size) => (ByteUse::LogUnused, size, None),
         };
+
         counted += size;
         notes.overhead.add(what, size, 0);
         match found {
@@ -156,6 +160,7 @@ pub(super) fn read(
         }
         Ok(())
     })?;
+
     notes.overhead.add(ByteUse::LogOverhead, size - counted, 0);
     Ok(())
 }
@@ -199,8 +204,8 @@ struct WalkState {
     /// The log number in the first fragment of an older WAL that was seen since the last complete
     /// record.
     older: Option<u32>,
-    /// The offset of the record being assembled, and whether the engine would skip that record.
-    begun: Option<(u64, bool)>,
+    /// The record being assembled.
+    begun: Option<BegunRecord>,
     /// The content of the record being assembled.
     bytes: Vec<u8>,
     /// The bit flips that were corrected in the record being assembled.
@@ -210,20 +215,35 @@ struct WalkState {
     unpacked: Vec<u8>,
 }
 
+#[derive(Clone, Copy)]
+struct BegunRecord {
+    offset: u64,
+    /// Whether the engine would skip the record.
+    is_skipped: bool,
+}
+
+/// An intact fragment of a record.
+#[derive(Clone, Copy)]
+struct Fragment<'a> {
+    offset: u64,
+    role: PieceRole,
+    /// The size of the fragment's header.
+    header: usize,
+    log: Option<u32>,
+    data: &'a [u8],
+}
+
 impl WalkState {
     /// The log number that this WAL's fragments carry, if they carry any.
     fn own_log(&self) -> Option<u32> {
-        self.log.filter(|_| self.header > HEADER_SIZE)
+        if self.header > HEADER_SIZE { self.log } else { None }
     }
 
     /// Records that no intact fragment of this WAL follows the fragment that ends at `end`.
     fn note_gap(&mut self, end: u64) {
         let next_block = end.next_multiple_of(BLOCK_SIZE as u64);
-        self.gap.get_or_insert(if next_block - end < self.header as u64 {
-            next_block
-        } else {
-            end
-        });
+        let header_fits = next_block - end >= self.header as u64;
+        self.gap.get_or_insert(if header_fits { end } else { next_block });
     }
 }
 
@@ -244,31 +264,35 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let mut block = super::read(self.file, start, (self.size - start).min(BLOCK_SIZE as u64))?;
         let filled = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         self.at.is_skipped &= self.source.dialect != Dialect::LevelDb;
+
         // `is_due` is true if a fragment must start at `at`, and false while searching for the next
         // fragment.
-        let (mut at, mut is_due, mut searches) = (0, true, 0);
+        let mut is_due = true;
+        let mut at = 0;
+        let mut searches = 0;
         while at < filled && at + self.at.header <= BLOCK_SIZE && !self.at.is_overtaken {
-            let (offset, rest) = (start + at as u64, &mut block[at..]);
+            let offset = start + at as u64;
+            let rest = &mut block[at..];
             let found = if is_due { record::any_piece(rest) } else { record::piece(rest) };
             if let RecordPiece::Intact { role, header, log, data } = found {
-                self.add_fragment(offset, (role, header, log), data, None)?;
-                (at, is_due) = (at + header + data.len(), true);
+                self.add_fragment(Fragment { offset, role, header, log, data }, None)?;
+                at += header + data.len();
+                is_due = true;
                 continue;
             }
-            if std::mem::take(&mut is_due) {
+
+            if is_due {
+                is_due = false;
                 let is_truncated =
                     matches!(found, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
                 if searches < SEARCHES_MAX
                     && let Some((byte, bit)) = record::repair_bit_flip(rest)
                     && let RecordPiece::Intact { role, header, log, data } = record::piece(rest)
                 {
-                    self.add_fragment(
-                        offset,
-                        (role, header, log),
-                        data,
-                        Some((offset + byte as u64, bit)),
-                    )?;
-                    (at, is_due) = (at + header + data.len(), true);
+                    let flipped = Some((offset + byte as u64, bit));
+                    self.add_fragment(Fragment { offset, role, header, log, data }, flipped)?;
+                    at += header + data.len();
+                    is_due = true;
                     continue;
                 }
                 searches += 1;
@@ -284,6 +308,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
     fn note_bad_fragment(&mut self, offset: u64, rest: &[u8], is_truncated: bool, filled: u64) {
         let at = &mut self.at;
         at.note_gap(at.used);
+
         let claimed = at.log.and_then(|log| record::claimed_size(rest, log));
         let end = claimed.map(|size| offset + (at.header + size) as u64);
         let anomaly = match end {
@@ -297,20 +322,22 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             }
             _ => WalkAnomaly::Invalid,
         };
+
         if end.is_some() || anomaly == WalkAnomaly::Damage {
             at.own = end.unwrap_or(filled).min(filled);
         }
-        (at.anomaly, at.used, at.begun, at.is_skipped) =
-            (at.anomaly.max(anomaly), filled, None, true);
+        at.anomaly = at.anomaly.max(anomaly);
+        at.used = filled;
+        at.begun = None;
+        at.is_skipped = true;
     }
 
     fn add_fragment(
         &mut self,
-        offset: u64,
-        (role, header, log): (PieceRole, usize, Option<u32>),
-        data: &[u8],
+        fragment: Fragment<'_>,
         flipped: Option<(u64, u8)>,
     ) -> Result<(), E> {
+        let Fragment { offset, role, header, log, data } = fragment;
         let part = if let PieceRole::Part { is_first, is_last } = role {
             Some((is_first, is_last))
         } else {
@@ -319,11 +346,15 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         if self.source.dialect == Dialect::LevelDb && (part.is_none() || log.is_some()) {
             return self.unsupported("a RocksDB or Pebble record".into());
         }
-        let (at, size) = (&mut self.at, header + data.len());
+
+        let at = &mut self.at;
+        let size = header + data.len();
         if !at.is_plain {
-            (at.log, at.header) = (at.log.or(log), at.header.max(header));
+            at.log = at.log.or(log);
+            at.header = at.header.max(header);
             at.is_plain = part.is_some() && at.header == HEADER_SIZE;
         }
+
         // The most padding that can precede this fragment. A control record cannot be split, so it
         // moves to the next block if it does not fit.
         let padding = at.header.max(if part.is_some() { 0 } else { size }) as u64;
@@ -333,25 +364,32 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             at.note_gap(at.used);
         }
         at.used = offset + size as u64;
+
+        // The fragment belongs to another WAL that used the same file.
         if log != at.own_log() {
             at.has_newer |= log > at.log;
-            (at.anomaly, at.older) = (at.anomaly.max(WalkAnomaly::Invalid), at.older.or(log));
-            (at.begun, at.is_skipped) = (None, true);
+            at.anomaly = at.anomaly.max(WalkAnomaly::Invalid);
+            at.older = at.older.or(log);
+            at.begun = None;
+            at.is_skipped = true;
             return Ok(());
         }
+
         let (is_first, is_last) = part.unwrap_or((true, true));
         // Early versions of LevelDB could leave an empty first fragment before a record.
         let is_lost =
             if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
         if is_lost || !follows || at.anomaly > WalkAnomaly::None && is_first {
-            (at.anomaly, at.begun) = (WalkAnomaly::Damage, None);
+            at.anomaly = WalkAnomaly::Damage;
+            at.begun = None;
             at.is_skipped |= self.source.dialect != Dialect::LevelDb;
         }
         at.own = at.used;
+
         if is_first {
             at.bytes.clear();
             at.flips.clear();
-            at.begun = Some((offset, at.is_skipped));
+            at.begun = Some(BegunRecord { offset, is_skipped: at.is_skipped });
         } else if at.begun.is_none() {
             return Ok(());
         } else if at.bytes.len() > SIZE_MAX {
@@ -359,34 +397,41 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         }
         at.bytes.extend_from_slice(data);
         if flipped.is_some() {
-            let hole = self.hole(HoleClass::FlippedBit, (offset, self.at.used), flipped);
+            let hole = self.hole(HoleClass::FlippedBit, offset..self.at.used, flipped);
             self.at.flips.push(hole);
         }
-        self.at.begun.take_if(|_| is_last).map_or(Ok(()), |begun| self.finish_record(role, begun))
+
+        if is_last && let Some(begun) = self.at.begun.take() {
+            self.finish_record(role, begun)?;
+        }
+        Ok(())
     }
 
     /// Visits the record that was just completed, after reporting any corruption before it or
     /// inside it.
-    fn finish_record(
-        &mut self,
-        role: PieceRole,
-        (offset, is_skipped): (u64, bool),
-    ) -> Result<(), E> {
+    fn finish_record(&mut self, role: PieceRole, begun: BegunRecord) -> Result<(), E> {
+        let BegunRecord { offset, is_skipped } = begun;
         if self.is_overtaken()? {
             self.at.is_overtaken = true;
             return Ok(());
         }
+
         let is_after_damage = std::mem::take(&mut self.at.anomaly) > WalkAnomaly::None;
         if is_after_damage {
-            self.report(HoleClass::Hole, (self.at.done, offset))?;
+            self.report(HoleClass::Hole, self.at.done..offset)?;
         }
         let RecordWalk { file, source, visit, at, .. } = self;
-        at.flips.drain(..).try_for_each(|hole| visit(ForeignPart::Hole(Box::new(hole))))?;
+        for hole in at.flips.drain(..) {
+            visit(ForeignPart::Hole(Box::new(hole)))?;
+        }
+
         let is_first = !std::mem::replace(&mut at.has_record, true);
-        (at.done, at.older) = (at.used, None);
+        at.done = at.used;
+        at.older = None;
         let log = at.own_log();
         let record =
             ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
+
         match role {
             PieceRole::Part { .. } => {
                 // After corruption, try decompressing the first record anyway: the control record
@@ -396,12 +441,14 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                 let is_unpacked = (at.is_compressed || may_be_packed)
                     && at.unpacker.zstd(record.bytes, &mut at.unpacked).is_some();
                 at.is_compressed |= is_unpacked;
-                let bytes = match at.is_compressed {
-                    true if is_unpacked => &at.unpacked,
+                let bytes = if is_unpacked {
+                    &at.unpacked
+                } else if at.is_compressed {
                     // Decompression failed. An empty batch is invalid, so the visitor treats it as
                     // malformed.
-                    true => &[][..],
-                    false => record.bytes,
+                    &[][..]
+                } else {
+                    record.bytes
                 };
                 return visit(ForeignPart::Record(ForeignRecord { bytes, ..record }));
             }
@@ -426,11 +473,10 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         if (is_damaged || self.at.has_newer) && self.is_overtaken()? {
             return Ok(());
         }
+
         if own > done {
-            self.report(
-                if is_damaged { HoleClass::Hole } else { HoleClass::TornTail },
-                (done, own),
-            )?;
+            let class = if is_damaged { HoleClass::Hole } else { HoleClass::TornTail };
+            self.report(class, done..own)?;
         }
         if used > own {
             (self.visit)(ForeignPart::Remains(own, used - own, older))?;
@@ -461,18 +507,13 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         Ok(false)
     }
 
-    fn report(&mut self, class: HoleClass, extent: (u64, u64)) -> Result<(), E> {
+    fn report(&mut self, class: HoleClass, extent: Range<u64>) -> Result<(), E> {
         let hole = Box::new(self.hole(class, extent, None));
         (self.visit)(ForeignPart::Hole(hole))
     }
 
-    fn hole(
-        &self,
-        class: HoleClass,
-        (offset, end): (u64, u64),
-        flipped: Option<(u64, u8)>,
-    ) -> Hole {
-        let (codes, what) = match class {
+    fn hole(&self, class: HoleClass, extent: Range<u64>, flipped: Option<(u64, u8)>) -> Hole {
+        let ([manifest_code, log_code], what) = match class {
             HoleClass::FlippedBit => ([Code::ManifestFlip, Code::LogFlip], "checksum mismatch"),
             HoleClass::TornTail => {
                 ([Code::ManifestTorn, Code::LogTorn], "it ends inside a record, as after a crash")
@@ -482,7 +523,10 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let why = flipped.map_or(String::new(), |(offset, bit)| {
             format!("one flipped bit explains it (bit {bit} at {offset:#x}), so nothing is lost; test the memory and the disk")
         });
-        let (code, size) = (codes[usize::from(self.source.is_log)], end - offset);
+
+        let code = if self.source.is_log { log_code } else { manifest_code };
+        let offset = extent.start;
+        let size = extent.end - offset;
         let finding = finding(code, self.file.path(), what).at(offset, size).because(why);
         Hole { offset, size, class, finding, flipped, seqno_before: None, seqno_after: None }
     }

@@ -4,7 +4,7 @@
 //! buffered until its commit or rollback, which may be in a later WAL. The commit determines its
 //! sequence numbers and whether it was already flushed.
 
-use super::records::{self, RecordFile};
+use super::records::{self, ForeignRecord, RecordFile};
 use super::segments::SegmentJoiner;
 use super::sub_batches::SubBatches;
 use super::transactions::{Outcome, Transactions};
@@ -33,9 +33,14 @@ pub(super) struct LoggedAt {
     pub(super) bytes: u64,
 }
 
-/// A buffered operation of a prepared transaction, as (operation with an empty key and value, key,
-/// value, location).
-type PreparedOp = (ForeignOp<'static>, Vec<u8>, Vec<u8>, LoggedAt);
+/// A buffered operation of a prepared transaction.
+struct PreparedOp {
+    /// The operation, with an empty key and value.
+    op: ForeignOp<'static>,
+    key: Vec<u8>,
+    value: Vec<u8>,
+    at: LoggedAt,
+}
 
 type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<DeadReason>) + 'v;
 
@@ -75,15 +80,18 @@ impl ForeignStore {
         for (index, log) in self.logs.iter().enumerate().filter(|(_, log)| log.is_live || all) {
             let log_notes = if log.is_live { &mut *notes } else { &mut ForeignNotes::default() };
             let result = replay.log(index, log_notes);
-            notes.findings.extend(skip_if_obsolete(log.is_live, result)?);
+            if let Some(skipped) = skip_if_obsolete(log.is_live, result)? {
+                notes.findings.push(skipped);
+            }
         }
+
         for ops in std::mem::take(&mut replay.prepared).into_pending() {
             replay.visit_uncommitted(ops, DeadReason::Pending);
         }
-        notes.findings.extend(replay.early.map(|log| {
+        if let Some(log) = replay.early {
             let what = "transactions write before they commit, so the order of versions is uncertain and SSTables may contain uncommitted versions";
-            finding(Code::Uncertain, self.logs[log].file.path(), what)
-        }));
+            notes.findings.push(finding(Code::Uncertain, self.logs[log].file.path(), what));
+        }
         notes.findings.extend(replay.segments.finish());
         Ok(replay.total)
     }
@@ -96,10 +104,13 @@ impl LogReplay<'_> {
         let ForeignStore { dialect, ref logs, .. } = *self.store;
         let log = &logs[index];
         let has_stopped = self.is_skipped && dialect != Dialect::LevelDb;
-        let (mut overhead, mut end, mut supported) = (0, 0, Ok(()));
+
+        let mut overhead = 0;
+        let mut end = 0;
+        let mut supported = Ok(());
         self.segments.begin(log);
         records::read(&*log.file, RecordFile::log(dialect, log.number.0), notes, &mut |record| {
-            let (offset, size) = (record.offset, record.size);
+            let ForeignRecord { offset, size, .. } = record;
             end = offset + size;
             let batch = match ForeignBatch::decode(dialect, record.bytes) {
                 Err(unknown @ ForeignDecodeError::Unknown(_)) if !log.is_live => {
@@ -108,8 +119,10 @@ impl LogReplay<'_> {
                 }
                 batch => batch?,
             };
+
             self.is_skipped = log.is_live && (has_stopped || record.is_skipped);
-            (overhead, self.total) = (overhead + size, self.total + size);
+            overhead += size;
+            self.total += size;
             if !self.segments.is_repeated(&batch) {
                 let at = LoggedAt { log: index, offset, size, position: 0, bytes: 0 };
                 overhead -= self.batch(batch, at, record.bytes.len() as u64);
@@ -117,12 +130,15 @@ impl LogReplay<'_> {
             Ok(())
         })?;
         notes.overhead.add(ByteUse::LogOverhead, overhead, 0);
+
+        // The next segment of this WAL may repeat a record that is torn in this segment.
         if log.is_live && logs.get(index + 1).is_some_and(|next| next.number == log.number) {
             let tail =
                 notes.findings.pop_if(|it| it.path == log.file.path() && it.offset >= Some(end));
             self.segments.suspect(tail);
         }
-        none_if_malformed(&*log.file, supported).map(drop)
+        none_if_malformed(&*log.file, supported)?;
+        Ok(())
     }
 
     /// Replays a batch, and returns the share of the record's size that its operations take.
@@ -139,18 +155,27 @@ impl LogReplay<'_> {
                     at.bytes =
                         (op.key.len() + op.value.len()) as u64 * at.size.min(unpacked) / unpacked;
                     if op.is_prepared {
-                        let rest = ForeignOp { key: &[], value: &[], ..op };
-                        self.prepared.hold((rest, op.key.to_vec(), op.value.to_vec(), at));
+                        self.prepared.hold(PreparedOp {
+                            op: ForeignOp { key: &[], value: &[], ..op },
+                            key: op.key.to_vec(),
+                            value: op.value.to_vec(),
+                            at,
+                        });
                     } else {
                         self.write(op, at, at.log);
                     }
+
                     // A range deletion is not a version of a key, so its bytes count as record
                     // overhead.
-                    counted += if op.kind == ForeignKind::RangeDeletion { 0 } else { at.bytes };
+                    if op.kind != ForeignKind::RangeDeletion {
+                        counted += at.bytes;
+                    }
                     at.position += 1;
                 }
                 BatchItem::Begin { is_early } => {
-                    self.early = self.early.or(is_early.then_some(at.log))
+                    if is_early && self.early.is_none() {
+                        self.early = Some(at.log);
+                    }
                 }
                 marker => match (self.prepared.apply(&mut batch, marker), marker) {
                     (Outcome::Committed { ops, first }, BatchItem::Commit(_, time)) => {
@@ -173,21 +198,28 @@ impl LogReplay<'_> {
     }
 
     fn commit(&mut self, ops: Vec<PreparedOp>, first: Option<u64>, time: &[u8], log: usize) {
-        for (count, (op, mut key, mut value, at)) in (0..).zip(ops) {
+        for (count, PreparedOp { op, mut key, mut value, at }) in (0..).zip(ops) {
             if self.store.key_format(op.family).has_timestamps {
-                let end = (op.kind == ForeignKind::RangeDeletion).then_some(&mut value);
-                for key in end.into_iter().chain([&mut key]) {
-                    key.splice(key.len().saturating_sub(time.len()).., time.iter().copied());
+                let set_timestamp = |key: &mut Vec<u8>| {
+                    key.truncate(key.len().saturating_sub(time.len()));
+                    key.extend_from_slice(time);
+                };
+                set_timestamp(&mut key);
+                if op.kind == ForeignKind::RangeDeletion {
+                    set_timestamp(&mut value);
                 }
             }
-            let numbered = |first: u64| Trailer((first + count) << 8 | op.trailer.0 & 0xff);
-            let trailer = first.map_or(op.trailer, numbered);
+
+            let trailer = match first {
+                Some(first) => Trailer((first + count) << 8 | op.trailer.0 & 0xff),
+                None => op.trailer,
+            };
             self.write(ForeignOp { key: &key, value: &value, trailer, ..op }, at, log);
         }
     }
 
     fn visit_uncommitted(&mut self, ops: Vec<PreparedOp>, why: DeadReason) {
-        for (op, key, value, at) in ops {
+        for PreparedOp { op, key, value, at } in ops {
             let why = if self.store.logs[at.log].is_live { why } else { DeadReason::DroppedLog };
             (self.visit)(ForeignOp { key: &key, value: &value, ..op }, at, Some(why));
         }

@@ -70,7 +70,7 @@ impl<'a> LogResolver<'a> {
         open: &'a mut OpenTransactions,
     ) -> LogResolver<'a> {
         let families = state.iter().flat_map(|state| &state.families);
-        let timed = families.filter(|it| family::has_timestamps(it.1.comparator.as_deref()));
+        let timed = families.filter(|(_, it)| family::has_timestamps(it.comparator.as_deref()));
         let timestamp_sizes = timed.map(|(number, _)| (*number, size_of::<u64>())).collect();
         LogResolver { number: journal.source.number, state, timestamp_sizes, open }
     }
@@ -109,9 +109,12 @@ impl<'a> LogResolver<'a> {
                     (Resolved::Marker { item, is_selected }, first, count)
                 }
             };
+
             let place = (SeqNo(first), SeqNo(first + count.saturating_sub(1)));
             let seqnos = (count > 0 && is_numbered).then_some(place);
-            let batch_edges = (std::mem::take(&mut is_first), batch.clone().next().is_none());
+            let is_last = batch.clone().next().is_none();
+            let batch_edges = (is_first, is_last);
+            is_first = false;
             let is_selected = visit(ResolvedItem { content, seqnos, place, batch_edges })?;
             if matches!(item, BatchItem::Op(op) if op.is_prepared) {
                 self.open.hold(is_selected);
@@ -131,8 +134,10 @@ impl<'a> LogResolver<'a> {
             && key < end
             && KeyOrder::of(family.and_then(|it| it.comparator.as_deref())) == KeyOrder::Bytes;
         let is_old = self.state.is_some_and(|state| {
-            family.is_none_or(|it| {
-                !op.is_prepared && self.number < it.log && self.number != Some(state.previous_log)
+            family.is_none_or(|family| {
+                !op.is_prepared
+                    && self.number < family.log
+                    && self.number != Some(state.previous_log)
             })
         });
         let keyspace = family::keyspace(op.family);

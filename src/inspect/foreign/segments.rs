@@ -29,13 +29,19 @@ pub(super) struct SegmentJoiner {
 impl SegmentJoiner {
     /// Starts the next file.
     pub(super) fn begin(&mut self, log: &StoreLog) {
-        let (number, path) = (log.number.0, log.file.path());
+        let number = log.number.0;
+        let path = log.file.path();
         let index = segment_index(path);
-        let previous = self.current.replace((number, index)).filter(|it| it.0 == number);
-        if previous.is_none() {
-            self.log_end = 0;
-        }
-        let expected = previous.map_or(0, |it| it.1 + 1);
+
+        let expected = match self.current.replace((number, index)) {
+            Some((previous_number, previous_index)) if previous_number == number => {
+                previous_index + 1
+            }
+            _ => {
+                self.log_end = 0;
+                0
+            }
+        };
         if index > expected && log.is_live {
             let what = format!("segment {expected} of this WAL is missing, and may hold writes");
             self.suspected.push(finding(Code::LogUnread, path, what));
@@ -57,7 +63,8 @@ impl SegmentJoiner {
             }
         }
         self.suspected.clear();
-        if self.current.is_some_and(|it| it.1 > 0) && batch.first < self.log_end {
+
+        if self.current.is_some_and(|(_, index)| index > 0) && batch.first < self.log_end {
             return true;
         }
         self.next_seqno = batch.first + u64::from(batch.count);

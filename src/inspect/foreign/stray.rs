@@ -14,11 +14,12 @@ impl ForeignStore {
     pub(super) fn report_if_stray(&mut self, file: &Arc<dyn File>) -> Result<()> {
         let path = file.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let ending = name.rsplit_once('.').map_or("", |it| it.1);
+        let ending = name.rsplit_once('.').map_or("", |(_, ending)| ending);
         // RocksDB renames an obsolete file to `.trash` before it deletes the file.
         if file.size()? == 0 || ending == "trash" || vfs::is_desktop_metadata(&name) {
             return Ok(());
         }
+
         let (code, kind, tool) = if matches!(ending, "sst" | "ldb") || is_table(&**file) {
             // A manifest lists every live SSTable, whereas any WAL may hold newer writes.
             let code = if self.has_manifest() { Code::Orphan } else { Code::Uncertain };

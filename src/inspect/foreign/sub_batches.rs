@@ -21,11 +21,14 @@ impl ForeignStore {
         if self.dialect != Dialect::RocksDb || self.options.lacks_transactions {
             return Ok(false);
         }
-        let (mut is_proven, mut taken) = (false, 0..0);
+
+        let mut is_proven = false;
+        let mut taken = 0..0;
         for log in self.logs.iter().filter(|log| log.is_live) {
             let source = RecordFile::log(self.dialect, log.number.0);
             records::read(&*log.file, source, &mut ForeignNotes::default(), &mut |record| {
-                let (mut batch, mut count) = (ForeignBatch::decode(self.dialect, record.bytes)?, 0);
+                let mut batch = ForeignBatch::decode(self.dialect, record.bytes)?;
+                let mut count = 0;
                 for item in batch.by_ref() {
                     is_proven |= item == BatchItem::Begin { is_early: true };
                     count += u64::from(matches!(item, BatchItem::Op(op) if !op.is_prepared));
@@ -59,8 +62,10 @@ impl<'a> SubBatches<'a> {
         let is_after_boundary = self.boundary_count != batch.boundary_count();
         if is_after_boundary || !self.keys.insert(key) {
             self.repeat_count += u64::from(!is_after_boundary);
-            (self.keys, self.boundary_count) = (HashSet::from([key]), batch.boundary_count());
+            self.keys = HashSet::from([key]);
+            self.boundary_count = batch.boundary_count();
         }
-        Trailer((batch.first + self.boundary_count + self.repeat_count) << 8 | op.trailer.0 & 0xff)
+        let seqno = batch.first + self.boundary_count + self.repeat_count;
+        Trailer(seqno << 8 | op.trailer.0 & 0xff)
     }
 }

@@ -49,13 +49,13 @@ pub(super) struct ForeignTable {
 
 impl ForeignTable {
     pub(super) fn new(file: StoreTable) -> Result<ForeignTable> {
-        let (size, keyspace) = (file.file.size()?, Keyspace::DEFAULT);
+        let size = file.file.size()?;
         Ok(ForeignTable {
             file,
             size,
             keys: None,
             dialect: None,
-            keyspace,
+            keyspace: Keyspace::DEFAULT,
             seqnos: None,
             family_has_timestamps: None,
             omits_timestamps: false,
@@ -73,7 +73,8 @@ impl ForeignTable {
         let keys = (stored(&named.keys.0), stored(&named.keys.1));
         let end = || read(&*self.file.file, named.size.saturating_sub(8), 8);
         if self.size == named.size || self.size > named.size && table::has_magic(&end()?) {
-            (self.size, self.keys) = (named.size, is_bytewise.then_some(keys));
+            self.size = named.size;
+            self.keys = is_bytewise.then_some(keys);
             return Ok(None);
         }
         let what = format!("it has {} bytes, but the manifest records {}", self.size, named.size);
@@ -97,11 +98,9 @@ impl ForeignTable {
     pub(super) fn find_order(&mut self) -> Result<Vec<Finding>> {
         let mut notes = ForeignNotes::default();
         let meta = self.survey(true, &mut notes)?;
-        if notes
-            .findings
-            .iter()
-            .any(|it| matches!(it.code, Code::KeysDescend | Code::IndexDisagrees))
-        {
+        let is_disorder =
+            |it: &Finding| matches!(it.code, Code::KeysDescend | Code::IndexDisagrees);
+        if notes.findings.iter().any(is_disorder) {
             return Ok(Vec::new());
         }
         self.keys = Some((meta.smallest.user, meta.largest.user));
@@ -113,13 +112,13 @@ impl ForeignTable {
     pub(super) fn survey(&self, is_ordered: bool, notes: &mut ForeignNotes) -> Result<TableMeta> {
         let mut meta =
             TableMeta { number: self.file.number, size: self.size, ..TableMeta::default() };
-        let mut add = |keys: [&[u8]; 2], seqno: SeqNo, is_tombstone: bool, size: usize| {
+        let mut add = |first: &[u8], last: &[u8], seqno: SeqNo, is_tombstone: bool, size: usize| {
             let is_first = meta.entries == 0;
-            if is_first || *keys[0] < *meta.smallest.user {
-                keys[0].clone_into(&mut meta.smallest.user);
+            if is_first || *first < *meta.smallest.user {
+                first.clone_into(&mut meta.smallest.user);
             }
-            if *keys[1] > *meta.largest.user {
-                keys[1].clone_into(&mut meta.largest.user);
+            if *last > *meta.largest.user {
+                last.clone_into(&mut meta.largest.user);
             }
             meta.min_seqno = if is_first { seqno } else { meta.min_seqno.min(seqno) };
             meta.max_seqno = meta.max_seqno.max(seqno);
@@ -127,14 +126,17 @@ impl ForeignTable {
             meta.tombstones += u64::from(is_tombstone);
             meta.raw_bytes += size as u64;
         };
+
         let mut walk = ForeignWalk::open(self.clone(), is_ordered, notes)?;
         while walk.advance(notes)? {
-            let (key, is_tombstone) = (&*walk.key, walk.kind == ForeignKind::Deletion);
-            add([key, key], walk.trailer.seqno(), is_tombstone, key.len() + walk.value().len());
+            let key = &*walk.key;
+            let is_tombstone = walk.kind == ForeignKind::Deletion;
+            add(key, key, walk.trailer.seqno(), is_tombstone, key.len() + walk.value().len());
         }
         for range in self.range_deletions(&walk.head, notes)? {
-            let keys = [(&*range.from).min(&*range.to), (&*range.from).max(&*range.to)];
-            add(keys, range.trailer.seqno(), true, range.from.len() + range.to.len());
+            let first = (&*range.from).min(&*range.to);
+            let last = (&*range.from).max(&*range.to);
+            add(first, last, range.trailer.seqno(), true, range.from.len() + range.to.len());
         }
         Ok(meta)
     }

@@ -23,17 +23,21 @@ impl ForeignStore {
         if self.dialect != Dialect::RocksDb || !self.has_manifest() || older.is_empty() {
             return Ok(());
         }
+
         let may_switch_on = self.may_switch_on(vfs)?;
-        for (index, log) in older.iter().enumerate().filter(|it| it.1.is_live) {
+        for (index, log) in older.iter().enumerate().filter(|(_, log)| log.is_live) {
             let (declared, is_intact) = families_with_timestamps(log)?;
             for (number, it) in &mut self.families {
                 let format = it.key_format(family::keyspace(*number));
-                let is_switched = match format.has_timestamps {
-                    true => may_switch_on && is_intact && !declared.contains(number),
+                let is_switched = if format.has_timestamps {
+                    may_switch_on && is_intact && !declared.contains(number)
+                } else {
                     // A custom comparator may have timestamps that its name does not reveal.
-                    false => declared.contains(number) && format.order != family::KeyOrder::Unknown,
+                    declared.contains(number) && format.order != family::KeyOrder::Unknown
                 };
-                it.switched_logs.extend(is_switched.then_some(index));
+                if is_switched {
+                    it.switched_logs.insert(index);
+                }
             }
         }
         Ok(())
@@ -43,12 +47,14 @@ impl ForeignStore {
     /// `buffers` receive the new key, and the new end key of a range deletion.
     pub(super) fn with_current_timestamps<'a>(
         &self,
-        (op, log): (ForeignOp<'a>, usize),
+        op: ForeignOp<'a>,
+        log: usize,
         buffers: &'a mut [Vec<u8>; 2],
     ) -> ForeignOp<'a> {
         if !self.families.get(&op.family).is_some_and(|it| it.switched_logs.contains(&log)) {
             return op;
         }
+
         let has_timestamps = self.key_format(op.family).has_timestamps;
         let convert = |key: &'a [u8], buffer: &'a mut Vec<u8>| -> &'a [u8] {
             if !has_timestamps {
@@ -72,13 +78,17 @@ impl ForeignStore {
 
 /// Returns the column families for which a WAL declares timestamps, and whether the WAL is intact.
 fn families_with_timestamps(log: &StoreLog) -> Result<(HashSet<u32>, bool)> {
-    let (mut families, mut is_intact) = (HashSet::new(), true);
+    let mut families = HashSet::new();
+    let mut is_intact = true;
     let source = RecordFile::log(Dialect::RocksDb, log.number.0);
     source.walk::<Error>(&*log.file, log.file.size()?, &mut |part| {
         match part {
             ForeignPart::Remark(PieceRole::TimeSizes, it) => {
-                let sizes = record::time_sizes(it.bytes).into_iter();
-                families.extend(sizes.filter(|it| it.1 == TIMESTAMP_SIZE).map(|it| it.0));
+                for (family, size) in record::time_sizes(it.bytes) {
+                    if size == TIMESTAMP_SIZE {
+                        families.insert(family);
+                    }
+                }
             }
             ForeignPart::Hole(hole) => is_intact &= !hole.is_damage() || hole.flipped.is_some(),
             _ => {}

@@ -21,18 +21,21 @@ impl ForeignStore {
     pub(super) fn apply_ttl(
         &self,
         key: &[u8],
-        (value, attributes): (&mut Vec<u8>, &mut Attributes),
+        value: &mut Vec<u8>,
+        attributes: &mut Attributes,
         now_ms: u64,
     ) -> bool {
         let Some(lifetime) = self.options_of(key).and_then(|it| it.lifetime) else { return true };
         let mut counts = self.settings.counts.lock();
-        let Some(&time) =
-            value.last_chunk::<WRITE_TIME_SIZE>().filter(|_| self.settings.decodes_ttl)
-        else {
-            counts.with_write_time += 1;
-            return true;
+        let time = match value.last_chunk::<WRITE_TIME_SIZE>() {
+            Some(time) if self.settings.decodes_ttl => *time,
+            _ => {
+                counts.with_write_time += 1;
+                return true;
+            }
         };
         value.truncate(value.len() - WRITE_TIME_SIZE);
+
         counts.with_unknown_ttl += u64::from(lifetime == Lifetime::Unknown);
         let Lifetime::Seconds(seconds) = lifetime else { return true };
         let expires_ms = (u64::from(u32::from_le_bytes(time)) + seconds) * 1000;

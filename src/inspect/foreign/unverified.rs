@@ -30,7 +30,10 @@ type Visitor<'v, E> = &'v mut dyn FnMut(UnverifiedItem<'_>) -> Result<(), E>;
 pub(crate) fn region(found: &Finding) -> Option<(u64, u64)> {
     let has_entries = matches!(found.code, Code::LogTorn | Code::LogHole | Code::BlockDamaged);
     let is_skipped = found.is_foreign && !found.is_bit_corrected();
-    found.offset.zip(found.size).filter(|_| has_entries && is_skipped)
+    if !has_entries || !is_skipped {
+        return None;
+    }
+    Some((found.offset?, found.size?))
 }
 
 /// Visits the entries at the start of each unreadable block of an SSTable.
@@ -41,6 +44,7 @@ pub(crate) fn read_table<E: From<Error>>(
     let mut notes = ForeignNotes::default();
     let mut walk = parts::walk(file, &mut notes)?;
     while walk.next_block(&mut notes)? {}
+
     for found in &notes.findings {
         visit(UnverifiedItem::Finding(found))?;
         let Some((offset, size)) = region(found) else { continue };
@@ -71,8 +75,10 @@ pub(crate) fn read_log<E: From<Error>>(
         let mut records = DamagedRecords { rest: &bytes, offset };
         while let Some((offset, record)) = records.next_record() {
             let unpacked = prefix::decompress(ForeignCompression::Zstd, &record, SIZE_MAX);
-            partial::batch_ops(if unpacked.is_empty() { &record } else { &unpacked })
-                .try_for_each(|op| visit(UnverifiedItem::Entry(offset, op)))?;
+            let batch = if unpacked.is_empty() { &record } else { &unpacked };
+            for op in partial::batch_ops(batch) {
+                visit(UnverifiedItem::Entry(offset, op))?;
+            }
         }
         Ok(())
     })
@@ -96,16 +102,21 @@ struct DamagedRecords<'a> {
 impl<'a> DamagedRecords<'a> {
     /// Returns the offset and the content of the next record whose first header is readable.
     fn next_record(&mut self) -> Option<(u64, Vec<u8>)> {
-        let (mut begun, mut header_size) = (None, HEADER_SIZE);
+        let mut begun = None;
+        let mut header_size = HEADER_SIZE;
         while !self.rest.is_empty() {
             let room = BLOCK_SIZE - (self.offset % BLOCK_SIZE as u64) as usize;
             let header = record::claimed_header(self.rest).filter(|it| it.fragment_size <= room);
-            if let Some(header) = header.filter(|it| it.is_first) {
+            if let Some(header) = header
+                && header.is_first
+            {
                 if begun.is_some() {
                     break;
                 }
-                (begun, header_size) = (Some((self.offset, Vec::new())), header.size);
+                begun = Some((self.offset, Vec::new()));
+                header_size = header.size;
             }
+
             // A fragment with a destroyed header is assumed to fill its block. That keeps the later
             // bytes of a large value in their places.
             let fragment = self.take(header.map_or(room, |it| it.fragment_size));
@@ -121,7 +132,8 @@ impl<'a> DamagedRecords<'a> {
 
     fn take(&mut self, size: usize) -> &'a [u8] {
         let (taken, rest) = self.rest.split_at(size.min(self.rest.len()));
-        (self.rest, self.offset) = (rest, self.offset + taken.len() as u64);
+        self.rest = rest;
+        self.offset += taken.len() as u64;
         taken
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use super::table::PebbleBlobFile;
-use super::{ForeignNotes, ForeignStore, finding, none_if_malformed, read};
+use super::{ForeignNotes, ForeignStore, StoreBlobFile, finding, none_if_malformed, read};
 use crate::error::Result;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
 use crate::format::foreign::pebble_blob::BlobHandle;
@@ -50,7 +50,9 @@ impl ValueReader {
     pub(super) fn resolve<'a>(
         &'a mut self,
         store: &'a ForeignStore,
-        (it, kind, file): (&mut KeyVersion<'a>, ForeignKind, &dyn File),
+        it: &mut KeyVersion<'a>,
+        kind: ForeignKind,
+        file: &dyn File,
         is_wanted: bool,
         notes: &mut ForeignNotes,
     ) -> Result<()> {
@@ -59,7 +61,7 @@ impl ValueReader {
             ForeignKind::Columns => match none_if_malformed(file, value::stored_columns(it.value))?
             {
                 Some(columns) => {
-                    return self.wide_columns(store, (it, file), &columns, is_wanted, notes);
+                    return self.wide_columns(store, it, file, &columns, is_wanted, notes);
                 }
                 None => None,
             },
@@ -74,7 +76,7 @@ impl ValueReader {
                         it.detail.blob = store
                             .blobs
                             .get(&place.file)
-                            .map(|(file, _)| (file.path(), place.offset));
+                            .map(|blobs| (blobs.file.path(), place.offset));
                         let is_read = self.read_blob(store, it, place, is_wanted, notes)?;
                         set(it, is_read.then_some(&self.blob));
                         return Ok(());
@@ -84,7 +86,10 @@ impl ValueReader {
                 None => None,
             },
         };
-        notes.findings.extend(value.is_none().then(|| invalid_value(it, file)));
+
+        if value.is_none() {
+            notes.findings.push(invalid_value(it, file));
+        }
         set(it, value);
         Ok(())
     }
@@ -94,23 +99,29 @@ impl ValueReader {
     fn wide_columns<'a>(
         &'a mut self,
         store: &ForeignStore,
-        (it, file): (&mut KeyVersion<'a>, &dyn File),
+        it: &mut KeyVersion<'a>,
+        file: &dyn File,
         columns: &[StoredColumn<'_>],
         is_wanted: bool,
         notes: &mut ForeignNotes,
     ) -> Result<()> {
         self.columns.clear();
-        let (mut size, mut is_whole) = (0, true);
+        let mut size = 0;
+        let mut is_whole = true;
         for column in columns {
             let mut value = column.value;
             if column.is_blob {
                 let reference = none_if_malformed(file, value::blob_reference(value))?;
-                // Many columns may refer to one large blob.
-                let place = reference.and_then(|it| it.place).filter(|_| size <= SIZE_MAX);
-                notes.findings.extend(place.is_none().then(|| invalid_value(it, file)));
-                is_whole = place.map_or(Ok(false), |place| {
-                    self.read_blob(store, it, place, is_wanted, notes)
-                })?;
+                is_whole = match reference.and_then(|it| it.place) {
+                    // The size is limited because many columns may refer to one large blob.
+                    Some(place) if size <= SIZE_MAX => {
+                        self.read_blob(store, it, place, is_wanted, notes)?
+                    }
+                    _ => {
+                        notes.findings.push(invalid_value(it, file));
+                        false
+                    }
+                };
                 if !is_whole {
                     break;
                 }
@@ -119,6 +130,7 @@ impl ValueReader {
             size += value.len();
             self.columns.push((column.name.to_vec(), value.to_vec()));
         }
+
         let plain = self.columns.first().filter(|(name, _)| name.is_empty());
         it.detail.columns = &self.columns[usize::from(plain.is_some())..];
         set(it, is_whole.then(|| plain.map_or(&[][..], |(_, value)| value)));
@@ -134,18 +146,24 @@ impl ValueReader {
         notes: &mut ForeignNotes,
     ) -> Result<()> {
         self.count_bytes(it, handle.size);
+        if !is_wanted {
+            set(it, Some(&[]));
+            return Ok(());
+        }
+
         let table = it.place.table.map_or(0, |(table, _)| table.number.0);
-        let number = store.pebble_blobs.file_of(table, handle.reference);
-        let file = number.and_then(|number| store.blobs.get(&number)).map(|(file, _)| file);
-        let (true, Some(number), Some(file)) = (is_wanted, number, file) else {
+        let Some(number) = store.pebble_blobs.file_of(table, handle.reference) else {
             let what = "the manifest does not name the blob file of its values";
-            let unnamed = || finding(Code::BlobDamaged, it.place.path, what);
-            notes.findings.extend(
-                is_wanted.then(|| number.map_or_else(unnamed, |it| store.missing_blobs(it))),
-            );
-            set(it, (!is_wanted).then_some(&[]));
+            notes.findings.push(finding(Code::BlobDamaged, it.place.path, what));
+            set(it, None);
             return Ok(());
         };
+        let Some(StoreBlobFile { file, .. }) = store.blobs.get(&number) else {
+            notes.findings.push(store.missing_blobs(number));
+            set(it, None);
+            return Ok(());
+        };
+
         if self.pebble_files.len() >= OPEN_BLOB_FILES_MAX
             && !self.pebble_files.contains_key(&number)
         {
@@ -155,6 +173,7 @@ impl ValueReader {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(free) => free.insert(PebbleBlobFile::open(file, notes)?),
         };
+
         let found = blobs.value(handle, notes)?;
         if found.is_none() {
             let lost =
@@ -169,7 +188,8 @@ impl ValueReader {
     /// Attributes bytes of the blob files to a version.
     fn count_bytes(&mut self, it: &mut KeyVersion<'_>, size: u64) {
         let bytes = size.min(self.garbage);
-        (it.bytes, self.garbage) = (it.bytes + bytes, self.garbage - bytes);
+        it.bytes += bytes;
+        self.garbage -= bytes;
     }
 
     /// Reads one of RocksDB's blobs into `self.blob`, and returns whether it is intact. A blob that
@@ -185,19 +205,21 @@ impl ValueReader {
         let time = it.detail.timestamp.map(u64::to_le_bytes);
         let key = [Keyspace::split(it.key).1, time.as_ref().map_or(&[], |it| it)].concat();
         let before = (BLOB_HEADER_SIZE + key.len()) as u64;
-        let (offset, size) =
-            (place.offset.saturating_sub(before), place.size.saturating_add(before));
+        let offset = place.offset.saturating_sub(before);
+        let size = place.size.saturating_add(before);
         self.count_bytes(it, size);
+
         self.blob.clear();
         if !is_wanted {
             return Ok(true);
         }
-        let Some(file) = store.blobs.get(&place.file).map(|(file, _)| &**file) else {
+
+        let Some(file) = store.blobs.get(&place.file).map(|blobs| &*blobs.file) else {
             notes.findings.push(store.missing_blobs(place.file));
             return Ok(false);
         };
-        let record =
-            read(file, offset, size.min(file.size()?.saturating_sub(offset)).min(SIZE_MAX as u64))?;
+        let available = file.size()?.saturating_sub(offset);
+        let record = read(file, offset, size.min(available).min(SIZE_MAX as u64))?;
         let is_read = match value::blob(&record, &key) {
             Some(packed) => {
                 let sealed = [packed, &[place.compression, 0, 0, 0, 0]].concat();
@@ -206,6 +228,7 @@ impl ValueReader {
             }
             None => false,
         };
+
         if !is_read {
             let lost = finding(Code::BlobDamaged, file.path(), "no intact value at this offset");
             let lost = lost.at(offset, size).of_keys(it.key, it.key);
@@ -217,10 +240,12 @@ impl ValueReader {
 
 /// Counts a lost value of a blob file. Returns its finding, or a summary if there are too many.
 fn limited(counts: &mut HashMap<u64, u64>, file: u64, lost: Finding) -> Finding {
-    match *counts.entry(file).and_modify(|it| *it += 1).or_insert(1) {
-        ..=FINDINGS_MAX => lost,
-        _ => finding(lost.code, &lost.path, "more values in this file are damaged than are listed"),
+    let count = counts.entry(file).or_default();
+    *count += 1;
+    if *count <= FINDINGS_MAX {
+        return lost;
     }
+    finding(lost.code, &lost.path, "more values in this file are damaged than are listed")
 }
 
 fn invalid_value(it: &KeyVersion<'_>, file: &dyn File) -> Finding {

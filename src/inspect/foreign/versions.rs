@@ -39,9 +39,7 @@ pub(in crate::inspect) struct ForeignVersions {
     runs: Vec<ForeignRun>,
     /// The indexes of the runs that are not exhausted, ordered by their next version.
     order: VecDeque<usize>,
-    /// The indexes of the SSTables that are not in bytewise order and must be sorted, each with
-    /// whether it was already read once.
-    unordered: Vec<(usize, bool)>,
+    unordered: Vec<UnorderedTable>,
     window: SortWindow<VersionOrder, (VersionMeta, Vec<u8>)>,
     /// Whether the last version came from a sorted run rather than from the sort window. `None`
     /// before the first version and after the last.
@@ -72,6 +70,14 @@ struct ScanContext {
 struct ForeignRun {
     tables: VecDeque<usize>,
     walk: Option<TableVersions>,
+}
+
+/// An SSTable that is not in bytewise order and must be sorted.
+#[derive(Debug)]
+struct UnorderedTable {
+    /// The SSTable's index in the store.
+    file: usize,
+    was_read: bool,
 }
 
 /// An iterator over the versions in one SSTable.
@@ -121,26 +127,29 @@ impl TableVersions {
             store.assign_family_from_properties(&mut placed)?;
         }
         let PlacedTable { table, shape, span, is_ordered } = placed;
+
         let should_report = table.file.is_live && !was_read;
         let notes = if should_report { notes } else { &mut ForeignNotes::default() };
         let walk = ForeignWalk::open(table, is_ordered && !shape.has_timestamps, notes)?;
         if should_report {
             let ranges = walk.table.range_deletions(&walk.head, notes)?;
-            if shape.order == KeyOrder::Unknown && !ranges.is_empty() {
-                notes
-                    .findings
-                    .push(unapplied_deletions_finding(walk.table.file.path(), ranges.len()));
-            }
-            for it in ranges.iter().filter(|_| shape.order != KeyOrder::Unknown) {
-                let KeyRange { from, to } =
-                    shape.range(Keyspace::split(&it.from).1, Keyspace::split(&it.to).1, false);
-                // Clip the deletion to its SSTable's range. Outside that range it may cover newer
-                // versions whose sequence numbers a compaction has set to 0.
-                let to = to.into_iter().chain(span.to.clone()).min();
-                deletions
-                    .add(KeyRange { from: from.max(span.from.clone()), to }, it.trailer.seqno());
+            if shape.order != KeyOrder::Unknown {
+                for deletion in &ranges {
+                    let (_, first) = Keyspace::split(&deletion.from);
+                    let (_, end) = Keyspace::split(&deletion.to);
+                    let KeyRange { from, to } = shape.range(first, end, false);
+                    // Clip the deletion to its SSTable's range. Outside that range it may cover
+                    // newer versions whose sequence numbers a compaction has set to 0.
+                    let from = from.max(span.from.clone());
+                    let to = to.into_iter().chain(span.to.clone()).min();
+                    deletions.add(KeyRange { from, to }, deletion.trailer.seqno());
+                }
+            } else if !ranges.is_empty() {
+                let path = walk.table.file.path();
+                notes.findings.push(unapplied_deletions_finding(path, ranges.len()));
             }
         }
+
         Ok(TableVersions {
             walk,
             shape,
@@ -153,12 +162,18 @@ impl TableVersions {
         if !self.walk.advance(notes)? {
             return Ok(false);
         }
-        let ((handle, _, position), seqno) = (self.walk.location(), self.walk.trailer.seqno());
-        self.age = VersionAge { seqno, offset: handle.offset, position, ..self.age };
+
+        let (handle, _) = self.walk.block();
+        self.age = VersionAge {
+            seqno: self.walk.trailer.seqno(),
+            offset: handle.offset,
+            position: self.walk.entry_index(),
+            ..self.age
+        };
         if self.shape.has_timestamps {
             let (key, time) = self.shape.split(Keyspace::split(&self.walk.key).1);
-            (self.key_without_timestamp, self.age.time) =
-                (self.shape.keyspace.key(key).into_stored(), time);
+            self.key_without_timestamp = self.shape.keyspace.key(key).into_stored();
+            self.age.time = time;
         }
         Ok(true)
     }
@@ -169,8 +184,8 @@ impl TableVersions {
 
     fn meta(&self) -> VersionMeta {
         let ForeignWalk { kind, bytes, ref table, .. } = self.walk;
-        let ((handle, block, _), value_size) =
-            (self.walk.location(), self.walk.value().len() as u64);
+        let (handle, block) = self.walk.block();
+        let value_size = self.walk.value().len() as u64;
         let dead = if table.file.is_live {
             table.file.level.is_none().then_some(DeadReason::NoManifest)
         } else {
@@ -198,13 +213,15 @@ impl ForeignRun {
                     }
                 }
             }
+
             self.walk = None;
             let Some(table) = self.tables.pop_front() else { return Ok(()) };
             let it = self.walk.insert(TableVersions::open(table, false, reading)?);
             // An index key that includes a timestamp may wrongly compare as past the end, so use no
             // upper bound then.
             let KeyRange { from, to } = &reading.query.range;
-            it.walk.set_bounds(from.as_ref(), to.as_ref().filter(|_| !it.shape.has_timestamps));
+            let to = if it.shape.has_timestamps { None } else { to.as_ref() };
+            it.walk.set_bounds(from.as_ref(), to);
         }
     }
 
@@ -230,23 +247,31 @@ impl ForeignVersions {
         };
         let mut tables: Vec<_> = store.tables.iter().enumerate().filter(is_wanted).collect();
         tables.sort_by_key(|(_, it)| &it.span.from);
-        let (mut runs, mut unordered) = (Vec::<ForeignRun>::new(), Vec::new());
+
+        // Each ordered SSTable joins the first run whose last SSTable it does not overlap.
+        let mut runs = Vec::<ForeignRun>::new();
+        let mut unordered = Vec::new();
         for (file, table) in &tables {
+            if !table.is_ordered {
+                unordered.push(UnorderedTable { file: *file, was_read: false });
+                continue;
+            }
             let fits = |run: &&mut ForeignRun| {
                 run.tables
                     .back()
                     .is_some_and(|last| !overlaps(&store.tables[*last].span, &table.span))
             };
-            match table.is_ordered.then(|| runs.iter_mut().find(fits)) {
-                None => unordered.push((*file, false)),
-                Some(Some(run)) => run.tables.push_back(*file),
-                Some(None) => runs.push(ForeignRun { tables: [*file].into(), walk: None }),
+            match runs.iter_mut().find(fits) {
+                Some(run) => run.tables.push_back(*file),
+                None => runs.push(ForeignRun { tables: [*file].into(), walk: None }),
             }
         }
-        let blobs =
-            store.blobs.values().filter(|(_, is_live)| *is_live).map(|(file, _)| file.size());
+
+        let live_blobs = store.blobs.values().filter(|it| it.is_live);
         let mut values = ValueReader::default();
-        (values.now_ms, values.garbage) = (query.now_ms, blobs.sum::<Result<_>>()?);
+        values.now_ms = query.now_ms;
+        values.garbage = live_blobs.map(|it| it.file.size()).sum::<Result<_>>()?;
+
         let notes = ForeignNotes { findings: store.findings.clone(), ..ForeignNotes::default() };
         Ok(ForeignVersions {
             total: tables.iter().map(|(_, it)| it.table.size).sum(),
@@ -294,7 +319,8 @@ impl ForeignVersions {
         key: &[u8],
         pair: (&mut Vec<u8>, &mut Attributes),
     ) -> bool {
-        self.reading.store.apply_ttl(key, pair, self.reading.query.now_ms)
+        let (value, attributes) = pair;
+        self.reading.store.apply_ttl(key, value, attributes, self.reading.query.now_ms)
     }
 
     /// Merges the operand that `next` has just returned with the older versions of its `key`.
@@ -304,7 +330,9 @@ impl ForeignVersions {
         // The sources are still positioned at the operand, so it is read again.
         self.has_peeked = true;
         while merger.needs_more() && self.is_next_key(key)? {
-            self.next()?.iter().for_each(|version| merger.add(version));
+            if let Some(version) = self.next()? {
+                merger.add(&version);
+            }
         }
         self.reading.store.settings.counts.lock().with_odd_operand +=
             u64::from(merger.has_odd_operand);
@@ -317,7 +345,7 @@ impl ForeignVersions {
             self.advance()?;
         }
         let from_run = self.order.front().and_then(|run| self.runs[*run].head());
-        Ok(from_run.is_some_and(|it| it.0 == key)
+        Ok(from_run.is_some_and(|(next, _)| next == key)
             || self.window.first().is_some_and(|((next, _), _)| next == key))
     }
 
@@ -325,6 +353,8 @@ impl ForeignVersions {
         if !std::mem::take(&mut self.has_peeked) {
             self.advance()?;
         }
+
+        // Take the first version of the runs or of the sort window, whichever comes earlier.
         let ScanContext { store, query, deletions, notes } = &mut self.reading;
         let merged = self.order.front().and_then(|run| self.runs[*run].walk.as_ref());
         let sorted = self.window.first().filter(|((key, age), _)| {
@@ -339,11 +369,14 @@ impl ForeignVersions {
                 return Ok(None);
             }
         };
+
         let VersionMeta { kind, size, block, value_size, bytes, dead } = meta;
         let VersionAge { time, seqno, file, offset, position } = age;
         let table = store.tables.get(file).map(|it| &it.table.file);
-        let file =
-            &**table.map_or_else(|| &store.logs[file - store.tables.len()].file, |it| &it.file);
+        let file = match table {
+            Some(table) => &*table.file,
+            None => &*store.logs[file - store.tables.len()].file,
+        };
         let mut version = KeyVersion {
             key,
             seqno,
@@ -368,6 +401,7 @@ impl ForeignVersions {
                 table: table.map(|it| (it, block)),
             },
         };
+
         if matches!(kind, ForeignKind::Blob | ForeignKind::Columns | ForeignKind::TimedValue) {
             let is_live = dead.is_none_or(DeadReason::is_read_if_foreign);
             let is_wanted = self.wants_all_blobs
@@ -376,7 +410,7 @@ impl ForeignVersions {
                     && version.deleted_by.is_none()
                     && self.blob_key.move_to(key);
             let notes = if is_live { notes } else { &mut ForeignNotes::default() };
-            self.values.resolve(store, (&mut version, kind, file), is_wanted, notes)?;
+            self.values.resolve(store, &mut version, kind, file, is_wanted, notes)?;
         }
         Ok(Some(version))
     }
@@ -384,13 +418,21 @@ impl ForeignVersions {
     fn advance(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.fill(true)?;
-            return (0..self.runs.len()).try_for_each(|run| self.advance_run(run));
+            for run in 0..self.runs.len() {
+                self.advance_run(run)?;
+            }
+            return Ok(());
         }
-        match self.is_from_run {
-            Some(true) => self.order.pop_front().map_or(Ok(()), |run| self.advance_run(run)),
-            Some(false) if self.window.advance() => self.fill(false),
-            _ => Ok(()),
+
+        let Some(is_from_run) = self.is_from_run else { return Ok(()) };
+        if is_from_run {
+            if let Some(run) = self.order.pop_front() {
+                self.advance_run(run)?;
+            }
+        } else if self.window.advance() {
+            self.fill(false)?;
         }
+        Ok(())
     }
 
     fn advance_run(&mut self, run: usize) -> Result<()> {
@@ -399,9 +441,10 @@ impl ForeignVersions {
         let is_before = |other: &usize| self.runs[*other].head() < Some(head);
         // Fast path: the advanced run usually still has the smallest key, so it goes back to the
         // front.
-        match self.order.front().is_some_and(is_before) {
-            true => self.order.insert(self.order.partition_point(is_before), run),
-            false => self.order.push_front(run),
+        if self.order.front().is_some_and(is_before) {
+            self.order.insert(self.order.partition_point(is_before), run);
+        } else {
+            self.order.push_front(run);
         }
         Ok(())
     }
@@ -409,7 +452,8 @@ impl ForeignVersions {
     /// Fills the sort window from the WALs and from the SSTables that are not in bytewise order.
     fn fill(&mut self, is_first: bool) -> Result<()> {
         let ForeignVersions { reading, unordered, window, .. } = self;
-        let (query, key_map) = (reading.query.clone(), reading.store.key_map);
+        let query = reading.query.clone();
+        let key_map = reading.store.key_map;
         let offer =
             |window: &mut SortWindow<_, _>, key: Vec<u8>, age, meta: VersionMeta, value: &[u8]| {
                 let Some(key) = super::indexeddb::map_key(key_map, key) else { return };
@@ -420,15 +464,19 @@ impl ForeignVersions {
                     window.offer((key, Reverse(age)), size, || (meta, value.to_vec()));
                 }
             };
+
+        // Read the WALs.
         let ScanContext { store, deletions, notes, .. } = reading;
         let notes = if is_first { notes } else { &mut ForeignNotes::default() };
-        let mut unknown = BTreeMap::new();
+        let mut unapplied_counts = BTreeMap::new();
         store.replay(query.dead_files, notes, &mut |op, at, dead| {
             let mut buffers = Default::default();
-            let op = store.with_current_timestamps((op, at.log), &mut buffers);
-            let (shape, seqno) = (store.key_format(op.family), op.trailer.seqno());
+            let op = store.with_current_timestamps(op, at.log, &mut buffers);
+            let shape = store.key_format(op.family);
+            let seqno = op.trailer.seqno();
             if op.kind != ForeignKind::RangeDeletion {
-                let ((key, time), file) = (shape.split(op.key), store.tables.len() + at.log);
+                let (key, time) = shape.split(op.key);
+                let file = store.tables.len() + at.log;
                 let age =
                     VersionAge { time, seqno, file, offset: at.offset, position: at.position };
                 let value_size = op.value.len() as u64;
@@ -440,8 +488,10 @@ impl ForeignVersions {
                     bytes: at.bytes,
                     dead,
                 };
-                return offer(window, shape.keyspace.key(key).into_stored(), age, meta, op.value);
+                offer(window, shape.keyspace.key(key).into_stored(), age, meta, op.value);
+                return;
             }
+
             // The engine stops replaying a WAL at the first corruption. The `find` tool, which sets
             // `dead_files`, does the same, so it ignores range deletions that follow corruption.
             let applies = |dead: DeadReason| {
@@ -450,24 +500,25 @@ impl ForeignVersions {
             let range = shape.range(op.key, op.value, false);
             if is_first && dead.is_none_or(applies) && overlaps(&range, &query.range) {
                 match shape.order {
-                    KeyOrder::Unknown => *unknown.entry(at.log).or_default() += 1,
+                    KeyOrder::Unknown => *unapplied_counts.entry(at.log).or_default() += 1,
                     _ => deletions.add(range, seqno),
                 }
             }
         })?;
-        notes.findings.extend(
-            unknown.into_iter().map(|(log, count)| {
-                unapplied_deletions_finding(store.logs[log].file.path(), count)
-            }),
-        );
-        for (file, was_read) in unordered {
+        for (log, count) in unapplied_counts {
+            notes.findings.push(unapplied_deletions_finding(store.logs[log].file.path(), count));
+        }
+
+        // Read the unordered SSTables that may have keys in the window.
+        for UnorderedTable { file, was_read } in unordered {
             let PlacedTable { span, table, .. } = &reading.store.tables[*file];
-            let is_later = window.limit.as_ref().is_some_and(|it| span.from.as_ref() > Some(&it.0));
-            if is_later
-                || *was_read && window.floor.as_ref().is_some_and(|it| span.is_passed(&it.0))
-            {
+            let is_later =
+                window.limit.as_ref().is_some_and(|(limit, _)| span.from.as_ref() > Some(limit));
+            let is_earlier = window.floor.as_ref().is_some_and(|(floor, _)| span.is_passed(floor));
+            if is_later || *was_read && is_earlier {
                 continue;
             }
+
             // Problems in an obsolete SSTable lose no data, so they are not reported.
             let should_report = table.file.is_live && !*was_read;
             let is_live = table.file.is_live;
@@ -481,8 +532,9 @@ impl ForeignVersions {
                 }
                 Ok(())
             };
-            let skipped = skip_if_obsolete(is_live, read())?;
-            reading.notes.findings.extend(skipped);
+            if let Some(skipped) = skip_if_obsolete(is_live, read())? {
+                reading.notes.findings.push(skipped);
+            }
         }
         Ok(())
     }
@@ -502,15 +554,19 @@ mod tests {
             let store = ForeignStore::open(&OsVfs, &dir)?;
             let all = |budget| -> Result<Vec<_>> {
                 let query = VersionQuery { values: true, ..VersionQuery::default() };
-                let (mut versions, mut all) = (ForeignVersions::new(&store, query)?, Vec::new());
+                let mut versions = ForeignVersions::new(&store, query)?;
+                let mut all = Vec::new();
                 versions.window = SortWindow::new(budget);
                 while let Some(it) = versions.next()? {
                     let version =
                         (it.key.to_vec(), Reverse(it.seqno), it.value.to_vec(), it.deleted_by);
-                    all.extend(it.dead.is_none().then_some(version));
+                    if it.dead.is_none() {
+                        all.push(version);
+                    }
                 }
                 Ok(all)
             };
+
             let whole = all(BUDGET)?;
             assert!(whole.len() == count && whole.is_sorted(), "{name}: {}", whole.len());
             assert_eq!(all(50 * VERSION_SIZE)?, whole);

@@ -31,9 +31,10 @@ impl ForeignStore {
             .filter_map(|dir| Some((logs_in(&dir)?, dir)))
             .filter(|(logs, _)| first_log.is_none() || !logs.is_empty());
         let (logs, dir) = found.next()?;
+
         // Two paths to the same directory also differ if the engine writes in between. Listing the
         // first directory again rules that out.
-        if let Some((_, other)) = found.find(|it| it.0 != logs)
+        if let Some((_, other)) = found.find(|(other_logs, _)| *other_logs != logs)
             && logs_in(&dir) == Some(logs)
         {
             let what = format!(
@@ -61,14 +62,19 @@ impl ForeignStore {
         }
         let parent = self.dir.file_name().and(self.dir.parent());
         let parent = parent.map_or_else(|| self.dir.join(".."), Path::to_owned);
-        let (mut all, mut end) = (vec![PathBuf::from(recorded)], Vec::new());
+
+        let mut all = vec![PathBuf::from(recorded)];
+        let mut end = Vec::new();
         for component in recorded.rsplit('/').filter(|it| !it.is_empty()).take(COMPONENTS_MAX) {
             end.insert(0, component);
             all.push(parent.join(end.join("/")));
         }
+
         // Only the last component is tried inside the store. Stores that fail over to each other's
         // disks use the same nested path, so this store's copy holds another store's WALs.
-        all.extend(end.last().map(|name| self.dir.join(name)));
+        if let Some(name) = end.last() {
+            all.push(self.dir.join(name));
+        }
         all.reverse();
         all
     }

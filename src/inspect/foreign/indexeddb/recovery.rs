@@ -32,20 +32,24 @@ impl Recovery {
     /// Adds a current row. The rows must arrive in bytewise order, which puts the states first, and
     /// the undo task with a key's oldest value last.
     pub(super) fn add_row(&mut self, key: &[u8], value: &[u8]) {
-        let is = |scope, state| self.states.get(&scope) == Some(&state);
+        let has_state = |scope, state| self.states.get(&scope) == Some(&state);
         let task = match ScopeRow::parse(key) {
             Some(ScopeRow::State(scope)) => match ScopeState::parse(value) {
-                Some(state) => return self.states.extend([(scope, state)]),
+                Some(state) => {
+                    self.states.insert(scope, state);
+                    return;
+                }
                 None => None,
             },
-            Some(ScopeRow::Undo(scope)) if is(scope, ScopeState::Open) => {
+            Some(ScopeRow::Undo(scope)) if has_state(scope, ScopeState::Open) => {
                 ScopeTask::parse_undo(value)
             }
-            Some(ScopeRow::Cleanup(scope)) if is(scope, ScopeState::Committed) => {
+            Some(ScopeRow::Cleanup(scope)) if has_state(scope, ScopeState::Committed) => {
                 ScopeTask::parse_cleanup(value)
             }
             _ => return,
         };
+
         match task {
             Some(ScopeTask::Restore(key, value)) => {
                 let value = value.map(<[u8]>::to_vec);
@@ -107,8 +111,10 @@ impl RecordHistory {
         mut fate: VersionFate,
     ) -> (RecordAge, VersionFate) {
         if self.key.move_to(version.key) {
-            (self.previous, self.is_past_commit) = (None, false);
+            self.previous = None;
+            self.is_past_commit = false;
         }
+
         let is_live = version.dead.is_none_or(DeadReason::is_read_if_foreign);
         let mut age = match self.previous.take() {
             None if is_live => RecordAge::Newest,
@@ -117,6 +123,7 @@ impl RecordHistory {
             Some((seqno, age)) if seqno == version.seqno => age,
             Some((seqno, _)) => RecordAge::Replaced(version.seqno..seqno),
         };
+
         if is_live && !self.is_past_commit {
             // Each value starts with a version number, so equal bytes identify the same write.
             let value = version.is_value().then_some(version.value);
@@ -133,6 +140,7 @@ impl RecordHistory {
                 None => VersionFate::Deletes,
             };
         }
+
         self.previous = Some((version.seqno, age.clone()));
         (age, fate)
     }

@@ -77,7 +77,8 @@ pub(super) fn read<'a>(reader: &mut ByteReader<'a>) -> Option<HostObject<'a>> {
             let mut error = object("QuotaExceededError", &["message"], || text(reader))?;
             let _unused_stack = text(reader)?;
             for name in ["quota", "requested"] {
-                let (is_set, amount) = (reader.varint()? != 0, double(reader)?);
+                let is_set = reader.varint()? != 0;
+                let amount = double(reader)?;
                 error[name] = if is_set { number(amount) } else { Value::Null };
             }
             error
@@ -126,7 +127,8 @@ fn text(reader: &mut ByteReader<'_>) -> Option<Value> {
 }
 
 fn handle(type_name: &str, reader: &mut ByteReader<'_>) -> Option<Value> {
-    let (name, _token_index) = (text(reader)?, reader.varint()?);
+    let name = text(reader)?;
+    let _token_index = reader.varint()?;
     Some(json!({"$type": type_name, "name": name}))
 }
 
@@ -156,6 +158,7 @@ fn crypto_key<'a>(reader: &mut ByteReader<'a>) -> Option<HostObject<'a>> {
         7..=9 => &["algorithm", "type"],
         _ => return Some(HostObject::Unknown),
     };
+
     let mut key = json!({"$type": "CryptoKey", "algorithm": "HMAC", "type": "secret"});
     for field in fields {
         key[field] = match *field {
@@ -167,6 +170,7 @@ fn crypto_key<'a>(reader: &mut ByteReader<'a>) -> Option<HostObject<'a>> {
             _ => reader.varint()?.into(),
         };
     }
+
     let bits = reader.varint()?;
     key["extractable"] = (bits & 1 == 1).into();
     key["usages"] = (1..)

@@ -22,6 +22,7 @@ const WORK_PER_BYTE: usize = 32;
 pub(super) fn validate(mut tokens: Tokens<'_>) -> Option<Vec<usize>> {
     let mut nesting = Nesting::default();
     let Stop::Unknown(first_tag) = nesting.advance(&mut tokens)? else { return Some(Vec::new()) };
+
     let work_left = tokens.rest.len().saturating_mul(WORK_PER_BYTE).saturating_add(WORK_MIN);
     let mut search = Search { first_tag, work_left, gaps: Vec::new(), readings: Vec::new() };
     search.skip_unknown(tokens, &nesting);
@@ -81,17 +82,20 @@ impl<'a> Nesting<'a> {
                 container == ended && (count == expected || ended == Container::Error)
             });
         }
+
         self.has_root = true;
         let Some(OpenContainer { container, count, unknown_name }) = self.open.last_mut() else {
             return true;
         };
-        if let (Container::Object, Token::Unknown(_)) = (*container, token) {
+
+        if *container == Container::Object && matches!(token, Token::Unknown(_)) {
             // A repeated name means that a gap has joined two objects of a list.
             if unknown_name.is_some() && *unknown_name == self.previous_text {
                 return false;
             }
             *unknown_name = unknown_name.or(self.previous_text);
         }
+
         let index = *count;
         *count += 1;
         let is_name = matches!(token, Token::Primitive(Primitive::Text(_) | Primitive::Number(_)));
@@ -128,13 +132,16 @@ impl<'a> Search<'a> {
             if self.work_left == 0 || self.readings.len() > 1 || spans_next {
                 return;
             }
-            let (mut tokens, mut attempt) = (start, nesting.clone());
+
+            let mut attempt = nesting.clone();
+            let mut tokens = start;
             tokens.rest = &start.rest[gap..];
             // Padding counts as part of the gap. Otherwise each zero byte would add a reading.
             let stop =
                 if tokens.rest.starts_with(&[0]) { None } else { attempt.advance(&mut tokens) };
             let work = 1 + nesting.open.len() + (start.rest.len() - gap - tokens.rest.len());
             self.work_left = self.work_left.saturating_sub(work);
+
             self.gaps.push(gap);
             match stop {
                 Some(Stop::End) => self.readings.push(self.gaps.clone()),

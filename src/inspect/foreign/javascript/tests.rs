@@ -125,7 +125,10 @@ fn an_unfinished_search_is_not_trusted() {
 #[test]
 fn deep_nesting_does_not_spoil_later_values() {
     let deep = [b"'".repeat(10_000), b"T".to_vec(), b",\x01".repeat(10_000)].concat();
-    let cut = (1..100).fold(undecoded("nested too deeply"), |inner, _| json!([inner]));
+    let mut cut = undecoded("nested too deeply");
+    for _ in 1..100 {
+        cut = json!([cut]);
+    }
     let body = set(&[deep, b"x".to_vec(), tagged(b'^', 10_001)]);
     assert_eq!(decoded(&body), (json!([cut, false, false]), false));
 }
@@ -139,6 +142,7 @@ fn repetition_does_not_multiply_the_output() {
         set(&(0..length).map(link).collect::<Vec<_>>())
     };
     let blobs = [BlobInfo { mime_type: "a".repeat(10_000), ..BlobInfo::default() }];
+
     for (body, is_complete) in [
         (chain(20, 2), true),
         (chain(200, 1), true),

@@ -123,6 +123,7 @@ impl<'a> Tokens<'a> {
     fn read(&self, reader: &mut ByteReader<'a>) -> Option<Token<'a>> {
         let pairs = |reader: &mut ByteReader<'_>| reader.varint()?.checked_mul(2);
         let number = |number| Token::Primitive(Primitive::Number(number));
+
         let tag = reader.u8()?;
         Some(match tag {
             b'_' | b'0' | b'-' => Token::Primitive(Primitive::Null),
@@ -143,7 +144,8 @@ impl<'a> Tokens<'a> {
             b'R' => Token::RegExp { source: tagged_text(reader)?, flags: reader.varint()? },
             b'B' | b'C' => Token::Buffer(reader.sized(usize::MAX)?, self.view(reader)?),
             b'~' => {
-                let (size, _size_max) = (size(reader)?, reader.varint()?);
+                let size = size(reader)?;
+                let _size_max = reader.varint()?;
                 Token::Buffer(reader.take(size)?, self.view(reader)?)
             }
             b'^' => Token::Reference(reader.varint()?, self.view(reader)?),
@@ -151,7 +153,8 @@ impl<'a> Tokens<'a> {
             b'{' => Token::End(Container::Object, pairs(reader)?),
             b'A' => Token::Begin(Container::DenseArray(reader.varint()?)),
             b'$' => {
-                let (count, length) = (pairs(reader)?, reader.varint()?);
+                let count = pairs(reader)?;
+                let length = reader.varint()?;
                 Token::End(Container::DenseArray(length), count.checked_add(length)?)
             }
             b'a' => Token::Begin(Container::SparseArray(reader.varint()?)),
@@ -181,13 +184,15 @@ impl<'a> Tokens<'a> {
         if self.rest.get(reader.position()) != Some(&b'V') {
             return Some(None);
         }
+
         let element_size = match reader.array()? {
             [_, b'w' | b'W' | b'h'] => 2,
             [_, b'd' | b'D' | b'f'] => 4,
             [_, b'q' | b'Q' | b'F'] => 8,
             _ => 1,
         };
-        let (offset, size) = (size(reader)?, size(reader)?);
+        let offset = size(reader)?;
+        let size = size(reader)?;
         let flags = if self.has_view_flags { reader.varint()? } else { 0 };
         let size = (size > 0 || flags != TRACKS_RESIZABLE_BUFFER).then_some(size);
         Some(Some(View { offset, size, element_size }))
@@ -195,7 +200,9 @@ impl<'a> Tokens<'a> {
 
     /// Reads the fields of an error up to its cause or its end.
     fn error(&self, reader: &mut ByteReader<'a>) -> Option<Token<'a>> {
-        let (mut name, mut message, mut stack) = ("Error", None, None);
+        let mut name = "Error";
+        let mut message = None;
+        let mut stack = None;
         while *self.rest.get(reader.position())? != b'.' {
             match reader.u8()? {
                 b'E' => name = "EvalError",

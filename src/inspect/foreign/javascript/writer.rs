@@ -43,6 +43,7 @@ pub(super) fn write<'a>(tokens: Tokens<'a>, blobs: &'a [BlobInfo]) -> Option<Des
         copy_budget: Budget(budget),
         reference_budget: Budget(budget),
     };
+
     writer.look_ahead();
     let root = writer.tokens.next()?;
     writer.value(root, 0)?;
@@ -107,20 +108,29 @@ struct Budget(usize);
 
 impl Budget {
     fn spend(&mut self, size: usize) -> bool {
-        self.0.checked_sub(size).map(|left| self.0 = left).is_some()
+        if size > self.0 {
+            return false;
+        }
+        self.0 -= size;
+        true
     }
 }
 
 impl<'a> Writer<'a> {
     /// Finds the shared objects and the arrays with named properties.
     fn look_ahead(&mut self) {
-        let (mut tokens, mut arrays) = (self.tokens, Vec::new());
+        let mut tokens = self.tokens;
+        let mut arrays = Vec::new();
         while let Some(token) = tokens.next() {
             match token {
                 Token::Reference(id, _) => _ = self.shared.insert(id, Shared::default()),
                 Token::Begin(Container::DenseArray(_)) => arrays.push(tokens.rest.len()),
                 Token::End(Container::DenseArray(length), count) => {
-                    self.arrays_with_names.extend(arrays.pop().filter(|_| count > length));
+                    if let Some(array) = arrays.pop()
+                        && count > length
+                    {
+                        self.arrays_with_names.insert(array);
+                    }
                 }
                 _ => {}
             }
@@ -140,11 +150,14 @@ impl<'a> Writer<'a> {
             Token::Buffer(bytes, view) => self.register_buffer(bytes, view),
             _ => {}
         }
-        let (id, start) = (self.object_count, self.json.len());
+
+        let id = self.object_count;
+        let start = self.json.len();
         self.object_count += 1;
         if let Some(shared) = self.shared.get_mut(&id) {
             shared.pointer = pointer(&self.path, &mut self.reference_budget);
         }
+
         let deepest_outside = std::mem::replace(&mut self.deepest, depth + 1);
         self.object(token, depth + 1)?;
         if let Some(shared) = self.shared.get_mut(&id) {
@@ -193,7 +206,9 @@ impl<'a> Writer<'a> {
                 self.json.extend(br#"{"$type":"Error""#);
                 self.text_field("name", name)?;
                 self.text_field("message", &message.map(|text| text.decode()).unwrap_or_default())?;
-                stack.map_or(Some(()), |stack| self.text_field("stack", &stack.decode()))?;
+                if let Some(stack) = stack {
+                    self.text_field("stack", &stack.decode())?;
+                }
                 self.finish_error(depth)
             }
             Token::Primitive(_) | Token::Reference(_, None) | Token::End(..) => None,
@@ -229,7 +244,9 @@ impl<'a> Writer<'a> {
         self.json.push(open);
         for index in 0.. {
             let Some(token) = self.next_member() else { break };
-            self.json.extend((index > 0).then_some(b','));
+            if index > 0 {
+                self.json.push(b',');
+            }
             write(self, index, token)?;
         }
         self.json.push(close);
@@ -262,7 +279,8 @@ impl<'a> Writer<'a> {
             self.child(Step::Index(1), value, depth)?;
         }
         self.json.push(b']');
-        self.path.pop().map(drop)
+        self.path.pop()?;
+        Some(())
     }
 
     fn finish_error(&mut self, depth: usize) -> Option<()> {
@@ -280,21 +298,30 @@ impl<'a> Writer<'a> {
     fn child(&mut self, step: Step<'a>, token: Token<'a>, depth: usize) -> Option<()> {
         self.path.push(step);
         self.value(token, depth)?;
-        self.path.pop().map(drop)
+        self.path.pop()?;
+        Some(())
     }
 
     /// Skips a container, but numbers its objects so that later references stay correct.
     fn skip_container(&mut self, begin: &Token<'_>) {
-        // Each open container has two flags: whether it is an error, and whether it has a member.
-        let mut open = vec![(matches!(begin, Token::Error { .. }), false)];
+        struct Open {
+            is_error: bool,
+            has_member: bool,
+        }
+
+        let is_error = matches!(begin, Token::Error { .. });
+        let mut open = vec![Open { is_error, has_member: false }];
         self.object_count += 1;
-        while let Some((is_error, has_member)) = open.last_mut()
+        while let Some(innermost) = open.last_mut()
             && let Some(token) = self.tokens.next()
         {
-            let is_stack = std::mem::replace(has_member, true) && *is_error;
+            // A member that follows an error's cause is its stack, which V8 does not number.
+            let is_stack = innermost.is_error && innermost.has_member;
+            innermost.has_member = true;
+
             match token {
-                Token::Begin(_) => open.push((false, false)),
-                Token::Error { .. } => open.push((true, false)),
+                Token::Begin(_) => open.push(Open { is_error: false, has_member: false }),
+                Token::Error { .. } => open.push(Open { is_error: true, has_member: false }),
                 Token::End(..) => _ = open.pop(),
                 Token::Buffer(bytes, view) => self.register_buffer(bytes, view),
                 _ => {}
@@ -306,7 +333,10 @@ impl<'a> Writer<'a> {
     }
 
     fn reference(&mut self, id: u64, depth: usize) -> Option<()> {
-        match self.shared.get(&id).filter(|_| id < self.object_count)? {
+        if id >= self.object_count {
+            return None;
+        }
+        match self.shared.get(&id)? {
             Shared { written: Some((range, levels)), .. }
                 if depth + levels <= DEPTH_MAX && self.copy_budget.spend(range.len()) =>
             {
@@ -336,7 +366,9 @@ impl<'a> Writer<'a> {
             HostObject::FileList(indexes) => {
                 self.json.push(b'[');
                 for (position, index) in indexes.into_iter().enumerate() {
-                    self.json.extend((position > 0).then_some(b','));
+                    if position > 0 {
+                        self.json.push(b',');
+                    }
                     self.blob("File", index)?;
                 }
                 self.json.push(b']');
@@ -352,7 +384,8 @@ impl<'a> Writer<'a> {
     }
 
     fn blob(&mut self, type_name: &str, index: u64) -> Option<()> {
-        let (is_repeated, start) = (!self.written_blobs.insert(index), self.json.len());
+        let is_repeated = !self.written_blobs.insert(index);
+        let start = self.json.len();
         if is_repeated && self.reference_budget.0 == 0 {
             return self.placeholder("repeated object");
         }
@@ -381,13 +414,26 @@ impl<'a> Writer<'a> {
 
 /// Formats a path as a JSON Pointer (RFC 6901), unless that exceeds the budget.
 fn pointer(path: &[Step<'_>], budget: &mut Budget) -> Option<String> {
-    let steps = path.iter().map(|step| match step {
-        Step::Index(index) => Some(format!("/{index}")).filter(|text| budget.spend(text.len())),
-        Step::Name(name) => budget
-            .spend(name.len() + 1)
-            .then(|| format!("/{}", name.replace('~', "~0").replace('/', "~1"))),
-    });
-    steps.collect()
+    let mut pointer = String::new();
+    for step in path {
+        match step {
+            Step::Index(index) => {
+                let text = format!("/{index}");
+                if !budget.spend(text.len()) {
+                    return None;
+                }
+                pointer += &text;
+            }
+            Step::Name(name) => {
+                if !budget.spend(name.len() + 1) {
+                    return None;
+                }
+                pointer.push('/');
+                pointer += &name.replace('~', "~0").replace('/', "~1");
+            }
+        }
+    }
+    Some(pointer)
 }
 
 fn regexp(source: &str, bits: u64) -> Value {
@@ -404,15 +450,24 @@ fn digits(magnitude: &[u8]) -> String {
     if magnitude.len() > DECIMAL_SIZE_MAX {
         return format!("0x{}", hex::encode(big_endian.collect::<Vec<_>>()));
     }
+
+    // Each group holds 16 decimal digits, and the lowest group comes first.
     let mut groups = Vec::new();
     for byte in big_endian {
         let mut carry = u64::from(byte);
         for group in &mut groups {
             let sum = *group * 256 + carry;
-            (*group, carry) = (sum % BASE, sum / BASE);
+            *group = sum % BASE;
+            carry = sum / BASE;
         }
-        groups.extend((carry > 0).then_some(carry));
+        if carry > 0 {
+            groups.push(carry);
+        }
     }
-    let first = groups.pop().unwrap_or(0).to_string();
-    groups.iter().rev().fold(first, |text, group| text + &format!("{group:016}"))
+
+    let mut text = groups.pop().unwrap_or(0).to_string();
+    for group in groups.iter().rev() {
+        text += &format!("{group:016}");
+    }
+    text
 }

@@ -22,8 +22,10 @@ pub(in crate::inspect::foreign) struct PebbleBlobFile {
     blocks: ForeignBlocks,
     /// The index block. It is empty if it or the footer is corrupt.
     index: Vec<u8>,
-    /// The byte range of the last block read, and its content, which is empty if it is corrupt.
-    current: (Range<u64>, Vec<u8>),
+    /// The byte range of the last block read.
+    current: Range<u64>,
+    /// The content of that block, which is empty if the block is corrupt.
+    content: Vec<u8>,
 }
 
 impl PebbleBlobFile {
@@ -37,12 +39,14 @@ impl PebbleBlobFile {
             blob_footer(&read(&**file, table.size.saturating_sub(footer_size), footer_size)?);
         let mut format =
             ForeignFormat { dialect: Dialect::Pebble, version: 7, ..ForeignFormat::LEVELDB };
-        format.checksum =
-            footer.map_or(format.checksum, |(_, kind)| BlockChecksum { kind, context: 0 });
+        if let Some((_, kind)) = footer {
+            format.checksum = BlockChecksum { kind, context: 0 };
+        }
+
         let mut blocks = ForeignBlocks::new(format);
         let index = match footer {
             Some((index, _)) => {
-                blocks.read_decoded((&table, index), (Code::BlobDamaged, "index"), Some, notes)?
+                blocks.read_decoded(&table, index, Code::BlobDamaged, "index", Some, notes)?
             }
             None => {
                 notes.findings.push(table.finding(Code::BlobDamaged, "it has no intact footer"));
@@ -53,7 +57,8 @@ impl PebbleBlobFile {
             table,
             blocks,
             index: index.unwrap_or_default(),
-            current: Default::default(),
+            current: 0..0,
+            content: Vec::new(),
         })
     }
 
@@ -67,18 +72,20 @@ impl PebbleBlobFile {
         else {
             return Ok(None);
         };
-        let (current, content) = &mut self.current;
-        if *current != place {
+
+        if self.current != place {
             let size = place.end.saturating_sub(place.start).saturating_sub(TRAILER_SIZE);
             let block = ForeignHandle { offset: place.start, size };
             let report = self.table.block_reporter(Code::BlobDamaged, "value block", block);
-            if !self.blocks.read((&self.table, block), content, &report, notes)? {
-                content.clear();
+            if !self.blocks.read(&self.table, block, &mut self.content, &report, notes)? {
+                self.content.clear();
             }
-            *current = place;
+            self.current = place;
         }
-        let value = columnar::blob_value(content, row).filter(|it| it.len() as u64 == handle.size);
-        Ok(value.map(|value| (&content[value], current.start)))
+
+        let value =
+            columnar::blob_value(&self.content, row).filter(|it| it.len() as u64 == handle.size);
+        Ok(value.map(|value| (&self.content[value], self.current.start)))
     }
 }
 
@@ -106,6 +113,7 @@ mod tests {
         let values = sealed(
             &[&[0, size + 40, (size - 1) << 3][..], content, &[29 << 3 | 4, 10, MINLZ]].concat(),
         );
+
         let header = b"\0\0\0\0\x01\x02\0\x01\0\0\0\x02\x15\0\0\0\x02\x15\0\0\0";
         let index = sealed(&[&header[..], &[1, 0, values.len() as u8, 0, 0]].concat());
         let handle = [values.len() as u64, index.len() as u64 - 5].map(u64::to_le_bytes);
@@ -115,19 +123,23 @@ mod tests {
 
     /// Returns the second value, and whether a problem was reported.
     fn second_value(bytes: &[u8]) -> (Option<Vec<u8>>, bool) {
-        let (disk, mut notes) = (SimVfs::new(), ForeignNotes::default());
+        let disk = SimVfs::new();
         disk.install("blobs", bytes).unwrap();
         let file = disk.open(Path::new("blobs"), Access::Read).unwrap();
+
+        let mut notes = ForeignNotes::default();
         let mut blobs = PebbleBlobFile::open(&file, &mut notes).unwrap();
         let value =
             blobs.value(BlobHandle { reference: 0, size: 4, block: 0, value: 1 }, &mut notes);
-        (value.unwrap().map(|it| it.0.to_vec()), !notes.findings.is_empty())
+        (value.unwrap().map(|(value, _)| value.to_vec()), !notes.findings.is_empty())
     }
 
     #[test]
     fn a_value_is_read_and_every_flipped_bit_is_reported() {
-        let (mut bytes, wave) = (blob_file(), Some(b"wave".to_vec()));
+        let mut bytes = blob_file();
+        let wave = Some(b"wave".to_vec());
         assert_eq!(second_value(&bytes), (wave.clone(), false));
+
         for bit in 0..8 * bytes.len() {
             bytes[bit / 8] ^= 1 << (bit % 8);
             let (value, is_reported) = second_value(&bytes);

@@ -75,7 +75,8 @@ impl ForeignBlocks {
         report: BlockReporter<'_>,
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
-        let (checksum, mut effort) = (self.format.checksum, self.effort);
+        let checksum = self.format.checksum;
+        let mut effort = self.effort;
         let Some(sealed) = self.raw(table, handle)? else {
             notes.findings.push(report("it is too large"));
             return Ok(false);
@@ -84,12 +85,13 @@ impl ForeignBlocks {
         if checksum.is_intact(sealed, handle.offset) {
             return Ok(true);
         }
+
         let found = report("checksum mismatch");
         let flip = checksum.flipped_bit(sealed, handle.offset, &mut effort);
         match flip {
             Some((byte, bit)) => {
                 sealed[byte] ^= 1 << bit;
-                note_flip(found, (handle.offset + byte as u64, bit), notes);
+                note_flip(found, handle.offset + byte as u64, bit, notes);
             }
             None => notes.findings.push(found),
         }
@@ -100,7 +102,8 @@ impl ForeignBlocks {
     /// Reads and decompresses a block into `content`, and returns whether that succeeded.
     pub(super) fn read(
         &mut self,
-        (table, handle): (&ForeignTable, ForeignHandle),
+        table: &ForeignTable,
+        handle: ForeignHandle,
         content: &mut Vec<u8>,
         report: BlockReporter<'_>,
         notes: &mut ForeignNotes,
@@ -118,26 +121,32 @@ impl ForeignBlocks {
         Ok(true)
     }
 
-    /// Reads a metadata or index block, and decodes its content with `decode`.
+    /// Reads a metadata or index block, and decodes its content with `decode`. A problem is
+    /// reported with `code` and the block's `name`.
     pub(super) fn read_decoded<T>(
         &mut self,
-        (table, handle): (&ForeignTable, ForeignHandle),
-        (code, name): (Code, &str),
+        table: &ForeignTable,
+        handle: ForeignHandle,
+        code: Code,
+        name: &str,
         decode: impl FnOnce(Vec<u8>) -> Option<T>,
         notes: &mut ForeignNotes,
     ) -> Result<Option<T>> {
-        let (mut content, report) = (Vec::new(), table.block_reporter(code, name, handle));
-        if !self.read((table, handle), &mut content, &report, notes)? {
+        let report = table.block_reporter(code, name, handle);
+        let mut content = Vec::new();
+        if !self.read(table, handle, &mut content, &report, notes)? {
             return Ok(None);
         }
         let decoded = decode(content);
-        notes.findings.extend(decoded.is_none().then(|| report("its content is invalid")));
+        if decoded.is_none() {
+            notes.findings.push(report("its content is invalid"));
+        }
         Ok(decoded)
     }
 }
 
-/// Records a checksum mismatch that is explained by a flipped bit, given as (offset, bit).
-pub(super) fn note_flip(found: Finding, (offset, bit): (u64, u8), notes: &mut ForeignNotes) {
+/// Records a checksum mismatch that is explained by a flipped bit in the byte at `offset`.
+pub(super) fn note_flip(found: Finding, offset: u64, bit: u8, notes: &mut ForeignNotes) {
     notes.flips.insert(found.offset.unwrap_or_default(), (offset, bit));
     notes.findings.push(found.because(format!(
         "one flipped bit explains it (bit {bit} at {offset:#x}), so nothing is lost; test the memory and the disk"

@@ -30,6 +30,9 @@ const KEY_SCHEMA: &str = "pebble.colblk.schema";
 /// The name of the index block in the meta index.
 const INDEX: &str = "rocksdb.index";
 
+/// The kind byte in the trailer of a range deletion.
+const RANGE_DELETION_KIND: u8 = 15;
+
 /// The metadata of an SSTable, which is read before its data blocks.
 #[derive(Clone, Debug)]
 pub struct ForeignHead {
@@ -62,8 +65,14 @@ pub(in crate::inspect::foreign) struct ForeignRangeDeletion {
 
 impl ForeignHead {
     pub(super) fn new(format: ForeignFormat, footer: Option<ForeignFooter>) -> ForeignHead {
-        let (properties, meta) = Default::default();
-        ForeignHead { format, footer, properties, meta, found: None, has_plain_keys: false }
+        ForeignHead {
+            format,
+            footer,
+            properties: ForeignProperties::default(),
+            meta: ForeignProperties::default(),
+            found: None,
+            has_plain_keys: false,
+        }
     }
 
     /// Returns the engine that wrote the SSTable, if the footer or the properties identify it.
@@ -95,7 +104,7 @@ impl ForeignHead {
         let names = self.meta.0.keys().filter(|name| *name != INDEX);
         let mut all: Vec<_> = names.filter_map(|it| Some((self.meta.handle(it)?, &**it))).collect();
         all.sort_unstable();
-        all.dedup_by(|next, last| next.0.offset < last.0.end());
+        all.dedup_by(|(next, _), (last, _)| next.offset < last.end());
         all
     }
 
@@ -122,6 +131,8 @@ impl ForeignTable {
         if !self.read_meta(&mut head, notes)? {
             head = self.search(head, self.size, notes)?;
         }
+
+        // The properties identify the engine more exactly than the footer does.
         let format = &mut head.format;
         if format.dialect == Dialect::LevelDb && !head.properties.0.is_empty() {
             format.dialect = Dialect::RocksDb;
@@ -129,10 +140,12 @@ impl ForeignTable {
         if self.dialect.is_none() && format.version <= 2 && head.properties.is_of_pebble() {
             format.dialect = Dialect::Pebble;
         }
+
         let refuse = |what| {
             none_if_malformed::<()>(&*self.file.file, Err(ForeignDecodeError::Unknown(what)))
         };
-        if let Some(name) = head.properties.0.get(KEY_SCHEMA).filter(|_| head.format.is_columnar())
+        if let Some(name) = head.properties.0.get(KEY_SCHEMA)
+            && head.format.is_columnar()
             && !columnar::is_known_schema(name)
         {
             refuse(format!("the Pebble key schema \"{}\"", name.escape_ascii()))?;
@@ -141,6 +154,7 @@ impl ForeignTable {
         if head.has_range_keys() && self.dialect.is_some() {
             refuse("a Pebble range key".to_owned())?;
         }
+
         if head.format.checksum.kind == ChecksumKind::None {
             let what = "it was written without checksums, so corruption cannot be detected";
             notes.findings.push(self.finding(Code::TableUnchecked, what));
@@ -153,14 +167,20 @@ impl ForeignTable {
     /// that cannot be an internal key.
     fn has_plain_keys(&self, head: &ForeignHead) -> Result<bool> {
         let may_have = self.dialect.is_none() && head.format.dialect == Dialect::LevelDb;
-        let Some(index) = head.index().filter(|_| may_have) else { return Ok(false) };
+        if !may_have {
+            return Ok(false);
+        }
+        let Some(index) = head.index() else { return Ok(false) };
+
         // The scan reads the index again, and reports its problems.
-        let (part, ignored) = ((Code::IndexDamaged, "index"), &mut ForeignNotes::default());
+        let ignored = &mut ForeignNotes::default();
         let mut entries = ForeignBlocks::new(head.format)
-            .read_decoded((self, index), part, ForeignEntries::new, ignored)?
+            .read_decoded(self, index, Code::IndexDamaged, "index", ForeignEntries::new, ignored)?
             .unwrap_or_default();
         while let Some((key, _)) = entries.advance() {
-            if split_key(key).is_none_or(|it| Dialect::RocksDb.kind(it.1.0 as u8).is_err()) {
+            if split_key(key)
+                .is_none_or(|(_, trailer)| Dialect::RocksDb.kind(trailer.0 as u8).is_err())
+            {
                 return Ok(true);
             }
         }
@@ -175,16 +195,16 @@ impl ForeignTable {
             && let Some((footer, (byte, bit))) = ForeignFooter::repair_bit_flip(&end, self.size)
         {
             let found = self.finding(Code::FooterDamaged, "footer: checksum mismatch");
-            note_flip(
-                found.at(footer.offset, self.size - footer.offset),
-                (offset + byte as u64, bit),
-                notes,
-            );
+            let found = found.at(footer.offset, self.size - footer.offset);
+            note_flip(found, offset + byte as u64, bit, notes);
             return Ok(Some(footer));
         }
+
         let footer = none_if_malformed(&*self.file.file, decoded)?;
-        let what = "it has no footer; its blocks are found by their checksums";
-        notes.findings.extend(footer.is_none().then(|| self.finding(Code::FooterDamaged, what)));
+        if footer.is_none() {
+            let what = "it has no footer; its blocks are found by their checksums";
+            notes.findings.push(self.finding(Code::FooterDamaged, what));
+        }
         Ok(footer)
     }
 
@@ -193,42 +213,53 @@ impl ForeignTable {
     fn read_meta(&self, head: &mut ForeignHead, notes: &mut ForeignNotes) -> Result<bool> {
         let Some(footer) = head.footer else { return Ok(false) };
         let mut blocks = ForeignBlocks::new(head.format);
+
         // LevelDB's meta index lists only filters, so a LevelDB SSTable is readable without its
         // meta index. Rely on this only in a LevelDB store, because a standalone SSTable in this
         // format may come from an early RocksDB.
         let is_plain = head.format.dialect == Dialect::LevelDb;
-        let part =
-            (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");
-        match blocks.read_decoded((self, footer.meta), part, ForeignProperties::decode, notes)? {
+        let code = if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged };
+        match blocks.read_decoded(
+            self,
+            footer.meta,
+            code,
+            "meta index",
+            ForeignProperties::decode,
+            notes,
+        )? {
             Some(meta) => head.meta = meta,
             None => return Ok(is_plain && self.dialect == Some(Dialect::LevelDb)),
         }
+
         let Some(handle) = head.properties_block() else { return Ok(head.index().is_some()) };
-        let late = blocks.raw(self, handle)?.and_then(|sealed| {
-            let place =
-                ForeignProperties::global_seqno_range(sealed[..handle.size as usize].to_vec())?;
-            let bytes = sealed[place.clone()].to_vec();
-            (!head.format.checksum.is_intact(sealed, handle.offset)).then(|| {
-                sealed[place.clone()].fill(0);
-                (place, bytes)
-            })
-        });
+        // Ingestion may have written the global sequence number without updating the checksum. The
+        // block is then verified with zeros in that place, and decoded with the number restored.
+        let mut overwritten = None;
+        if let Some(sealed) = blocks.raw(self, handle)?
+            && let Some(place) =
+                ForeignProperties::global_seqno_range(sealed[..handle.size as usize].to_vec())
+            && !head.format.checksum.is_intact(sealed, handle.offset)
+        {
+            overwritten = Some((place.clone(), sealed[place.clone()].to_vec()));
+            sealed[place].fill(0);
+        }
         let decode = |mut block: Vec<u8>| {
-            if let Some((place, bytes)) = late {
+            if let Some((place, bytes)) = overwritten {
                 block.get_mut(place)?.copy_from_slice(&bytes);
             }
             ForeignProperties::decode(block)
         };
-        let part = (Code::PropertiesDamaged, "properties");
-        head.properties =
-            blocks.read_decoded((self, handle), part, decode, notes)?.unwrap_or_default();
+        head.properties = blocks
+            .read_decoded(self, handle, Code::PropertiesDamaged, "properties", decode, notes)?
+            .unwrap_or_default();
         Ok(!head.properties.0.is_empty() && head.index().is_some())
     }
 
     /// Returns the sequence number that replaces 0 in the entries. It is nonzero only in an
     /// ingested SSTable.
     pub(super) fn global_seqno(&self, head: &ForeignHead) -> u64 {
-        let own = head.properties.ingested().filter(|_| head.format.dialect == Dialect::RocksDb);
+        let is_rocksdb = head.format.dialect == Dialect::RocksDb;
+        let own = if is_rocksdb { head.properties.ingested() } else { None };
         match self.seqnos {
             Some((smallest, largest)) if smallest == largest || own.is_some() => largest,
             Some(_) => 0,
@@ -246,19 +277,25 @@ impl ForeignTable {
         let Some(block) = head.ranges() else { return Ok(Vec::new()) };
         let time: &[u8] = if self.needs_timestamp_padding(head) { &[0; 8] } else { &[] };
         let stored = |key: &[u8]| self.keyspace.key([key, time].concat()).into_stored();
-        let zero = self.global_seqno(head);
+        let global_seqno = self.global_seqno(head);
+
         let decode = |content: Vec<u8>| {
             let content = if head.format.is_columnar() {
                 columnar::range_deletion_rows(&content)?
             } else {
                 content
             };
-            let (mut entries, mut all, mut size) = (ForeignEntries::new(content)?, Vec::new(), 0);
+            let mut entries = ForeignEntries::new(content)?;
+            let mut all = Vec::new();
+            let mut size = 0;
             while !entries.is_done() {
                 let (key, to) = entries.advance()?;
-                size = Some(size + key.len()).filter(|it| *it <= SIZE_MAX)?;
-                let (from, trailer) = split_key(key).filter(|it| it.1.0 as u8 == 15)?;
-                let trailer = with_global_seqno(trailer, zero);
+                size += key.len();
+                let (from, trailer) = split_key(key)?;
+                if size > SIZE_MAX || trailer.0 as u8 != RANGE_DELETION_KIND {
+                    return None;
+                }
+                let trailer = with_global_seqno(trailer, global_seqno);
                 all.push(ForeignRangeDeletion {
                     from: stored(from),
                     to: stored(to),
@@ -268,10 +305,17 @@ impl ForeignTable {
             }
             Some(all)
         };
-        let (mut blocks, part) = (ForeignBlocks::new(head.format), "range deletions");
-        Ok(blocks
-            .read_decoded((self, block), (Code::BlockDamaged, part), decode, notes)?
-            .unwrap_or_default())
+
+        let mut blocks = ForeignBlocks::new(head.format);
+        let deletions = blocks.read_decoded(
+            self,
+            block,
+            Code::BlockDamaged,
+            "range deletions",
+            decode,
+            notes,
+        )?;
+        Ok(deletions.unwrap_or_default())
     }
 
     /// Verifies the filter blocks, and all other meta blocks that are not needed to read the
@@ -291,21 +335,22 @@ impl ForeignTable {
         let needed = [&PROPERTIES[..], &RANGES, &[DICTIONARY, VALUE_INDEX]].concat();
         let encoding = head.properties.index_encoding().unwrap_or_default();
         let mut blocks = ForeignBlocks::new(head.format);
-        for (handle, name) in head.meta_blocks().into_iter().filter(|it| !needed.contains(&it.1)) {
+        for (handle, name) in head.meta_blocks() {
+            if needed.contains(&name) {
+                continue;
+            }
+
             let mut parts = vec![handle];
             if name.starts_with("partitionedfilter.") {
-                let (part, decode) = ((Code::FilterDamaged, "filter"), |it| handles(it, encoding));
-                parts =
-                    blocks.read_decoded((self, handle), part, decode, notes)?.unwrap_or_default();
+                let decode = |it| handles(it, encoding);
+                parts = blocks
+                    .read_decoded(self, handle, Code::FilterDamaged, "filter", decode, notes)?
+                    .unwrap_or_default();
             }
             let name = if name.contains("filter.") { "filter" } else { name };
             for part in parts {
-                blocks.verify(
-                    self,
-                    part,
-                    &self.block_reporter(Code::FilterDamaged, name, part),
-                    notes,
-                )?;
+                let report = self.block_reporter(Code::FilterDamaged, name, part);
+                blocks.verify(self, part, &report, notes)?;
             }
         }
         Ok(())
@@ -321,10 +366,14 @@ pub(super) fn with_global_seqno(trailer: Trailer, global_seqno: u64) -> Trailer 
 /// Returns the handles in an index block, or `None` if it is malformed or they are not in ascending
 /// order.
 pub(super) fn handles(content: Vec<u8>, encoding: IndexEncoding) -> Option<Vec<ForeignHandle>> {
-    let (mut entries, mut all) = (ForeignEntries::of_index(content)?, Vec::<ForeignHandle>::new());
+    let mut entries = ForeignEntries::of_index(content)?;
+    let mut all = Vec::<ForeignHandle>::new();
     while !entries.is_done() {
         let (_, handle, _) = entries.advance_index(encoding)?;
-        all.push(Some(handle).filter(|it| all.last().is_none_or(|last| last.end() <= it.offset))?);
+        if all.last().is_some_and(|last| last.end() > handle.offset) {
+            return None;
+        }
+        all.push(handle);
     }
     Some(all)
 }

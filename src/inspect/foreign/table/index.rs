@@ -49,12 +49,14 @@ impl ForeignIndex {
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
         self.begin(table, head, notes)?;
-        if self.next == self.blocks.len()
-            && self.has_more
-            && self.fill(table, head, &mut ForeignNotes::default())?.is_none()
-        {
-            notes.findings.push(table.finding(Code::IndexDamaged, "it changed while it was read"));
+        if self.next == self.blocks.len() && self.has_more {
+            let sums = self.fill(table, head, &mut ForeignNotes::default())?;
+            if sums.is_none() {
+                let what = "it changed while it was read";
+                notes.findings.push(table.finding(Code::IndexDamaged, what));
+            }
         }
+
         let is_there = self.next < self.blocks.len();
         self.next += usize::from(is_there);
         Ok(is_there)
@@ -63,7 +65,8 @@ impl ForeignIndex {
     /// Returns the current block's handle and its number among the data blocks, from 0.
     #[inline]
     pub(super) fn block(&self) -> (ForeignHandle, u64) {
-        (self.blocks[self.next - 1].0, self.first + self.next as u64 - 1)
+        let (handle, _) = self.blocks[self.next - 1];
+        (handle, self.first + self.next as u64 - 1)
     }
 
     /// Returns the end offset of the last buffered block, as a limit for readahead.
@@ -73,7 +76,10 @@ impl ForeignIndex {
 
     /// Returns the index key of the previous block.
     pub(super) fn floor(&self) -> Option<&[u8]> {
-        self.next.checked_sub(2).map_or(self.floor.as_deref(), |block| self.key(block))
+        match self.next.checked_sub(2) {
+            Some(previous) => self.key(previous),
+            None => self.floor.as_deref(),
+        }
     }
 
     /// The index key of the current block.
@@ -84,14 +90,16 @@ impl ForeignIndex {
 
     #[inline]
     fn key(&self, block: usize) -> Option<&[u8]> {
-        self.blocks[block].1.clone().map(|place| &self.keys[place])
+        let (_, place) = &self.blocks[block];
+        place.clone().map(|place| &self.keys[place])
     }
 
     /// Returns a finding about the current block, with the range of keys that it may contain.
     pub(super) fn finding(&self, table: &ForeignTable, code: Code, what: &str) -> Finding {
         let (handle, position) = self.block();
         let found = table.block_reporter(code, &format!("data block {position}"), handle)(what);
-        match (self.floor().or(table.keys.as_ref().map(|it| &*it.0)), self.ceiling()) {
+        let first_of_table = table.keys.as_ref().map(|(first, _)| &**first);
+        match (self.floor().or(first_of_table), self.ceiling()) {
             (Some(first), Some(last)) => found.of_keys(first, last),
             _ => found,
         }
@@ -109,25 +117,25 @@ impl ForeignIndex {
             return Ok(());
         }
         notes.overhead.add(ByteUse::Unknown, table.file.file.size()?.saturating_sub(table.size), 0);
+
         let found = match &head.found {
             Some(found) => found.clone(),
-            None => match self.fill(table, head, notes)? {
-                Some(sums) => {
+            None => {
+                if let Some(sums) = self.fill(table, head, notes)? {
                     sums.count(table, head, notes);
                     return Ok(());
                 }
-                None => {
-                    let end = head.properties.number("rocksdb.data.size").unwrap_or(u64::MAX);
-                    table
-                        .search(head.clone(), end.min(table.size), notes)?
-                        .found
-                        .unwrap_or_default()
-                }
-            },
+                // The index is corrupt, so find the data blocks by their checksums.
+                let end = head.properties.number("rocksdb.data.size").unwrap_or(u64::MAX);
+                let searched = table.search(head.clone(), end.min(table.size), notes)?;
+                searched.found.unwrap_or_default()
+            }
         };
+
         let data: u64 = found.iter().map(|handle| handle.size).sum();
         notes.overhead.add(ByteUse::Damaged, table.size - data, 0);
-        (self.first, self.floor) = (0, None);
+        self.first = 0;
+        self.floor = None;
         self.blocks = found.into_iter().map(|handle| (handle, None)).collect();
         Ok(())
     }
@@ -140,11 +148,16 @@ impl ForeignIndex {
         head: &ForeignHead,
         notes: &mut ForeignNotes,
     ) -> Result<Option<IndexSums>> {
-        let (done, budget) = (self.first + self.next as u64, KEPT_MIN.max(table.size / KEPT_SHARE));
+        let done = self.first + self.next as u64;
+        let budget = KEPT_MIN.max(table.size / KEPT_SHARE);
         self.blocks.clear();
         self.keys.clear();
-        (self.first, self.next, self.has_more) = (0, 0, false);
-        let (stored, mut is_passed) = (KeyConverter::new(table, head), false);
+        self.first = 0;
+        self.next = 0;
+        self.has_more = false;
+
+        let stored = KeyConverter::new(table, head);
+        let mut is_passed = false;
         let mut key = Vec::new();
         let sums = visit(table, head, notes, &mut |handle, user| {
             if is_passed || self.has_more {
@@ -157,6 +170,7 @@ impl ForeignIndex {
                 self.floor.get_or_insert_default().clone_from(&key);
                 return;
             }
+
             self.blocks.push((handle, Some(self.keys.len()..self.keys.len() + key.len())));
             self.keys.extend_from_slice(&key);
             is_passed = to.as_ref().is_some_and(|to| key >= *to);
@@ -168,9 +182,12 @@ impl ForeignIndex {
             self.has_more = false;
             return Ok(None);
         };
+
         // Check the last index key against the manifest here. If this is the wrong file, a lookup
         // might read no data block, so no later check would notice.
-        if let (Some((first, last)), Some(end)) = (&table.keys, &sums.last_key) {
+        if let Some((first, last)) = &table.keys
+            && let Some(end) = &sums.last_key
+        {
             stored.make(end, &mut key);
             if key < *last && head.ranges().is_none() {
                 let what = "it ends before the last key that the manifest records";
@@ -253,24 +270,38 @@ fn visit(
 ) -> Result<Option<IndexSums>> {
     let encoding =
         none_if_malformed(&*table.file.file, head.properties.index_encoding())?.unwrap_or_default();
-    let (Some(index), Some(footer)) = (head.index(), head.footer) else { return Ok(None) };
-    let (mut blocks, name) = (ForeignBlocks::new(head.format), (Code::IndexDamaged, "index"));
-    let (mut parts, mut sums) = (vec![index], IndexSums::default());
+    let Some(index) = head.index() else { return Ok(None) };
+    let Some(footer) = head.footer else { return Ok(None) };
+    let mut blocks = ForeignBlocks::new(head.format);
+    let mut sums = IndexSums::default();
+
+    let mut parts = vec![index];
     if encoding.has_two_levels {
+        let decode = |it| handles(it, encoding);
         let Some(all) =
-            blocks.read_decoded((table, index), name, |it| handles(it, encoding), notes)?
+            blocks.read_decoded(table, index, Code::IndexDamaged, "index", decode, notes)?
         else {
             return Ok(None);
         };
-        (parts, sums.index, blocks.readahead_end) = (all, index.size, index.offset);
+        parts = all;
+        sums.index = index.size;
+        blocks.readahead_end = index.offset;
     }
+
     for part in parts {
-        let Some(mut entries) =
-            blocks.read_decoded((table, part), name, ForeignEntries::of_index, notes)?
+        let Some(mut entries) = blocks.read_decoded(
+            table,
+            part,
+            Code::IndexDamaged,
+            "index",
+            ForeignEntries::of_index,
+            notes,
+        )?
         else {
             return Ok(None);
         };
         sums.index += part.size;
+
         // RocksDB may leave room between blocks, to align them.
         let room = if head.format.dialect == Dialect::RocksDb { u64::MAX } else { 0 };
         let mut step = |entries: &mut ForeignEntries| {
@@ -278,18 +309,21 @@ fn visit(
             let is_user_key =
                 encoding.is_user_key || head.has_plain_keys || head.format.is_columnar();
             let key = if is_user_key { key } else { split_key(key)?.0 };
-            handle.offset.checked_sub(sums.end).filter(|it| *it <= room)?;
-            sums.end =
-                Some(handle.end()).filter(|it| *it <= footer.meta.offset.min(part.offset))?;
+            let gap = handle.offset.checked_sub(sums.end)?;
+            if gap > room || handle.end() > footer.meta.offset.min(part.offset) {
+                return None;
+            }
+            sums.end = handle.end();
             sums.data += handle.size;
             key.clone_into(sums.last_key.get_or_insert_default());
             visit(handle, key);
             Some(())
         };
+
         while !entries.is_done() {
             if step(&mut entries).is_none() {
                 let what = "it does not match the SSTable's data blocks";
-                notes.findings.push(table.block_reporter(name.0, name.1, part)(what));
+                notes.findings.push(table.block_reporter(Code::IndexDamaged, "index", part)(what));
                 return Ok(None);
             }
         }

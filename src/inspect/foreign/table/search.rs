@@ -74,7 +74,7 @@ impl ForeignTable {
         let mut search = ChecksumSearch::new(self, &ForeignHead::new(ForeignFormat::LEVELDB, None));
         let mut sizes = [USUAL_SIZE_MAX, bytes.len()].into_iter();
         Ok(partial::begins_like_snappy_block(&bytes)
-            || sizes.any(|size_max| search.checksum_at(&bytes, (0, size_max), None).is_some()))
+            || sizes.any(|size_max| search.checksum_at(&bytes, 0, size_max, None).is_some()))
     }
 
     /// Searches for blocks before offset `end`, and returns `head` with those blocks added.
@@ -85,7 +85,10 @@ impl ForeignTable {
         notes: &mut ForeignNotes,
     ) -> Result<ForeignHead> {
         let window = |start: u64| read(&*self.file.file, start, WINDOW_SIZE.min(end - start));
-        let (mut bytes, mut start, mut search) = (window(0)?, 0, ChecksumSearch::new(self, &head));
+        let mut bytes = window(0)?;
+        let mut start = 0;
+        let mut search = ChecksumSearch::new(self, &head);
+
         // Trust the footer's checksum type only if the meta index passed a checksum of that type.
         // Otherwise the footer may be corrupt, so infer the type.
         let mut checksum = head.format.checksum;
@@ -93,12 +96,17 @@ impl ForeignTable {
             // The four passes of the inference share one budget.
             let mut inference =
                 ChecksumSearch { budget: search.budget / 4, ..ChecksumSearch::new(self, &head) };
-            let found = inference.infer_checksum(&bytes, head.footer.map(|_| checksum));
+            let likely = head.footer.is_some().then_some(checksum);
+            let found = inference.infer_checksum(&bytes, likely);
             search.guessed = if found.is_some() { 0 } else { search.budget };
             checksum = found.unwrap_or(checksum);
         }
-        let (mut gaps, has_dictionary) = (Vec::new(), head.meta.0.contains_key(DICTIONARY));
-        let (mut at, mut done) = (0, 0);
+
+        let has_dictionary = head.meta.0.contains_key(DICTIONARY);
+        let mut gaps = Vec::new();
+        let mut at = 0;
+        // The end offset of the last block that was found.
+        let mut done = 0;
         while at < start + bytes.len() as u64 && search.guessed < search.budget {
             if at - start > WINDOW_SIZE / 2 && start + WINDOW_SIZE < end {
                 drop(std::mem::take(&mut bytes));
@@ -106,6 +114,7 @@ impl ForeignTable {
                 bytes = window(start)?;
                 continue;
             }
+
             let mut rest = &bytes[(at - start) as usize..];
             if at != done {
                 let may_begin = may_begin(&bytes, (at - start) as usize)
@@ -116,20 +125,26 @@ impl ForeignTable {
                 at += 1;
                 continue;
             };
+
             let handle = ForeignHandle { offset: at, size: size as u64 };
-            gaps.extend((done < at).then_some(done..at));
+            if done < at {
+                gaps.push(done..at);
+            }
             match none_if_malformed(&*self.file.file, search.unpack(&rest[..size + TRAILER]))? {
                 Some((format, content)) => {
                     search.formats.swap(0, format);
                     search.classify(handle, &content, &mut head);
                 }
-                None => search.data.extend((!search.is_past_data).then_some(handle)),
+                None if !search.is_past_data => search.data.push(handle),
+                None => {}
             }
-            (at, done) = (handle.end(), handle.end());
+            at = handle.end();
+            done = at;
             // Each block that is found restores some budget, so that scattered corruption in a
             // large SSTable does not end the search.
             search.guessed = search.guessed.saturating_sub(size * 64);
         }
+
         // A block that needs a dictionary cannot be recognized by its first bytes, so the gaps may
         // still contain such blocks.
         if !has_dictionary && head.meta.0.contains_key(DICTIONARY) && !gaps.is_empty() {
@@ -137,9 +152,13 @@ impl ForeignTable {
             head.format.checksum = checksum;
             return self.search(head, end, notes);
         }
+
+        // Report the regions without an intact block.
         let footer = if search.is_columnar { FOOTER_SIZE_MAX } else { FOOTER_SIZE };
         let footer = if end == self.size { footer } else { 0 };
-        gaps.extend((end - done > footer).then_some(done..end));
+        if end - done > footer {
+            gaps.push(done..end);
+        }
         let is_unknown =
             done == 0 && head.footer.is_none() && self.dialect != Some(Dialect::LevelDb);
         let guess = if is_unknown {
@@ -149,17 +168,25 @@ impl ForeignTable {
         };
         let found =
             self.finding(Code::BlockDamaged, format!("no intact block at this offset{guess}"));
-        notes.findings.extend(gaps.iter().map(|it| found.clone().at(it.start, it.end - it.start)));
+        for gap in gaps {
+            notes.findings.push(found.clone().at(gap.start, gap.end - gap.start));
+        }
+
+        // Infer the format from the blocks that were found.
         head.format = ForeignFormat { checksum, ..search.formats[0] };
         let is_pebble =
             self.dialect.map_or(head.properties.is_of_pebble(), |it| it == Dialect::Pebble);
         if search.is_columnar && !head.format.is_columnar() {
-            (head.format.dialect, head.format.version) = (Dialect::Pebble, 5);
+            head.format.dialect = Dialect::Pebble;
+            head.format.version = 5;
         } else if head.footer.is_none() && is_pebble && search.has_prefixes == Some(true) {
-            (head.format.dialect, head.format.version) = (Dialect::Pebble, 4);
+            head.format.dialect = Dialect::Pebble;
+            head.format.version = 4;
             let what = "assuming Pebble format 3 or 4, since every value has that format's prefix; if the format is older, each value lacks its first byte";
             let is_sure = head.meta.0.contains_key(VALUE_INDEX);
-            notes.findings.extend((!is_sure).then(|| self.finding(Code::FooterDamaged, what)));
+            if !is_sure {
+                notes.findings.push(self.finding(Code::FooterDamaged, what));
+            }
         }
         Ok(ForeignHead { found: Some(search.data), ..head })
     }
@@ -189,6 +216,7 @@ impl ChecksumSearch {
             ],
             Some(dialect) => &[(dialect, 2), (dialect, 0)],
         };
+
         let format = |&(dialect, version)| ForeignFormat { dialect, version, ..head.format };
         ChecksumSearch {
             formats: possible.iter().map(format).collect(),
@@ -228,15 +256,22 @@ impl ChecksumSearch {
             (bytes.len(), USUAL_SIZE_MAX),
             (bytes.len(), GUESSED_SIZE_MAX),
         ];
-        let is_new = |it: &(usize, usize)| it.1 == USUAL_SIZE_MAX || bytes.len() > USUAL_SIZE_MAX;
-        passes.into_iter().filter(is_new).find_map(|(starts, size_max)| {
+        for (start_count, size_max) in passes {
+            // In a small file, a pass for larger blocks would repeat the pass for usual sizes.
+            if size_max != USUAL_SIZE_MAX && bytes.len() <= USUAL_SIZE_MAX {
+                continue;
+            }
             self.guessed = 0;
-            let mut starts = (0..starts).filter(|at| *at == 0 || may_begin(bytes, *at));
-            starts.find_map(|at| {
-                let is_tried = self.is_worth_trying(&bytes[at..]);
-                is_tried.then(|| self.checksum_at(bytes, (at, size_max), likely))?
-            })
-        })
+            for at in 0..start_count {
+                if (at == 0 || may_begin(bytes, at))
+                    && self.is_worth_trying(&bytes[at..])
+                    && let Some(checksum) = self.checksum_at(bytes, at, size_max, likely)
+                {
+                    return Some(checksum);
+                }
+            }
+        }
+        None
     }
 
     /// Returns the checksum parameters that verify a block of at most `size_max` bytes at offset
@@ -244,40 +279,58 @@ impl ChecksumSearch {
     fn checksum_at(
         &mut self,
         bytes: &[u8],
-        (at, size_max): (usize, usize),
+        at: usize,
+        size_max: usize,
         likely: Option<BlockChecksum>,
     ) -> Option<BlockChecksum> {
+        if self.guessed >= self.budget {
+            return None;
+        }
         let from = |at: usize| &bytes[at..bytes.len().min(at + size_max)];
-        let (rest, offset) = (Some(from(at)).filter(|_| self.guessed < self.budget)?, at as u64);
-        let mut plain =
-            likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
+        let rest = from(at);
+        let offset = at as u64;
+
+        // Try the likely checksum, and then each type without a context value.
+        let without_context = KINDS.map(|kind| BlockChecksum { kind, context: 0 });
+        for checksum in likely.into_iter().chain(without_context) {
+            if self.block_size(checksum, rest, offset).is_some() {
+                return Some(checksum);
+            }
+        }
+
         // A compressed block begins with its uncompressed size, which exceeds the block's size.
         let claimed = ByteReader::new(rest).varint().and_then(|it| it.try_into().ok()).unwrap_or(0);
-        let may_end = |size: usize| rest[size] == 0 || (size..=SIZE_MAX).contains(&claimed);
-        plain.find(|it| self.block_size(*it, rest, offset).is_some()).or_else(|| {
-            checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(
-                |size| {
-                    let sealed = Some(&rest[..size + TRAILER])
-                        .filter(|_| may_end(size))
-                        // Decompression is expensive, so first check that a block follows.
-                        .filter(|it| it[size] == 0 || self.is_worth_trying(from(at + it.len())))
-                        .filter(|it| self.has_entries(it))?;
-                    let (kinds, next) =
-                        (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
-                    let mut all =
-                        kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
-                    // The next block may follow zero padding. A block begins with one zero byte, so
-                    // also try the last zero as its start.
-                    let zeros = from(next).iter().take_while(|it| **it == 0).count();
-                    let starts = [next, next + zeros.saturating_sub(1)];
-                    all.find(|it| {
-                        starts
-                            .iter()
-                            .any(|at| self.block_size(*it, from(*at), *at as u64).is_some())
-                    })
-                },
-            )
-        })
+        for size in checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true) {
+            let sealed = &rest[..size + TRAILER];
+            let next = at + sealed.len();
+            let is_compressed = sealed[size] != 0;
+            if is_compressed && !(size..=SIZE_MAX).contains(&claimed) {
+                continue;
+            }
+            // Decompression is expensive, so first check that a block follows.
+            if is_compressed && !self.is_worth_trying(from(next)) {
+                continue;
+            }
+            if !self.has_entries(sealed) {
+                continue;
+            }
+
+            // The next block may follow zero padding. A block begins with one zero byte, so also
+            // try the last zero as its start.
+            let zeros = from(next).iter().take_while(|it| **it == 0).count();
+            let starts = [next, next + zeros.saturating_sub(1)];
+
+            // Derive a context value from this block, and accept it if it verifies the next block.
+            for kind in KINDS.into_iter().chain([ChecksumKind::None]) {
+                let Some(fitted) = BlockChecksum::fitted(kind, sealed, offset) else { continue };
+                for start in starts {
+                    if self.block_size(fitted, from(start), start as u64).is_some() {
+                        return Some(fitted);
+                    }
+                }
+            }
+        }
+        None
     }
 
     /// The size of the intact block that these bytes begin with.
@@ -285,7 +338,9 @@ impl ChecksumSearch {
         let is_summed = checksum.kind != ChecksumKind::None;
         let mut sizes = checksum.block_sizes(bytes, offset);
         let size = sizes.find(|size| is_summed || self.has_entries(&bytes[..size + TRAILER]));
-        self.guessed += if size.is_none() { bytes.len() } else { 0 };
+        if size.is_none() {
+            self.guessed += bytes.len();
+        }
         size
     }
 
@@ -295,10 +350,11 @@ impl ChecksumSearch {
         if self.guessed >= self.budget || trailer[0] == 0 && !ForeignEntries::may_be(block) {
             return false;
         }
+
         // Decompressing a byte is cheaper than searching it for a checksum.
         self.guessed += block.len() / 4;
-        let content =
-            self.unpack(sealed).ok().map(|it| it.1).filter(|it| ForeignEntries::may_be(it));
+        let unpacked = self.unpack(sealed).ok();
+        let content = unpacked.map(|(_, content)| content).filter(|it| ForeignEntries::may_be(it));
         let mut entries = content.and_then(ForeignEntries::new).unwrap_or_default();
         while entries.advance().is_some() {
             if entries.is_done() {
@@ -311,12 +367,13 @@ impl ChecksumSearch {
     /// Returns the index of the first candidate format that decompresses a block, and the content.
     /// The block is unsupported only if it is unsupported in every format.
     fn unpack(&mut self, sealed: &[u8]) -> Result<(usize, Vec<u8>), ForeignDecodeError> {
-        let (mut content, mut error) = (Vec::new(), None);
+        let mut content = Vec::new();
+        let mut error = None;
         for (tried, format) in self.formats.iter().enumerate() {
             match self.unpacker.unpack(*format, sealed, &mut content) {
                 Ok(_) => return Ok((tried, content)),
                 Err(ForeignDecodeError::Malformed) => error = Some(ForeignDecodeError::Malformed),
-                Err(refusal) => error = error.or(Some(refusal)),
+                Err(unsupported) => error = error.or(Some(unsupported)),
             }
         }
         Err(error.unwrap_or(ForeignDecodeError::Malformed))
@@ -324,21 +381,28 @@ impl ChecksumSearch {
 
     /// Classifies an intact block, and records it as a data block or in `head`.
     fn classify(&mut self, handle: ForeignHandle, content: &[u8], head: &mut ForeignHead) {
-        let mut name = |name: &str| {
+        let mut add_to_meta = |name: &str| {
             let mut value = Vec::new();
-            [handle.offset, handle.size].iter().for_each(|it| put_varint(&mut value, *it));
+            put_varint(&mut value, handle.offset);
+            put_varint(&mut value, handle.size);
             head.meta.0.entry(name.to_owned()).or_insert(value);
         };
-        let named = || ForeignProperties::decode(content.to_vec()).unwrap_or_default();
-        let is_index = self.is_index(handle, content);
-        match if is_index { None } else { self.first_kind(content) } {
-            Some(ForeignKind::RangeDeletion) => name(RANGES[1]),
-            Some(_) if !self.is_past_data => return self.data.push(handle),
-            _ if named().0.contains_key("rocksdb.num.entries") => {
-                name(PROPERTIES[0]);
-                head.properties = named();
+        let as_properties = || ForeignProperties::decode(content.to_vec()).unwrap_or_default();
+
+        let kind = if self.is_index(handle, content) { None } else { self.first_kind(content) };
+        match kind {
+            Some(ForeignKind::RangeDeletion) => add_to_meta(RANGES[1]),
+            Some(_) if !self.is_past_data => {
+                self.data.push(handle);
+                return;
             }
-            _ if PROPERTIES.iter().any(|it| named().0.contains_key(*it)) => head.meta = named(),
+            _ if as_properties().0.contains_key("rocksdb.num.entries") => {
+                add_to_meta(PROPERTIES[0]);
+                head.properties = as_properties();
+            }
+            _ if PROPERTIES.iter().any(|it| as_properties().0.contains_key(*it)) => {
+                head.meta = as_properties()
+            }
             _ => {}
         }
         self.is_past_data = true;
@@ -353,7 +417,9 @@ impl ChecksumSearch {
         if self.is_columnar {
             return columnar::range_deletion_rows(content).map(|_| ForeignKind::RangeDeletion);
         }
-        let (mut entries, mut first) = (ForeignEntries::new(content.to_vec())?, None);
+
+        let mut entries = ForeignEntries::new(content.to_vec())?;
+        let mut first = None;
         let mut has_prefixes = self.has_prefixes;
         while !entries.is_done() {
             let (key, value) = entries.advance()?;
@@ -382,20 +448,25 @@ impl ChecksumSearch {
             let next = self.data.partition_point(|it| it.end() <= handle.offset);
             self.data.get(next).is_none_or(|it| handle.end() <= it.offset)
         };
-        [(false, false), (true, false), (true, true)].into_iter().any(
-            |(is_delta, has_first_key)| {
-                let encoding =
-                    IndexEncoding { is_delta, has_first_key, ..IndexEncoding::default() };
-                let all = handles(content.to_vec(), encoding).unwrap_or_default();
-                let is_only_handle = || {
-                    let mut entries =
-                        ForeignEntries::of_index(content.to_vec()).unwrap_or_default();
-                    entries.advance_index(encoding).is_some_and(|it| it.2.iter().all(|it| *it == 0))
-                };
-                all.last().is_some_and(|last| last.end() <= block.offset)
-                    && (all.iter().any(|it| self.data.binary_search(it).is_ok())
-                        || all.iter().all(is_lost) && is_only_handle())
-            },
-        )
+        let is_index_in = |is_delta, has_first_key| {
+            let encoding = IndexEncoding { is_delta, has_first_key, ..IndexEncoding::default() };
+            let all = handles(content.to_vec(), encoding).unwrap_or_default();
+            if all.last().is_none_or(|last| last.end() > block.offset) {
+                return false;
+            }
+            if all.iter().any(|it| self.data.binary_search(it).is_ok()) {
+                return true;
+            }
+            if !all.iter().all(is_lost) {
+                return false;
+            }
+
+            // The first entry's value must hold nothing but a handle.
+            let mut entries = ForeignEntries::of_index(content.to_vec()).unwrap_or_default();
+            entries
+                .advance_index(encoding)
+                .is_some_and(|(_, _, rest)| rest.iter().all(|it| *it == 0))
+        };
+        is_index_in(false, false) || is_index_in(true, false) || is_index_in(true, true)
     }
 }

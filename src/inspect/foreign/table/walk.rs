@@ -47,9 +47,7 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
     blocks: ForeignBlocks,
     entries: ForeignEntries,
     values: Option<ValueBlocks>,
-    /// The location of the current value: whether it is in a value block rather than in the entry,
-    /// and its byte range there.
-    value: (bool, Range<usize>),
+    value: ValuePlace,
     keys: KeyConverter,
     next_key: Vec<u8>,
     global_seqno: u64,
@@ -58,6 +56,13 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
     /// The number of this block's bytes that are not yet attributed to an entry.
     uncounted: u64,
     has_begun: bool,
+}
+
+/// The byte range of a value.
+#[derive(Debug)]
+enum ValuePlace {
+    InEntry(Range<usize>),
+    InValueBlock(Range<usize>),
 }
 
 /// The reason why an entry is not returned.
@@ -77,10 +82,17 @@ impl ForeignWalk {
         let head = table.head(notes)?;
         let mut blocks = ForeignBlocks::new(head.format);
         if let Some(handle) = head.meta.handle(DICTIONARY) {
-            let part = (Code::BlockDamaged, "dictionary");
-            let dictionary = blocks.read_decoded((&table, handle), part, Some, notes)?;
+            let dictionary = blocks.read_decoded(
+                &table,
+                handle,
+                Code::BlockDamaged,
+                "dictionary",
+                Some,
+                notes,
+            )?;
             blocks.unpacker = Unpacker::with_dictionary(dictionary.unwrap_or_default());
         }
+
         Ok(ForeignWalk {
             key: Vec::new(),
             trailer: Trailer::FIRST,
@@ -92,7 +104,7 @@ impl ForeignWalk {
             blocks,
             entries: ForeignEntries::default(),
             values: ValueBlocks::open(&table, &head, notes)?,
-            value: (false, 0..0),
+            value: ValuePlace::InEntry(0..0),
             keys: KeyConverter::new(&table, &head),
             next_key: Vec::new(),
             global_seqno: table.global_seqno(&head),
@@ -123,24 +135,25 @@ impl ForeignWalk {
     }
 
     /// Returns the current block's handle and its number among the data blocks, from 0.
+    #[inline]
     pub(in crate::inspect::foreign) fn block(&self) -> (ForeignHandle, u64) {
         self.index.block()
     }
 
-    /// Returns the current block's handle, its number among the data blocks, and the index of the
-    /// current entry in that block.
+    /// Returns the index of the current entry in its block.
     #[inline]
-    pub(in crate::inspect::foreign) fn location(&self) -> (ForeignHandle, u64, u64) {
-        let (handle, position) = self.index.block();
-        (handle, position, self.count - 1)
+    pub(in crate::inspect::foreign) fn entry_index(&self) -> u64 {
+        self.count - 1
     }
 
     /// Returns the current value, from the entry or from a value block. It is empty for a deletion.
     #[inline]
     pub(in crate::inspect::foreign) fn value(&self) -> &[u8] {
         match (&self.value, &self.values) {
-            ((true, place), Some(values)) => &values.content[place.clone()],
-            ((_, place), _) => &self.entries.value()[place.clone()],
+            (ValuePlace::InValueBlock(place), Some(values)) => &values.content[place.clone()],
+            (ValuePlace::InEntry(place) | ValuePlace::InValueBlock(place), _) => {
+                &self.entries.value()[place.clone()]
+            }
         }
     }
 
@@ -169,11 +182,15 @@ impl ForeignWalk {
         if !self.index.advance(&self.table, &self.head, notes)? {
             return Ok(false);
         }
+
         let (handle, _) = self.index.block();
-        (self.count, self.uncounted, self.packing) = (0, handle.size, None);
+        self.count = 0;
+        self.uncounted = handle.size;
+        self.packing = None;
         self.blocks.readahead_end = self.index.end();
+
         let report = |what: &str| self.index.finding(&self.table, Code::BlockDamaged, what);
-        if self.blocks.read((&self.table, handle), &mut content, &report, notes)? {
+        if self.blocks.read(&self.table, handle, &mut content, &report, notes)? {
             let packing = (self.blocks.compression, content.len());
             let rows = if self.head.format.is_columnar() {
                 columnar::data_rows(&content)
@@ -181,7 +198,10 @@ impl ForeignWalk {
                 Some(content)
             };
             match rows.and_then(ForeignEntries::new) {
-                Some(entries) => (self.entries, self.packing) = (entries, Some(packing)),
+                Some(entries) => {
+                    self.entries = entries;
+                    self.packing = Some(packing);
+                }
                 None => notes.findings.push(report("its content is invalid")),
             }
         }
@@ -196,9 +216,10 @@ impl ForeignWalk {
         while !self.entries.is_done() {
             match self.step() {
                 Ok(()) if self.find_value(notes)? => {
-                    let size = self.index.block().0.size;
-                    let uncounted = size - self.entries.share_of(size);
-                    (self.bytes, self.uncounted) = (self.uncounted - uncounted, uncounted);
+                    let (handle, _) = self.index.block();
+                    let uncounted = handle.size - self.entries.share_of(handle.size);
+                    self.bytes = self.uncounted - uncounted;
+                    self.uncounted = uncounted;
                     return Ok(true);
                 }
                 Ok(()) => {}
@@ -217,32 +238,38 @@ impl ForeignWalk {
     #[inline]
     fn step(&mut self) -> Result<(), EntryError> {
         let invalid = EntryError::Invalid(Code::BlockMalformed, "an entry is invalid");
-        let version = self.entries.advance().map(|(key, _)| match self.head.has_plain_keys {
-            true => Ok((key, PLAIN_TRAILER, ForeignKind::Value)),
-            false => version_of(key, self.head.format),
-        });
+        let Some((key, _)) = self.entries.advance() else { return Err(invalid) };
+        let version = if self.head.has_plain_keys {
+            Ok((key, PLAIN_TRAILER, ForeignKind::Value))
+        } else {
+            version_of(key, self.head.format)
+        };
         let (user, trailer, kind) = match version {
-            Some(Ok((_, _, ForeignKind::RangeDeletion)) | Err(ForeignDecodeError::Malformed))
-            | None => {
+            Ok((_, _, ForeignKind::RangeDeletion)) | Err(ForeignDecodeError::Malformed) => {
                 return Err(invalid);
             }
-            Some(version) => version.map_err(EntryError::Unsupported)?,
+            version => version.map_err(EntryError::Unsupported)?,
         };
+
         let trailer = with_global_seqno(trailer, self.global_seqno);
         self.keys.make(user, &mut self.next_key);
         if self.is_ordered {
             self.check_order(trailer)?;
         }
+
         std::mem::swap(&mut self.key, &mut self.next_key);
-        (self.trailer, self.kind) = (trailer, kind);
-        (self.count, self.has_begun) = (self.count + 1, true);
+        self.trailer = trailer;
+        self.kind = kind;
+        self.count += 1;
+        self.has_begun = true;
         Ok(())
     }
 
     #[inline]
     fn check_order(&self, trailer: Trailer) -> Result<(), EntryError> {
+        let key = &*self.next_key;
         // Keys ascend, so only the first key of a block can be below the lower bound.
-        let (key, is_first) = (&*self.next_key, self.count == 0);
+        let is_first = self.count == 0;
         if is_first && self.index.floor().is_some_and(|it| key < it)
             || self.index.ceiling().is_some_and(|it| key > it)
         {
@@ -251,7 +278,9 @@ impl ForeignWalk {
                 "a key is outside the range that the index records for this block",
             ));
         }
-        if self.table.keys.as_ref().is_some_and(|it| is_first && *key < *it.0 || *key > *it.1) {
+        if let Some((first, last)) = &self.table.keys
+            && (is_first && *key < **first || *key > **last)
+        {
             return Err(EntryError::Invalid(
                 Code::TableDisagrees,
                 "a key is outside the range that the manifest records",
@@ -266,22 +295,24 @@ impl ForeignWalk {
     /// Locates the current entry's value, and returns whether it is readable.
     #[inline]
     fn find_value(&mut self, notes: &mut ForeignNotes) -> Result<bool> {
-        let (value, is_columnar) = (self.entries.value(), self.head.format.is_columnar());
+        let value = self.entries.value();
+        let is_columnar = self.head.format.is_columnar();
         let place = match (&mut self.values, value.split_first()) {
-            _ if self.kind == ForeignKind::Deletion => Some((false, 0..0)),
+            _ if self.kind == ForeignKind::Deletion => Some(ValuePlace::InEntry(0..0)),
             (Some(values), first) if self.trailer.0 as u8 == 1 || is_columnar => match first {
-                Some((..0x40, _)) => Some((false, 1..value.len())),
+                Some((..0x40, _)) => Some(ValuePlace::InEntry(1..value.len())),
                 Some((0x40..0x80, _)) if is_columnar && self.kind == ForeignKind::Value => {
                     self.kind = ForeignKind::Blob;
-                    Some((false, 0..value.len()))
+                    Some(ValuePlace::InEntry(0..value.len()))
                 }
                 Some((0x80..0xc0, handle)) => {
-                    values.find(&self.table, handle, notes)?.map(|place| (true, place))
+                    values.find(&self.table, handle, notes)?.map(ValuePlace::InValueBlock)
                 }
                 _ => None,
             },
-            _ => Some((false, 0..value.len())),
+            _ => Some(ValuePlace::InEntry(0..value.len())),
         };
+
         let Some(place) = place else {
             let found = self.index.finding(&self.table, Code::BlockDamaged, "values are lost");
             if notes.findings.last() != Some(&found) {
@@ -329,24 +360,30 @@ impl ValueBlocks {
         if !head.format.has_value_prefix() {
             return Ok(None);
         }
-        let (mut blocks, mut handles) = (ForeignBlocks::new(head.format), Vec::new());
+
+        let mut blocks = ForeignBlocks::new(head.format);
+        let mut handles = Vec::new();
         if let Some(handle) = head.meta.handle(VALUE_INDEX) {
             // Each row has three fields: block number, offset and size. The byte widths of these
             // fields are stored after the value index's handle in the meta index.
             let decode = |rows: Vec<u8>| {
-                let widths = head.meta.0.get(VALUE_INDEX)?.last_chunk::<3>();
-                let [a, b, c] =
-                    widths.filter(|it| it.iter().all(|it| (1..=8).contains(it)))?.map(usize::from);
-                let number = |it: &[u8]| it.iter().rfold(0, |sum, it| sum << 8 | u64::from(*it));
-                let handle = |row: &[u8]| ForeignHandle {
-                    offset: number(&row[a..a + b]),
-                    size: number(&row[a + b..]),
+                let widths = head.meta.0.get(VALUE_INDEX)?.last_chunk::<3>()?;
+                if !widths.iter().all(|width| (1..=8).contains(width)) {
+                    return None;
+                }
+                let [number_width, offset_width, size_width] = widths.map(usize::from);
+                let little_endian =
+                    |bytes: &[u8]| bytes.iter().rfold(0, |sum, it| sum << 8 | u64::from(*it));
+                let handle = |row: &[u8]| {
+                    let (offset, size) = row[number_width..].split_at(offset_width);
+                    ForeignHandle { offset: little_endian(offset), size: little_endian(size) }
                 };
-                Some(rows.chunks_exact(a + b + c).map(handle).collect())
+                let row_size = number_width + offset_width + size_width;
+                Some(rows.chunks_exact(row_size).map(handle).collect())
             };
-            let part = (Code::IndexDamaged, "value index");
-            handles =
-                blocks.read_decoded((table, handle), part, decode, notes)?.unwrap_or_default();
+            handles = blocks
+                .read_decoded(table, handle, Code::IndexDamaged, "value index", decode, notes)?
+                .unwrap_or_default();
         }
         Ok(Some(ValueBlocks { handles, blocks, current: None, content: Vec::new() }))
     }
@@ -359,21 +396,24 @@ impl ValueBlocks {
         notes: &mut ForeignNotes,
     ) -> Result<Option<Range<usize>>> {
         let mut reader = ByteReader::new(handle);
-        let [Some(size), Some(number), Some(offset)] = [(); 3].map(|()| reader.varint()) else {
-            return Ok(None);
-        };
+        let Some(size) = reader.varint() else { return Ok(None) };
+        let Some(number) = reader.varint() else { return Ok(None) };
+        let Some(offset) = reader.varint() else { return Ok(None) };
         let Some(&block) = usize::try_from(number).ok().and_then(|it| self.handles.get(it)) else {
             return Ok(None);
         };
-        if self.current.is_none_or(|it| it.0 != number) {
+
+        if self.current.is_none_or(|(current, _)| current != number) {
             let name = format!("value block {number}");
             let report = table.block_reporter(Code::BlockDamaged, &name, block);
-            let is_read = self.blocks.read((table, block), &mut self.content, &report, notes)?;
+            let is_read = self.blocks.read(table, block, &mut self.content, &report, notes)?;
             self.current = Some((number, is_read));
         }
+        if self.current != Some((number, true)) {
+            return Ok(None);
+        }
+
         let end = offset.checked_add(size).filter(|end| *end <= self.content.len() as u64);
-        Ok(end
-            .filter(|_| self.current == Some((number, true)))
-            .map(|end| offset as usize..end as usize))
+        Ok(end.map(|end| offset as usize..end as usize))
     }
 }
