@@ -78,8 +78,15 @@ pub(crate) struct Dump<'o> {
 
 impl<'o> Dump<'o> {
     fn new(out: &'o mut Output) -> Dump<'o> {
-        let (status, files, is_incomplete, elsewhere) = (Status::Done, 0, false, Vec::new());
-        Dump { out, vfs: OsVfs, status, files, is_incomplete, elsewhere, recovery_command: None }
+        Dump {
+            out,
+            vfs: OsVfs,
+            status: Status::Done,
+            files: 0,
+            is_incomplete: false,
+            elsewhere: Vec::new(),
+            recovery_command: None,
+        }
     }
 
     /// Dumps each path. For a store directory, `pick` selects which of its live files to dump.
@@ -109,6 +116,7 @@ impl<'o> Dump<'o> {
         for found in std::mem::take(&mut self.elsewhere) {
             self.finding(Some(&found))?;
         }
+
         for (file, extra) in targets {
             match file.map_err(CommandError::from).and_then(|file| dump_file(self, &*file, extra)) {
                 Ok(is_intact) => {
@@ -128,13 +136,15 @@ impl<'o> Dump<'o> {
         paths: &[PathBuf],
         mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool>,
     ) -> CliResult<()> {
-        paths.iter().try_for_each(|path| {
-            let targets = match self.is_foreign_store(path) {
-                true => self.foreign_tables(path),
-                false => self.open_targets(path, &|live| live.tables),
+        for path in paths {
+            let targets = if self.is_foreign_store(path) {
+                self.foreign_tables(path)
+            } else {
+                self.open_targets(path, &|live| live.tables)
             };
-            self.dump_files(targets, &mut dump_file)
-        })
+            self.dump_files(targets, &mut dump_file)?;
+        }
+        Ok(())
     }
 
     /// Opens the files that a path expands to. All files are opened before the first is read, so a
@@ -148,10 +158,12 @@ impl<'o> Dump<'o> {
             let file = self.vfs.open(path, Access::Read);
             return Ok(vec![(file, X::default())]);
         }
+
         let (findings, shown, targets) = waiting::retry_while_moved(|| {
             let mut live = live_files::live(&self.vfs, path)?;
             let findings = std::mem::take(&mut live.findings);
-            let (mut shown, mut targets) = (Vec::new(), Vec::new());
+            let mut shown = Vec::new();
+            let mut targets = Vec::new();
             for (file, extra) in pick(live) {
                 shown.push(file.clone());
                 match open(&self.vfs, &file, path) {
@@ -161,6 +173,7 @@ impl<'o> Dump<'o> {
             }
             Ok((findings, shown, targets))
         })?;
+
         for found in findings.into_iter().filter(Finding::is_damage) {
             self.status = self.status.combine(finding::status(&found));
             // Skip findings in the files to be dumped, because their dumps report them.
@@ -286,6 +299,7 @@ impl<'o> Dump<'o> {
             ..header: &header.header,
             ..damage: finding::damage(header.damage.as_ref()),
         ))?;
+
         let path = header.path.display();
         let size = header.size;
         let line = match &header.header {
@@ -301,6 +315,7 @@ impl<'o> Dump<'o> {
             None => format!("{path}: {}, {size} bytes", header.kind),
         };
         self.out.line(line)?;
+
         let Some(damage) = &header.damage else { return Ok(()) };
         self.out.line(format_args!("0x00000000       64 header  {}", verdict(damage)))
     }
@@ -321,16 +336,20 @@ impl<'o> Dump<'o> {
             seqno_after,
             ops_missing: hole.ops_missing(),
         ))?;
+
         let mut line = format!("{offset:#010x} {size:>8} {class}  {}", verdict(finding));
         line += &finding::missing((*seqno_before, *seqno_after), hole.ops_missing());
-        line += if hole.ops_missing().is_some() { " missing" } else { "" };
+        if hole.ops_missing().is_some() {
+            line += " missing";
+        }
         self.out.line(line)
     }
 
     /// In NDJSON mode, prints a finding as a separate line. Callers print the affected part of the
     /// file first. Does nothing in text mode.
     fn finding(&mut self, found: Option<&Finding>) -> CliResult<()> {
-        found.map_or(Ok(()), |found| finding::report(self.out, found))
+        let Some(found) = found else { return Ok(()) };
+        finding::report(self.out, found)
     }
 
     fn unused(&mut self, offset: u64, size: u64) -> CliResult<()> {

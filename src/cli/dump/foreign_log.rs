@@ -47,14 +47,19 @@ impl Dump<'_> {
     pub(super) fn dump_foreign_files(
         &mut self,
         path: &Path,
-        (kind, with_old): (FileKind, bool),
+        kind: FileKind,
+        with_old: bool,
         mut dump_file: impl FnMut(&mut Dump<'_>, &ForeignJournal, &ForeignJournals) -> CliResult<bool>,
     ) -> CliResult<bool> {
         let all = match ForeignJournals::of(&self.vfs, path) {
             Ok(None) => return Ok(false),
             Ok(Some(all)) => all,
-            Err(error) => return self.report_failure(error).map(|()| true),
+            Err(error) => {
+                self.report_failure(error)?;
+                return Ok(true);
+            }
         };
+
         let has_kind = |it: &&ForeignJournal| it.source.is_log == (kind == FileKind::Wal);
         if let [other] = &all.files[..]
             && !has_kind(&other)
@@ -71,12 +76,14 @@ impl Dump<'_> {
                 ShellCommand::new(tool).path(path)
             );
             let error = Error::NotOurs { path: path.to_owned(), expected: kind.name(), detail };
-            return self.report_failure(error).map(|()| true);
+            self.report_failure(error)?;
+            return Ok(true);
         }
+
         let selected = || all.files.iter().filter(has_kind).filter(|it| it.is_live || with_old);
         // Skip findings in the files to be dumped, because their dumps report them.
         let is_elsewhere = |found: &&Finding| selected().all(|it| it.file.path() != found.path);
-        let lost = all.lost_logs.iter().filter(|_| kind == FileKind::Wal);
+        let lost = if kind == FileKind::Wal { &all.lost_logs[..] } else { &[] };
         for found in
             all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost)
         {
@@ -88,6 +95,7 @@ impl Dump<'_> {
             }
             self.finding(Some(found))?;
         }
+
         for journal in selected() {
             self.out.source.engine =
                 if let [only] = journal.engines[..] { Some(only.id()) } else { None };
@@ -103,16 +111,19 @@ impl Dump<'_> {
 
     /// Prints the first line about a file, and returns its size.
     pub(super) fn journal_header(&mut self, journal: &ForeignJournal) -> CliResult<u64> {
-        let (path, size, number) =
-            (journal.file.path(), journal.file.size()?, journal.source.number);
+        let path = journal.file.path();
+        let size = journal.file.size()?;
+        let number = journal.source.number;
         let kind = if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest };
         let ids: Vec<_> = journal.engines.iter().copied().map(Dialect::id).collect();
         let old = (!journal.is_live).then_some(true);
         self.out.report(
             fields!("header", path: ByteString::of(path), kind, size, number, engines: ids, old),
         )?;
+
         let number = number.map_or(String::new(), |number| format!(" {number}"));
-        let (path, old) = (path.display(), old.map_or("", |_| "old "));
+        let path = path.display();
+        let old = if journal.is_live { "" } else { "old " };
         self.out
             .line(format!("{path}: {old}{kind}{number} of {}, {size} bytes", engines(journal)))?;
         Ok(size)
@@ -152,9 +163,11 @@ impl Dump<'_> {
     /// of kind `t` with the additional fields `more`.
     pub(super) fn record(
         &mut self,
-        (record, damage): (&ForeignRecord<'_>, Option<&Finding>),
+        record: &ForeignRecord<'_>,
+        damage: Option<&Finding>,
         content: std::fmt::Arguments<'_>,
-        (t, more): (&str, impl serde::Serialize),
+        t: &str,
+        more: impl serde::Serialize,
     ) -> CliResult<()> {
         let ForeignRecord { offset, size, is_skipped, .. } = *record;
         self.out.report(fields!(
@@ -166,6 +179,7 @@ impl Dump<'_> {
             skipped: is_skipped.then_some(true),
             ..damage: finding::damage(damage),
         ))?;
+
         let skipped = if is_skipped { "; its engine skips it after the damage" } else { "" };
         let verdict = damage.map_or(String::new(), |found| format!("  {}", verdict(found)));
         self.out.line(format_args!("{offset:#010x} {size:>8} {content}{skipped}{verdict}"))?;

@@ -7,12 +7,17 @@ use crate::inspect::foreign::parts::{
 
 /// Returns the text for a stored value. A value that cannot be decoded is shown as it is stored.
 pub(super) fn describe(out: &Output, kind: ForeignKind, key: &[u8], value: &[u8]) -> String {
-    let column = |it: StoredColumn<'_>| {
-        let name =
-            if it.name.is_empty() { "(default)".to_owned() } else { out.data.encode(it.name) };
-        let value = if it.is_blob { blob(out, it.value)? } else { out.data.value(it.value) };
+    let column = |column: StoredColumn<'_>| {
+        let name = if column.name.is_empty() {
+            "(default)".to_owned()
+        } else {
+            out.data.encode(column.name)
+        };
+        let value =
+            if column.is_blob { blob(out, column.value)? } else { out.data.value(column.value) };
         Some(format!("{name}={value}"))
     };
+
     let described = match kind {
         ForeignKind::Blob => blob(out, value),
         ForeignKind::Columns => stored_columns(value)

@@ -58,17 +58,21 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
     if args.view.pretty {
         return Err(CommandError::Usage("--pretty cannot be used with a command".to_owned()));
     }
+
     let target = &verb.target(&args.store)?;
     if let ManifestVerb::Lsm { at, .. } = verb {
         let all = Selection::default();
         let mut dump = Dump::new(out);
         let mut edits = EditDump::new(&all, *at, None);
-        if dump.dump_foreign_files(target, (FileKind::Manifest, false), |dump, manifest, _| {
-            foreign::dump(dump, manifest, false, &mut edits)
-        })? {
+        let is_foreign =
+            dump.dump_foreign_files(target, FileKind::Manifest, false, |dump, manifest, _| {
+                foreign::dump(dump, manifest, false, &mut edits)
+            })?;
+        if is_foreign {
             return dump.end(edits.counts);
         }
     }
+
     let dump = &mut Dump::new(out);
     match verb {
         ManifestVerb::Lsm { at, .. } => tree::lsm(dump, target, *at),
@@ -131,6 +135,7 @@ fn read_history(
         Ok::<(), CommandError>(())
     })?;
     drop(progress);
+
     Ok(HistoryEnd { state: totals.state, is_truncated })
 }
 
@@ -186,16 +191,20 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let mut edits = EditDump::new(&selection, args.at, view);
     let history = args.history || selection.selects_keys();
     let mut dump = Dump::new(out);
+
     for path in &paths {
         // A manifest of LevelDB, RocksDB or Pebble numbers its edits from 1, so `--at` applies to
         // the current manifest only.
-        let files = (FileKind::Manifest, history && args.at.is_none());
-        if dump.dump_foreign_files(path, files, |dump, manifest, _| {
-            foreign::dump(dump, manifest, true, &mut edits)
-        })? {
+        let with_old = history && args.at.is_none();
+        let is_foreign =
+            dump.dump_foreign_files(path, FileKind::Manifest, with_old, |dump, manifest, _| {
+                foreign::dump(dump, manifest, true, &mut edits)
+            })?;
+        if is_foreign {
             edits.is_found = args.at.is_some();
             continue;
         }
+
         if edits.view.is_some() {
             dump.out.data.keyspaces = crate::cli::view::keyspace_names(path);
         }
@@ -206,7 +215,11 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
             |dump, file, expect| Ok(edits.is_found || edits.manifest(dump, file, &expect)?),
         )?;
     }
-    if let Some(at) = args.at.filter(|_| !edits.is_found && !dump.is_incomplete) {
+
+    if let Some(at) = args.at
+        && !edits.is_found
+        && !dump.is_incomplete
+    {
         dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(Some(at)));
     }
@@ -221,12 +234,14 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
 fn manifests(live: LiveFiles, with_history: bool) -> Vec<(PathBuf, FileExpectation)> {
     let Some(current) = live.manifest else { return Vec::new() };
     let dir = current.parent().unwrap_or(Path::new("."));
-    match with_history.then(|| ManifestHistory::of_store(&OsVfs, dir)) {
-        Some(Ok(history)) => {
-            history.links.into_iter().map(|it| (it.file.path().to_owned(), it.expect)).collect()
-        }
-        _ => vec![(current, live.manifest_expect)],
+    if with_history && let Ok(history) = ManifestHistory::of_store(&OsVfs, dir) {
+        return history
+            .links
+            .into_iter()
+            .map(|it| (it.file.path().to_owned(), it.expect))
+            .collect();
     }
+    vec![(current, live.manifest_expect)]
 }
 
 impl<'s> EditDump<'s> {
@@ -247,6 +262,7 @@ impl<'s> EditDump<'s> {
         let mut end = 0;
         let mut count = 0;
         self.filter.begin_file();
+
         let totals = read_manifest(file, expect, &mut |item| {
             if self.is_found {
                 return Ok(());
@@ -257,15 +273,22 @@ impl<'s> EditDump<'s> {
                 }
                 _ => true,
             };
-            match &mut self.view {
-                _ if !is_shown && item.finding().is_none() => {}
-                Some(view) => view.item(dump.out, &item)?,
-                None => print(dump, &item)?,
+            if is_shown || item.finding().is_some() {
+                match &mut self.view {
+                    Some(view) => view.item(dump.out, &item)?,
+                    None => print(dump, &item)?,
+                }
             }
             dump.finding(item.finding())?;
-            if let (Some(at), ManifestItem::Frame(report)) = (self.at, &item) {
+
+            // With `--at`, the edits are applied here, because the reader's totals describe the last edit.
+            if let Some(at) = self.at
+                && let ManifestItem::Frame(report) = &item
+            {
                 count += 1;
-                if let Some(edit) = report.edit.as_ref().filter(|_| report.number.is_some()) {
+                if let Some(edit) = &report.edit
+                    && report.number.is_some()
+                {
                     let applied = state.apply(edit);
                     end = report.offset + report.size;
                     self.is_found = applied.is_ok() && report.number == Some(at);
@@ -273,6 +296,7 @@ impl<'s> EditDump<'s> {
             }
             Ok::<(), CommandError>(())
         })?;
+
         let version = match self.at {
             Some(_) => self.is_found.then_some(StoreVersion { state, end, is_partial: false }),
             None => {
@@ -282,11 +306,15 @@ impl<'s> EditDump<'s> {
                 Some(StoreVersion { state: totals.state, end, is_partial })
             }
         };
-        match (version.filter(|_| self.shows_tree()), &mut self.view) {
-            (Some(version), Some(view)) => view.tree(dump.out, &version)?,
-            (Some(version), None) => tree::version(dump, &version)?,
-            (None, _) => {}
+        if let Some(version) = version
+            && self.shows_tree()
+        {
+            match &mut self.view {
+                Some(view) => view.tree(dump.out, &version)?,
+                None => tree::version(dump, &version)?,
+            }
         }
+
         let torn = totals.torn;
         let damaged = totals.damaged;
         self.end_of_file(dump, file.path(), EditCounts { edits: count, torn, damaged })
@@ -310,6 +338,7 @@ impl<'s> EditDump<'s> {
             Some(_) => ManifestView::end_of_file(dump, path, &edits, file.damaged)?,
             None => dump.end_of_file(path, &edits, file.damaged)?,
         }
+
         self.counts.edits += file.edits;
         self.counts.torn += file.torn;
         self.counts.damaged += file.damaged;

@@ -25,10 +25,10 @@ impl SelectArgs {
     /// Fails if any option is given. `what` names the part of the command line that excludes them.
     pub(super) fn refuse(&self, what: &str) -> CliResult<()> {
         let options = "--prefix, --from, --to, --match, --keyspace and --limit";
-        match self.is_given() {
-            true => Err(CommandError::Usage(format!("{options} cannot be combined with {what}"))),
-            false => Ok(()),
+        if self.is_given() {
+            return Err(CommandError::Usage(format!("{options} cannot be combined with {what}")));
         }
+        Ok(())
     }
 
     pub(super) fn selection(&self, common: &Common, out: &mut Output) -> CliResult<Selection> {
@@ -36,7 +36,9 @@ impl SelectArgs {
         let pattern = range::pattern(common, self.pattern.as_ref(), out)?;
         let decoder = out.data.key_decoder();
         // A pattern may match the decoded form of a key, which says nothing about the key's bytes.
-        if let Some(pattern) = pattern.as_ref().filter(|_| decoder.is_none()) {
+        if let Some(pattern) = &pattern
+            && decoder.is_none()
+        {
             range = range::intersect(range, range::of_pattern(pattern));
         }
         let prefix = self.prefix.as_ref().map(|it| common.decode("--prefix", it)).transpose()?;
@@ -78,7 +80,9 @@ impl Selection {
             // Parsing any other name would only build an error message.
             let is_number = name.starts_with('#') || name == view::DEFAULT_KEYSPACE;
             let found = if is_number { name.parse().ok() } else { number_of(name) };
-            self.is_keyspace_known.set(self.is_keyspace_known.get() || found.is_some());
+            if found.is_some() {
+                self.is_keyspace_known.set(true);
+            }
             found.unwrap_or(Keyspace::NONEXISTENT)
         });
         KeySelection { keyspace, range: &self.range }
@@ -95,8 +99,8 @@ impl Selection {
     /// Returns the selected keys of another engine's store.
     pub(super) fn foreign_keys(&self, state: Option<&ForeignState>) -> KeySelection<'_> {
         self.keys(|name| {
-            let family = state?.families.iter().find(|(_, family)| family.name == name)?;
-            Some(keyspace_of_family(*family.0))
+            let (number, _) = state?.families.iter().find(|(_, family)| family.name == name)?;
+            Some(keyspace_of_family(*number))
         })
     }
 
@@ -118,9 +122,10 @@ impl Selection {
 
     /// Warns if no store had a keyspace of the selected name.
     pub(super) fn warn_if_keyspace_is_unknown(&self, out: &mut Output) -> CliResult<()> {
-        let has_number = |name: &&String| name.parse::<Keyspace>().is_ok();
-        let name = self.keyspace.as_ref().filter(|name| !has_number(name));
-        if let Some(name) = name.filter(|_| !self.is_keyspace_known.get()) {
+        if let Some(name) = &self.keyspace
+            && name.parse::<Keyspace>().is_err()
+            && !self.is_keyspace_known.get()
+        {
             out.flush_stdout()?;
             out.warn(unknown_keyspace(name));
         }

@@ -34,6 +34,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
             args.select.refuse("--layout, --block or --unverified")?;
         }
         let selection = args.select.selection(&args.common, dump.out)?;
+
         // On a terminal, --entries alone selects the physical view, which shortens nothing.
         let is_pretty = args.view.is_pretty(dump.out) && (args.view.pretty || !args.entries);
         let status = match args.block {
@@ -47,6 +48,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
         selection.warn_if_keyspace_is_unknown(out)?;
         return Ok(status);
     };
+
     if !matches!(verb, TableVerb::Get { .. }) || args.select.has_more_than_keyspace() {
         args.select.refuse("a command")?;
     }
@@ -61,6 +63,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     {
         return Err(CommandError::Usage("`at` and `get` take one path, and no --db".to_owned()));
     }
+
     match verb {
         TableVerb::At { file, offset } => bytes::at(&mut dump, file, *offset),
         TableVerb::Get { file, key, keyspace } => {
@@ -110,11 +113,15 @@ fn parts(
     selection: &Selection,
 ) -> CliResult {
     let mut filter = EntryFilter::new(selection);
-    let (mut blocks, mut entries, mut tombstones, mut damaged) = (0, 0, 0, 0);
+    let mut blocks = 0;
+    let mut entries = 0;
+    let mut tombstones = 0;
+    let mut damaged = 0;
     let dump_file: &mut DumpTable<'_> = &mut |dump, file, level| {
-        let before = (filter.shown, filter.unchecked);
+        let shown_before = filter.shown;
+        let unchecked_before = filter.unchecked;
         let totals = if let Some(file) = foreign::open(dump, file) {
-            foreign::parts(dump, &file, (level, with_entries), &mut filter)?
+            foreign::parts(dump, &file, level, with_entries, &mut filter)?
         } else {
             let mut printer = Printer::new(file, level);
             let mut progress = dump.out.reading_bar("read", Some(file.size()?));
@@ -125,21 +132,24 @@ fn parts(
                 printer.item(dump, &item)
             })?
         };
+
         let counts =
             [(totals.blocks, "block"), (totals.entries, "entry"), (totals.tombstones, "tombstone")];
         let mut counts = counts.map(|(count, word)| plural(count, word)).join(", ");
         if selection.is_given {
-            let shown = filter.shown - before.0;
-            let unchecked = filter.unchecked - before.1;
+            let shown = filter.shown - shown_before;
+            let unchecked = filter.unchecked - unchecked_before;
             counts += &format!(", {shown} selected, {} unchecked", plural(unchecked, "byte"));
         }
         dump.end_of_file(file.path(), &counts, totals.damaged)?;
+
         blocks += totals.blocks;
         entries += totals.entries;
         tombstones += totals.tombstones;
         damaged += totals.damaged;
         Ok(totals.damaged == 0)
     };
+
     for path in paths {
         let files_before = dump.files;
         let is_empty = dump.tables_at(path, dump_file)? && dump.files == files_before;
@@ -149,7 +159,8 @@ fn parts(
             dump.out.hint(message);
         }
     }
-    let [shown, unchecked_bytes] =
-        [filter.shown, filter.unchecked].map(|it| selection.is_given.then_some(it));
+
+    let shown = selection.is_given.then_some(filter.shown);
+    let unchecked_bytes = selection.is_given.then_some(filter.unchecked);
     dump.end(fields!(blocks, entries, tombstones, damaged, shown, unchecked_bytes))
 }

@@ -20,7 +20,7 @@ pub(super) fn logs(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     };
     for path in paths {
         let is_recognized =
-            dump.dump_foreign_files(path, (FileKind::Wal, true), |dump, log, _| {
+            dump.dump_foreign_files(path, FileKind::Wal, true, |dump, log, _| {
                 dump_log(dump, &*log.file, log.source.number)
             })?;
         // A WAL without an intact fragment cannot be recognized, but may still have readable data.
@@ -66,20 +66,24 @@ fn print(
             dump.status = dump.status.combine(finding::status(found));
             finding::report(dump.out, found)?;
             dump.out.flush_stdout()?;
-            let print_message = if found.is_damage() { Output::error } else { Output::hint };
-            print_message(dump.out, found);
+            if found.is_damage() {
+                dump.out.error(found);
+            } else {
+                dump.out.hint(found);
+            }
             Ok(())
         }
         UnverifiedItem::Entry(offset, entry) => {
             *count += 1;
-            print_entry(dump.out, (path, offset), entry)
+            print_entry(dump.out, path, offset, entry)
         }
     }
 }
 
 fn print_entry(
     out: &mut Output,
-    (path, offset): (&Path, u64),
+    path: &Path,
+    offset: u64,
     entry: PartialEntry<'_>,
 ) -> CliResult<()> {
     let PartialEntry { key, seqno, kind, value, value_size } = entry;
@@ -96,7 +100,10 @@ fn print_entry(
             offset,
         ));
     }
-    let (key, kind, readable) = (out.data.user_key(key), kind.id().to_uppercase(), value.len());
+
+    let key = out.data.user_key(key);
+    let kind = kind.id().to_uppercase();
+    let readable = value.len();
     let value = out.data.value(value);
     out.line(format!(
         "{key}\t#{seqno}\t{kind}\tunverified, {readable} of {value_size} bytes\t{value}"

@@ -18,7 +18,7 @@ use super::foreign_log;
 use crate::SeqNo;
 use crate::cli::args::{LogWindow, WalArgs, WalVerb};
 use crate::cli::dump::wal::filter::{Criteria, Quota, RecordFilter};
-use crate::cli::dump::wal::printer::LogPrinter;
+use crate::cli::dump::wal::printer::{LogPrinter, read_ingests};
 use crate::cli::dump::wal::stats::OpStats;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Output, Status, fields, plural};
 use crate::inspect::FileKind;
@@ -41,7 +41,8 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     match &args.verb {
         Some(WalVerb::Salvage { bad, out: good, dry_run }) => {
             foreign_log::reject_foreign(bad, "salvage")?;
-            return salvage(bad, good.as_deref().filter(|_| !dry_run), out);
+            let good = if *dry_run { None } else { good.as_deref() };
+            return salvage(bad, good, out);
         }
         Some(WalVerb::At { file, offset }) => {
             foreign_log::reject_foreign(file, "explaining a byte")?;
@@ -49,71 +50,94 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         }
         None => {}
     }
+
     let paths = args.store.paths(&args.paths)?;
     if args.unverified {
         args.select.refuse("--unverified")?;
         return super::unverified::logs(Dump::new(out), &paths);
     }
+
     let mut filter = args.filter(out)?;
-    let counts = args.last.map(|count| last::keep_last(&mut filter, &paths, count));
+    let counts = match args.last {
+        Some(count) => last::keep_last(&mut filter, &paths, count),
+        None => Vec::new(),
+    };
     let mut printer = LogPrinter::new(args, filter, out);
     if args.window.since.or(args.window.until).is_some() {
-        paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "selecting by time"))?;
+        for path in &paths {
+            foreign_log::reject_foreign(path, "selecting by time")?;
+        }
     }
     if args.follow || args.tail {
         if cfg!(target_family = "wasm") {
             return Err(CommandError::needs_the_program());
         }
-        paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "following a WAL"))?;
+        for path in &paths {
+            foreign_log::reject_foreign(path, "following a WAL")?;
+        }
         return follow::follow(args, &paths, &mut printer, out);
     }
+
     let mut dump = Dump::new(out);
     let mut all = LogTotals::default();
     let mut missing_upto = None;
     let mut open = OpenTransactions::default();
     for path in &paths {
-        if dump.dump_foreign_files(
+        let is_foreign = dump.dump_foreign_files(
             path,
-            (FileKind::Wal, args.wants_old_logs()),
+            FileKind::Wal,
+            args.wants_old_logs(),
             |dump, log, store| {
                 let totals =
-                    foreign::dump(dump, (log, store.state.as_ref()), &mut printer, &mut open)?;
+                    foreign::dump(dump, log, store.state.as_ref(), &mut printer, &mut open)?;
                 add(&mut all, &totals);
                 Ok(totals.damaged == 0)
             },
-        )? {
+        )?;
+        if is_foreign {
             continue;
         }
+
         let is_store = live_files::is_dir(&dump.vfs, path);
-        if is_store {
-            printer.begin_store(path, args.wants_old_logs());
-        }
-        // With `--last`, an intact WAL whose operations are all skipped need not be read again.
-        let skips = printer.filter.quota.skips.clone();
-        let is_enough = printer.filter.quota.is_skipping;
-        let is_skipped = |path: &Path| {
-            let name = Quota::name_of(path);
-            let count = counts.iter().flatten().find(|it| it.0 == name).map(|it| &it.1);
-            count.is_some_and(|count| *count > 0 && skips.get(&name) == Some(count))
-        };
-        let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, expect: FileExpectation| {
-            dump_log(dump, (file, &expect), &mut printer, &mut all)
-        };
-        if args.wants_old_logs() && is_store {
-            let (logs, missing) = args.window.logs(path, !is_enough, &mut dump)?;
-            missing_upto = missing_upto.max(missing);
-            for log in logs.into_iter().filter(|it| !it.is_whole || !is_skipped(it.log.file.path()))
-            {
-                let is_intact = dump_file(&mut dump, &*log.log.file, log.log.expect)?;
+        if is_store && args.wants_old_logs() {
+            let needs_oldest = !printer.filter.quota.is_skipping;
+            let history = args.window.logs(path, needs_oldest, &mut dump)?;
+            missing_upto = missing_upto.max(history.missing_upto);
+            printer.begin_store(history.ingests, true);
+            for past in history.logs {
+                // With `--last`, an intact WAL whose operations are all skipped need not be read again.
+                if past.is_whole
+                    && skips_all_of(past.log.file.path(), &counts, &printer.filter.quota)
+                {
+                    continue;
+                }
+                let is_intact =
+                    dump_log(&mut dump, &*past.log.file, &past.log.expect, &mut printer, &mut all)?;
                 dump.count_file(is_intact);
             }
         } else {
-            dump.dump_paths(std::slice::from_ref(path), |live| live.logs, dump_file)?;
+            if is_store {
+                printer.begin_store(read_ingests(path), false);
+            }
+            dump.dump_paths(
+                std::slice::from_ref(path),
+                |live| live.logs,
+                |dump, file, expect| dump_log(dump, file, &expect, &mut printer, &mut all),
+            )?;
         }
+
         printer.ingests_before(&mut dump, SeqNo::MAX)?;
         printer.flush(dump.out)?;
     }
-    end(args, &paths, dump, (printer, all, missing_upto))
+    end(args, &paths, dump, printer, all, missing_upto)
+}
+
+/// Whether a WAL has selected operations, and the quota skips all of them. `counts` has the number of
+/// selected operations in each WAL.
+fn skips_all_of(path: &Path, counts: &[(PathBuf, u64)], quota: &Quota) -> bool {
+    let name = Quota::name_of(path);
+    let Some((_, count)) = counts.iter().find(|(file, _)| *file == name) else { return false };
+    *count > 0 && quota.skips.get(&name) == Some(count)
 }
 
 /// Prints the statistics, the summary and the hints.
@@ -121,16 +145,19 @@ fn end(
     args: &WalArgs,
     paths: &[PathBuf],
     mut dump: Dump<'_>,
-    (mut printer, all, missing_upto): (LogPrinter, LogTotals, Option<SeqNo>),
+    mut printer: LogPrinter,
+    all: LogTotals,
+    missing_upto: Option<SeqNo>,
 ) -> CliResult {
     let is_live_only =
         !args.wants_old_logs() && paths.iter().all(|path| live_files::is_dir(&OsVfs, path));
     if let Some(view) = &mut printer.view {
-        view.summary(&mut dump, &all, (is_live_only, printer.filter.stats.as_ref()))?;
+        view.summary(&mut dump, &all, is_live_only, printer.filter.stats.as_ref())?;
     } else if let Some(stats) = &printer.filter.stats {
         stats.print(dump.out)?;
     }
     printer.filter.warn_if_keyspace_is_unknown(dump.out)?;
+
     if is_live_only
         && (all.ops == 0 || printer.filter.is_active())
         && !dump.is_incomplete
@@ -177,7 +204,8 @@ fn has_retained_logs(dir: &Path) -> crate::Result<bool> {
 /// Dumps a WAL file, adds it to the totals, and returns whether it is intact.
 fn dump_log(
     dump: &mut Dump<'_>,
-    (file, expect): (&dyn File, &FileExpectation),
+    file: &dyn File,
+    expect: &FileExpectation,
     printer: &mut LogPrinter,
     all: &mut LogTotals,
 ) -> CliResult<bool> {
@@ -213,16 +241,14 @@ fn at(path: &Path, offset: u64, out: &mut Output) -> CliResult {
         out.summary(fields!(regions: 0))?;
         return Ok(Status::Negative);
     };
-    let (path, byte) = (path.display(), offset);
-    out.line(format!("{path}@{byte:#x}: {}", region_line(&region)))?;
-    out.report(fields!("region", ..region: &region, byte))?;
-    out.end(
-        match region.purpose {
-            Purpose::Unexplained => Status::Damage,
-            _ => Status::Done,
-        },
-        fields!(regions: 1),
-    )
+
+    out.line(format!("{}@{offset:#x}: {}", path.display(), region_line(&region)))?;
+    out.report(fields!("region", ..region: &region, byte: offset))?;
+    let status = match region.purpose {
+        Purpose::Unexplained => Status::Damage,
+        _ => Status::Done,
+    };
+    out.end(status, fields!(regions: 1))
 }
 
 /// Formats a region, as in `batch frame at 0x40: first seqno = 1 (field, 8 bytes from 0x58)`.
@@ -272,6 +298,7 @@ fn print_salvaged(out: &mut Output, written: Option<&Path>, salvaged: &Salvaged)
         Some(good) => out.line(format_args!("{}: {size} bytes", good.display()))?,
         None => out.line("dry run: nothing was written")?,
     }
+
     out.summary(fields!(
         frames_kept: frames,
         batches_kept: batches,

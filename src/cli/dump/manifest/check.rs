@@ -21,6 +21,7 @@ pub(super) fn check(dump: &mut Dump<'_>, path: &Path) -> CliResult {
         found.extend(check_directory(&dump.vfs, &view)?);
         found.extend(view.findings);
     }
+
     let history = open(dump, path)?;
     let totals = history.read(&mut |event| {
         if let HistoryEvent::Finding(finding) = event {
@@ -29,6 +30,7 @@ pub(super) fn check(dump: &mut Dump<'_>, path: &Path) -> CliResult {
         Ok::<(), crate::Error>(())
     })?;
     files += history.links.len() as u64;
+
     let (damaged, notices) = print(dump, found)?;
     let edits = totals.edits;
     let (verdict, damage) = match damaged {
@@ -50,6 +52,7 @@ fn print(dump: &mut Dump<'_>, mut found: Vec<Finding>) -> CliResult<(u64, u64)> 
     found.sort_by(|a, b| (&a.path, a.offset, a.code).cmp(&(&b.path, b.offset, b.code)));
     let mut seen = BTreeSet::new();
     found.retain(|one| seen.insert((one.path.clone(), one.offset, one.code)));
+
     let damaged = found.iter().filter(|one| one.is_damage()).count() as u64;
     for one in &found {
         dump.status = dump.status.combine(finding::status(one));

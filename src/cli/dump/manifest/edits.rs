@@ -27,6 +27,7 @@ pub(super) fn lines(dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()>
         line += &format!("  {}", verdict(damage));
     }
     dump.out.line(line)?;
+
     let Some(edit) = &report.edit else { return Ok(()) };
     for change in changes(edit) {
         dump.out.line(format!("    {change}"))?;
@@ -45,39 +46,49 @@ pub(super) fn lines(dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()>
 fn changes(edit: &Edit) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(store) = &edit.store {
-        let (id, comparator, version) = (store.id, &store.comparator, store.format_version);
+        let id = store.id;
+        let comparator = &store.comparator;
+        let version = store.format_version;
         lines.push(format!("store {id}, order {comparator}, format {version}"));
         if BottomCompression::of_version(version) == BottomCompression::Zstd {
             lines.push("the bottom level is compressed with zstd".to_owned());
         }
     }
     if let Some(lineage) = &edit.lineage {
-        let (previous, edits, rollovers) = (lineage.previous, lineage.edits, lineage.rollovers);
         lines.push(format!(
-            "follows manifest {previous}, {} before it, {}",
-            plural(edits, "edit"),
-            plural(rollovers, "rollover")
+            "follows manifest {}, {} before it, {}",
+            lineage.previous,
+            plural(lineage.edits, "edit"),
+            plural(lineage.rollovers, "rollover")
         ));
     }
-    lines.extend(edit.next_file.map(|number| format!("next file {number}")));
-    lines
-        .extend(edit.last_seqno.map(|seqno| format!("tables hold everything up to seqno {seqno}")));
-    lines.extend(edit.logs_dropped.iter().map(|number| format!("- log {number}")));
-    lines.extend(edit.logs_dropped_upto.map(|number| format!("- logs up to {number}")));
-    lines.extend(
-        edit.logs_added
-            .iter()
-            .map(|log| format!("+ log {}, id {}, {} bytes", log.number, log.id, log.size)),
-    );
-    lines.extend(
-        edit.logs_grown.iter().map(|(number, size)| format!("log {number} grows to {size} bytes")),
-    );
-    lines.extend(
-        edit.logs_ended.iter().map(|(number, end)| format!("log {number} ends at {end:#x}")),
-    );
-    lines.extend(
-        edit.log_synced.map(|(number, upto)| format!("log {number} is synced up to {upto:#x}")),
-    );
+
+    if let Some(number) = edit.next_file {
+        lines.push(format!("next file {number}"));
+    }
+    if let Some(seqno) = edit.last_seqno {
+        lines.push(format!("tables hold everything up to seqno {seqno}"));
+    }
+
+    for number in &edit.logs_dropped {
+        lines.push(format!("- log {number}"));
+    }
+    if let Some(number) = edit.logs_dropped_upto {
+        lines.push(format!("- logs up to {number}"));
+    }
+    for log in &edit.logs_added {
+        lines.push(format!("+ log {}, id {}, {} bytes", log.number, log.id, log.size));
+    }
+    for (number, size) in &edit.logs_grown {
+        lines.push(format!("log {number} grows to {size} bytes"));
+    }
+    for (number, end) in &edit.logs_ended {
+        lines.push(format!("log {number} ends at {end:#x}"));
+    }
+    if let Some((number, upto)) = edit.log_synced {
+        lines.push(format!("log {number} is synced up to {upto:#x}"));
+    }
+
     if let Some((first, last, period)) = written(edit) {
         lines.push(format!("seqno {first}..{last} written {period}"));
     }
@@ -99,13 +110,15 @@ fn changes(edit: &Edit) -> Vec<String> {
 /// number of that range, and the period that covers those writes.
 fn written(edit: &Edit) -> Option<(SeqNo, SeqNo, Period)> {
     let stretches = edit.timeline.stretches();
-    let (first, last) = (stretches.first()?.first, stretches.last()?.last);
+    let first = stretches.first()?.first;
+    let last = stretches.last()?.last;
     Some((first, last, edit.timeline.period_over(first, last)?))
 }
 
 fn table_text(dump: &Dump<'_>, table: &TableMeta) -> String {
     let TableMeta { id, size, entries, tombstones, min_seqno, max_seqno, .. } = table;
-    let (smallest, largest) = (dump.key(&table.smallest), dump.key(&table.largest));
+    let smallest = dump.key(&table.smallest);
+    let largest = dump.key(&table.largest);
     format!(
         "id {id}, {size} bytes, {}, {}, seqno {min_seqno}..{max_seqno}, {smallest} .. {largest}",
         plural(*entries, "entry"),
@@ -132,6 +145,7 @@ fn content(edit: &Edit) -> impl Serialize {
     let ended = |(number, end): &(FileNumber, u64)| fields!(number: *number, end: *end);
     let tables_removed = edit.tables_removed.iter().map(|(level, number)| fields!(number, level));
     let tables_added = edit.tables_added.iter().map(|(level, table)| fields!(level, ..table));
+
     fields!(
         time_ms: edit.time_ms,
         time: utc(edit.time_ms),

@@ -15,6 +15,7 @@ pub(super) fn file(dump: &mut Dump<'_>, target: &Path, number: FileNumber) -> Cl
     for event in &history.events {
         self::event(dump, event)?;
     }
+
     let level = history.events.iter().rev().find_map(|event| match event.what {
         FileEventKind::Made { level, .. }
         | FileEventKind::Moved { level, .. }
@@ -24,6 +25,7 @@ pub(super) fn file(dump: &mut Dump<'_>, target: &Path, number: FileNumber) -> Cl
     if let Some(table) = &history.table {
         self::table(dump, level, table)?;
     }
+
     descendants(dump, &history)?;
     end(dump, &history)?;
     let known = if history.is_known() { Status::Done } else { Status::Negative };
@@ -33,7 +35,8 @@ pub(super) fn file(dump: &mut Dump<'_>, target: &Path, number: FileNumber) -> Cl
 fn event(dump: &mut Dump<'_>, event: &FileEvent) -> CliResult<()> {
     dump.out.report(fields!("event", ..event))?;
     let FileEvent { edit, time_ms, reason, job, .. } = event;
-    let (time, text) = (utc(*time_ms), describe_event(&event.what));
+    let time = utc(*time_ms);
+    let text = describe_event(&event.what);
     let job = if *job > 0 { format!(", job {job}") } else { String::new() };
     dump.out.line(format!("edit {edit}  {time}  {text} ({reason}{job})"))
 }
@@ -69,8 +72,10 @@ fn table(dump: &mut Dump<'_>, level: Option<Level>, table: &TableMeta) -> CliRes
     let level = level.unwrap_or_default();
     dump.out.report(fields!("table", level, ..table))?;
     let TableMeta { number, id, entries, tombstones, min_seqno, max_seqno, .. } = table;
-    let (bytes, raw) = (size(table.size), size(table.raw_bytes));
-    let (smallest, largest) = (dump.key(&table.smallest), dump.key(&table.largest));
+    let bytes = size(table.size);
+    let raw = size(table.raw_bytes);
+    let smallest = dump.key(&table.smallest);
+    let largest = dump.key(&table.largest);
     dump.out.line(format!("table {number}, id {id}, {bytes}, {raw} of keys and values"))?;
     dump.out.line(format!(
         "  {entries} entries, {}, seqno {min_seqno}..{max_seqno}",
@@ -94,12 +99,16 @@ fn descendants(dump: &mut Dump<'_>, history: &FileHistory) -> CliResult<()> {
 fn end(dump: &mut Dump<'_>, history: &FileHistory) -> CliResult<()> {
     let number = history.number;
     let is_manifest = history.events.iter().any(|event| event.what == FileEventKind::Manifest);
-    dump.out.line(match (history.is_known(), history.is_live, is_manifest) {
-        (false, ..) => format!("file {number}: no edit names it"),
-        (_, true, _) => format!("file {number}: part of the store"),
-        (_, _, true) => format!("file {number}: a manifest"),
-        _ => format!("file {number}: dropped"),
-    })?;
+    let status = if !history.is_known() {
+        "no edit names it"
+    } else if history.is_live {
+        "part of the store"
+    } else if is_manifest {
+        "a manifest"
+    } else {
+        "dropped"
+    };
+    dump.out.line(format!("file {number}: {status}"))?;
     dump.out.summary(fields!(
         number,
         known: history.is_known(),

@@ -68,12 +68,18 @@ impl<'s> EditFilter<'s> {
         added: impl Iterator<Item = u64>,
         removed: impl Iterator<Item = u64>,
     ) -> bool {
-        let mut count = removed.filter(|number| self.tables.remove(number)).count();
+        let mut touches_selection = false;
+        for number in removed {
+            if self.tables.remove(&number) {
+                touches_selection = true;
+            }
+        }
         for number in added {
             self.tables.insert(number);
-            count += 1;
+            touches_selection = true;
         }
-        let is_shown = (count > 0 || !self.selection.selects_keys())
+
+        let is_shown = (touches_selection || !self.selection.selects_keys())
             && self.selection.limit.is_none_or(|limit| self.shown < limit);
         self.shown += u64::from(is_shown);
         is_shown

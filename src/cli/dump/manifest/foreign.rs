@@ -29,22 +29,29 @@ pub(super) fn dump(
     let filter = &mut edits.filter;
     let mut view = edits.view.as_mut();
     filter.begin_file();
-    let (file, mut state, mut totals) =
-        (&*journal.file, ForeignState::default(), LogTotals::default());
+    let file = &*journal.file;
+    let mut state = ForeignState::default();
+    let mut totals = LogTotals::default();
     // `last` and `end` are the number and end offset of the last applied edit. `is_partial` becomes
     // true when an edit is lost. No further edits are applied after that.
-    let (mut last, mut end, mut is_partial) = (0, 0, false);
+    let mut last = 0;
+    let mut end = 0;
+    let mut is_partial = false;
+
     let size = match &mut view {
         Some(view) => view.foreign_title(dump.out, journal)?,
         None => dump.journal_header(journal)?,
     };
     journal.source.walk::<CommandError>(file, size, &mut |part| {
+        if at == Some(last) {
+            return Ok(());
+        }
         let record = match part {
-            _ if at == Some(last) => return Ok(()),
             ForeignPart::Record(record) => record,
             part => {
-                is_partial |=
-                    matches!(&part, ForeignPart::Hole(hole) if hole.class == HoleClass::Hole);
+                if matches!(&part, ForeignPart::Hole(hole) if hole.class == HoleClass::Hole) {
+                    is_partial = true;
+                }
                 return match &part {
                     _ if view.is_none() => dump.print_non_record(&part, &mut totals),
                     ForeignPart::Hole(hole) => {
@@ -55,33 +62,48 @@ pub(super) fn dump(
                 };
             }
         };
+
         let edit = journal.decode(|engine| ForeignEdit::decode(engine, record.bytes))?;
         // The edit may drop its column family, so the name is looked up before the edit is applied.
-        let family = edit.as_ref().filter(|_| view.is_some());
-        let family = family.and_then(|it| state.families.get(&it.family)).map(|it| it.name.clone());
-        let is_intact = edit.clone().is_some_and(|edit| is_partial || state.apply(edit).is_ok());
+        let family = match &edit {
+            Some(edit) if view.is_some() => {
+                state.families.get(&edit.family).map(|it| it.name.clone())
+            }
+            _ => None,
+        };
+        let is_intact = match &edit {
+            None => false,
+            Some(_) if is_partial => true,
+            Some(edit) => state.apply(edit.clone()).is_ok(),
+        };
         let damage = (!is_intact).then(|| journal.source.unreadable(file, &record));
-        (totals.frames, totals.damaged) =
-            (totals.frames + 1, totals.damaged + u64::from(!is_intact));
-        is_partial |= !is_intact;
-        if !is_partial {
-            (last, end) = (last + 1, record.offset + record.size);
+        totals.frames += 1;
+        if !is_intact {
+            totals.damaged += 1;
+            is_partial = true;
         }
+        if !is_partial {
+            last += 1;
+            end = record.offset + record.size;
+        }
+
         let is_shown =
             edit.as_ref().is_none_or(|edit| filter.takes_foreign(edit, &state)) || !is_intact;
+        let number = (!is_partial).then_some(last);
         if let Some(view) = &mut view {
-            if let Some(edit) = edit.as_ref().filter(|_| is_shown) {
-                view.foreign_edit(dump.out, (!is_partial).then_some(last), edit, family)?;
+            if is_shown && let Some(edit) = &edit {
+                view.foreign_edit(dump.out, number, edit, family)?;
             }
             if let Some(found) = &damage {
                 print_finding(dump.out, found)?;
             }
-        } else if with_edits && is_shown || !is_intact {
+        } else if (with_edits && is_shown) || !is_intact {
             let edit = edit.unwrap_or_default();
-            self::edit(dump, (&record, damage.as_ref()), (!is_partial).then_some(last), &edit)?;
+            self::edit(dump, &record, damage.as_ref(), number, &edit)?;
         }
         Ok(())
     })?;
+
     if at.is_some_and(|at| at != last || at == 0) {
         dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(at));
@@ -99,10 +121,12 @@ pub(super) fn dump(
         }
         dump.finding(Some(&Finding { is_foreign: true, ..cut }))?;
     }
-    match view {
-        _ if !shows_tree => {}
-        Some(view) => view.foreign_tree(dump.out, &state, (last, is_partial))?,
-        None => version(dump, &state, (last, end, is_partial))?,
+
+    if shows_tree {
+        match view {
+            Some(view) => view.foreign_tree(dump.out, &state, last, is_partial)?,
+            None => version(dump, &state, last, end, is_partial)?,
+        }
     }
     let LogTotals { frames, torn, damaged, .. } = totals;
     edits.end_of_file(dump, file.path(), EditCounts { edits: frames, torn, damaged })
@@ -110,11 +134,14 @@ pub(super) fn dump(
 
 fn edit(
     dump: &mut Dump<'_>,
-    record: (&ForeignRecord<'_>, Option<&Finding>),
+    record: &ForeignRecord<'_>,
+    damage: Option<&Finding>,
     number: Option<u64>,
     edit: &ForeignEdit,
 ) -> CliResult<()> {
-    let blobs = |it: &[(u64, BlobAmount)]| non_empty(it.iter().map(|it| blob_fields(it.0, it.1)));
+    let blobs = |files: &[(u64, BlobAmount)]| {
+        non_empty(files.iter().map(|&(number, amount)| blob_fields(number, amount)))
+    };
     let content = fields!(
         edit: number,
         family: edit.family,
@@ -136,15 +163,20 @@ fn edit(
         logs_tracked_from: edit.logs_tracked_from,
         other_tags: non_empty(edit.other_tags.iter()),
     );
+
     let number = number.map_or(String::new(), |number| format!(" {number}"));
     let family = if edit.family > 0 { format!("  family {}", edit.family) } else { String::new() };
     let group =
         edit.group_rest.map_or(String::new(), |rest| format!("  in a group, {rest} to come"));
-    dump.record(record, format_args!("edit{number}  ok{family}{group}"), ("edit", content))?;
+    dump.record(record, damage, format_args!("edit{number}  ok{family}{group}"), "edit", content)?;
+
     if dump.out.is_json() {
         return Ok(());
     }
-    changes(dump, edit).iter().try_for_each(|change| dump.out.line(format_args!("    {change}")))
+    for change in changes(dump, edit) {
+        dump.out.line(format_args!("    {change}"))?;
+    }
+    Ok(())
 }
 
 fn changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
@@ -158,45 +190,64 @@ fn changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
     ];
     let names =
         [("+ family", &edit.family_added), ("store", &edit.id), ("order", &edit.comparator)];
-    let mut lines: Vec<_> = names
-        .iter()
-        .filter_map(|(what, name)| Some(format!("{what} {}", name.as_ref()?)))
-        .collect();
-    lines.extend(edit.is_family_dropped.then(|| format!("- family {}", edit.family)));
-    lines
-        .extend(numbers.iter().filter_map(|(what, number)| Some(format!("{what} {}", (*number)?))));
-    lines.extend(edit.logs_tracked.iter().map(|(number, upto)| tracked(*number, *upto)));
-    lines.extend(
-        edit.tables_removed.iter().map(|(level, number)| format!("- L{level} table {number}")),
-    );
-    lines.extend(edit.tables_added.iter().map(|((level, number), table)| {
-        let seqnos = table.seqnos.map_or(String::new(), |it| format!("seqno {}..{}, ", it.0, it.1));
-        format!("+ L{level} table {number}: {} bytes, {seqnos}{}", table.size, keys(dump, table))
-    }));
-    lines.extend(
-        edit.blobs_added.iter().map(|it| format!("+ blob file {}: {}", it.0, amount(it.1))),
-    );
-    lines.extend(
-        edit.garbage.iter().map(|it| format!("garbage in blob file {}: {}", it.0, amount(it.1))),
-    );
-    lines.extend(non_empty(edit.other_tags.iter()).map(|tags| format!("other tags: {tags:?}")));
+
+    let mut lines = Vec::new();
+    for (what, name) in names {
+        if let Some(name) = name {
+            lines.push(format!("{what} {name}"));
+        }
+    }
+    if edit.is_family_dropped {
+        lines.push(format!("- family {}", edit.family));
+    }
+    for (what, number) in numbers {
+        if let Some(number) = number {
+            lines.push(format!("{what} {number}"));
+        }
+    }
+
+    for (number, upto) in &edit.logs_tracked {
+        lines.push(tracked(*number, *upto));
+    }
+    for (level, number) in &edit.tables_removed {
+        lines.push(format!("- L{level} table {number}"));
+    }
+    for ((level, number), table) in &edit.tables_added {
+        let seqnos =
+            table.seqnos.map_or(String::new(), |(min, max)| format!("seqno {min}..{max}, "));
+        let keys = keys(dump, table);
+        lines.push(format!("+ L{level} table {number}: {} bytes, {seqnos}{keys}", table.size));
+    }
+    for (number, added) in &edit.blobs_added {
+        lines.push(format!("+ blob file {number}: {}", amount(*added)));
+    }
+    for (number, garbage) in &edit.garbage {
+        lines.push(format!("garbage in blob file {number}: {}", amount(*garbage)));
+    }
+    if !edit.other_tags.is_empty() {
+        lines.push(format!("other tags: {:?}", edit.other_tags.iter().collect::<Vec<_>>()));
+    }
     lines
 }
 
 fn version(
     dump: &mut Dump<'_>,
     state: &ForeignState,
-    (edits, end, partial): (u64, u64, bool),
+    edits: u64,
+    end: u64,
+    partial: bool,
 ) -> CliResult<()> {
     let ForeignState { next_file, last_seqno, log_to_keep, families, tracked_logs, .. } = state;
-    let (tables, waiting) =
-        (families.values().map(|it| it.tables.len()).sum::<usize>(), state.waiting());
+    let tables: usize = families.values().map(|it| it.tables.len()).sum();
+    let waiting = state.waiting();
     dump.out.report(fields!(
         "version", edits, offset: end, partial, waiting, next_file, last_seqno, log_to_keep, tables, logs: tracked_logs.len(),
     ))?;
+
     let known = |number: &Option<u64>| number.map_or("unknown".to_owned(), |it| it.to_string());
     let partial = if partial { " (later edits could not be applied)" } else { "" };
-    let (next_file, last_seqno) = (known(next_file), known(last_seqno));
+    let next_file = known(next_file);
+    let last_seqno = known(last_seqno);
     dump.out.line(format!("version after edit {edits}, at {end:#x}{partial}: next file {next_file}, last seqno {last_seqno}"))?;
     if waiting > 0 {
         dump.out.line(format!(
@@ -204,16 +255,20 @@ fn version(
             plural(waiting as u64, "edit")
         ))?;
     }
-    for (family, it) in families {
-        let (name, comparator, log) = (&it.name, &it.comparator, it.log);
+
+    for (family, content) in families {
+        let name = &content.name;
+        let comparator = &content.comparator;
+        let log = content.log;
         dump.out.report(fields!("family", family, name, comparator, log))?;
         let order = comparator.as_deref().unwrap_or("unknown");
         dump.out.line(format!(
             "family {family}, {name}: order {order}, logs count from {}",
             log.unwrap_or(0)
         ))?;
+
         let mut rows = TextTable::new("level\ttable\tsize\tkeys");
-        for (place @ (level, number), table) in &it.tables {
+        for (place @ (level, number), table) in &content.tables {
             dump.out.report(fields!("table", family, ..table: table_fields(*place, table)))?;
             rows.row(format_args!(
                 "L{level}\t{number}\t{}\t{}",
@@ -221,10 +276,20 @@ fn version(
                 keys(dump, table)
             ));
         }
-        if it.tables.is_empty() { dump.out.line("no tables") } else { dump.out.table(&rows) }?;
-        for (number, all, garbage) in it.blobs() {
-            let (garbage_values, garbage_size) = (garbage.count, garbage.size);
-            dump.out.report(fields!("blobs", family, ..all: blob_fields(number, all), garbage_values, garbage_size))?;
+        if content.tables.is_empty() {
+            dump.out.line("no tables")?;
+        } else {
+            dump.out.table(&rows)?;
+        }
+
+        for (number, all, garbage) in content.blobs() {
+            dump.out.report(fields!(
+                "blobs",
+                family,
+                ..all: blob_fields(number, all),
+                garbage_values: garbage.count,
+                garbage_size: garbage.size,
+            ))?;
             dump.out.line(format!(
                 "blob file {number}: {}; garbage: {}",
                 amount(all),
@@ -232,6 +297,7 @@ fn version(
             ))?;
         }
     }
+
     for (number, upto) in tracked_logs {
         dump.out.report(fields!("log", number, upto))?;
         dump.out.line(tracked(*number, *upto))?;
@@ -239,7 +305,8 @@ fn version(
     Ok(())
 }
 
-fn table_fields((level, number): (u8, u64), table: &NamedTable) -> impl Serialize {
+fn table_fields(place: (u8, u64), table: &NamedTable) -> impl Serialize {
+    let (level, number) = place;
     fields!(
         level,
         number,

@@ -29,6 +29,7 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &Path, out: Option<&Path>) -> Cl
     if out.is_none() && (dump.out.is_json() || std::io::stdout().is_terminal()) {
         return Err(CommandError::Usage("specify the HTML output file with -o FILE".to_owned()));
     }
+
     let mut film = Animation::default();
     let end = read_history(dump, target, &mut |event| film.add_event(event))?;
     let name = target.display().to_string();
@@ -41,10 +42,11 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &Path, out: Option<&Path>) -> Cl
         }
         None => dump.out.bytes(page.as_bytes())?,
     }
+
     let tables: BTreeSet<_> =
         film.edits.iter().flat_map(|edit| &edit.added).map(|(_, table)| table.number).collect();
-    let (edits, tables) = (film.edits.len(), tables.len());
-    dump.out.end(dump.status, fields!(edits, tables, bytes: page.len()))
+    dump.out
+        .end(dump.status, fields!(edits: film.edits.len(), tables: tables.len(), bytes: page.len()))
 }
 
 /// Writes the page. It may replace an earlier page, but no other file. Because the page shows keys,
@@ -57,6 +59,7 @@ fn write(path: &Path, page: &str, source: &Path) -> CliResult<()> {
     if path.metadata().is_ok_and(|it| std::os::unix::fs::FileTypeExt::is_fifo(&it.file_type())) {
         return Err(could_not(std::io::Error::other("it is a pipe, not a regular file")));
     }
+
     match std::fs::File::open(path) {
         Ok(file) => {
             let mut start = Vec::new();
@@ -72,7 +75,9 @@ fn write(path: &Path, page: &str, source: &Path) -> CliResult<()> {
             let source = if source.is_dir() { source.join("CURRENT") } else { source.to_owned() };
             // Create the file with the permissions of `source`. If that fails, the write below
             // fails too, and reports a clearer error.
-            let _ = OsVfs.with_permissions_of(&source).map(|vfs| vfs.create(path));
+            if let Some(vfs) = OsVfs.with_permissions_of(&source) {
+                let _ = vfs.create(path);
+            }
         }
         Err(error) => return Err(could_not(error)),
     }
@@ -114,17 +119,22 @@ impl Animation {
             table.largest.user.truncate(KEY_KEPT_MAX);
             (*level, table)
         };
-        let gap = self.gap.take().map(gap_text);
+
+        let mut notes = Vec::new();
+        if let Some(gap) = self.gap.take() {
+            notes.push(gap_text(gap));
+        }
+        let wal_changes = note(applied);
+        if !wal_changes.is_empty() {
+            notes.push(wal_changes);
+        }
+
         self.edits.push(AnimatedEdit {
             number: applied.number,
             time_ms,
             reason: reason.to_string(),
             job,
-            note: gap
-                .into_iter()
-                .chain(Some(note(applied)).filter(|it| !it.is_empty()))
-                .collect::<Vec<_>>()
-                .join("; "),
+            note: notes.join("; "),
             removed: applied.change.removed.iter().map(|(_, table)| table.number.0).collect(),
             added: applied.change.added.iter().map(kept).collect(),
         });
@@ -139,6 +149,7 @@ impl Animation {
         // largest SSTable in the history instead.
         let largest = all.max_by_key(|(_, table)| table.size).map(|(_, table)| (Level(0), table));
         let axis = KeyAxis::of(if left.is_empty() { largest.as_slice() } else { &left });
+
         let mut events = vec![line(&fields!("named", name))];
         for edit in &self.edits {
             let AnimatedEdit { number, time_ms, reason, job, note, removed, added } = edit;
@@ -157,7 +168,9 @@ impl Animation {
                 levels,
             )));
         }
-        events.extend(self.gap.map(|gap| line(&fields!("note", say: gap_text(gap)))));
+        if let Some(gap) = self.gap {
+            events.push(line(&fields!("note", say: gap_text(gap))));
+        }
         format!("[{}]", events.join(","))
     }
 }

@@ -17,12 +17,14 @@ pub(super) fn summarize(dump: &mut Dump<'_>, target: &Path) -> CliResult {
         dump.out.report(fields!("reason", reason, ..sums: traffic(sums)))?;
     }
     for (time_ms, Bucket { traffic: sums, tables, bytes }) in &summary.by_time {
-        let (time, sums) = (utc(*time_ms), traffic(sums));
+        let time = utc(*time_ms);
+        let sums = traffic(sums);
         let bucket = fields!(time_ms, time, ..sums, tables, bytes);
         dump.out.report(fields!("bucket", ..bucket))?;
     }
     tables(dump, &summary)?;
-    let (sums, bucket_ms) = (traffic(&summary.total), summary.width_ms());
+    let sums = traffic(&summary.total);
+    let bucket_ms = summary.width_ms();
     dump.out.end(dump.status, fields!(..sums, bucket_ms))
 }
 
@@ -39,19 +41,25 @@ fn tables(dump: &mut Dump<'_>, summary: &Summary) -> CliResult<()> {
     }
     rows.row(format_args!("all\t{}", counts(&summary.total)));
     dump.out.table(&rows)?;
+
     dump.out.lines(format!("\nby time, {} each:", length(summary.width_ms())))?;
     let mut rows = TextTable::new(
         "from\tedits?\ttables +\ttables -\tmoved?\tread?\twritten\tuser?\tw-amp\ttables\tsize",
     );
     for (time, Bucket { traffic, tables, bytes }) in &summary.by_time {
-        let (time, counts, user) = (utc(*time), counts(traffic), size(traffic.user_bytes));
-        let (amplification, bytes) = (amplification(traffic), size(*bytes));
+        let time = utc(*time);
+        let counts = counts(traffic);
+        let user = size(traffic.user_bytes);
+        let amplification = amplification(traffic);
+        let bytes = size(*bytes);
         rows.row(format_args!("{time}\t{counts}\t{user}\t{amplification}\t{tables}\t{bytes}"));
     }
     dump.out.table(&rows)?;
+
     let Traffic { edits, bytes_out, user_bytes, .. } = summary.total;
     let edits = plural(edits, "edit");
-    let (written, user) = (size(bytes_out), size(user_bytes));
+    let written = size(bytes_out);
+    let user = size(user_bytes);
     let amplification = amplification(&summary.total);
     dump.out.line(format!(
         "{edits}: {written} of tables written for {user} of keys and values, write amplification \
@@ -70,7 +78,8 @@ fn length(ms: u64) -> String {
 
 fn counts(sums: &Traffic) -> String {
     let Traffic { edits, tables_added, tables_removed, tables_moved, .. } = sums;
-    let (read, written) = (size(sums.bytes_in), size(sums.bytes_out));
+    let read = size(sums.bytes_in);
+    let written = size(sums.bytes_out);
     format!("{edits}\t{tables_added}\t{tables_removed}\t{tables_moved}\t{read}\t{written}")
 }
 

@@ -31,11 +31,15 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &Path, at: Option<u64>) -> CliRes
         return Err(no_such_edit(at));
     };
     let state = &version.state;
-    let (edit, all) = (state.edits, sums(state));
+    let edit = state.edits;
+    let all = sums(state);
     if dump.out.is_json() {
         report_version(dump, &version)?;
     }
-    let (time, tables, bytes) = (utc(time_ms), plural(all.tables, "table"), size(all.bytes));
+
+    let time = utc(time_ms);
+    let tables = plural(all.tables, "table");
+    let bytes = size(all.bytes);
     dump.out.line(format!("version after edit {edit}, {time}, {made}: {tables}, {bytes}"))?;
     if all.tables > 0 {
         let levels = (0..=Level::MAX.0).map(Level);
@@ -53,6 +57,7 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &Path, from: u64, to: u64) -> Cl
     let before = before.ok_or_else(|| no_such_edit(Some(from)))?.version.state;
     let after = after.ok_or_else(|| no_such_edit(Some(to)))?.version.state;
     let change = between(&before, &after);
+
     let mut count = 0;
     for (level, table) in &change.removed {
         let moved = change.added.iter().find(|(_, other)| other.number == table.number);
@@ -69,7 +74,9 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &Path, from: u64, to: u64) -> Cl
         table_change(dump, "added", *level, None, table)?;
     }
     count += log_changes(dump, &before, &after)?;
-    let (was, is) = (sums(&before), sums(&after));
+
+    let was = sums(&before);
+    let is = sums(&after);
     dump.out.line(format!(
         "edit {from} to {to}: {}, tables {} to {}, {} to {}",
         plural(count, "change"),
@@ -78,10 +85,10 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &Path, from: u64, to: u64) -> Cl
         size(was.bytes),
         size(is.bytes)
     ))?;
-    let (bytes_before, bytes) = (was.bytes, is.bytes);
+    let status = if count > 0 { Status::Negative } else { Status::Done };
     dump.out.end(
-        dump.status.combine(if count > 0 { Status::Negative } else { Status::Done }),
-        fields!(from, to, changes: count, bytes_before, bytes),
+        dump.status.combine(status),
+        fields!(from, to, changes: count, bytes_before: was.bytes, bytes: is.bytes),
     )
 }
 
@@ -105,17 +112,20 @@ fn read<const N: usize>(
                 StoreVersion { state, end: applied.offset + applied.size, is_partial: false };
             DatedVersion { version, time_ms: applied.edit.time_ms, made }
         };
-        for (slot, _) in
-            found.iter_mut().zip(requested).filter(|(_, at)| *at == Some(applied.number))
-        {
-            *slot = Some(dated(applied.state.clone()));
+        for (slot, at) in found.iter_mut().zip(requested) {
+            if at == Some(applied.number) {
+                *slot = Some(dated(applied.state.clone()));
+            }
         }
+        // The last state is filled in below, so that it is not cloned for every edit.
         last = Some(dated(State::default()));
     })?;
+
     if let Some(mut last) = last
         && let Some(index) = requested.iter().position(Option::is_none)
     {
-        (last.version.state, last.version.is_partial) = (totals.state, totals.is_truncated);
+        last.version.state = totals.state;
+        last.version.is_partial = totals.is_truncated;
         found[index] = Some(last);
     }
     Ok(found)
@@ -146,7 +156,8 @@ fn table_change(
     };
     let keys = format!("{} .. {}", dump.key(&table.smallest), dump.key(&table.largest));
     let to = to.map(|to| format!(" to {to}")).unwrap_or_default();
-    let (number, bytes) = (table.number, size(table.size));
+    let number = table.number;
+    let bytes = size(table.size);
     dump.out.line(format!("{sign} {level}{to} table {number}, {bytes}, {keys}"))
 }
 
@@ -173,7 +184,9 @@ pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> 
     let mut tree = TextTable::new("level\ttable\tsize\tentries\ttombstones\tkeys");
     for (level, table) in state.tables() {
         let TableMeta { number, entries, tombstones, smallest, largest, .. } = table;
-        let (bytes, smallest, largest) = (size(table.size), dump.key(smallest), dump.key(largest));
+        let bytes = size(table.size);
+        let smallest = dump.key(smallest);
+        let largest = dump.key(largest);
         tree.row(format_args!(
             "{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{smallest} .. {largest}"
         ));
@@ -183,10 +196,10 @@ pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> 
     } else {
         dump.out.table(&tree)?;
     }
+
     for (number, log) in &state.logs {
         let end = log.end.map(|end| format!(", ends at {end:#x}")).unwrap_or_default();
-        let (id, bytes) = (log.meta.id, log.meta.size);
-        dump.out.line(format!("log {number}, id {id}, {bytes} bytes{end}"))?;
+        dump.out.line(format!("log {number}, id {}, {} bytes{end}", log.meta.id, log.meta.size))?;
     }
     Ok(())
 }

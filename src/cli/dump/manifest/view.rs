@@ -18,6 +18,13 @@ use files::FileList;
 /// The widest that a column of files or keys becomes, so that a wide terminal keeps a row together.
 const COLUMN_WIDTH_MAX: usize = 40;
 
+/// A column whose meaning depends on the engine, with its text in one row.
+struct EngineCell<'a> {
+    heading: &'static str,
+    width: usize,
+    text: &'a str,
+}
+
 /// The state of the terminal view over all manifests of a dump.
 #[derive(Default)]
 pub(super) struct ManifestView {
@@ -42,7 +49,8 @@ impl ManifestView {
             ManifestItem::Hole(hole) => return print_hole(out, hole),
             ManifestItem::Unused { .. } => {}
         }
-        item.finding().map_or(Ok(()), |found| print_finding(out, found))
+        let Some(found) = item.finding() else { return Ok(()) };
+        print_finding(out, found)
     }
 
     /// Prints the first lines about a manifest of another engine, and returns its size.
@@ -67,10 +75,12 @@ impl ManifestView {
     ) -> CliResult<()> {
         let family = edit.family_added.clone().or(family);
         let family = family.unwrap_or_else(|| format!("#{}", edit.family));
-        let columns = [("column family", 16), ("likely cause", 12)];
-        self.is_shortened |= !fits(&family, columns[0].1);
-        let cells = [family.as_str(), likely_cause(edit)];
-        self.row(out, number, (columns, cells), &FileList::of_foreign(edit))
+        let family = EngineCell { heading: "column family", width: 16, text: &family };
+        let cause = EngineCell { heading: "likely cause", width: 12, text: likely_cause(edit) };
+        if !fits(family.text, family.width) {
+            self.is_shortened = true;
+        }
+        self.row(out, number, &[family, cause], &FileList::of_foreign(edit))
     }
 
     /// Prints the last line about a manifest.
@@ -117,33 +127,35 @@ impl ManifestView {
 
     fn edit(&mut self, out: &mut Output, report: &ManifestEdit) -> CliResult<()> {
         let Some(edit) = &report.edit else { return Ok(()) };
-        let (time, cause) = (&*date_and_time(edit.time_ms), edit.reason.to_string());
-        let columns = [("time (UTC)", 19), ("cause", 10)];
-        self.row(out, report.number, (columns, [time, cause.as_str()]), &FileList::of(edit))
+        let time =
+            EngineCell { heading: "time (UTC)", width: 19, text: &date_and_time(edit.time_ms) };
+        let cause = EngineCell { heading: "cause", width: 10, text: &edit.reason.to_string() };
+        self.row(out, report.number, &[time, cause], &FileList::of(edit))
     }
 
-    /// Prints the row of an edit, after the headings if it is the first row. The two columns after
-    /// the edit's number depend on the engine; each has a heading and a width.
+    /// Prints the row of an edit, after the headings if it is the first row.
     fn row(
         &mut self,
         out: &mut Output,
         number: Option<u64>,
-        (columns, cells): ([(&'static str, usize); 2], [&str; 2]),
+        engine_cells: &[EngineCell<'_>; 2],
         [added, removed]: &[FileList; 2],
     ) -> CliResult<()> {
         let rows = match self.rows.take() {
             Some(rows) => rows,
-            None => self.print_headings(out, columns)?,
+            None => self.print_headings(out, engine_cells)?,
         };
+
         let number = number.map_or("?".to_owned(), |number| number.to_string());
         let (added, is_added_whole) = added.describe(self.files_width);
         let (removed, is_removed_whole) = removed.describe(self.files_width);
         self.is_summarized |= !is_added_whole || !is_removed_whole;
         self.is_shortened |= !fits(&added, self.files_width) || !fits(&removed, self.files_width);
+
         let cells: [(&str, &str); 5] = [
             (PLAIN, &number),
-            (DIM, cells[0]),
-            (PLAIN, cells[1]),
+            (DIM, engine_cells[0].text),
+            (PLAIN, engine_cells[1].text),
             (PLAIN, &added),
             (PLAIN, &removed),
         ];
@@ -153,14 +165,14 @@ impl ManifestView {
     fn print_headings(
         &mut self,
         out: &mut Output,
-        [first, second]: [(&'static str, usize); 2],
+        [first, second]: &[EngineCell<'_>; 2],
     ) -> CliResult<Rows> {
         const NUMBER_WIDTH: usize = 5;
-        self.files_width = half_of_rest(out, &[NUMBER_WIDTH, first.1, second.1]);
+        self.files_width = half_of_rest(out, &[NUMBER_WIDTH, first.width, second.width]);
         let columns = vec![
             ("edit", Width::Number(NUMBER_WIDTH)),
-            (first.0, Width::Text(first.1)),
-            (second.0, Width::Text(second.1)),
+            (first.heading, Width::Text(first.width)),
+            (second.heading, Width::Text(second.width)),
             ("files added", Width::Text(self.files_width)),
             ("files removed", Width::Rest),
         ];

@@ -14,9 +14,11 @@ const LINE_SIZE: usize = 16;
 
 /// Lists every field of every SSTable.
 pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
-    let (mut regions, mut unexplained) = (0, 0);
+    let mut regions = 0;
+    let mut unexplained = 0;
     dump.tables(paths, |dump, file, _level| {
         super::foreign::reject_foreign(dump, file, "--layout")?;
+
         let mut part = String::new();
         let mut is_intact = true;
         header(dump, file.path(), file.size()?)?;
@@ -28,6 +30,7 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
                     is_intact = false;
                 }
             }
+
             if dump.out.is_json() {
                 return dump.out.report(fields!("region", packed: region.is_packed, ..region));
             }
@@ -37,6 +40,7 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
             }
             dump.out.line(region_line(&region))
         })?;
+
         let totals = table::read_table(file, false, &mut |item| dump.finding(item.finding()))?;
         dump.report_corrupt_file(file.path(), totals.damaged)?;
         Ok(is_intact && totals.damaged == 0)
@@ -78,6 +82,7 @@ pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: 
         }
         Ok(part.finding.is_none())
     })?;
+
     if missing > 0 {
         dump.status = dump.status.combine(Status::Negative);
     }
@@ -181,6 +186,7 @@ fn report_byte<'p>(dump: &mut Dump<'_>, place: &'p BytePlace) -> CliResult<()> {
     });
     let entry =
         place.entry.as_ref().map(|(entry, key)| fields!(entry, key, ..trailer: key.trailer));
+
     dump.out.report(fields!(
         "byte",
         offset: place.offset,
@@ -208,8 +214,10 @@ fn place_text(dump: &mut Dump<'_>, path: &Path, place: &BytePlace) -> CliResult<
     if !region.value.is_empty() {
         dump.out.line(format!("  value  {}", region.value))?;
     }
+
     if let Some((what, content)) = &place.packed {
-        let (start, size) = (content.start, content.end - content.start);
+        let start = content.start;
+        let size = content.end - content.start;
         dump.out.line(format!("  lz4    {what}, for {size} bytes of content from +{start:#x}"))?;
     }
     for field in &place.fields {

@@ -15,8 +15,10 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     if copy.is_some() && paths.len() > 1 {
         return Err(CommandError::Usage("--write-fixed takes only one SSTable".to_owned()));
     }
+
     let others = open_all(&dump, paths);
-    let (mut damaged, mut fixable) = (0, 0);
+    let mut damaged = 0;
+    let mut fixable = 0;
     let mut written = None;
     dump.tables(paths, |dump, file, level| {
         let other_tables = others.iter().filter(|other| other.path() != file.path());
@@ -25,6 +27,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
             Some(file) => foreign::doctor(file)?,
             None => doctor::doctor(file, &other_tables)?,
         };
+
         for notice in diagnoses.extract_if(.., |it| !it.finding.is_damage()) {
             dump.out.warn(&notice.finding);
         }
@@ -35,20 +38,24 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
             }
             print_diagnosis(dump, diagnosis)?;
         }
+
         let patched = diagnoses.iter().filter(|diagnosis| diagnosis.cure.is_some()).count();
         damaged += diagnoses.len() as u64;
         fixable += patched as u64;
-        let (path, problems) = (file.path().display(), plural(diagnoses.len() as u64, "problem"));
+        let path = file.path().display();
+        let problems = plural(diagnoses.len() as u64, "problem");
         dump.out.line(match diagnoses.len() {
             0 => format!("{path}: sound, nothing to do"),
             _ => format!("{path}: {problems}, of which {patched} can be fixed"),
         })?;
+
         if let Some(copy) = copy {
             written = write(dump, file, &diagnoses, copy)?;
             return Ok(diagnoses.is_empty() || written.is_some());
         }
         Ok(diagnoses.is_empty())
     })?;
+
     if written.is_some_and(|left| left > 0) {
         dump.status = dump.status.combine(Status::Losses);
     }
@@ -60,11 +67,10 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
 fn open_all(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
     let mut files = Vec::new();
     for path in paths {
-        let tables = match live_files::is_dir(&dump.vfs, path) {
-            true => {
-                live_files::live(&dump.vfs, path).map_or_else(|_| Vec::new(), |live| live.tables)
-            }
-            false => vec![(path.clone(), None)],
+        let tables = if live_files::is_dir(&dump.vfs, path) {
+            live_files::live(&dump.vfs, path).map(|live| live.tables).unwrap_or_default()
+        } else {
+            vec![(path.clone(), None)]
         };
         files.extend(tables.iter().filter_map(|(path, _)| dump.vfs.open(path, Access::Read).ok()));
     }
@@ -88,6 +94,7 @@ fn print_diagnosis(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> CliResult<()> 
             cure_from: cure.map(|cure| cure.from),
         ));
     }
+
     let place = match (finding.offset, finding.size) {
         (Some(offset), Some(size)) => format!("{offset:#010x} {size:>8} "),
         _ => String::new(),
@@ -96,6 +103,7 @@ fn print_diagnosis(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> CliResult<()> 
     for cause in causes {
         dump.out.line(format!("    cause: {cause}"))?;
     }
+
     dump.out.line(match cure {
         Some(cure) if cure.bytes.is_empty() => {
             format!("    cure: truncate the file at {:#x}, by {}", cure.offset, cure.from)
@@ -126,6 +134,7 @@ fn write(
         }
         return Ok(None);
     }
+
     let write_fixed = if super::foreign::open(dump, file).is_some() {
         foreign::write_fixed
     } else {

@@ -38,8 +38,8 @@ pub(super) fn native_row(out: &Output, entry: &EntryReport<'_>) -> PagedRow {
     let mut end = None;
     let (kind, value) = match entry.trailer.kind() {
         Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
-            let value;
-            (attributes, value) = Attributes::of(kind, entry.value);
+            let (stored_attributes, value) = Attributes::of(kind, entry.value);
+            attributes = stored_attributes;
             ("put", out.data.value(value))
         }
         Some(ValueKind::DeleteRange) => {
@@ -50,6 +50,7 @@ pub(super) fn native_row(out: &Output, entry: &EntryReport<'_>) -> PagedRow {
         Some(ValueKind::Delete) => ("del", String::new()),
         None => ("unknown", String::new()),
     };
+
     let kind = match attributes.tag {
         0 => kind.to_owned(),
         tag => format!("{kind} tag {tag}"),
@@ -97,6 +98,7 @@ impl<'s> EntryList<'s> {
     ) -> CliResult<bool> {
         self.title = Some(title(file.path(), level));
         let foreign = foreign::open(dump, file);
+
         let EntryList { filter, table, title, titles, entries, .. } = self;
         let mut add = |out: &mut Output, line: Result<PagedRow, &Finding>| {
             if let Some(title) = title.take() {
@@ -108,13 +110,18 @@ impl<'s> EntryList<'s> {
                 print_wrapped(out, BOLD, &title)?;
             }
             match line {
-                Ok(row) => table.row(out, row).inspect(|()| *entries += 1),
+                Ok(row) => {
+                    table.row(out, row)?;
+                    *entries += 1;
+                    Ok(())
+                }
                 Err(found) => {
                     let (color, text) = finding_line(out, found);
                     table.text(out, color, text)
                 }
             }
         };
+
         let out = &mut *dump.out;
         let mut label = String::new();
         let totals = match foreign {
@@ -122,10 +129,16 @@ impl<'s> EntryList<'s> {
                 ForeignItem::Head(head, findings) => {
                     foreign::warn_of_range_keys(out, head);
                     label = family_label(head);
-                    findings.iter().try_for_each(|found| add(out, Err(found)))
+                    for found in findings {
+                        add(out, Err(found))?;
+                    }
+                    Ok(())
                 }
-                ForeignItem::Block(it) => {
-                    it.findings.iter().try_for_each(|found| add(out, Err(found)))
+                ForeignItem::Block(block) => {
+                    for found in &block.findings {
+                        add(out, Err(found))?;
+                    }
+                    Ok(())
                 }
                 ForeignItem::Entry(entry) => {
                     let row = foreign_row(out, &label, &entry);
@@ -137,9 +150,13 @@ impl<'s> EntryList<'s> {
                     let row = native_row(out, entry);
                     add(out, Ok(row))
                 }
-                item => item.finding().map_or(Ok(()), |found| add(out, Err(found))),
+                item => match item.finding() {
+                    Some(found) => add(out, Err(found)),
+                    None => Ok(()),
+                },
             }),
         };
+
         self.table.flush(dump.out)?;
         let damaged = totals?.damaged;
         self.damaged += damaged;
@@ -154,6 +171,7 @@ impl<'s> EntryList<'s> {
         if self.titles > 0 {
             dump.out.line("")?;
         }
+
         let (color, verdict) = match self.damaged {
             0 => (PLAIN, "no corruption found".to_owned()),
             count => (RED, format!("corruption in {}", plural(count, "place"))),
@@ -164,6 +182,7 @@ impl<'s> EntryList<'s> {
         let unchecked = self.filter.unchecked_text().map_or(String::new(), |it| format!("; {it}"));
         let text = format!("{entries}{selected} in {tables}, {verdict}{unchecked}.");
         print_wrapped(dump.out, color, &text)?;
+
         if self.table.is_shortened {
             dump.out.flush_stdout()?;
             dump.out.hint(

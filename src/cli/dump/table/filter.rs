@@ -42,6 +42,7 @@ impl<'s> EntryFilter<'s> {
         if !selection.is_given {
             return read_table(file, with_entries, visit);
         }
+
         let keys = self.keys_of(file.path());
         let shown = Cell::new(self.shown);
         let is_done = || selection.limit.is_some_and(|limit| shown.get() >= limit);
@@ -59,7 +60,8 @@ impl<'s> EntryFilter<'s> {
             }
             visit(item)
         })?;
-        (self.shown, self.unchecked) = (shown.get(), self.unchecked + unchecked);
+        self.shown = shown.get();
+        self.unchecked += unchecked;
         Ok(totals)
     }
 
@@ -74,6 +76,7 @@ impl<'s> EntryFilter<'s> {
         if !selection.is_given {
             return read_foreign_table(file, (None, with_entries), visit);
         }
+
         let shown = Cell::new(self.shown);
         let is_other_family = Cell::new(false);
         let is_done =
@@ -85,6 +88,7 @@ impl<'s> EntryFilter<'s> {
             is_done: &is_done,
             is_lookup: false,
         };
+
         let (totals, unchecked) = read(file, (wanted, true), &mut |item| {
             match &item {
                 ForeignItem::Head(head, _) => is_other_family.set(!has_family(selection, head)),
@@ -94,23 +98,30 @@ impl<'s> EntryFilter<'s> {
             }
             visit(item)
         })?;
-        (self.shown, self.unchecked) = (shown.get(), self.unchecked + unchecked);
+        self.shown = shown.get();
+        self.unchecked += unchecked;
         Ok(totals)
     }
 
     /// Looks up the selected keyspace once for each store.
     fn keys_of(&mut self, table: &Path) -> KeySelection<'s> {
         let dir = table.parent().unwrap_or(table);
-        match &self.store {
-            Some((known, keys)) if known == dir => *keys,
-            _ => self.store.insert((dir.to_owned(), self.selection.keys_at(table))).1,
+        if let Some((known, keys)) = &self.store
+            && known == dir
+        {
+            return *keys;
         }
+        let keys = self.selection.keys_at(table);
+        self.store = Some((dir.to_owned(), keys));
+        keys
     }
 
     /// Says how much the selection left unchecked, if anything.
     pub(super) fn unchecked_text(&self) -> Option<String> {
-        let unchecked = Some(self.unchecked).filter(|bytes| *bytes > 0)?;
-        Some(format!("{} of other data blocks were not read or checked", size(unchecked)))
+        if self.unchecked == 0 {
+            return None;
+        }
+        Some(format!("{} of other data blocks were not read or checked", size(self.unchecked)))
     }
 }
 

@@ -72,12 +72,14 @@ pub(super) fn reject_foreign(dump: &Dump<'_>, file: &dyn File, what: &str) -> Cl
 pub(super) fn parts(
     dump: &mut Dump<'_>,
     file: &Arc<dyn File>,
-    (level, with_entries): (Option<Level>, bool),
+    level: Option<Level>,
+    with_entries: bool,
     filter: &mut EntryFilter<'_>,
 ) -> CliResult<TableTotals> {
-    let (mut progress, mut line) = (dump.out.reading_bar("read", Some(file.size()?)), Vec::new());
+    let mut progress = dump.out.reading_bar("read", Some(file.size()?));
+    let mut line = Vec::new();
     filter.read_foreign(file, with_entries, &mut |item| match item {
-        ForeignItem::Head(it, findings) => head(dump, &**file, it, (findings, level)),
+        ForeignItem::Head(it, findings) => head(dump, &**file, it, findings, level),
         ForeignItem::Block(it) => {
             progress.set(it.handle.offset);
             block(dump, &**file, it, level)
@@ -88,13 +90,15 @@ pub(super) fn parts(
 
 /// Looks up a user key without consulting the Bloom filter.
 pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliResult<GetTotals> {
-    let print_findings = |dump: &mut Dump<'_>, findings: &[Finding]| {
-        findings.iter().try_for_each(|found| {
+    let print_findings = |dump: &mut Dump<'_>, findings: &[Finding]| -> CliResult<()> {
+        for found in findings {
             dump.note_recoverable(found);
             dump.finding(Some(found))?;
-            dump.out.line(format!("{}{}", verdict(found), print::keys(dump, found)))
-        })
+            dump.out.line(format!("{}{}", verdict(found), print::keys(dump, found)))?;
+        }
+        Ok(())
     };
+
     let totals = read_foreign_table(file, (Some(key), true), &mut |item| match item {
         ForeignItem::Head(head, findings) => {
             dump.out.source.engine = head.engine().map(|it| it.id());
@@ -104,7 +108,8 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliR
             if *entries > 0 {
                 let t = if position.is_some() { "block" } else { "range_deletions" };
                 dump.out.report(fields!(t, block: position, ..handle, versions: entries))?;
-                let (name, versions) = (name(*position), plural(*entries, "version"));
+                let name = name(*position);
+                let versions = plural(*entries, "version");
                 dump.out.line(format!(
                     "{name} at {:#x}, {} bytes: {versions}",
                     handle.offset, handle.size
@@ -121,7 +126,8 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliR
 /// Adds the entries of a foreign SSTable to the histogram.
 pub(super) fn count(
     dump: &mut Dump<'_>,
-    (file, level): (&Arc<dyn File>, Option<Level>),
+    file: &Arc<dyn File>,
+    level: Option<Level>,
     counts: &mut Histogram,
     prefix_size: usize,
 ) -> CliResult<TableTotals> {
@@ -146,18 +152,27 @@ pub(super) fn count(
 }
 
 fn report(dump: &mut Dump<'_>, findings: &[Finding], level: Option<Level>) -> CliResult<()> {
-    findings.iter().for_each(|found| dump.note_recoverable(found));
-    findings.iter().try_for_each(|found| dump.finding(Some(&found.clone().in_level(level))))
+    for found in findings {
+        dump.note_recoverable(found);
+    }
+    for found in findings {
+        dump.finding(Some(&found.clone().in_level(level)))?;
+    }
+    Ok(())
 }
 
 fn head(
     dump: &mut Dump<'_>,
     file: &dyn File,
     head: &ForeignHead,
-    (findings, level): (&[Finding], Option<Level>),
+    findings: &[Finding],
+    level: Option<Level>,
 ) -> CliResult<()> {
-    let (path, size, checksum) = (file.path(), file.size()?, head.format.checksum.kind);
-    let (engine, version) = (head.engine(), head.footer.map(|it| it.format.version));
+    let path = file.path();
+    let size = file.size()?;
+    let checksum = head.format.checksum.kind;
+    let engine = head.engine();
+    let version = head.footer.map(|it| it.format.version);
     dump.out.source.engine = engine.map(|it| it.id());
     dump.out.report(fields!(
         "header",
@@ -169,15 +184,19 @@ fn head(
         engine: dump.out.source.engine,
         checksum,
     ))?;
+
     let engine = engine.map_or("LevelDB, RocksDB or Pebble", |it| it.name());
     let version = version.map_or(String::new(), |it| format!(", format {it}"));
     dump.out.line(format!(
         "{}: table of {engine}{version}, checksum {checksum}, {size} bytes",
         path.display()
     ))?;
+
     let mut parts = head.meta_blocks();
-    parts.retain(|it| Some(it.0) != head.ranges());
-    parts.extend(head.index().map(|it| (it, "index")));
+    parts.retain(|(handle, _)| Some(*handle) != head.ranges());
+    if let Some(index) = head.index() {
+        parts.push((index, "index"));
+    }
     if let Some(footer) = head.footer {
         let own = ForeignHandle { offset: footer.offset, size: size - footer.offset };
         parts.extend([(footer.meta, "meta index"), (own, "footer")]);
@@ -191,6 +210,7 @@ fn head(
             properties(dump, head)?;
         }
     }
+
     for found in findings {
         let offset = found.offset.map_or(String::new(), |it| format!("{it:#010x} "));
         dump.out.line(format!("{offset}{}{}", verdict(found), print::keys(dump, found)))?;
@@ -237,27 +257,32 @@ fn block(
         block: position,
         ..handle,
         compression: &compression,
-        content_size: packing.map(|it| it.1),
+        content_size: packing.map(|(_, size)| size),
         entries: bounds.as_ref().map(|_| entries),
         first: bounds.as_ref().map(|it| ByteString(&it[0].0)),
         last: bounds.as_ref().map(|it| ByteString(&it[1].0)),
         ..damage: finding::damage(findings.first()),
     ))?;
-    let mut about: Vec<_> = compression
-        .iter()
-        .zip(packing)
-        .map(|(it, (_, size))| format!("{it}, {size} bytes of content"))
-        .collect();
+
+    let mut about = Vec::new();
+    if let Some(compression) = &compression
+        && let Some((_, size)) = packing
+    {
+        about.push(format!("{compression}, {size} bytes of content"));
+    }
     if let Some(bounds) = bounds {
         let [first, last] = bounds.each_ref().map(|(key, seqno, kind)| {
             let mut line = Vec::new();
-            version_into(dump, &mut line, (key, *seqno, *kind));
+            version_into(dump, &mut line, key, *seqno, *kind);
             String::from_utf8_lossy(&line).into_owned()
         });
         about.push(format!("{}, {first} .. {last}", plural(*entries, "entry")));
     }
+
     let mut line = place(*handle, &name(*position), !findings.is_empty());
-    line.extend((!about.is_empty()).then(|| format!("  {}", about.join(", "))));
+    if !about.is_empty() {
+        line += &format!("  {}", about.join(", "));
+    }
     for found in findings {
         let keys = if bounds.is_none() { print::keys(dump, found) } else { String::new() };
         line += &format!("  {}: {}{keys}", found.code, found.detail());
@@ -290,25 +315,26 @@ fn entry(
             to: to.map(ByteString),
         ));
     }
+
     line.clear();
     line.extend_from_slice(b"    ");
-    line.extend(position.map_or(String::new(), |it| format!("entry {it}: ")).bytes());
-    version_into(dump, line, (key, seqno, kind));
+    if let Some(position) = position {
+        line.extend(format!("entry {position}: ").bytes());
+    }
+    version_into(dump, line, key, seqno, kind);
     if let Some(value) = value {
         line.extend_from_slice(b" = \"");
         dump.out.data.value_of_into(line, key, value);
         line.push(b'"');
     }
-    line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
+    if let Some(to) = to {
+        line.extend(format!(" up to {}", dump.quoted(to)).bytes());
+    }
     dump.out.buffered_line(line)
 }
 
 /// Appends an internal key to `line`, as in `"bar"#14,DEL`.
-fn version_into(
-    dump: &Dump<'_>,
-    line: &mut Vec<u8>,
-    (key, seqno, kind): (&[u8], SeqNo, ForeignKind),
-) {
+fn version_into(dump: &Dump<'_>, line: &mut Vec<u8>, key: &[u8], seqno: SeqNo, kind: ForeignKind) {
     line.push(b'"');
     dump.out.data.user_key_into(line, key);
     // Writing to memory cannot fail.

@@ -20,10 +20,12 @@ pub(super) fn keyspace(dump: &Dump<'_>, path: &Path, name: Option<&str>) -> CliR
     if let Ok(keyspace) = name.parse() {
         return Ok(keyspace);
     }
-    let file =
-        dump.vfs.open(path, Access::Read).ok().filter(|_| !live_files::is_dir(&dump.vfs, path));
+
     // Another engine's SSTable holds a single column family.
-    if let Some(file) = file.and_then(|file| foreign::open(dump, &*file)) {
+    if let Ok(file) = dump.vfs.open(path, Access::Read)
+        && !live_files::is_dir(&dump.vfs, path)
+        && let Some(file) = foreign::open(dump, &*file)
+    {
         return match foreign::family_name(&file)? {
             Some(own) if own != name => Err(CommandError::Usage(format!(
                 "this SSTable belongs to the column family {own}, not to {name}"
@@ -31,6 +33,7 @@ pub(super) fn keyspace(dump: &Dump<'_>, path: &Path, name: Option<&str>) -> CliR
             _ => Ok(Keyspace::DEFAULT),
         };
     }
+
     let names = Catalog::load(store_of(path))?.keyspaces;
     names
         .and_then(|names| names.get(name).copied())
@@ -46,13 +49,14 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
         );
         return Err(Error::NotOurs { path: path.to_owned(), expected: "store", detail }.into());
     }
-    let totals = match live_files::is_dir(&dump.vfs, path) {
-        true => in_store(&mut dump, path, user)?,
-        false => {
-            let file = dump.vfs.open(path, Access::Read)?;
-            in_table(&mut dump, &*file, user)?
-        }
+
+    let totals = if live_files::is_dir(&dump.vfs, path) {
+        in_store(&mut dump, path, user)?
+    } else {
+        let file = dump.vfs.open(path, Access::Read)?;
+        in_table(&mut dump, &*file, user)?
     };
+
     let found = if totals.versions > 0 { Status::Done } else { Status::Negative };
     let damage = if totals.damaged > 0 { Status::Damage } else { Status::Done };
     if !dump.is_incomplete {
@@ -64,12 +68,13 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
 fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals> {
     let may_hold = |LiveFiles { tables, state, .. }| {
         let Some(state) = state else { return tables };
-        let around = state.tables().filter(|(_, it)| {
-            (&*it.smallest.user..=&*it.largest.user).contains(&user)
-                || it.ranges.tombstones.iter().any(|range| range.touches(user, user))
+        let around = state.tables().filter(|(_, table)| {
+            (&*table.smallest.user..=&*table.largest.user).contains(&user)
+                || table.ranges.tombstones.iter().any(|range| range.touches(user, user))
         });
         around.map(|(level, it)| (dir.join(format!("{}.sst", it.number)), Some(level))).collect()
     };
+
     let mut all = GetTotals::default();
     dump.dump_paths(&[dir.to_owned()], may_hold, |dump, file, level| {
         dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
@@ -82,6 +87,7 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
         all.false_positive |= totals.false_positive;
         Ok(true)
     })?;
+
     if all.versions == 0 && !dump.is_incomplete {
         dump.out.flush_stdout()?;
         dump.out.hint("no SSTable has the key; `beach find` also searches the WAL files");
@@ -131,7 +137,8 @@ fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
         }
         GetItem::Block(block, handle, versions) => {
             dump.out.report(fields!("block", block, ..handle, versions))?;
-            let (offset, size) = (handle.offset, handle.size);
+            let offset = handle.offset;
+            let size = handle.size;
             let versions = plural(*versions, "version");
             dump.out.line(format!("block {block} at {offset:#x}, {size} bytes: {versions}"))
         }
@@ -149,7 +156,7 @@ fn version(
     offset: Option<u64>,
     found: &EntryReport<'_>,
 ) -> CliResult<()> {
-    let offset = offset.filter(|_| !found.trailer.is_tombstone());
+    let offset = if found.trailer.is_tombstone() { None } else { offset };
     if dump.out.is_json() {
         let version = print::entry_fields(dump, found);
         return dump.out.report(fields!("version", entry, ..version, offset));

@@ -16,10 +16,11 @@ const PREFIXES_SHOWN: usize = 64;
 /// Counts sizes and prefixes over all given SSTables.
 pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usize) -> CliResult {
     let mut counts = Histogram::default();
-    let (mut entries, mut damaged) = (0, 0);
+    let mut entries = 0;
+    let mut damaged = 0;
     dump.tables(paths, |dump, file, level| {
         let totals = match foreign::open(dump, file) {
-            Some(file) => foreign::count(dump, (&file, level), &mut counts, prefix_size)?,
+            Some(file) => foreign::count(dump, &file, level, &mut counts, prefix_size)?,
             None => counts.add(file, prefix_size, &mut |found| {
                 dump.finding(Some(&found.clone().in_level(level)))
             })?,
@@ -34,6 +35,7 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
         }
         Ok(totals.damaged == 0)
     })?;
+
     for (name, title, sizes) in [
         ("key_size", "key sizes in bytes", &counts.keys),
         ("value_size", "value sizes in bytes", &counts.values),
@@ -60,6 +62,7 @@ fn print_distribution(
     for (from, upto, count) in &buckets {
         dump.out.report(fields!("bucket", of: name, from, upto, count))?;
     }
+
     let Some((low, high)) = sizes.bounds else { return Ok(()) };
     let mean = sizes.sum as f64 / sizes.count.max(1) as f64;
     dump.out
@@ -78,6 +81,7 @@ fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> CliResult<(
         let KeyFields { keyspace, key: prefix } = dump.out.data.key_fields(prefix);
         dump.out.report(fields!("prefix", keyspace, prefix, count))?;
     }
+
     let mut shown: Vec<(&Vec<u8>, u64)> =
         counts.prefixes.iter().map(|(prefix, count)| (prefix, *count)).collect();
     shown.sort_by_key(|(prefix, count)| (std::cmp::Reverse(*count), *prefix));
@@ -86,12 +90,14 @@ fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> CliResult<(
     let others = shown.len().saturating_sub(PREFIXES_SHOWN);
     shown.truncate(PREFIXES_SHOWN);
     shown.sort_unstable();
+
     dump.out.line(format!("entries by the first {} of the key:", plural(size as u64, "byte")))?;
     let mut table = TextTable::new("prefix\tcount\t");
     for (prefix, count) in shown {
         table.row(format_args!("{}\t{count}\t{}", dump.quoted_key(prefix), bar(count, most)));
     }
     dump.out.table(&table)?;
+
     let left = left + counts.other_prefixes;
     match (others, left) {
         (_, 0) => Ok(()),

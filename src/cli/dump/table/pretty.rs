@@ -60,6 +60,7 @@ pub(super) fn dump(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
             view.file(&mut dump, path)?;
         }
     }
+
     dump.out.flush_stdout()?;
     if let Some(path) = &view.first_row {
         let command = ShellCommand::new("beach-sstDump").path(path);
@@ -99,6 +100,7 @@ impl View {
             dump.out.line("")?;
             size_bar::print(dump.out, &summary)?;
             self.print_entries(dump.out, &mut summary)?;
+
             dump.report_corrupt_file(path, summary.totals.damaged)?;
             Ok(summary.totals.damaged == 0)
         })
@@ -116,6 +118,7 @@ impl View {
         ];
         let mut rows = RangeRows::new(dump.out, columns);
         let mut totals = StoreTotals::default();
+
         let is_complete = dump.tables_at(dir, &mut |dump, file, level| {
             let summary = TableSummary::read(dump, file, false)?;
             if totals.tables == 0 {
@@ -123,7 +126,7 @@ impl View {
                 rows.print_headings(dump.out)?;
             }
             self.first_row.get_or_insert_with(|| file.path().to_owned());
-            print_row(dump.out, &mut rows, (file.path(), level), &summary)?;
+            print_row(dump.out, &mut rows, file.path(), level, &summary)?;
             self.print_findings(dump.out, &summary)?;
             dump.out.flush_stdout()?;
             totals.tables += 1;
@@ -133,6 +136,7 @@ impl View {
             totals.damaged += summary.totals.damaged;
             Ok(summary.totals.damaged == 0)
         })?;
+
         if totals.tables > 0 {
             print_totals(dump.out, &totals, is_complete)?;
         } else if is_complete {
@@ -154,7 +158,11 @@ impl View {
 
     /// Prints a blank line between the output of two paths.
     fn separate(&mut self, out: &mut Output) -> CliResult<()> {
-        if std::mem::replace(&mut self.has_output, true) { out.line("") } else { Ok(()) }
+        if self.has_output {
+            out.line("")?;
+        }
+        self.has_output = true;
+        Ok(())
     }
 
     fn print_heading(&mut self, out: &mut Output, path: &Path) -> CliResult<()> {
@@ -173,14 +181,17 @@ impl View {
             let keys =
                 KeyShortener::new(ellipsis(out)).shorten(&[&keys[0], &keys[1]], KeyRoom::of(width));
             self.is_abridged |= keys.is_lossy;
-            keys.legend.iter().try_for_each(|line| print_wrapped(out, DIM, line))?;
+            for line in &keys.legend {
+                print_wrapped(out, DIM, line)?;
+            }
             fact(out, "first key", &keys.cells[0])?;
             fact(out, "last key", &keys.cells[1])?;
         }
+
         let totals = &summary.totals;
         let readable = if totals.damaged > 0 { " readable" } else { "" };
-        let (tombstones, blocks) =
-            (plural(totals.tombstones, "tombstone"), plural(totals.blocks, "data block"));
+        let tombstones = plural(totals.tombstones, "tombstone");
+        let blocks = plural(totals.blocks, "data block");
         let entries = format!("{}{readable}, including {tombstones}, in {blocks}", totals.entries);
         fact(out, "entries", &entries)?;
         if let Some((low, high)) = summary.seqnos {
@@ -192,6 +203,7 @@ impl View {
         fact(out, "Bloom filter", summary.filter.as_deref().unwrap_or("unknown"))?;
         fact(out, "origin", summary.origin.as_deref().unwrap_or("unknown"))?;
         fact(out, "format", &summary.format)?;
+
         let label = format!("{:1$}", "integrity", LABEL_WIDTH + GAP_WIDTH);
         let color = if totals.damaged > 0 { RED } else { PLAIN };
         out.spans(&[(BOLD, label.as_str()), (color, integrity(totals.damaged).as_str())])
@@ -220,7 +232,9 @@ impl View {
         let omitted = summary.totals.entries.saturating_sub(summary.entries.len() as u64);
         out.line("")?;
         let mut table = entries::table(out);
-        summary.entries.drain(..).try_for_each(|row| table.row(out, row))?;
+        for row in summary.entries.drain(..) {
+            table.row(out, row)?;
+        }
         table.flush(out)?;
         self.is_abridged |= omitted > 0 || table.is_shortened;
         match omitted {
@@ -243,7 +257,8 @@ pub(super) fn finding_line(out: &Output, found: &Finding) -> (&'static str, Stri
 fn print_row(
     out: &mut Output,
     rows: &mut RangeRows,
-    (path, level): (&Path, Option<Level>),
+    path: &Path,
+    level: Option<Level>,
     summary: &TableSummary,
 ) -> CliResult<()> {
     let cells = [
@@ -282,7 +297,8 @@ fn integrity(damaged: u64) -> String {
 }
 
 fn compression(summary: &TableSummary) -> String {
-    let (content, stored) = summary.block_sizes;
+    let content = summary.block_content_size;
+    let stored = summary.block_stored_size;
     if summary.compressions.is_empty() {
         let is_unknown = stored == 0 && summary.totals.damaged > 0;
         return if is_unknown { "unknown" } else { "none" }.to_owned();

@@ -53,12 +53,14 @@ impl<'f> Printer<'f> {
             TableItem::Filter(handle, report) => self.filter(dump, *handle, report),
             TableItem::Index(handle, blocks) => {
                 dump.out.report(fields!("index", ..handle, blocks))?;
-                let (place, blocks) = (self.place(*handle, "index"), plural(*blocks, "block"));
+                let place = self.place(*handle, "index");
+                let blocks = plural(*blocks, "block");
                 dump.out.line(format!("{place}  {blocks}"))
             }
             TableItem::Root(handle, leaves) => {
                 dump.out.report(fields!("root", ..handle, leaves))?;
-                let (place, parts) = (self.place(*handle, "root"), plural(*leaves, "part"));
+                let place = self.place(*handle, "root");
+                let parts = plural(*leaves, "part");
                 dump.out.line(format!("{place}  {parts} of the index"))
             }
             TableItem::Block(report) => block(dump, report, report.storage(self.file)?),
@@ -79,6 +81,7 @@ impl<'f> Printer<'f> {
         properties: &Properties,
     ) -> CliResult<()> {
         dump.out.report(fields!("properties", ..handle, ..properties))?;
+
         let Properties { store, number, writer, origin, job, level, created_ms, .. } = properties;
         let Properties { entries, tombstones, distinct_keys, min_seqno, max_seqno, .. } =
             properties;
@@ -87,9 +90,9 @@ impl<'f> Printer<'f> {
             [] => "none".to_owned(),
             inputs => inputs.iter().map(FileNumber::to_string).collect::<Vec<_>>().join(" "),
         };
-        let (smallest, largest) = (dump.key(&properties.smallest), dump.key(&properties.largest));
-        dump.out.line(self.place(handle, "properties"))?;
-        for line in [
+        let smallest = dump.key(&properties.smallest);
+        let largest = dump.key(&properties.largest);
+        let mut lines = vec![
             format!("store {store}, number {number}, written by {writer}"),
             format!(
                 "from {origin}, job {job}, for {level}, inputs {inputs}, made {}",
@@ -108,17 +111,22 @@ impl<'f> Printer<'f> {
                 plural(*data_blocks, "data block"),
                 properties.comparator
             ),
-        ]
-        .into_iter()
-        .chain(properties.written.map(|period| format!("entries written {period}")))
-        {
+        ];
+        if let Some(period) = properties.written {
+            lines.push(format!("entries written {period}"));
+        }
+
+        dump.out.line(self.place(handle, "properties"))?;
+        for line in lines {
             dump.out.line(format!("    {line}"))?;
         }
         Ok(())
     }
 
     fn filter(&self, dump: &mut Dump<'_>, handle: Handle, filter: &Filter) -> CliResult<()> {
-        let (probes, lines, fill) = (filter.probes(), filter.line_count() as u64, filter.fill());
+        let probes = filter.probes();
+        let lines = filter.line_count() as u64;
+        let fill = filter.fill();
         let rounded = (fill * 10_000.0).round() / 10_000.0;
         dump.out.report(fields!("filter", ..handle, probes, lines, fill: rounded))?;
         let detail = match lines {
@@ -155,7 +163,10 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
         id: report.footer.map(|footer| footer.id),
         ..damage: finding::damage(report.damage.as_ref()),
     ))?;
-    let (path, size, offset) = (report.path.display(), report.size, report.offset);
+
+    let path = report.path.display();
+    let size = report.size;
+    let offset = report.offset;
     let what = match &report.footer {
         Some(footer) => format!(", format {}, id {}", footer.version, footer.id),
         None => String::new(),
@@ -173,6 +184,7 @@ fn block(
     if dump.out.is_json() {
         return report_block(dump, report, storage);
     }
+
     let word = if report.damage.is_some() { "DAMAGED" } else { "ok" };
     let mut line = place(report.handle, &format!("block {}", report.position), word);
     if let Some((compression, size)) = storage {

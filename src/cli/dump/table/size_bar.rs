@@ -26,16 +26,22 @@ pub(super) fn print(out: &mut Output, summary: &TableSummary) -> CliResult<()> {
             left -= part;
             part
         });
+
     let has_unicode = out.ascii_fallback("█") == "█";
     let parts = PARTS.map(|(name, color, symbol, ascii)| {
         (name, color, if has_unicode { symbol } else { ascii })
     });
     let widths = widths(sizes, out.view_width().min(WIDTH_MAX));
     let runs: Vec<String> =
-        parts.iter().zip(widths).map(|(it, width)| it.2.repeat(width)).collect();
-    let bar: Vec<_> = parts.iter().zip(&runs).map(|(it, run)| (it.1, run.as_str())).collect();
+        parts.iter().zip(widths).map(|((_, _, symbol), width)| symbol.repeat(width)).collect();
+    let bar: Vec<_> =
+        parts.iter().zip(&runs).map(|((_, color, _), run)| (*color, run.as_str())).collect();
     out.spans(&bar)?;
-    for ((name, color, symbol), part) in parts.into_iter().zip(sizes).filter(|it| it.1 > 0) {
+
+    for ((name, color, symbol), part) in parts.into_iter().zip(sizes) {
+        if part == 0 {
+            continue;
+        }
         let percent = part as f64 * 100.0 / summary.size as f64;
         let text = format!(" {name:<12}{:>11}{percent:>7.1} %", size(part));
         out.spans(&[(color, symbol), (PLAIN, text.as_str())])?;
@@ -52,7 +58,9 @@ fn widths(sizes: [u64; 4], width: usize) -> [usize; 4] {
     });
     // The widest part absorbs the rounding error.
     let used: usize = widths.iter().sum();
-    if let Some(widest) = widths.iter_mut().max().filter(|_| used > 0) {
+    if used > 0
+        && let Some(widest) = widths.iter_mut().max()
+    {
         *widest = (*widest + width).saturating_sub(used);
     }
     widths

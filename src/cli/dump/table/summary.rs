@@ -38,8 +38,10 @@ pub(super) struct TableSummary {
     pub(super) seqnos: Option<(SeqNo, SeqNo)>,
     /// The compression algorithms that the data blocks use.
     pub(super) compressions: BTreeSet<String>,
-    /// The total size of the readable data blocks: uncompressed, and in the file.
-    pub(super) block_sizes: (u64, u64),
+    /// The total uncompressed size of the readable data blocks.
+    pub(super) block_content_size: u64,
+    /// The total size of the same blocks in the file.
+    pub(super) block_stored_size: u64,
     pub(super) data_size: u64,
     pub(super) index_size: u64,
     pub(super) filter_size: u64,
@@ -76,7 +78,8 @@ impl TableSummary {
         file: &dyn File,
         with_entries: bool,
     ) -> CliResult<TableTotals> {
-        let (mut recorded_keys, mut distinct_keys) = (None, 0);
+        let mut recorded_keys = None;
+        let mut distinct_keys = 0;
         let totals = read_table::<CommandError>(file, with_entries, &mut |item| {
             if let Some(found) = item.finding() {
                 self.add_finding(found);
@@ -120,6 +123,7 @@ impl TableSummary {
             }
             Ok(())
         })?;
+
         // If a block is unreadable, only the properties have the whole key range.
         if totals.bounds.is_none() && recorded_keys.is_some() {
             self.keys = recorded_keys;
@@ -133,20 +137,26 @@ impl TableSummary {
         file: &Arc<dyn File>,
         with_entries: bool,
     ) -> CliResult<TableTotals> {
-        let (mut metadata, mut prefix, mut data_end) = (None, String::new(), 0);
+        let mut metadata = None;
+        let mut prefix = String::new();
+        let mut data_end = 0;
         let totals = read_foreign_table::<CommandError>(file, (None, with_entries), &mut |item| {
             match item {
                 ForeignItem::Head(head, findings) => {
-                    findings.iter().for_each(|found| self.add_finding(found));
+                    for found in findings {
+                        self.add_finding(found);
+                    }
                     prefix = family_label(head);
                     metadata = Some(head.clone());
                 }
                 ForeignItem::Block(block) => {
-                    block.findings.iter().for_each(|found| self.add_finding(found));
+                    for found in &block.findings {
+                        self.add_finding(found);
+                    }
                     if block.position.is_some() {
                         let content = block
                             .compression_name(&**file)
-                            .zip(block.packing.map(|it| it.1 as u64));
+                            .zip(block.packing.map(|(_, size)| size as u64));
                         self.add_block(block.handle.end() - block.handle.offset, content);
                         data_end = block.handle.end();
                     }
@@ -166,6 +176,7 @@ impl TableSummary {
             }
             Ok(())
         })?;
+
         if let Some(head) = &metadata {
             self.describe_foreign(head, data_end, totals.damaged == 0);
         }
@@ -183,7 +194,7 @@ impl TableSummary {
         let blocks = head.meta_blocks();
         // The partitions of an index or a filter lie between its top level and the previous block.
         let size_of = |handle: ForeignHandle, is_partitioned: bool| {
-            let ends = blocks.iter().map(|it| it.0.end()).chain([data_end]);
+            let ends = blocks.iter().map(|(block, _)| block.end()).chain([data_end]);
             let start = ends.filter(|end| is_partitioned && *end <= handle.offset).max();
             handle.end() - start.unwrap_or(handle.offset)
         };
@@ -210,8 +221,8 @@ impl TableSummary {
     fn add_block(&mut self, size: u64, content: Option<(String, u64)>) {
         self.data_size = self.data_size.saturating_add(size);
         let Some((compression, content_size)) = content else { return };
-        self.block_sizes.0 += content_size;
-        self.block_sizes.1 += size;
+        self.block_content_size += content_size;
+        self.block_stored_size += size;
         if compression != "none" {
             self.compressions.insert(compression);
         }

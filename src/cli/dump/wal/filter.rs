@@ -60,8 +60,11 @@ impl<'a> LoggedOp<'a> {
             ForeignKind::Merge => OpKind::Merge,
             _ => OpKind::Put,
         };
-        let range = range_end.map_or((&[][..], None), |end| (key, Some(end)));
-        let range = (kind == OpKind::DelRange).then_some(range);
+        let range = match (kind, range_end) {
+            (OpKind::DelRange, Some(end)) => Some((key, Some(end))),
+            (OpKind::DelRange, None) => Some((&[][..], None)),
+            _ => None,
+        };
         LoggedOp {
             kind,
             keyspace,
@@ -85,6 +88,14 @@ pub(super) enum Shown {
     /// The frame is a batch that is shown if any of its operations is.
     WithItsOps,
     Yes,
+}
+
+/// The filter's decision about an item of another engine's batch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ForeignDecision {
+    /// Whether the item meets the criteria apart from the window.
+    pub(super) is_selected: bool,
+    pub(super) is_shown: bool,
 }
 
 /// Applies `--limit` and `--last` to the selected operations.
@@ -141,7 +152,10 @@ pub(super) struct Criteria {
 
 impl Criteria {
     fn has_kind(&self, kind: OpKind) -> bool {
-        let includes = |it: &OpKind| *it == kind || (*it, kind) == (OpKind::Del, OpKind::DelRange);
+        // `--op del` includes range deletes.
+        let includes = |wanted: &OpKind| {
+            *wanted == kind || (*wanted == OpKind::Del && kind == OpKind::DelRange)
+        };
         self.kinds.is_empty() || self.kinds.iter().any(includes)
     }
 }
@@ -219,7 +233,9 @@ impl RecordFilter {
         let window = self.criteria.window;
         let is_in_window = match &frame.content {
             LogRecord::Batch(payload, count) => {
-                frame.content.ops().for_each(|(_, op)| self.names.learn(op));
+                for (_, op) in frame.content.ops() {
+                    self.names.learn(op);
+                }
                 let last = SeqNo((payload.first.0 + count).saturating_sub(1));
                 let is_in_window = match frame.written {
                     // The time is lost, so the batch may be from any time.
@@ -255,27 +271,29 @@ impl RecordFilter {
         has_key && self.accepts(&op, keyspace) && self.take(&op, |it| it.names.name(op.keyspace))
     }
 
-    /// Returns whether an item of a foreign batch meets the criteria apart from the window, and
-    /// whether it is shown.
+    /// Decides whether an item of a foreign batch is selected and shown.
     pub(super) fn takes_foreign(
         &mut self,
         item: &ResolvedItem<'_>,
         state: Option<&ForeignState>,
-    ) -> (bool, bool) {
+    ) -> ForeignDecision {
         let is_in_window = self.criteria.window.overlaps_seqnos(item.place.0, item.place.1);
         let resolved = match &item.content {
             Resolved::Op(resolved) => resolved,
             Resolved::Marker { is_selected, .. } => {
                 let is_counted = self.stats.is_some() || self.quota.is_skipping;
-                let is_shown = !self.selects_ops() || *is_selected && !is_counted;
-                return (*is_selected, is_in_window && is_shown && !self.quota.is_used_up());
+                let passes = !self.selects_ops() || (*is_selected && !is_counted);
+                let is_shown = is_in_window && passes && !self.quota.is_used_up();
+                return ForeignDecision { is_selected: *is_selected, is_shown };
             }
         };
+
         let op = LoggedOp::of_foreign(resolved);
         let has_key = |key: &Vec<u8>| op.affects(key);
         let is_selected = self.criteria.key.as_ref().is_none_or(has_key)
             && self.accepts(&op, self.criteria.selection.foreign_keys(state).keyspace);
-        (is_selected, is_selected && is_in_window && self.take(&op, |_| family_name(resolved)))
+        let is_shown = is_selected && is_in_window && self.take(&op, |_| family_name(resolved));
+        ForeignDecision { is_selected, is_shown }
     }
 
     /// Whether to show an ingest. It does not count towards the quota.

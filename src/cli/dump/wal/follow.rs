@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::printer::LogPrinter;
+use super::printer::{LogPrinter, read_ingests};
 use super::{add, dump_log};
 use crate::Error;
 use crate::cli::args::WalArgs;
@@ -31,6 +31,7 @@ pub(super) fn follow(
             "--follow takes one WAL file or one store directory".to_owned(),
         ));
     };
+
     let mut following = Following {
         dump: Dump::new(out),
         printer,
@@ -42,9 +43,11 @@ pub(super) fn follow(
     } else {
         following.log(path, FileExpectation::default(), None)?;
     }
-    let (shown, all) = (following.printer.filter.shown(), following.all);
+
+    let shown = following.printer.filter.shown();
+    let all = following.all;
     if let Some(view) = &mut following.printer.view {
-        view.summary(&mut following.dump, &all, (false, None))?;
+        view.summary(&mut following.dump, &all, false, None)?;
     }
     following.dump.end(fields!(..all, shown))
 }
@@ -66,24 +69,26 @@ impl Following<'_, '_> {
         for found in live.findings.iter().filter(|found| found.is_damage()) {
             self.dump.out.error(format!("{found}; selecting files by name instead"));
         }
-        let Some((mut path, mut expect)) =
-            (if args.tail { live.logs.last() } else { live.logs.first() }).cloned()
-        else {
+
+        let start = if args.tail { live.logs.last() } else { live.logs.first() };
+        let Some((mut path, mut expect)) = start.cloned() else {
             let detail = "it has no WAL file".to_owned();
             return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
         };
-        self.printer.begin_store(dir, args.wants_old_logs());
-        self.printer.follow_ingests(dir, args.tail);
+
         if args.wants_old_logs() {
-            let (logs, _) = args.window.logs(dir, true, &mut self.dump)?;
-            for log in logs
-                .iter()
-                .map(|it| &it.log)
-                .filter(|log| log.number < live_files::number_of(&path))
-            {
-                dump_log(&mut self.dump, (&*log.file, &log.expect), self.printer, &mut self.all)?;
+            let history = args.window.logs(dir, true, &mut self.dump)?;
+            self.printer.follow_store(dir, history.ingests, true, args.tail);
+            for past in &history.logs {
+                let log = &past.log;
+                if log.number < live_files::number_of(&path) {
+                    dump_log(&mut self.dump, &*log.file, &log.expect, self.printer, &mut self.all)?;
+                }
             }
+        } else {
+            self.printer.follow_store(dir, read_ingests(dir), false, args.tail);
         }
+
         loop {
             let last = self.log(&path, expect, Some(dir))?;
             if self.printer.filter.quota.is_used_up() {
@@ -96,8 +101,11 @@ impl Following<'_, '_> {
             // After a crash, the next WAL repeats the records of this WAL that were not recorded as
             // synced. So the next WAL's first sequence number is known only if this WAL ended
             // cleanly.
-            let continued = last.last_seqno.filter(|_| last.prefix.is_ended);
-            let first_seqno = continued.map(|last| last.plus(1));
+            let first_seqno = if last.prefix.is_ended {
+                last.last_seqno.map(|seqno| seqno.plus(1))
+            } else {
+                None
+            };
             expect = FileExpectation { first_seqno, ..FileExpectation::default() };
         }
     }
@@ -112,11 +120,10 @@ impl Following<'_, '_> {
         let file = open_log(&self.dump.vfs, path)?;
         let mut follower = Follower::begin(&*file, &expect);
         loop {
-            let (dump, printer) = (&mut self.dump, &mut *self.printer);
             let skips = std::mem::take(&mut self.skips_existing);
             let polled = follower.poll::<CommandError>(&mut |item| match item {
                 LogItem::Frame(frame) if skips && frame.finding.is_none() => Ok(()),
-                item => printer.item(dump, &item),
+                item => self.printer.item(&mut self.dump, &item),
             });
             if let Some(view) = &mut self.printer.view {
                 view.flush(self.dump.out)?;
@@ -124,6 +131,7 @@ impl Following<'_, '_> {
             }
             let has_new_data = polled?;
             self.dump.out.flush_stdout()?;
+
             if self.printer.filter.quota.is_used_up() {
                 break;
             }
@@ -138,14 +146,16 @@ impl Following<'_, '_> {
             }
             self.dump.out.pause(POLL_INTERVAL)?;
         }
-        let (dump, printer) = (&mut self.dump, &mut *self.printer);
+
         // At the limit, the end of the file may be a record that is still being written.
-        let finished = match printer.filter.quota.is_used_up() {
-            true => Ok(()),
-            false => follower.finish::<CommandError>(&mut |item| printer.item(dump, &item)),
+        let finished = if self.printer.filter.quota.is_used_up() {
+            Ok(())
+        } else {
+            follower.finish::<CommandError>(&mut |item| self.printer.item(&mut self.dump, &item))
         };
         self.printer.flush(self.dump.out)?;
         finished?;
+
         let totals = follower.totals();
         self.printer.end_of_file(&mut self.dump, path, &totals)?;
         self.dump.out.flush_stdout()?;
@@ -162,7 +172,7 @@ impl Following<'_, '_> {
         if log.is_ended() {
             return Ok(true);
         }
-        let file = open_if_exists(&self.dump.vfs, &next)?;
-        Ok(file.map_or(Ok(false), |file| has_frame(&*file))?)
+        let Some(file) = open_if_exists(&self.dump.vfs, &next)? else { return Ok(false) };
+        Ok(has_frame(&*file)?)
     }
 }

@@ -34,7 +34,8 @@ pub(super) struct ForeignLogDump<'a> {
 /// Dumps a foreign WAL file, and returns its totals.
 pub(super) fn dump(
     dump: &mut Dump<'_>,
-    (journal, state): (&ForeignJournal, Option<&ForeignState>),
+    journal: &ForeignJournal,
+    state: Option<&ForeignState>,
     printer: &mut LogPrinter,
     open: &mut OpenTransactions,
 ) -> CliResult<LogTotals> {
@@ -44,14 +45,17 @@ pub(super) fn dump(
     printer.filter.criteria.selection.foreign_keys(state);
     let totals = LogTotals::default();
     let mut log = ForeignLogDump { journal, state, printer, totals, hole: None, has_warned: false };
+
     let size = match &mut log.printer.view {
         Some(view) => {
-            let (path, old) = (journal.file.path(), if journal.is_live { "" } else { "retained " });
+            let path = journal.file.path();
+            let old = if journal.is_live { "" } else { "retained " };
             view.title(dump.out, format!("{} ({old}WAL of {})", path.display(), engines(journal)))?;
             journal.file.size()?
         }
         None => dump.journal_header(journal)?,
     };
+
     let mut bar = dump.out.reading_bar("dump", Some(size));
     let walked = journal.source.walk::<CommandError>(&*journal.file, size, &mut |part| {
         if let ForeignPart::Record(record) = &part {
@@ -72,6 +76,7 @@ pub(super) fn dump(
         Ok(())
     });
     drop(bar);
+
     log.printer.flush(dump.out)?;
     walked?;
     log.print_pending_hole(dump, None)?;
@@ -82,7 +87,8 @@ pub(super) fn dump(
 impl ForeignLogDump<'_> {
     fn print_pending_hole(&mut self, dump: &mut Dump<'_>, after: Option<SeqNo>) -> CliResult<()> {
         let Some(mut hole) = self.hole.take() else { return Ok(()) };
-        (hole.seqno_before, hole.seqno_after) = (self.totals.last_seqno, after);
+        hole.seqno_before = self.totals.last_seqno;
+        hole.seqno_after = after;
         self.print_hole(dump, &hole)
     }
 
@@ -122,14 +128,17 @@ impl ForeignLogDump<'_> {
             PieceRole::End => ("end", "the log was closed".to_owned()),
             _ => ("setup", "of a later version, and may be skipped".to_owned()),
         };
+
         self.totals.frames += 1;
         if self.printer.filter.is_active() || self.printer.view.is_some() {
             return Ok(());
         }
         dump.record(
-            (record, None),
+            record,
+            None,
             format_args!("{kind:<5} ok  {detail}"),
-            ("frame", fields!(kind, detail: &detail)),
+            "frame",
+            fields!(kind, detail: &detail),
         )
     }
 
@@ -142,6 +151,7 @@ impl ForeignLogDump<'_> {
         let journal = self.journal;
         let batch = journal.decode(|engine| ForeignBatch::decode(engine, record.bytes))?;
         self.print_pending_hole(dump, batch.as_ref().map(|batch| SeqNo(batch.first)))?;
+
         self.totals.frames += 1;
         let Some(batch) = batch else {
             self.totals.damaged += 1;
@@ -150,38 +160,47 @@ impl ForeignLogDump<'_> {
                 return view.finding(dump.out, &damage);
             }
             return dump.record(
-                (record, Some(&damage)),
+                record,
+                Some(&damage),
                 format_args!("batch"),
-                ("frame", fields!(kind: "batch")),
+                "frame",
+                fields!(kind: "batch"),
             );
         };
-        let (first, ops) = (batch.first, u64::from(batch.count));
-        (self.totals.batches, self.totals.ops) = (self.totals.batches + 1, self.totals.ops + ops);
+
+        let first = batch.first;
+        let ops = u64::from(batch.count);
+        self.totals.batches += 1;
+        self.totals.ops += ops;
+
         // The terminal view has no line for the batch itself.
         let mut is_announced = self.printer.view.is_some();
         let mut announce = |dump: &mut Dump<'_>, printer: &mut LogPrinter| {
-            if std::mem::replace(&mut is_announced, true) {
+            if is_announced {
                 return Ok(());
             }
+            is_announced = true;
             printer.filter.shown += 1;
-            let frame = ("frame", fields!(kind: "batch", seqno: first, ops));
             dump.record(
-                (record, None),
+                record,
+                None,
                 format_args!("batch ok  seqno {first}, {}", plural(ops, "op")),
-                frame,
+                "frame",
+                fields!(kind: "batch", seqno: first, ops),
             )
         };
         if !self.printer.filter.is_active() {
             announce(dump, self.printer)?;
         }
+
         resolver.batch(batch, &mut |item| {
             self.observe(dump.out, &item);
-            let (is_selected, is_shown) = self.printer.filter.takes_foreign(&item, self.state);
-            if is_shown {
+            let decision = self.printer.filter.takes_foreign(&item, self.state);
+            if decision.is_shown {
                 announce(dump, self.printer)?;
                 self.print_item(dump, &item, record.is_skipped)?;
             }
-            Ok(is_selected)
+            Ok(decision.is_selected)
         })
     }
 
@@ -192,8 +211,9 @@ impl ForeignLogDump<'_> {
             self.totals.last_seqno = Some(last);
         }
         if let Resolved::Marker { item: BatchItem::Begin { is_early: true }, .. } = item.content
-            && !std::mem::replace(&mut self.has_warned, true)
+            && !self.has_warned
         {
+            self.has_warned = true;
             out.warn("transactions in this WAL write before they commit, so sequence numbers within batches are uncertain");
         }
     }
@@ -204,12 +224,15 @@ impl ForeignLogDump<'_> {
         item: &ResolvedItem<'_>,
         is_skipped: bool,
     ) -> CliResult<()> {
+        if !self.printer.filter.with_ops {
+            return Ok(());
+        }
+
         let seqnos = item.seqnos;
-        let seqno = item.seqnos.map(|it| it.0);
+        let seqno = seqnos.map(|(first, _)| first);
         let state = if is_skipped { "skipped" } else { "" };
         let row = Row { batch_edges: item.batch_edges, state, ..Row::default() };
         match (&item.content, &mut self.printer.view) {
-            _ if !self.printer.filter.with_ops => Ok(()),
             (Resolved::Op(op), Some(view)) => {
                 let row = op_row(dump.out, op, Row { seqno, ..row });
                 view.operation(dump.out, row)
@@ -227,19 +250,21 @@ impl ForeignLogDump<'_> {
 /// Completes the row of an operation.
 fn op_row(out: &Output, resolved: &ResolvedOp<'_>, mut row: Row) -> Row {
     let op = &resolved.op;
-    (row.keyspace, row.key) = (family_name(resolved), key_text(out, op.key));
+    row.keyspace = family_name(resolved);
+    row.key = key_text(out, op.key);
     match op.kind {
         ForeignKind::Deletion => row.op = "del",
         ForeignKind::RangeDeletion => {
-            (row.op, row.range_end) = ("del range", Some(up_to(out, op.value)))
+            row.op = "del range";
+            row.range_end = Some(up_to(out, op.value));
         }
         kind => {
-            (row.op, row.value) = (
-                kind.id(),
-                or_empty(super::super::foreign_value::describe(out, kind, op.key, op.value)),
-            )
+            row.op = kind.id();
+            row.value =
+                or_empty(super::super::foreign_value::describe(out, kind, op.key, op.value));
         }
     }
+
     if resolved.is_old {
         row.state = if resolved.family.is_some() { "flushed" } else { "dropped" };
     } else if op.is_prepared && row.state.is_empty() {
@@ -251,18 +276,22 @@ fn op_row(out: &Output, resolved: &ResolvedOp<'_>, mut row: Row) -> Row {
 /// Completes the row of an item that is not an operation.
 fn marker_row(out: &Output, item: BatchItem<'_>, seqnos: Option<(SeqNo, SeqNo)>, row: Row) -> Row {
     let (op, transaction, value) = marker_parts(item);
-    let range = seqnos.map(|(first, last)| match first == last {
-        true => format!("as seqno {first}"),
-        false => format!("as seqno {first} to {last}"),
-    });
-    let parts: Vec<_> = range.into_iter().chain(value.map(|it| out.data.encode(it))).collect();
+    let mut parts = Vec::new();
+    match seqnos {
+        Some((first, last)) if first == last => parts.push(format!("as seqno {first}")),
+        Some((first, last)) => parts.push(format!("as seqno {first} to {last}")),
+        None => {}
+    }
+    if let Some(value) = value {
+        parts.push(out.data.encode(value));
+    }
     let key = transaction.map_or(String::new(), |name| out.data.encode(name));
     Row { op, key, value: parts.join(", "), is_secondary: true, ..row }
 }
 
 fn print_op(dump: &mut Dump<'_>, resolved: &ResolvedOp<'_>, seqno: Option<SeqNo>) -> CliResult<()> {
     let ResolvedOp { op, family, is_old, .. } = *resolved;
-    let keyspace = family.filter(|_| op.family > 0).map(|it| &it.name);
+    let keyspace = if op.family > 0 { family.map(|it| &it.name) } else { None };
     let (value, to) = match op.kind {
         ForeignKind::Deletion => (None, None),
         ForeignKind::RangeDeletion => (None, Some(op.value)),
@@ -285,6 +314,7 @@ fn print_op(dump: &mut Dump<'_>, resolved: &ResolvedOp<'_>, seqno: Option<SeqNo>
             old: is_old.then_some(true),
         ));
     }
+
     let mut line = b"    ".to_vec();
     // Writing to memory cannot fail.
     let _ = match keyspace {
@@ -304,9 +334,13 @@ fn print_op(dump: &mut Dump<'_>, resolved: &ResolvedOp<'_>, seqno: Option<SeqNo>
         dump.out.data.value_of_into(&mut line, op.key, value);
         line.push(b'"');
     }
-    line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
-    let why = if family.is_some() { " (already flushed)" } else { " (its family is dropped)" };
-    line.extend(if is_old { why } else { "" }.bytes());
+    if let Some(to) = to {
+        line.extend(format!(" up to {}", dump.quoted(to)).bytes());
+    }
+    if is_old {
+        let why = if family.is_some() { " (already flushed)" } else { " (its family is dropped)" };
+        line.extend(why.bytes());
+    }
     dump.out.buffered_line(&line)
 }
 
@@ -323,14 +357,18 @@ fn marker(
         kind,
         transaction: transaction.map(ByteString),
         value: value.map(ByteString),
-        seqno: numbers.map(|it| it.0),
-        last_seqno: numbers.map(|it| it.1),
+        seqno: numbers.map(|(first, _)| first),
+        last_seqno: numbers.map(|(_, last)| last),
     ))?;
-    let quoted =
-        transaction.into_iter().chain(value).map(|it| format!(" \"{}\"", dump.out.data.encode(it)));
-    let numbers = numbers.map(|(first, last)| format!(", seqno {first}..{last}"));
-    let line: String = quoted.chain(numbers).collect();
-    dump.out.line(format!("    {kind}{line}"))
+
+    let mut line = format!("    {kind}");
+    for bytes in [transaction, value].into_iter().flatten() {
+        line += &format!(" \"{}\"", dump.out.data.encode(bytes));
+    }
+    if let Some((first, last)) = numbers {
+        line += &format!(", seqno {first}..{last}");
+    }
+    dump.out.line(line)
 }
 
 /// Returns a marker's kind, the name of its transaction, and its data.

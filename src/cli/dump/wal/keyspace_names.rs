@@ -26,8 +26,9 @@ impl KeyspaceNames {
     pub(super) fn begin_file(&mut self, file: &FileHeader) {
         let dir = file.path.parent().filter(|dir| !dir.as_os_str().is_empty());
         let dir = dir.unwrap_or(Path::new("."));
-        let stores = [&self.header, &file.header].map(|it| it.as_ref().map(|it| it.store));
-        if self.dir != dir || stores[0] != stores[1] {
+        let known_store = self.header.as_ref().map(|header| header.store);
+        let new_store = file.header.as_ref().map(|header| header.store);
+        if self.dir != dir || known_store != new_store {
             *self = KeyspaceNames::default();
             self.dir = dir.to_owned();
             self.header = file.header;
@@ -36,7 +37,9 @@ impl KeyspaceNames {
 
     /// Records the name that an operation assigns, if it assigns one.
     pub(super) fn learn(&mut self, op: Op<'_>) {
-        self.names.extend(Db::keyspace_named(op));
+        if let Some((keyspace, name)) = Db::keyspace_named(op) {
+            self.names.insert(keyspace, name);
+        }
     }
 
     /// Returns a keyspace's name, or its number if the name is unknown. The default keyspace gives
@@ -56,16 +59,19 @@ impl KeyspaceNames {
 
     /// Returns the keyspace with this name.
     pub(super) fn number_of(&mut self, name: &str) -> Option<Keyspace> {
-        let find =
-            |names: &BTreeMap<_, String>| names.iter().find(|it| it.1 == name).map(|it| *it.0);
-        find(&self.names).or_else(|| {
-            self.read_store_once();
-            find(&self.names)
-        })
+        let find = |names: &BTreeMap<_, String>| {
+            names.iter().find(|(_, other)| *other == name).map(|(keyspace, _)| *keyspace)
+        };
+        if let Some(keyspace) = find(&self.names) {
+            return Some(keyspace);
+        }
+        self.read_store_once();
+        find(&self.names)
     }
 
     fn read_store_once(&mut self) {
-        if !std::mem::replace(&mut self.has_read_store, true) {
+        if !self.has_read_store {
+            self.has_read_store = true;
             self.names.extend(self.read_store().unwrap_or_default());
         }
     }

@@ -30,6 +30,7 @@ pub(super) fn keep_last(
         // The dump meets the same error, and reports it.
         let _ = counter.path(path);
     }
+
     let mut surplus = counter.filter.quota.selected.saturating_sub(count);
     filter.quota.is_skipping = surplus > 0;
     filter.quota.limit(count);
@@ -56,7 +57,10 @@ impl Counter {
         }
         let view = StoreView::take(&OsVfs, path)?;
         let logs = old_logs(&OsVfs, &view)?;
-        logs.iter().chain(&view.logs).try_for_each(|log| self.native(&*log.file, &log.expect))
+        for log in logs.iter().chain(&view.logs) {
+            self.native(&*log.file, &log.expect)?;
+        }
+        Ok(())
     }
 
     /// Counts the operations that `read` passes to the filter.
@@ -73,15 +77,18 @@ impl Counter {
 
     fn native(&mut self, file: &dyn File, expect: &FileExpectation) -> Result<()> {
         self.file(file.path(), |filter| {
-            let read = read_log::<Error>(file, expect, &mut |item| {
-                if let (Shown::Yes | Shown::WithItsOps, LogItem::Frame(frame)) =
-                    (filter.item(&item), &item)
+            read_log::<Error>(file, expect, &mut |item| {
+                let shown = filter.item(&item);
+                if shown != Shown::No
+                    && let LogItem::Frame(frame) = &item
                 {
-                    frame.content.ops().for_each(|(seqno, op)| _ = filter.takes_op(seqno, &op));
+                    for (seqno, op) in frame.content.ops() {
+                        filter.takes_op(seqno, &op);
+                    }
                 }
                 Ok(())
-            });
-            read.map(drop)
+            })?;
+            Ok(())
         })
     }
 
@@ -96,7 +103,9 @@ impl Counter {
                     ForeignPart::Record(record) => {
                         let batch = journal.decode(|it| ForeignBatch::decode(it, record.bytes))?;
                         let Some(batch) = batch else { return Ok(()) };
-                        resolver.batch(batch, &mut |item| Ok(filter.takes_foreign(&item, state).0))
+                        resolver.batch(batch, &mut |item| {
+                            Ok(filter.takes_foreign(&item, state).is_selected)
+                        })
                     }
                     ForeignPart::Remark(role, record) => {
                         resolver.control_record(role, record.bytes);

@@ -34,7 +34,8 @@ pub(super) fn item(
                 if !filter.takes_op(seqno, &op) {
                     continue;
                 }
-                if !std::mem::replace(&mut is_announced, true) {
+                if !is_announced {
+                    is_announced = true;
                     announce(dump, frame, filter)?;
                 }
                 if filter.with_ops {
@@ -51,10 +52,10 @@ pub(super) fn item(
 /// Prints a frame without its operations.
 fn announce(dump: &mut Dump<'_>, frame: &LogFrame<'_>, filter: &mut RecordFilter) -> CliResult<()> {
     filter.shown += u64::from(matches!(frame.content, LogRecord::Batch(..)));
-    match dump.out.is_json() {
-        true => report_frame(dump, frame),
-        false => dump.out.line(frame_line(frame, filter.is_active())),
+    if dump.out.is_json() {
+        return report_frame(dump, frame);
     }
+    dump.out.line(frame_line(frame, filter.is_active()))
 }
 
 pub(super) fn ingest(dump: &mut Dump<'_>, ingest: &Ingest) -> CliResult<()> {
@@ -66,6 +67,7 @@ pub(super) fn ingest(dump: &mut Dump<'_>, ingest: &Ingest) -> CliResult<()> {
     dump.out.report(
         fields!("ingest", seqno, time_ms, time: &time, tables, entries, size, smallest, largest),
     )?;
+
     let first = dump.quoted_key(&smallest.user);
     let last = dump.quoted_key(&largest.user);
     let entries = plural(entries, "entry");
@@ -86,7 +88,8 @@ pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) 
     };
     let missing = some(totals.ops_missing, "operation", " missing");
     let gaps = some(totals.gaps, "gap", "");
-    let (frames, batches) = (plural(totals.frames, "frame"), plural(totals.batches, "batch"));
+    let frames = plural(totals.frames, "frame");
+    let batches = plural(totals.batches, "batch");
     let ops = plural(totals.ops, "operation");
     let counts = format!("{frames}, {batches}, {ops}{range}{missing}{gaps}");
     dump.end_of_file(path, &counts, totals.damaged)
@@ -97,7 +100,8 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> CliResult<()> {
         let op = dump.out.data.op_fields(op);
         return dump.out.report(fields!("op", seqno, ..op));
     }
-    let (mut line, trailer) = (b"    ".to_vec(), Trailer::new(seqno, op.kind()));
+    let mut line = b"    ".to_vec();
+    let trailer = Trailer::new(seqno, op.kind());
     dump.entry_into(&mut line, &EntryReport { key: op.key(), trailer, value: op.value() });
     dump.out.buffered_line(&line)
 }
@@ -119,13 +123,11 @@ fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
     let LogFrame { offset, size, kind, synced_upto, .. } = frame;
     let content = match &frame.content {
         LogRecord::Batch(payload, count) => {
-            let time = frame.written.filter(|_| is_selected).map(|it| format!("{it}, "));
-            format!(
-                "seqno {}, {}, {}",
-                payload.first,
-                plural(*count, "op"),
-                time.unwrap_or_default()
-            )
+            let time = match frame.written {
+                Some(period) if is_selected => format!("{period}, "),
+                _ => String::new(),
+            };
+            format!("seqno {}, {}, {time}", payload.first, plural(*count, "op"))
         }
         LogRecord::Mark(mark) => {
             format!("manifest {} is synced to {:#x}, ", mark.manifest, mark.manifest_synced)
@@ -138,6 +140,7 @@ fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
         LogRecord::Time(time) => format!("{} from seqno {} on, ", utc(time.time_ms), time.first),
         LogRecord::Gap(_) | LogRecord::Nonsense => String::new(),
     };
+
     // Convert to a string first, because the kind's `Display` ignores the padding width.
     let kind = kind.to_string();
     let mut line =
@@ -149,15 +152,23 @@ fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
 }
 
 fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
-    let (mut seqno, mut ops, mut log_end, mut gap, mut time_ms) = (None, None, None, None, None);
+    let mut seqno = None;
+    let mut ops = None;
+    let mut log_end = None;
+    let mut gap = None;
+    let mut time_ms = None;
     match &frame.content {
-        LogRecord::Batch(payload, count) => (seqno, ops) = (Some(payload.first), Some(count)),
+        LogRecord::Batch(payload, count) => {
+            seqno = Some(payload.first);
+            ops = Some(count);
+        }
         LogRecord::Close(close) => log_end = Some(close.log_end),
         LogRecord::End(end) => log_end = Some(end.log_end),
         LogRecord::Gap(missing) => gap = Some(missing),
         LogRecord::Time(mark) => time_ms = Some(mark.time_ms),
         LogRecord::Mark(_) | LogRecord::Nonsense => {}
     }
+
     let manifest = frame.content.manifest_promise();
     dump.out.report(fields!(
         "frame",

@@ -30,9 +30,10 @@ pub(super) struct LogPrinter {
 
 impl LogPrinter {
     pub(super) fn new(args: &WalArgs, filter: RecordFilter, out: &Output) -> LogPrinter {
-        let is_pretty = match args.stats {
-            true => HAS_TERMINAL_VIEW && !out.is_json(),
-            false => !args.ops && args.view.is_pretty(out),
+        let is_pretty = if args.stats {
+            HAS_TERMINAL_VIEW && !out.is_json()
+        } else {
+            !args.ops && args.view.is_pretty(out)
         };
         let is_following = args.follow || args.tail;
         let is_filtered = filter.is_active();
@@ -47,15 +48,25 @@ impl LogPrinter {
     }
 
     /// Starts a store, whose ingests are then shown between the batches.
-    pub(super) fn begin_store(&mut self, dir: &Path, with_old: bool) {
-        self.ingests = read_ingests(dir).into_iter().filter(|it| with_old || !it.is_old).collect();
+    pub(super) fn begin_store(&mut self, ingests: Vec<Ingest>, with_old: bool) {
+        self.ingests = ingests.into_iter().filter(|it| with_old || !it.is_old).collect();
     }
 
-    /// Also shows the ingests that happen later. Such an ingest appears before the next write.
-    pub(super) fn follow_ingests(&mut self, dir: &Path, skips_existing: bool) {
-        let newest = read_ingests(dir).last().map_or(SeqNo::ZERO, |it| it.seqno);
+    /// Like [`LogPrinter::begin_store`], but also shows the ingests that happen later. Such an ingest
+    /// appears before the next write.
+    pub(super) fn follow_store(
+        &mut self,
+        dir: &Path,
+        ingests: Vec<Ingest>,
+        with_old: bool,
+        skips_existing: bool,
+    ) {
+        let newest = ingests.last().map_or(SeqNo::ZERO, |it| it.seqno);
+        self.begin_store(ingests, with_old);
         self.followed = Some((dir.to_owned(), self.ingests.back().map_or(newest, |it| it.seqno)));
-        self.ingests.retain(|_| !skips_existing);
+        if skips_existing {
+            self.ingests.clear();
+        }
     }
 
     pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &LogItem<'_>) -> CliResult<()> {
@@ -63,8 +74,9 @@ impl LogPrinter {
             && let LogRecord::Batch(payload, count) = &frame.content
         {
             let expected = std::mem::replace(&mut self.next_seqno, payload.first.plus(*count));
-            if let Some((dir, newest)) =
-                self.followed.as_mut().filter(|_| payload.first != expected)
+            // An ingest takes a sequence number without writing to the WAL, so it leaves a gap.
+            if payload.first != expected
+                && let Some((dir, newest)) = &mut self.followed
             {
                 self.ingests.extend(read_ingests(dir).into_iter().filter(|it| it.seqno > *newest));
                 *newest = self.ingests.back().map_or(*newest, |it| it.seqno);
@@ -80,8 +92,10 @@ impl LogPrinter {
     /// Shows the ingests that are older than a sequence number.
     pub(super) fn ingests_before(&mut self, dump: &mut Dump<'_>, seqno: SeqNo) -> CliResult<()> {
         while let Some(ingest) = self.ingests.pop_front_if(|it| it.seqno < seqno) {
+            if !self.filter.takes_ingest(&ingest) {
+                continue;
+            }
             match &mut self.view {
-                _ if !self.filter.takes_ingest(&ingest) => {}
                 Some(view) => view.ingest(dump.out, &ingest, &mut self.filter.names)?,
                 None => print::ingest(dump, &ingest)?,
             }
@@ -92,7 +106,8 @@ impl LogPrinter {
     /// Prints the lines that the terminal view has held back. Call this before an error is
     /// reported, so that the rows before the error appear.
     pub(super) fn flush(&mut self, out: &mut Output) -> CliResult<()> {
-        self.view.as_mut().map_or(Ok(()), |view| view.flush(out))
+        let Some(view) = &mut self.view else { return Ok(()) };
+        view.flush(out)
     }
 
     pub(super) fn end_of_file(
@@ -108,6 +123,6 @@ impl LogPrinter {
 }
 
 /// The dump reports problems of the manifest when it lists the WALs, so they are ignored here.
-fn read_ingests(dir: &Path) -> Vec<Ingest> {
+pub(super) fn read_ingests(dir: &Path) -> Vec<Ingest> {
     ingests(&OsVfs, dir).unwrap_or_default()
 }

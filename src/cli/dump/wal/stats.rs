@@ -27,7 +27,8 @@ struct Sum {
 
 impl Sum {
     fn add(&mut self, bytes: u64) {
-        *self = Sum { ops: self.ops + 1, bytes: self.bytes + bytes };
+        self.ops += 1;
+        self.bytes += bytes;
     }
 }
 
@@ -109,6 +110,7 @@ impl OpStats {
         self.kinds.entry(kind).or_default().add(size);
         self.names.entry(keyspace).or_insert_with(name);
         self.keyspaces.add(keyspace, b"", size);
+
         // A separator at the very start, as in `/users/7`, does not end the prefix.
         let start = (self.prefix_size + 1).min(key.len());
         let end = key[start..].iter().position(|byte| b":/|#!".contains(byte));
@@ -134,9 +136,9 @@ impl OpStats {
             table.row(format_args!("{}\t{}", self.numbers(*sum), kind.replace('_', " ")));
         }
         out.table(&table)?;
-        self.print_tally(out, &self.keyspaces, ("keyspace", "keyspace"))?;
-        self.print_tally(out, &self.prefixes, ("prefix", "key prefix"))?;
-        self.print_tally(out, &self.keys, ("key", "most written key"))?;
+        self.print_tally(out, &self.keyspaces, "keyspace", "keyspace")?;
+        self.print_tally(out, &self.prefixes, "prefix", "key prefix")?;
+        self.print_tally(out, &self.keys, "key", "most written key")?;
         out.line("")
     }
 
@@ -144,7 +146,8 @@ impl OpStats {
         &self,
         out: &mut Output,
         tally: &Tally,
-        (by, heading): (&str, &str),
+        by: &str,
+        heading: &str,
     ) -> CliResult<()> {
         let mut table = TextTable::new(&format!("ops\tsize\t% of size\t{heading}"));
         let approximate = (tally.error > 0).then_some(true);
@@ -161,11 +164,13 @@ impl OpStats {
             };
             table.row(format_args!("{}\t{text}", self.numbers(sum)));
         }
+
         if tally.sums.is_empty() {
             return Ok(());
         }
         out.line("")?;
         out.table(&table)?;
+
         let error = match tally.error {
             0 => return Ok(()),
             error if by == "key" => plural(error, "operation"),
@@ -197,6 +202,7 @@ mod tests {
             }
             assert!(tally.size <= TALLY_SIZE_MAX + 8000 + ENTRY_OVERHEAD);
         }
+
         let (key, sum) = tally.top()[0];
         assert_eq!(key, b"hot");
         assert!(tally.error > 0 && (sum.ops..=sum.ops + tally.error).contains(&(count / 100)));

@@ -58,7 +58,10 @@ impl TerminalView {
         match item {
             LogItem::Header(header) => {
                 self.title(out, header.path.display().to_string())?;
-                header.damage.as_ref().map_or(Ok(()), |found| self.finding(out, found))
+                match &header.damage {
+                    Some(found) => self.finding(out, found),
+                    None => Ok(()),
+                }
             }
             LogItem::Frame(frame) if shown != Shown::No => self.frame(out, frame, filter),
             LogItem::Hole(hole) => self.hole(out, hole),
@@ -75,9 +78,10 @@ impl TerminalView {
     fn print_title(&mut self, out: &mut Output) -> CliResult<()> {
         let Some(title) = self.title.take() else { return Ok(()) };
         self.table.restart(out, self.is_following)?;
-        if std::mem::replace(&mut self.has_title, true) {
+        if self.has_title {
             out.line("")?;
         }
+        self.has_title = true;
         print_wrapped(out, BOLD, &title)
     }
 
@@ -109,10 +113,13 @@ impl TerminalView {
         ingest: &Ingest,
         names: &mut KeyspaceNames,
     ) -> CliResult<()> {
-        let [(keyspace, first), (last_keyspace, last)] =
-            [&ingest.smallest, &ingest.largest].map(|key| Keyspace::split(&key.user));
-        let label = names.name(last_keyspace).filter(|_| last_keyspace != keyspace);
-        let label = label.map_or(String::new(), |name| format!("[{name}] "));
+        let (keyspace, first) = Keyspace::split(&ingest.smallest.user);
+        let (last_keyspace, last) = Keyspace::split(&ingest.largest.user);
+        let label = match names.name(last_keyspace) {
+            Some(name) if last_keyspace != keyspace => format!("[{name}] "),
+            _ => String::new(),
+        };
+
         self.ingests_shown += 1;
         let row = Row {
             batch_edges: (true, true),
@@ -154,6 +161,7 @@ impl TerminalView {
                 ("put", text)
             }
         };
+
         Row {
             written_ms,
             op: name,
@@ -184,7 +192,9 @@ impl TerminalView {
         self.torn_tails += u64::from(is_torn_tail);
         let mut missing =
             finding::missing((hole.seqno_before, hole.seqno_after), hole.ops_missing());
-        missing += if hole.ops_missing().is_some() { " missing" } else { "" };
+        if hole.ops_missing().is_some() {
+            missing += " missing";
+        }
         let found = hole.finding.clone().at(hole.offset, hole.size);
         self.describe(out, if is_torn_tail { "Torn tail" } else { "Hole" }, &found, &missing)
     }
@@ -204,7 +214,9 @@ impl TerminalView {
         let (color, label) = if found.is_damage() { (RED, "Corruption") } else { (YELLOW, label) };
         let size = found.size.filter(|size| *size > 0);
         let size = size.map_or(String::new(), |size| format!(" ({})", plural(size, "byte")));
-        let (code, offset, detail) = (found.code, found.offset.unwrap_or(0), found.detail());
+        let code = found.code;
+        let offset = found.offset.unwrap_or(0);
+        let detail = found.detail();
         let text = format!("{label} {code} at offset {offset:#x}{size}: {detail}{suffix}");
         self.print_title(out)?;
         self.table.text(out, color, text)
@@ -217,7 +229,8 @@ impl TerminalView {
 
     /// Names the option that shows everything, the first time that something was shortened.
     pub(super) fn hint_if_shortened(&mut self, out: &mut Output) -> CliResult<()> {
-        if self.table.is_shortened && !std::mem::replace(&mut self.has_hinted, true) {
+        if self.table.is_shortened && !self.has_hinted {
+            self.has_hinted = true;
             out.flush_stdout()?;
             out.hint("some rows are shortened to fit; --ops shows every operation in full");
         }
@@ -230,15 +243,19 @@ impl TerminalView {
         &mut self,
         dump: &mut Dump<'_>,
         all: &LogTotals,
-        (is_live_only, stats): (bool, Option<&OpStats>),
+        is_live_only: bool,
+        stats: Option<&OpStats>,
     ) -> CliResult<()> {
         if dump.is_incomplete && !self.has_title && self.title.is_none() {
             return Ok(());
         }
+
         let counts =
             format!("{} in {}", plural(all.ops, "operation"), plural(all.batches, "batch"));
-        let (verb, selected) =
-            stats.map_or(("Showing", self.ops_shown), |it| ("Counted", it.ops()));
+        let (verb, selected) = match stats {
+            Some(stats) => ("Counted", stats.ops()),
+            None => ("Showing", self.ops_shown),
+        };
         let mut parts = vec![match all.ops {
             _ if dump.is_incomplete => {
                 format!("The dump is incomplete: {} shown", plural(self.ops_shown, "operation"))
@@ -248,6 +265,7 @@ impl TerminalView {
             ops if ops == selected => counts,
             _ => format!("{verb} {selected} of {counts}"),
         }];
+
         let others = [
             (self.ingests_shown, "ingest"),
             (all.damaged, "corrupt region"),
@@ -264,10 +282,13 @@ impl TerminalView {
         } else if !is_corrupt && !dump.is_incomplete {
             parts.push("no corruption".to_owned());
         }
+
         if self.has_title {
             dump.out.line("")?;
         }
-        stats.map_or(Ok(()), |stats| stats.print(dump.out))?;
+        if let Some(stats) = stats {
+            stats.print(dump.out)?;
+        }
         let color = if is_corrupt { RED } else { PLAIN };
         print_wrapped(dump.out, color, &format!("{}.", parts.join(", ")))?;
         self.hint_if_shortened(dump.out)

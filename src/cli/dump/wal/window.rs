@@ -3,14 +3,25 @@
 use std::ops::RangeInclusive;
 use std::path::Path;
 
+use super::printer::read_ingests;
 use crate::SeqNo;
 use crate::cli::args::LogWindow;
 use crate::cli::{CliResult, Dump, Output, finding, waiting};
-use crate::inspect::ingests::ingests;
+use crate::inspect::ingests::Ingest;
 use crate::inspect::log_history::{LogHistory, PastLog};
 use crate::inspect::view::StoreView;
 use crate::inspect::{Period, Timeline, utc};
 use crate::vfs::os::OsVfs;
+
+/// The part of a store's history that a window selects.
+pub(super) struct SelectedHistory {
+    /// The live and retained WAL files that may overlap the window.
+    pub(super) logs: Vec<PastLog>,
+    /// All ingests of the store.
+    pub(super) ingests: Vec<Ingest>,
+    /// The last operation in the window that is in no WAL file.
+    pub(super) missing_upto: Option<SeqNo>,
+}
 
 impl LogWindow {
     /// Whether the window may contain any of the operations from `first` to `last`. Operations
@@ -26,15 +37,14 @@ impl LogWindow {
             && self.to_seq.is_none_or(|to| first.0 <= to)
     }
 
-    /// Returns the live and retained WAL files that may overlap the window. If some operations in
-    /// the window are in no WAL file, prints a warning and also returns the sequence number of the
-    /// last such operation. Without `needs_oldest`, the oldest operations are of no interest.
+    /// Finds the WAL files for the window, and warns if some operations in the window are in no WAL
+    /// file. Without `needs_oldest`, the oldest operations are of no interest.
     pub(super) fn logs(
         &self,
         dir: &Path,
         needs_oldest: bool,
         dump: &mut Dump<'_>,
-    ) -> CliResult<(Vec<PastLog>, Option<SeqNo>)> {
+    ) -> CliResult<SelectedHistory> {
         let (view, history) = waiting::retry_while_moved(|| {
             let view = StoreView::take(&OsVfs, dir)?;
             LogHistory::of(&OsVfs, &view).map(|history| (view, history))
@@ -44,32 +54,37 @@ impl LogWindow {
             dump.out.error(found);
             dump.finding(Some(found))?;
         }
+
+        // The ingests are read after the view, so that no ingest in the view counts as a missing write.
+        let ingests = read_ingests(dir);
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
-        let ingests = ingests(&OsVfs, dir).unwrap_or_default();
         let logged = history.logs.iter().filter_map(|log| log.seqnos.clone());
         let mut known: Vec<_> =
             logged.chain(ingests.iter().map(|it| it.seqno..=it.seqno)).collect();
         known.sort_by_key(|seqnos| *seqnos.start());
         let missing_in =
             |window: &LogWindow| window.last_missing(&history.timeline, &known, in_tables);
-        let missing = missing_in(self).filter(|_| needs_oldest);
-        self.report_coverage(&history, missing.and(missing_in(&LogWindow::default())), dump.out);
-        let is_wanted = |PastLog { seqnos, is_whole, .. }: &PastLog| {
-            let Some(seqnos) = seqnos.as_ref().filter(|_| *is_whole) else { return true };
-            let (first, last) = (*seqnos.start(), *seqnos.end());
-            history
-                .timeline
-                .period_over(first, last)
-                .is_none_or(|it| self.overlaps(first, last, Some(it)))
-        };
-        let wanted: Vec<bool> = history.logs.iter().map(is_wanted).collect();
-        let logs = history
-            .logs
-            .into_iter()
-            .zip(wanted)
-            .filter_map(|(log, it)| it.then_some(log))
-            .collect();
-        Ok((logs, missing))
+        let missing_upto = if needs_oldest { missing_in(self) } else { None };
+        let missing_overall =
+            if missing_upto.is_some() { missing_in(&LogWindow::default()) } else { None };
+        self.report_coverage(&history, missing_overall, dump.out);
+
+        let LogHistory { timeline, mut logs } = history;
+        logs.retain(|log| self.may_overlap(log, &timeline));
+        Ok(SelectedHistory { logs, ingests, missing_upto })
+    }
+
+    /// Whether a WAL file may have an operation in the window.
+    fn may_overlap(&self, log: &PastLog, timeline: &Timeline) -> bool {
+        if !log.is_whole {
+            return true;
+        }
+        let Some(seqnos) = &log.seqnos else { return true };
+        let first = *seqnos.start();
+        let last = *seqnos.end();
+        timeline
+            .period_over(first, last)
+            .is_none_or(|period| self.overlaps(first, last, Some(period)))
     }
 
     /// Warns if the WAL files do not go back far enough, and prints hints that help to choose a
@@ -84,6 +99,7 @@ impl LogWindow {
                 time.unwrap_or_default()
             ));
         }
+
         let Some(since) = self.since else { return };
         let ends =
             || logs.iter().rev().filter_map(|it| Some((&it.log, *it.seqnos.as_ref()?.end())));
@@ -93,10 +109,12 @@ impl LogWindow {
         {
             out.warn(format_args!("writes up to seqno {last} have no recorded time in the WAL and are omitted; --old shows them"));
         }
+
         let last = timeline.stretches().last().map(|it| it.period);
         if let Some(last) = last.filter(|last| last.to_ms < since) {
             out.hint(format_args!("the last write was at {last}"));
         }
+
         if let Some((log, last)) = ends().find(|(log, _)| log.expect.end.is_some())
             && let Some(time) = timeline.period_of(last)
         {

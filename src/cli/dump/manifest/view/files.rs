@@ -34,7 +34,7 @@ impl FileList {
             tables: edit.tables_removed.iter().map(|(level, number)| (level.0, number.0)).collect(),
             extension: ".sst",
             wals: edit.logs_dropped.iter().map(|number| number.0).collect(),
-            wals_upto: edit.logs_dropped_upto.filter(|_| !is_first).map(|number| number.0),
+            wals_upto: if is_first { None } else { edit.logs_dropped_upto.map(|number| number.0) },
             ..FileList::default()
         };
         [added, removed]
@@ -66,7 +66,9 @@ impl FileList {
         let table = |(level, number): &(u8, u64)| format!("L{level} {number:06}{}", self.extension);
         let mut parts: Vec<_> = self.tables.iter().map(table).collect();
         parts.extend(self.wals.iter().map(|number| format!("{number:06}.wal")));
-        parts.extend(self.wals_upto.map(|number| format!("WALs up to {number:06}")));
+        if let Some(number) = self.wals_upto {
+            parts.push(format!("WALs up to {number:06}"));
+        }
         parts.extend(self.blobs.iter().map(|number| format!("{number:06}.blob")));
         parts.join(", ")
     }

@@ -18,7 +18,8 @@ struct TreeRow<'a> {
     size: u64,
     /// The number of entries, if the manifest records it.
     entries: Option<u64>,
-    keys: (&'a [u8], &'a [u8]),
+    first_key: &'a [u8],
+    last_key: &'a [u8],
 }
 
 /// The form and the order of the keys in a tree.
@@ -45,16 +46,19 @@ impl ManifestView {
             name: format!("{}.sst", table.number),
             size: table.size,
             entries: Some(table.entries),
-            keys: (&table.smallest.user[..], &table.largest.user[..]),
+            first_key: &table.smallest.user,
+            last_key: &table.largest.user,
         });
         let title = format!("Tree after edit {}", state.edits);
         self.print_tree(out, &title, tables.collect(), KeyKind::Stored)?;
+
         if crate::BottomCompression::of(state) == crate::BottomCompression::Zstd {
             print_wrapped(out, DIM, "The bottom level is compressed with zstd.")?;
         }
         if !state.logs.is_empty() {
             let names: Vec<_> = state.logs.keys().map(|number| format!("{number}.wal")).collect();
-            let (seqno, names) = (state.last_seqno, names.join(", "));
+            let names = names.join(", ");
+            let seqno = state.last_seqno;
             print_wrapped(out, DIM, &format!("Writes after seqno {seqno} go to {names}."))?;
         }
         print_if_partial(out, version.is_partial)
@@ -65,7 +69,8 @@ impl ManifestView {
         &mut self,
         out: &mut Output,
         state: &ForeignState,
-        (edit, is_partial): (u64, bool),
+        edit: u64,
+        is_partial: bool,
     ) -> CliResult<()> {
         for family in state.families.values() {
             let tables = family.tables.iter().map(|((level, number), table)| TreeRow {
@@ -73,7 +78,8 @@ impl ManifestView {
                 name: format!("{number:06}"),
                 size: table.size,
                 entries: None,
-                keys: (&table.keys.0[..], &table.keys.1[..]),
+                first_key: &table.keys.0,
+                last_key: &table.keys.1,
             });
             let title = match state.families.len() {
                 1 => format!("Tree after edit {edit}"),
@@ -82,12 +88,14 @@ impl ManifestView {
             let is_bytewise = KeyOrder::is_plain(family.comparator.as_deref());
             let kind = if is_bytewise { KeyKind::Bytewise } else { KeyKind::Custom };
             self.print_tree(out, &title, tables.collect(), kind)?;
+
             let blobs = family.blobs().count() as u64;
             if blobs > 0 {
                 let text = format!("Large values are in {}.", plural(blobs, "blob file"));
                 print_wrapped(out, DIM, &text)?;
             }
         }
+
         if state.waiting() > 0 {
             let edits = plural(state.waiting() as u64, "edit");
             let text = format!("The tree leaves out {edits} of an incomplete atomic group.");
@@ -108,28 +116,36 @@ impl ManifestView {
         if tables.is_empty() {
             return print_wrapped(out, BOLD, &format!("{title}: no SSTables"));
         }
-        let (count, total) = (plural(tables.len() as u64, "SSTable"), sum(&tables, |it| it.size));
+        let count = plural(tables.len() as u64, "SSTable");
+        let total = sum(&tables, |it| it.size);
         print_wrapped(out, BOLD, &format!("{title}: {count}, {}", size(total)))?;
+
         if tables.len() > TABLE_ROWS_MAX {
             self.is_summarized = true;
             let levels = tables.chunk_by(|a, b| a.level == b.level);
             tables = levels.filter_map(|level| level_row(level, kind)).collect();
         }
+
         let mut columns = vec![
             ("level", Width::Text(5)),
             ("SSTable", Width::Text(11)),
             ("size", Width::Number(10)),
         ];
-        columns.extend((kind == KeyKind::Stored).then_some(("entries", Width::Number(9))));
+        if kind == KeyKind::Stored {
+            columns.push(("entries", Width::Number(9)));
+        }
         let mut rows = RangeRows::new(out, columns);
         rows.print_headings(out)?;
+
         for table in tables {
-            let keys = [table.keys.0, table.keys.1].map(|key| match kind {
+            let keys = [table.first_key, table.last_key].map(|key| match kind {
                 KeyKind::Stored => out.data.compact_key(key),
                 KeyKind::Bytewise | KeyKind::Custom => out.data.compact_user_key(key),
             });
             let mut cells = vec![format!("L{}", table.level), table.name, size(table.size)];
-            cells.extend(table.entries.map(|count| count.to_string()));
+            if let Some(count) = table.entries {
+                cells.push(count.to_string());
+            }
             rows.print(out, PLAIN, &cells, &keys)?;
         }
         self.is_shortened |= rows.is_shortened;
@@ -140,18 +156,20 @@ impl ManifestView {
 /// Adds up the SSTables of a level. The key range is empty if the order of the keys is unknown.
 fn level_row<'a>(tables: &[TreeRow<'a>], kind: KeyKind) -> Option<TreeRow<'a>> {
     let first = tables.first()?;
-    let keys = match kind {
+    let (first_key, last_key) = match kind {
         KeyKind::Custom => Default::default(),
-        KeyKind::Stored | KeyKind::Bytewise => {
-            (tables.iter().map(|it| it.keys.0).min()?, tables.iter().map(|it| it.keys.1).max()?)
-        }
+        KeyKind::Stored | KeyKind::Bytewise => (
+            tables.iter().map(|it| it.first_key).min()?,
+            tables.iter().map(|it| it.last_key).max()?,
+        ),
     };
     Some(TreeRow {
         level: first.level,
         name: plural(tables.len() as u64, "file"),
         size: sum(tables, |it| it.size),
         entries: first.entries.map(|_| sum(tables, |it| it.entries.unwrap_or(0))),
-        keys,
+        first_key,
+        last_key,
     })
 }
 
@@ -161,8 +179,8 @@ fn sum(tables: &[TreeRow<'_>], number: fn(&TreeRow<'_>) -> u64) -> u64 {
 }
 
 fn print_if_partial(out: &mut Output, is_partial: bool) -> CliResult<()> {
-    match is_partial {
-        true => print_wrapped(out, YELLOW, "Later edits could not be applied to this tree."),
-        false => Ok(()),
+    if is_partial {
+        print_wrapped(out, YELLOW, "Later edits could not be applied to this tree.")?;
     }
+    Ok(())
 }
