@@ -55,9 +55,11 @@ pub(super) fn replay(args: &ArtifactArgs, out: &mut Output) -> CliResult {
     if is_kill_artifact(&json) {
         return replay_kills(&json, parent_dir(&args.artifact), out);
     }
+
     let artifact = parse(&args.artifact)?;
     let broken = artifact.replay().err();
-    let (kind, steps) = (artifact.cause.name(), artifact.setup.steps.len());
+    let kind = artifact.cause.name();
+    let steps = artifact.setup.steps.len();
     out.line(format_args!("{kind}, {}: {}", plural(steps as u64, "step"), artifact.cause))?;
     match &broken {
         Some(broken) => {
@@ -127,14 +129,18 @@ pub(super) fn minimize(args: &ArtifactArgs, out: &mut Output) -> CliResult {
                 .to_owned(),
         ));
     }
+
     let artifact = parse(&args.artifact)?;
     let Some(small) = minimize::minimize(&artifact) else {
         out.error("the artifact no longer fails, so there is nothing to shrink");
         return Ok(Status::Negative);
     };
     let path = write(parent_dir(&args.artifact), &small.artifact)?;
-    let (steps_before, steps) = (artifact.setup.steps.len(), small.artifact.setup.steps.len());
-    let (tried, test) = (small.tried, small.artifact.regression_test());
+
+    let steps_before = artifact.setup.steps.len();
+    let steps = small.artifact.setup.steps.len();
+    let tried = small.tried;
+    let test = small.artifact.regression_test();
     out.line(format_args!(
         "// {steps_before} steps reduced to {steps}, after {tried} histories; in {}",
         path.display()
@@ -143,7 +149,9 @@ pub(super) fn minimize(args: &ArtifactArgs, out: &mut Output) -> CliResult {
         out.line(format_args!("//   {}", json!(step)))?;
     }
     out.line(&test)?;
-    let (path, cause) = (ByteString::of(&path), small.artifact.cause.to_string());
+
+    let path = ByteString::of(&path);
+    let cause = small.artifact.cause.to_string();
     out.report(fields!("minimized", path, steps_before, steps, tried, cause, test))?;
     out.end(Status::Done, fields!(steps))
 }
@@ -166,6 +174,7 @@ pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> CliResult {
         out.report(fields!("artifact", path, kind, steps, what, expected, found))?;
         artifacts += 1;
     }
+
     if artifacts > 0 {
         out.table(&table)?;
     }
@@ -175,7 +184,7 @@ pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> CliResult {
 /// Expands each directory in `paths` to the artifacts in it. Other paths are kept as they are.
 fn files(paths: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
     let is_ours =
-        |name: &str| name == KILL_ARTIFACT || name.starts_with(PREFIX) && name.ends_with(".json");
+        |name: &str| name == KILL_ARTIFACT || (name.starts_with(PREFIX) && name.ends_with(".json"));
     let mut files = Vec::new();
     for path in paths {
         if !path.is_dir() {

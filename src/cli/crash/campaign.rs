@@ -94,9 +94,13 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     task: impl Fn(u64) -> Result<T, F> + Sync,
 ) -> CliResult<TaskResults<T, F>> {
     let began = waiting::now();
-    let count = stages.iter().fold(0_u64, |count, (_, size)| count.saturating_add(*size));
-    let (next, done, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
-    let (sum, failures) = (Mutex::new(T::default()), Mutex::new(Vec::new()));
+    let count = stages.iter().map(|(_, size)| *size).fold(0, u64::saturating_add);
+    let next = AtomicU64::new(0);
+    let done = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
+    let sum = Mutex::new(T::default());
+    let failures = Mutex::new(Vec::new());
+
     let work = || {
         while !stop.load(Ordering::SeqCst) {
             let number = next.fetch_add(1, Ordering::SeqCst);
@@ -115,6 +119,8 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
             }
         }
     };
+
+    // This thread draws the progress bars and enforces the time limit.
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         let mut earlier = 0_u64;
@@ -126,12 +132,16 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
                 waiting::pause(POLL_INTERVAL);
                 progress.set(position().min(size));
                 let is_late = args.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
-                stop.fetch_or(is_late, Ordering::SeqCst);
+                if is_late {
+                    stop.store(true, Ordering::SeqCst);
+                }
             }
             earlier = earlier.saturating_add(size);
         }
     });
-    let (done, failures) = (done.into_inner(), failures.into_inner());
+
+    let done = done.into_inner();
+    let failures = failures.into_inner();
     let played = done + failures.len() as u64;
     let failure = failures.into_iter().min_by_key(|(number, _)| *number);
     Ok(TaskResults { sum: sum.into_inner(), failure, played, is_complete: done == count })
@@ -155,6 +165,7 @@ pub(super) fn conclude<T>(
     if ended.is_complete && cycles >= COVERAGE_CYCLES_MIN && !missing.is_empty() {
         return fail_uncovered(&missing, out);
     }
+
     let Some((_, artifact)) = &ended.failure else { return finish(None, cycles, held, out) };
     let path = artifacts::write(&args.artifacts, artifact)?;
     let Artifact { cause, broken, .. } = &**artifact;

@@ -22,6 +22,7 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     if let Some(history) = &args.history {
         return recheck_history(history, out);
     }
+
     let dir = args.dir.as_deref().unwrap_or(Path::new("."));
     campaign::expect_empty(dir)?;
     let seed = campaign::seed_or_random(args.seed);
@@ -36,6 +37,7 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     };
     let mut progress = out.count_bar("seconds", Some(args.duration));
     let report = cluster::run(&test, move |seconds| progress.set(seconds))?;
+
     let ClusterReport { faults, actions, unknown, violation: wrong } = report;
     print_faults(&faults, seed, out)?;
     out.line(format_args!(
@@ -44,6 +46,7 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
         HumanCount(unknown),
     ))?;
     out.summary(fields!(seed, actions, unknown, ..faults, violations: u64::from(wrong.is_some())))?;
+
     let dir = dir.display();
     let violation = wrong.map(|what| format!("{what}; the stores are kept in {dir}"));
     let held = "nothing was lost: the clients' history is linearizable, and all servers hold the same data";

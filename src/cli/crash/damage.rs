@@ -24,14 +24,19 @@ pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
     let cycles = args.extent.cycles(ci, full);
     let setup = |number| {
         let seed = args.extent.seed + number;
-        extents::history(seed).filter(|_| !every_bit).unwrap_or_else(|| damage::setup(seed))
+        match extents::history(seed) {
+            Some(history) if !every_bit => history,
+            _ => damage::setup(seed),
+        }
     };
     let sweep = |setup: &TestCase, _| damage::sweep(setup, every_bit);
     let unknown = &FaultScenario::Damage { case: 0 };
     let stages = [("histories", cycles)];
     let ended = campaign::run_histories(args, out, &stages, unknown, setup, sweep)?;
+
     print_rows(&ended.sum, out)?;
-    let (cycles, sum) = (ended.played, ended.sum.sum());
+    let cycles = ended.played;
+    let sum = ended.sum.sum();
     let DamageAnswers { damages, refused, on_read, as_tail, harmless, .. } = sum;
     out.line(format_args!(
         "corrupted {} on purpose, in {}",
@@ -46,8 +51,9 @@ pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
         HumanCount(as_tail),
         HumanCount(harmless),
     ))?;
+
     let promised = |(file, harm, answers): (&str, &str, &DamageAnswers)| {
-        if (file, harm) == ("log", "older") { answers.must_refuse } else { 0 }
+        if file == "log" && harm == "older" { answers.must_refuse } else { 0 }
     };
     let coverage = [
         ("rejected store", refused),
@@ -84,10 +90,11 @@ pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
         let seed = args.extent.seed + number;
         extents::history(seed).unwrap_or_else(|| TestCase::churning(seed))
     };
-    let (unknown, sweep) =
-        (&FaultScenario::Repair { case: 0 }, |setup: &TestCase, _| repair::sweep_with_fills(setup));
+    let sweep = |setup: &TestCase, _| repair::sweep_with_fills(setup);
+    let unknown = &FaultScenario::Repair { case: 0 };
     let stages = [("histories", cycles)];
     let ended = campaign::run_histories(args, out, &stages, unknown, setup, sweep)?;
+
     let cycles = ended.played;
     let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum.repairs;
     let fills = ended.sum.fills;
@@ -113,6 +120,7 @@ pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
         counted(fills.filled, "store"),
         counted(fills.uncertain_keys, "key"),
     ))?;
+
     let coverage = [
         ("key restored from a backup or a retained WAL", fills.restored_keys),
         ("repair without a loss", whole),
@@ -126,13 +134,15 @@ pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
 
 /// Runs the concurrent-writer test many times.
 pub(super) fn crowd(args: &ExtentArgs, out: &mut Output) -> CliResult {
-    let (cycles, seed) = (args.cycles(100, 5_000), args.seed);
+    let cycles = args.cycles(100, 5_000);
+    let seed = args.seed;
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
     // Run the tests one at a time, because each starts its own threads.
     let TaskResults { sum, failure, .. } =
         campaign::run(args, out, &[("rounds", cycles)], 1, |number| {
             catch_panic(|| concurrent_faults::run(seed, number, &runtime), |broken| broken)
         })?;
+
     let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = sum;
     out.line(format_args!(
         "ran {} of concurrent writers, and read {} twice",
@@ -146,6 +156,7 @@ pub(super) fn crowd(args: &ExtentArgs, out: &mut Output) -> CliResult {
         HumanCount(shared),
         HumanCount(failed),
     ))?;
+
     out.summary(fields!(seed, ..sum, violations: u64::from(failure.is_some())))?;
     let again = format!("to try again: beach-crash crowd --seed {seed}");
     let describe = |(number, broken)| format!("crowd {number} of seed {seed}: {broken}; {again}");

@@ -95,6 +95,7 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
     if args.list {
         return list(&chosen, out);
     }
+
     let sources = require_sources(SOURCES)?;
     out.hint("building beach-crash with the mutants inserted");
     let is_quick = args.profile == Profile::Ci && args.only.is_empty();
@@ -109,6 +110,7 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
         scratch: ScratchDir::create("mutants")?,
         shutdown: ShutdownGuard::begin(),
     };
+
     let mut progress = out.count_bar("mutants", Some(chosen.len() as u64));
     let mut limits = Vec::new();
     for campaign in campaigns {
@@ -123,6 +125,7 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
         }
         limits.push((campaign, time_limit(began.elapsed())));
     }
+
     let mut results = Vec::new();
     for mutant in chosen {
         let result = runner.test_mutant(mutant, &limits, args.all)?;
@@ -191,6 +194,7 @@ fn report_one(result: &MutantResult, out: &mut Output) -> CliResult<()> {
 fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResult {
     let survivors = results.iter().filter(|result| result.caught.is_empty());
     let survivors: Vec<&str> = survivors.map(|result| result.mutant.name).collect();
+
     if markdown {
         out.line("| rule | mutant | what it does | caught by |")?;
         out.line("|---|---|---|---|")?;
@@ -204,7 +208,8 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResu
         let mut table = TextTable::new("mutant\trule\tcaught by\thow\tseconds");
         for result in results {
             let how = result.caught.first().map_or("-", |(_, failure)| failure.kind());
-            let (Mutant { name, rule, .. }, by) = (result.mutant, result.caught_by());
+            let Mutant { name, rule, .. } = result.mutant;
+            let by = result.caught_by();
             let seconds = result.took.as_secs_f64();
             table.row(format_args!("{name}\t{rule}\t{by}\t{how}\t{seconds:.1}"));
         }
@@ -215,6 +220,7 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResu
             results.len() - survivors.len()
         ))?;
     }
+
     let slowest = results.iter().map(|result| result.took.as_millis() as u64).max();
     out.summary(fields!(
         mutants: results.len(),
@@ -239,26 +245,33 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> CliResult<(PathBuf, PathBuf)> 
     let target = target.map_or_else(|| root.join("target"), |dir| root.join(dir));
     let copy = target.join("mutants");
     copy_sources(root, &copy).map_err(CommandError::trying("copy the sources"))?;
+
     let cargo = |words: &[&str]| {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo.args(words).args(["--quiet", "--locked", "--message-format=json", "--manifest-path"]);
         cargo.arg(copy.join("Cargo.toml")).arg("--target-dir").arg(&target);
         // Without optimisation, the campaigns would take many hours.
-        match cfg!(debug_assertions) {
-            true => cargo.arg("--config").arg(root.join("tests/optimized.toml")),
-            false => cargo.arg("--release"),
-        };
+        if cfg!(debug_assertions) {
+            cargo.arg("--config").arg(root.join("tests/optimized.toml"));
+        } else {
+            cargo.arg("--release");
+        }
+
         // Capture cargo's output, because warnings about the mutants are of no interest.
         let output = cargo.output().map_err(CommandError::trying("run cargo"))?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         let failed = || CommandError::trying("build the mutants")(io::Error::other(stderr));
+
         // The last executable in cargo's JSON messages is the requested binary.
         let messages = String::from_utf8_lossy(&output.stdout).into_owned();
         let messages = messages.lines().filter_map(|it| serde_json::from_str::<Value>(it).ok());
         let mut programs = messages.filter_map(|it| it["executable"].as_str().map(PathBuf::from));
-        let program = programs.next_back().filter(|_| output.status.success());
-        program.ok_or_else(failed)
+        match programs.next_back() {
+            Some(program) if output.status.success() => Ok(program),
+            _ => Err(failed()),
+        }
     };
+
     let program = cargo(&["build", "--bin", PROGRAM])?;
     let needs_tests = campaigns.iter().any(|campaign| campaign.name == SIMULATION);
     // Some mutants are detected only by tests that the quick tier leaves out.
@@ -329,7 +342,8 @@ impl MutantRunner {
         all: bool,
     ) -> CliResult<MutantResult> {
         let began = waiting::now();
-        let (mut caught, mut took) = (Vec::new(), None);
+        let mut caught = Vec::new();
+        let mut took = None;
         for &(campaign, limit) in campaigns.iter().filter(|(it, _)| it.concerns(mutant)) {
             if !caught.is_empty() && (!all || campaign.is_long) {
                 break;
@@ -357,6 +371,7 @@ impl MutantRunner {
             // Simulate as many clusters as the time limit allows.
             command.env("SEEDS", "1000");
         }
+
         let began = waiting::now();
         let child = command.spawn().map_err(CommandError::trying("run this program"))?;
         let mut child = ChildProcess::from(child);
@@ -368,10 +383,10 @@ impl MutantRunner {
             waiting::pause(POLL_INTERVAL);
         }
         let status = child.wait().map_err(CommandError::trying("wait for the campaign"))?;
-        Ok((!status.success()).then(|| CampaignFailure {
-            status: exit_code(status),
-            message: last_line(&stderr_path),
-        }))
+        if status.success() {
+            return Ok(None);
+        }
+        Ok(Some(CampaignFailure { status: exit_code(status), message: last_line(&stderr_path) }))
     }
 
     /// Returns the campaign's command, set to run in a fresh directory, and the file that receives

@@ -29,7 +29,8 @@ fn short_history_count(length: u32) -> u64 {
 
 /// Returns the short history with this number. The histories are numbered in order of length.
 fn short_history(number: u64) -> TestCase {
-    let (mut index, mut length) = (number / 2, 0);
+    let mut index = number / 2;
+    let mut length = 0;
     while index >= TestCase::exhaustive_count(length) {
         index -= TestCase::exhaustive_count(length);
         length += 1;
@@ -40,7 +41,8 @@ fn short_history(number: u64) -> TestCase {
 /// Simulates a power failure at every disk operation of many histories.
 pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) -> CliResult {
     let length = length.unwrap_or(args.extent.profile.pick(2, 4));
-    let (short, checked) = (short_history_count(length), Arc::new(CheckedImages::default()));
+    let short = short_history_count(length);
+    let checked = Arc::new(CheckedImages::default());
     let setup = |number: u64| match number.checked_sub(short) {
         None => short_history(number),
         Some(seeded) => TestCase::seeded(args.extent.seed + seeded),
@@ -51,10 +53,12 @@ pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) 
         let from = if number < short { setup.steps.len() } else { 0 };
         power::crash_everywhere(setup, from, &checked)
     };
+
     // A random history takes far longer than a short one, so each kind has its own progress bar.
     let stages = [("short histories", short), ("random histories", args.extent.cycles(30, 400))];
     let began = waiting::now();
     let ended = campaign::run_histories(args, out, &stages, &NO_CRASH, setup, crash)?;
+
     let PowerCounts { histories, states, distinct, kills, recoveries_crashed, unclean, .. } =
         ended.sum;
     let PowerCounts { torn_tails, lost_batches, unknown_kept, refused, happened, .. } = ended.sum;
@@ -75,6 +79,7 @@ pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) 
         refused,
         ..happened,
     );
+
     let coverage = [
         ("flush", happened.flushes),
         ("compaction", happened.compactions),
@@ -133,7 +138,9 @@ struct ByPlace([FaultCounts; faults::PLACES.len()]);
 
 impl AddAssign for ByPlace {
     fn add_assign(&mut self, other: ByPlace) {
-        self.0.iter_mut().zip(other.0).for_each(|(sum, part)| *sum += part);
+        for (sum, part) in self.0.iter_mut().zip(other.0) {
+            *sum += part;
+        }
     }
 }
 
@@ -144,7 +151,8 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
     let places = faults::PLACES.len() as u64;
     let sweep = |number: u64| {
         let setup = &TestCase::seeded(args.extent.seed + number / places);
-        let (mut all, place) = (ByPlace::default(), (number % places) as usize);
+        let place = (number % places) as usize;
+        let mut all = ByPlace::default();
         for way in faults::WAYS {
             all.0[place] += faults::sweep(setup, faults::PLACES[place], way)?;
         }
@@ -152,9 +160,12 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
     };
     let stages = [("places", cycles * places)];
     let ended = campaign::run(&args.extent, out, &stages, processors(), sweep)?;
+
     let cycles = ended.played.div_ceil(places);
     let mut sum = FaultCounts::default();
-    ended.sum.0.iter().for_each(|counts| sum += *counts);
+    for counts in ended.sum.0 {
+        sum += counts;
+    }
     print_fault_rows(&ended.sum, out)?;
     let FaultCounts { runs, injected, told, unknown, poisoned, silent, .. } = sum;
     out.line(format_args!(
@@ -173,6 +184,7 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
         counted(unknown, "run"),
         counted(silent, "run"),
     ))?;
+
     // Each run checks two disk states: one after a kill, and one after a power failure.
     let sums = fields!(states: 2 * runs, kills: runs, ..sum);
     let coverage = [
@@ -202,7 +214,8 @@ fn print_fault_rows(places: &ByPlace, out: &mut Output) -> CliResult<()> {
 
 /// Runs histories under many sets of options, and compares the results.
 pub(super) fn variants(args: &CampaignArgs, out: &mut Output) -> CliResult {
-    let (cycles, seed) = (args.extent.cycles(20, 2_000), args.extent.seed);
+    let cycles = args.extent.cycles(20, 2_000);
+    let seed = args.extent.seed;
     // Alternate between general histories and histories that test which versions a compaction may
     // drop.
     let setup = |number| match number % 2 {
@@ -213,7 +226,10 @@ pub(super) fn variants(args: &CampaignArgs, out: &mut Output) -> CliResult {
     let unknown = &FaultScenario::Metamorphic { variant: 0 };
     let stages = [("histories", cycles)];
     let ended = campaign::run_histories(args, out, &stages, unknown, setup, compare)?;
-    let (cycles, answers, variants) = (ended.played, ended.sum, metamorphic::VARIANTS);
+
+    let cycles = ended.played;
+    let answers = ended.sum;
+    let variants = metamorphic::VARIANTS;
     out.line(format_args!(
         "ran {} under {variants} sets of options, and compared {}",
         counted(cycles, "history"),
@@ -229,13 +245,16 @@ const SHORTCUT_HISTORIES_MIN: u64 = 100;
 /// Runs histories that mix all kinds of steps.
 pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     // With `--duration`, the default number of histories is unlimited.
-    let (ci, full) = args.extent.duration.map_or((200, 20_000), |_| (u64::MAX, u64::MAX));
-    let (stages, seed) = ([("histories", args.extent.cycles(ci, full))], args.extent.seed);
+    let (ci, full) =
+        if args.extent.duration.is_some() { (u64::MAX, u64::MAX) } else { (200, 20_000) };
+    let stages = [("histories", args.extent.cycles(ci, full))];
+    let seed = args.extent.seed;
     let setup = |number| TestCase::mixed(seed + number);
     let ended =
-        campaign::run_histories(args, out, &stages, &FaultScenario::Mixed {}, setup, |it, _| {
-            ProbedCounts::run(it)
+        campaign::run_histories(args, out, &stages, &FaultScenario::Mixed {}, setup, |case, _| {
+            ProbedCounts::run(case)
         })?;
+
     let MixedCounts { histories, steps, happened } = ended.sum.counts;
     out.line(format_args!(
         "ran {} with {}, {}, {} and {}",
@@ -252,6 +271,7 @@ pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
         let seed = seed + number;
         out.line(format_args!("to try again: beach-crash mixed --seed {seed} --cycles 1"))?;
     }
+
     let coverage = [
         ("flush", happened.flushes),
         ("compaction", happened.merges),

@@ -31,13 +31,16 @@ pub(super) fn run(args: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> Cl
     if !test.runner.supervisor.is_tracing && !args.no_trace {
         out.warn("cannot trace system calls here (this needs ptrace, on Linux 5.3 or later): the program is killed only at random moments");
     }
+
     let usual = match args.kill_at.len() as u64 {
         0 => extent.profile.pick(100, 2000),
         points => 10 * points,
     };
     let cycles = extent.cycles.or(extent.duration.is_none().then_some(usual));
-    let (began, mut progress) = (waiting::now(), out.count_bar("cycles", cycles));
+    let began = waiting::now();
+    let mut progress = out.count_bar("cycles", cycles);
     let is_late = || extent.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
+
     let mut failure = None;
     for cycle in 1..=cycles.unwrap_or(u64::MAX) {
         let execution = test.execute(cycle)?;
@@ -54,6 +57,7 @@ pub(super) fn run(args: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> Cl
         }
     }
     drop(progress);
+
     match failure {
         None => test.conclude(out),
         Some(failure) => test.report_failure(failure, out),

@@ -199,17 +199,22 @@ fn kill_and_verify(
 fn worker_command(dir: &Path, kind: StreamKind) -> CliResult<Vec<OsString>> {
     let program = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
     let mut words = vec![program.into(), "worker".into(), "--dir".into(), dir.into()];
-    words.extend((kind == StreamKind::Bank).then(|| "--bank".into()));
+    if kind == StreamKind::Bank {
+        words.push("--bank".into());
+    }
     Ok(words)
 }
 
 /// Returns the events that a full campaign must cover but that did not occur.
 fn uncovered(report: &Report, kind: StreamKind, failpoints: bool) -> Vec<String> {
-    let is_run = kind == StreamKind::Workload;
-    let edits = ["flush", "compaction", "rotate", "grow", "rollover", "recovery"];
-    let edits = edits.into_iter().chain(is_run.then_some("ingest"));
-    let mut counts: Vec<(&str, u64)> =
-        edits.map(|name| (name, report.edits.get(name).copied().unwrap_or(0))).collect();
+    let mut edits = vec!["flush", "compaction", "rotate", "grow", "rollover", "recovery"];
+    if kind == StreamKind::Workload {
+        edits.push("ingest");
+    }
+    let mut counts: Vec<(&str, u64)> = edits
+        .into_iter()
+        .map(|name| (name, report.edits.get(name).copied().unwrap_or(0)))
+        .collect();
     counts.extend([
         ("a kill while opening", report.kills_while_opening),
         ("a kill while closing", report.kills_while_closing),
@@ -247,6 +252,7 @@ fn print_report(
         missing,
         violations,
     ))?;
+
     out.line(format!(
         "{}, {} ({} while opening, {} while closing, {} with an operation in flight), {}, {}, seed \
          {seed}",
@@ -266,6 +272,7 @@ fn print_report(
         plural(report.recoveries, "recovery"),
         report.reopen_max_us as f64 / 1000.0,
     ))?;
+
     if !report.fired.is_empty() {
         let kills: u64 = report.fired.values().sum();
         let mut line = format!("{kills} kills at {} failpoints", FAILPOINTS.len() - never.len());
@@ -274,6 +281,7 @@ fn print_report(
         }
         out.line(line)?;
     }
+
     match (violations, report.kills) {
         (0, 0) => out.line("no worker was killed, so recovery was not tested; run more cycles"),
         (0, _) => out.line(NOTHING_LOST),

@@ -28,8 +28,10 @@ pub(super) fn kill_servers(args: &ServerKillArgs, out: &mut Output) -> CliResult
     let test = ServerTest { dir, cycles, duration_secs: duration, seed, interrupt: INTERRUPT };
     let mut progress = out.count_bar("servers", Some(cycles));
     let report = server_kill::run(&test, move |kills| progress.set(kills))?;
+
     let ServerReport { kills, answered, violation: wrong } = report;
-    let (killed, requests) = (counted(kills, "time"), counted(answered, "request"));
+    let killed = counted(kills, "time");
+    let requests = counted(answered, "request");
     out.line(format_args!(
         "the server answered {requests} and was killed {killed}, with seed {seed}"
     ))?;

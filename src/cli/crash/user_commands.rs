@@ -35,6 +35,8 @@ pub(super) fn with_server(args: &WithServerArgs) -> CliResult {
 /// Parses the output of `--dump` as `beach load` would.
 pub(super) fn parse_dump(printed: Vec<u8>, add: &mut dyn FnMut(Record)) -> Result<(), String> {
     let reader = DumpReader::open(Box::new(Cursor::new(printed)), None, SheetArgs::default());
-    let parsed = reader.and_then(|mut reader| reader.try_for_each(|record| record.map(&mut *add)));
-    parsed.map_err(|error| error.to_string())
+    for record in reader.map_err(|error| error.to_string())? {
+        add(record.map_err(|error| error.to_string())?);
+    }
+    Ok(())
 }

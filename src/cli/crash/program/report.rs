@@ -26,7 +26,8 @@ pub(super) fn cycle(
     checked: bool,
     out: &mut Output,
 ) -> CliResult<()> {
-    let (site, acknowledged) = (execution.site.as_ref(), execution.confirmed());
+    let site = execution.site.as_ref();
+    let acknowledged = execution.confirmed();
     out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged, checked, ..site: site.map(site_fields)))?;
     out.flush_stdout()
 }
@@ -64,6 +65,7 @@ impl KillTest<'_> {
                 return Err(CommandError::Vacuous(format!("no verdict: {endings}: {why}")));
             }
         };
+
         list(&keys, out)?;
         let lines = [vec![what], notes].concat();
         let seed = self.seed(first_cycle);
@@ -71,6 +73,7 @@ impl KillTest<'_> {
         let site = self.unchecked.iter().rev().find_map(|execution| execution.site.as_ref());
         out.report(fields!("violation", cycle, seed, what: lines.join("; "), ..site: site.map(site_fields), again: &again))?;
         self.summarize(1, out)?;
+
         let is_timed = self
             .unchecked
             .iter()
@@ -119,8 +122,13 @@ impl KillTest<'_> {
         if let Some(server) = server {
             command = command.option("--server", &server.start).option("--ready", &server.ready);
         }
-        let point = |it: &ProgramExecution| {
-            it.site.as_ref().map_or(it.plan.point, |site| site.repeat_point).to_string()
+
+        let point = |execution: &ProgramExecution| {
+            execution
+                .site
+                .as_ref()
+                .map_or(execution.plan.point, |site| site.repeat_point)
+                .to_string()
         };
         let points = self.unchecked.iter().map(point).collect::<Vec<_>>().join(",");
         command = command.words(format_args!("--seed {seed} --kill-at {points}"));
@@ -130,15 +138,21 @@ impl KillTest<'_> {
         if wait != DEFAULT_WAIT {
             command = command.words(format_args!("--wait {}", wait.as_secs_f64()));
         }
-        program.iter().fold(command.words("--"), ShellCommand::arg).to_string()
+        command = command.words("--");
+        for word in program {
+            command = command.arg(word);
+        }
+        command.to_string()
     }
 
     fn summarize(&self, violations: u64, out: &mut Output) -> CliResult<()> {
         let ProgramCounts { cycles, kills, kills_at_calls, operations, states } = self.counts;
-        let (seed, traced) = (self.options.seed, self.runner.supervisor.is_tracing);
+        let seed = self.options.seed;
+        let traced = self.runner.supervisor.is_tracing;
         let (changed, unchanged) = self.key_changes();
         let coverage = &self.planner.coverage;
-        let (kinds, killed) = (coverage.kinds.len() as u64, coverage.killed_count());
+        let kinds = coverage.kinds.len() as u64;
+        let killed = coverage.killed_count();
         out.summary(fields!(
             seed,
             ..counts: &self.counts,
@@ -150,6 +164,7 @@ impl KillTest<'_> {
             power_loss_tested: false,
             violations,
         ))?;
+
         let work = match self.judge {
             Judge::Keys(_) => plural(operations, "confirmed operation"),
             Judge::Command(_) => plural(states, "check"),
@@ -177,8 +192,12 @@ fn site_fields(site: &KillSite) -> impl Serialize + use<> {
 }
 
 fn list(keys: &[WrongKey], out: &mut Output) -> CliResult<()> {
-    keys.iter().try_for_each(|key| out.report(key.fields()))?;
-    keys.iter().take(LISTED_MAX).try_for_each(|key| out.line(key))?;
+    for key in keys {
+        out.report(key.fields())?;
+    }
+    for key in keys.iter().take(LISTED_MAX) {
+        out.line(key)?;
+    }
     match keys.len().saturating_sub(LISTED_MAX) {
         0 => Ok(()),
         more => out.line(format_args!("and {more} more, which --json lists")),

@@ -115,9 +115,10 @@ fn conclude(args: &TrialArgs, counts: &Counts, is_complete: bool, out: &mut Outp
         ))?;
     }
     match (counts.violations, is_complete) {
-        (0, true) => out
-            .line("No failure was found: the check passes after every run.")
-            .map(|()| Status::Done),
+        (0, true) => {
+            out.line("No failure was found: the check passes after every run.")?;
+            Ok(Status::Done)
+        }
         (0, false) => args.end_incomplete(out),
         (count, _) => {
             if !is_complete {
@@ -147,8 +148,11 @@ fn print_failure(
         (_, true) => "A disk that is full for a moment destroys data",
     };
     out.line(format_args!("{number}. {what}."))?;
+
     let calls = shown_calls(failure, mistake);
-    calls.iter().try_for_each(|index| out.line(line_of(failure, *index)))?;
+    for index in &calls {
+        out.line(line_of(failure, *index))?;
+    }
     let status = (!failure.run.has_hung).then(|| exit_code(failure.run.status));
     match (status, &failure.complaint) {
         (Some(status), Some(complaint)) => {
@@ -160,6 +164,7 @@ fn print_failure(
     out.line(format_args!("   Fix: {fix}."))?;
     out.line(format_args!("   The state is kept in {}.", kept.display()))?;
     out.line("")?;
+
     let Allocation { index, size, fitted, .. } = failure.first;
     let call = &failure.run.record.calls[index];
     out.report(fields!(

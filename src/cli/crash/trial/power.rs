@@ -36,6 +36,7 @@ pub(super) fn run(args: &PowerLossArgs, duration: Duration, out: &mut Output) ->
         duration,
         violation_count: 0,
     };
+
     let searched = search(record, &mut checking);
     checking.progress = None;
     shutdown.check()?;

@@ -39,9 +39,12 @@ impl Report<'_> {
             DiskModel::Posix => "but not on ext4",
         };
         out.line(format_args!("{number}. {}, {place}.", self.headline(cause.kind)))?;
-        self.timeline(cause).iter().try_for_each(|line| out.line(line))?;
+        for line in self.timeline(cause) {
+            out.line(line)?;
+        }
         self.args.print_complaint("", &cause.complaint, out)?;
         out.line(format_args!("   Fix: {}.", self.fix(cause.kind)))?;
+
         let repeats = match (cause.places, cause.kind) {
             (0 | 1, _) => String::new(),
             (places, CauseKind::MissingSync { .. }) => format!("This happens {places} times. "),
@@ -76,6 +79,7 @@ impl Report<'_> {
             CauseKind::TornWrite { call, .. } => ("torn_write", vec![call + 1], None),
             CauseKind::Gap { after, before } => ("gap", vec![after + 1, before + 1], None),
         };
+
         out.report(fields!(
             "cause",
             kind,
@@ -104,9 +108,12 @@ impl Report<'_> {
             search.causes.iter().partition(|cause| self.is_violation(cause));
         if !others.is_empty() {
             out.line("Not on ext4, but not promised elsewhere:")?;
-            others.iter().try_for_each(|cause| out.line(self.brief_line(cause.kind)))?;
+            for cause in &others {
+                out.line(self.brief_line(cause.kind))?;
+            }
             out.line("")?;
         }
+
         let (unchecked, unchecked_other) = match self.model {
             DiskModel::Ext4 => (search.unchecked_ext4, search.unchecked_posix),
             DiskModel::Posix => (search.unchecked_ext4 + search.unchecked_posix, 0),
@@ -128,6 +135,7 @@ impl Report<'_> {
             other_causes: others.len(),
             violations: violations.len(),
         ))?;
+
         let seconds = elapsed.as_secs_f64();
         out.line(format_args!(
             "recorded {} in {}; checked {} in {seconds:.precision$} s",
@@ -142,6 +150,7 @@ impl Report<'_> {
             out.flush_stdout()?;
             out.warn("the check accepts the starting contents together with everything that the program printed, so it cannot notice a lost write");
         }
+
         // Without this qualification, the sentences would be false for the other causes.
         let scope = if others.is_empty() && unchecked_other == 0 { "" } else { " on ext4" };
         if violations.is_empty() && unchecked > 0 {
@@ -150,6 +159,7 @@ impl Report<'_> {
             out.line(format_args!("No failure was found: every state checked passes{scope}."))?;
             return Ok(Status::Done);
         }
+
         if syncs_suffice {
             let syncs = if violations.len() == 1 { "this sync" } else { "these syncs" };
             out.line(format_args!("With {syncs} added, every state checked passes{scope}."))?;
@@ -196,8 +206,15 @@ impl Report<'_> {
                 vec![line(after, ""), cut, line(before, "not yet made")]
             }
             CauseKind::Unexplained { lost, last } => {
-                let last = (lost != Some(last)).then(|| line(last, ""));
-                lost.map(lacking).into_iter().chain(last).chain([cut]).collect()
+                let mut lines = Vec::new();
+                if let Some(lost) = lost {
+                    lines.push(lacking(lost));
+                }
+                if lost != Some(last) {
+                    lines.push(line(last, ""));
+                }
+                lines.push(cut);
+                lines
             }
         }
     }
@@ -236,7 +253,8 @@ impl Report<'_> {
                 "the time ran out before the cause was found; raise --duration".to_owned()
             }
             CauseKind::Gap { after, before } => {
-                let (first, last) = (after + 1, before + 1);
+                let first = after + 1;
+                let last = before + 1;
                 let advice = match self.record.printed_line(after) {
                     Some(_) => format!("Print this line only after call {last} is on the disk"),
                     None => format!(

@@ -32,6 +32,7 @@ impl TrialArgs {
                 ));
             }
         };
+
         Ok(Trial::begin(TrialOptions {
             dir,
             setup: self.setup.as_deref(),
@@ -52,7 +53,9 @@ impl TrialArgs {
         out: &mut Output,
     ) -> CliResult<()> {
         if !run.has_hung {
-            run.notices.iter().for_each(|notice| out.warn(notice));
+            for notice in &run.notices {
+                out.warn(notice);
+            }
         }
         if self.calls {
             print_calls(&run.record, out)?;
@@ -75,16 +78,19 @@ impl TrialArgs {
             "   {before}{label}: {}",
             shown.next().copied().unwrap_or_default()
         ))?;
-        shown.try_for_each(|line| out.line(format_args!("      {line}")))
+        for line in shown {
+            out.line(format_args!("      {line}"))?;
+        }
+        Ok(())
     }
 
     /// Ends a test that found no failure, but did not try everything.
     pub(super) fn end_incomplete(&self, out: &mut Output) -> CliResult {
         out.line("No failure was found so far, but the search is incomplete.")?;
-        match self.require_complete {
-            true => Err(CommandError::Vacuous("no verdict: the search is incomplete".to_owned())),
-            false => Ok(Status::Done),
+        if self.require_complete {
+            return Err(CommandError::Vacuous("no verdict: the search is incomplete".to_owned()));
         }
+        Ok(Status::Done)
     }
 }
 
@@ -126,17 +132,25 @@ pub(super) fn call_line(index: usize, description: &str, remark: &str) -> String
 pub(super) fn describe(record: &Record, index: usize) -> String {
     let call = &record.calls[index];
     let mut text = call.verb.to_owned();
-    text.extend((!call.path.is_empty()).then(|| format!(" {}", call.path)));
-    text.extend(call.to.as_ref().map(|to| format!(" -> {to}")));
-    text.extend(match &call.effect {
+    if !call.path.is_empty() {
+        text += &format!(" {}", call.path);
+    }
+    if let Some(to) = &call.to {
+        text += &format!(" -> {to}");
+    }
+    match &call.effect {
         Effect::Write { offset, bytes, .. } => {
-            Some(format!(", {} at offset {offset}", plural(bytes.len() as u64, "byte")))
+            text += &format!(", {} at offset {offset}", plural(bytes.len() as u64, "byte"));
         }
-        Effect::Resize { size, .. } => Some(format!(" to {}", plural(*size, "byte"))),
+        Effect::Resize { size, .. } => text += &format!(" to {}", plural(*size, "byte")),
         Effect::SetAttributes { attributes, .. } if call.verb == "chmod" => {
-            Some(format!(" to {:o}", attributes.mode))
+            text += &format!(" to {:o}", attributes.mode);
         }
-        _ => record.printed_line(index).map(|line| format!(" \"{}\"", excerpt(line))),
-    });
+        _ => {
+            if let Some(line) = record.printed_line(index) {
+                text += &format!(" \"{}\"", excerpt(line));
+            }
+        }
+    }
     text
 }
