@@ -97,6 +97,7 @@ fn run_parsed<A>(
             };
         }
     };
+
     let mut out = Output::standard(common(&args));
     limits::raise_open_files();
     let ready = signals::install().map_err(CommandError::trying("install signal handlers"));

@@ -225,7 +225,11 @@ impl StoreArgs {
 
     /// Returns the engine options for opening the store for writing.
     pub(crate) fn options(&self) -> crate::Options {
-        self.old_logs.into_iter().fold(crate::Options::new(), crate::Options::old_logs_size)
+        let options = crate::Options::new();
+        match self.old_logs {
+            Some(size) => options.old_logs_size(size),
+            None => options,
+        }
     }
 
     /// The name of the keyspace of `--in`, or of the default keyspace.
@@ -310,6 +314,7 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
         Some(args) => args,
         None => parse_any_command(&words)?,
     };
+
     hyphens::check_option_values(&words)?;
     let mut args = Args { words, verb: args.verb.map(spellings::convert_selector), ..args };
     args.ignored = ignored::of_command(&args);
@@ -404,6 +409,7 @@ mod tests {
             let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
             assert_eq!(scan.range.from.unwrap(), value);
         }
+
         let raw = OsString::from_vec(vec![0xff, b'\\', 0x80]);
         let line = [words(&["put"]), vec![raw.clone(), raw]].concat();
         let args = parse_beach(line).unwrap();
@@ -430,6 +436,7 @@ mod tests {
             let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
             assert_eq!(scan.range.from.unwrap(), value);
         }
+
         assert_eq!(error_code(&["put", "--help", "k"]), 0);
         assert_eq!(error_code(&["put", "k", "v", "--help"]), 0);
         assert_eq!(error_code(&["put", "-q", "k"]), 2);
@@ -462,6 +469,7 @@ mod tests {
         ] {
             assert_eq!(error_code(line), 2, "{line:?}");
         }
+
         for line in [&["--help"][..], &["-h"], &["--version"], &["put", "--help"]] {
             assert_eq!(error_code(line), 0, "{line:?}");
         }

@@ -61,6 +61,7 @@ pub(crate) fn run_until_signal<T>(
         let what = "anyone who can reach the web UI can change or kill the demo's stores and servers; use a loopback address";
         return Err(CommandError::Usage(what.to_owned()));
     }
+
     let shutdown = ShutdownGuard::begin();
     let _shown = begin(listener)?;
     let page = format!("http://{address}/");
@@ -70,6 +71,7 @@ pub(crate) fn run_until_signal<T>(
     if !options.no_browser {
         open_browser(&page);
     }
+
     while shutdown.check().is_ok() {
         waiting::pause(SIGNAL_POLL_INTERVAL);
     }
@@ -100,8 +102,9 @@ where
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(&failed)?;
     listener.set_nonblocking(true).map_err(&failed)?;
-    let _inside = runtime.enter();
+    let inside = runtime.enter();
     let listener = tokio::net::TcpListener::from_std(listener).map_err(&failed)?;
+
     runtime.spawn(async move {
         loop {
             let Ok((socket, _)) = listener.accept().await else {
@@ -114,7 +117,7 @@ where
             tokio::spawn(server::Builder::new().serve_connection(TokioIo::new(socket), service));
         }
     });
-    drop(_inside);
+    drop(inside);
     Ok(runtime)
 }
 
@@ -126,19 +129,24 @@ async fn respond<F: Future<Output = io::Result<Response<Body>>>>(
     if let Err(why) = check_origin(request.headers(), true) {
         return Ok(error_response(StatusCode::FORBIDDEN, why));
     }
+
     let path = request.uri().path();
     let file = match path.strip_prefix("/page/") {
         Some(name) => page::file(name).map(|(kind, file)| (kind, file.to_owned())),
         None => (path == "/").then(|| ("text/html", page::front(mode))),
     };
-    if let Some((kind, file)) = file.filter(|_| request.method() == Method::GET) {
+    if request.method() == Method::GET
+        && let Some((kind, file)) = file
+    {
         let mut page = Response::new(full(file));
-        let kind = HeaderValue::try_from(format!("{kind}; charset=utf-8"));
-        kind.into_iter().for_each(|kind| drop(page.headers_mut().insert(CONTENT_TYPE, kind)));
+        if let Ok(kind) = HeaderValue::try_from(format!("{kind}; charset=utf-8")) {
+            page.headers_mut().insert(CONTENT_TYPE, kind);
+        }
         let policy = HeaderValue::from_static(page::POLICY);
         page.headers_mut().insert(CONTENT_SECURITY_POLICY, policy);
         return Ok(page);
     }
+
     let failed = |error: io::Error| error_response(StatusCode::BAD_GATEWAY, error.to_string());
     Ok(handler(request).await.unwrap_or_else(failed))
 }

@@ -255,6 +255,7 @@ impl fmt::Display for CommandError {
             CommandError::Signal(signal) => write!(f, "stopped by signal {signal}")?,
             CommandError::During(wrapped) => write!(f, "{wrapped:#}")?,
         }
+
         if let CommandError::Engine(Error::Corruption(damage)) = self
             && let Some(code) = open_failure_code(damage)
         {
@@ -364,6 +365,7 @@ mod tests {
         for (error, code) in cases {
             assert_eq!(CommandError::from(error.clone()).code(), code, "{error}");
         }
+
         assert_eq!(CommandError::Signal(2).code(), 130);
         assert_eq!(CommandError::Signal(15).code(), 143);
         assert_eq!(CommandError::output(io::ErrorKind::BrokenPipe.into()).code(), 0);
@@ -376,13 +378,14 @@ mod tests {
         let with_context = |failure: CommandError| {
             CommandError::during("tour")(CommandError::during("step 5")(failure))
         };
-        for bare in [
+        for make in [
             || CommandError::ClosedPipe,
             || CommandError::Signal(15),
             || CommandError::Usage("key too long".to_owned()),
             || CommandError::from(Error::corruption("db/000012.wal", 16, "bad")),
         ] {
-            let (bare, wrapped) = (bare(), with_context(bare()));
+            let bare = make();
+            let wrapped = with_context(make());
             assert_eq!((bare.code(), bare.is_quiet()), (wrapped.code(), wrapped.is_quiet()));
             assert_eq!(wrapped.to_string(), format!("tour: step 5: {bare}"));
         }

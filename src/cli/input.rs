@@ -45,9 +45,10 @@ pub(crate) fn read(path: &Path, size_max: usize) -> CliResult<Vec<u8>> {
 
 /// Converts an input error into a command error that names the file.
 pub(crate) fn to_command_error(file: &Path, problem: InputError) -> CommandError {
-    let name = match file == Path::new("-") {
-        true => "standard input".to_owned(),
-        false => file.display().to_string(),
+    let name = if file == Path::new("-") {
+        "standard input".to_owned()
+    } else {
+        file.display().to_string()
     };
     let text = format!("{name}: {problem}");
     match problem {
@@ -91,10 +92,13 @@ impl<R: Read + crate::runtime::streams::AsStream> Read for LockReleasingReader<R
         let mut is_ready = self.pauses.wait_or_release(&self.input).map_err(io::Error::other)?;
         // The command defers signals and checks for them itself. A blocking `read` would prevent
         // that check, so poll instead.
-        while signals::check().map_err(io::Error::other).map(|()| !is_ready)? {
+        loop {
+            signals::check().map_err(io::Error::other)?;
+            if is_ready {
+                return self.input.read(bytes);
+            }
             is_ready = is_ready_within(&self.input, Duration::from_secs(1));
         }
-        self.input.read(bytes)
     }
 }
 

@@ -83,7 +83,8 @@ pub(crate) struct SourceFields {
 impl Output {
     /// Creates an output that writes to the process's standard output and standard error.
     pub(crate) fn standard(common: &Common) -> Output {
-        let (stdout, stderr) = (streams::stdout(), streams::stderr());
+        let stdout = streams::stdout();
+        let stderr = streams::stderr();
         common.color.apply();
         Output {
             options: common.clone(),
@@ -106,15 +107,14 @@ impl Output {
         json: bool,
         quiet: bool,
     ) -> Output {
-        let [stdout_color, stderr_color, is_terminal] = [false; 3];
         let options = Common { json, quiet, ..Common::default() };
         Output {
             stdout,
             stderr,
             options,
-            stdout_color,
-            stderr_color,
-            is_terminal,
+            stdout_color: false,
+            stderr_color: false,
+            is_terminal: false,
             line_buffer: Vec::new(),
             data: DataFormat::default(),
             source: SourceFields::default(),
@@ -147,10 +147,10 @@ impl Output {
 
     /// Colors text for standard output, if colors are on.
     fn painted(&self, color: &str, text: impl fmt::Display) -> String {
-        match self.stdout_color && color != PLAIN {
-            true => format!("\x1b[{color}m{text}\x1b[0m"),
-            false => text.to_string(),
+        if !self.stdout_color || color == PLAIN {
+            return text.to_string();
         }
+        format!("\x1b[{color}m{text}\x1b[0m")
     }
 
     /// Writes bytes unchanged.
@@ -169,7 +169,10 @@ impl Output {
 
     /// Writes each line of a text like [`Output::line`].
     pub(crate) fn lines(&mut self, text: impl fmt::Display) -> CliResult<()> {
-        text.to_string().split('\n').try_for_each(|line| self.line(line))
+        for line in text.to_string().split('\n') {
+            self.line(line)?;
+        }
+        Ok(())
     }
 
     /// Like [`Output::line`], for a line that was built in a buffer.
@@ -215,7 +218,8 @@ impl Output {
 
     /// Ends a command: writes the summary and returns the status.
     pub(crate) fn end(&mut self, status: Status, sums: impl Serialize) -> CliResult {
-        self.summary(sums).map(|()| status)
+        self.summary(sums)?;
+        Ok(status)
     }
 
     /// Writes a line of NDJSON, even without `--json`.

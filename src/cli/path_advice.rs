@@ -20,24 +20,31 @@ pub(crate) fn report(out: &mut Output, error: &Error) -> bool {
     let detail = if OsVfs.list(path).is_ok() {
         format!("it has no CURRENT, but it contains {}", contents(&found))
     } else {
-        let name = found.first().map_or("file", |it| name(it.0));
-        found.extend(enclosing_store(path).map(|dir| (DataKind::Store, dir.to_owned())));
+        let name = found.first().map_or("file", |(kind, _)| name(*kind));
+        if let Some(dir) = enclosing_store(path) {
+            found.push((DataKind::Store, dir.to_owned()));
+        }
         format!("it is a single {name}")
     };
     if found.is_empty() {
         return false;
     }
+
     let mut message = Error::NoStore { path: path.to_owned(), detail }.to_string();
-    if found.iter().any(|it| matches!(it.0, DataKind::SqliteIndexedDb | DataKind::SqliteWebStorage))
+    if found
+        .iter()
+        .any(|(kind, _)| matches!(kind, DataKind::SqliteIndexedDb | DataKind::SqliteWebStorage))
     {
         message += &format!("; {SQLITE_NOTE}");
     }
-    if let [only] = &found[..] {
-        out.error(format_args!("{message}; run: {}", command(only)));
+    if let [(kind, path)] = &found[..] {
+        out.error(format_args!("{message}; run: {}", command(*kind, path)));
     } else {
         out.error(message);
         out.hint("run one of these commands:");
-        found.iter().for_each(|it| out.hint(format_args!("  {}", command(it))));
+        for (kind, path) in &found {
+            out.hint(format_args!("  {}", command(*kind, path)));
+        }
     }
     if is_incomplete {
         out.hint("the directory is too large to search completely, so it may contain more");
@@ -81,7 +88,7 @@ fn name(kind: DataKind) -> &'static str {
     }
 }
 
-fn command((kind, path): &(DataKind, PathBuf)) -> ShellCommand {
+fn command(kind: DataKind, path: &Path) -> ShellCommand {
     match kind {
         DataKind::Store if path.to_string_lossy().ends_with(".indexeddb.leveldb") => {
             ShellCommand::beach(path).words("scan --records")

@@ -58,9 +58,8 @@ impl ProgressBar {
         let bar = indicatif::ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden());
         bar.set_style(style(templates[1]));
         bar.set_prefix(label);
-        let waiting = is_enabled && std::io::stderr().is_terminal();
-        let mut progress =
-            ProgressBar { bar, templates, is_delayed: waiting, began: waiting::now() };
+        let is_delayed = is_enabled && std::io::stderr().is_terminal();
+        let mut progress = ProgressBar { bar, templates, is_delayed, began: waiting::now() };
         progress.reach(0, total);
         progress
     }

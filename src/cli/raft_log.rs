@@ -9,12 +9,13 @@ use crate::inspect::Op;
 /// still print the raw pair.
 pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> CliResult<bool> {
     let Some(entry) = ShownEntry::read(key, value) else { return Ok(false) };
-    match out.is_json() {
-        true => report(&entry, out)?,
-        false => out.line(format_args!("{}\t{}", out.data.encode(key), line(&entry, out)))?,
+    if out.is_json() {
+        report(&entry, out)?;
+        // NDJSON output includes the raw pair as well.
+        return Ok(false);
     }
-    // NDJSON output includes the raw pair as well.
-    Ok(!out.is_json())
+    out.line(format_args!("{}\t{}", out.data.encode(key), line(&entry, out)))?;
+    Ok(true)
 }
 
 /// The maximum number of operations shown on the line for one Raft log entry.
@@ -26,7 +27,8 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
     let head = format!("term {term}, by {leader}");
     let Some(batch) = batch else { return format!("{head}: about the cluster") };
     let shown = |op: Op<'_>| {
-        let (key, (_, value)) = (out.data.key(op.key()), Attributes::of(op.kind(), op.value()));
+        let key = out.data.key(op.key());
+        let (_, value) = Attributes::of(op.kind(), op.value());
         match op {
             Op::Delete { .. } => format!("del {key}"),
             Op::DeleteRange { .. } => format!("del {key} and more"),

@@ -37,8 +37,10 @@ pub(crate) fn pattern(
     argument: Option<&OsString>,
     out: &mut Output,
 ) -> CliResult<Option<Vec<u8>>> {
-    let pattern = argument.map(|it| common.decode("--match", it)).transpose()?;
-    Ok(pattern.inspect(|pattern| warn_if_ambiguous(pattern, out)))
+    let Some(argument) = argument else { return Ok(None) };
+    let pattern = common.decode("--match", argument)?;
+    warn_if_ambiguous(&pattern, out);
+    Ok(Some(pattern))
 }
 
 /// Warns if a pattern has a set that a shell would read differently.
@@ -89,7 +91,7 @@ pub(crate) fn listing(range: &KeyRange, count: usize, is_reverse: bool) -> Listi
 
 /// Whether the range can contain no key.
 pub(crate) fn is_empty(range: &KeyRange) -> bool {
-    range.from.as_ref().zip(range.to.as_ref()).is_some_and(|(from, to)| from >= to)
+    matches!((&range.from, &range.to), (Some(from), Some(to)) if from >= to)
 }
 
 /// Whether an SSTable may hold a key in the range.
@@ -117,6 +119,7 @@ mod tests {
             |from: &str, to: &str| KeyRange { from: Some(from.into()), to: Some(to.into()) };
         assert_eq!(range(&[]), KeyRange::default());
         assert_eq!(bounds(&range(&[])), (Bound::Unbounded, Bound::Unbounded));
+
         let args = |words: &[&str]| args::parse_beach(words.iter().map(OsString::from)).unwrap();
         let users = within(&args(&["beach", "--in", "users", "scan"]), Keyspace(2), range(&[]));
         assert_eq!(users, KeyRange::prefix(b"\xff\xff\x02"));
@@ -124,15 +127,18 @@ mod tests {
             within(&args(&["beach", "scan"]), Keyspace::DEFAULT, half_open("a", "b")),
             half_open("a", "b")
         );
+
         assert_eq!(range(&["--prefix", "ab"]), half_open("ab", "ac"));
         assert_eq!(range(&["--prefix", "ab", "--from", "abx"]), half_open("abx", "ac"));
         assert_eq!(
             range(&["--prefix", "ab", "--from", "a", "--to", "abc"]),
             half_open("ab", "abc")
         );
+
         assert!(is_empty(&range(&["--from", "b", "--to", "a"])));
         assert!(is_empty(&range(&["--from", "a", "--to", "a"])));
         assert!(is_empty(&range(&["--prefix", "a", "--to", "a"])));
+
         assert_eq!(
             range(&["--enc", "hex", "--prefix", "01ffff"]),
             KeyRange { from: Some(vec![1, 0xff, 0xff]), to: Some(vec![2]) }

@@ -47,6 +47,7 @@ impl RecordView {
             && out.is_terminal()
             && !out.is_json()
             && !needs_rows;
+
         if kind.is_foreign() && (is_requested || is_default) {
             let store = foreign::open_store(args)?;
             if let Some(db) = foreign::read_indexeddb(args, &store)? {
@@ -55,6 +56,7 @@ impl RecordView {
                 return Ok(Some(RecordView { reader, db }));
             }
         }
+
         if is_requested {
             // The error for a path that is no store at all is more helpful.
             PairSource::open(args, kind, out)?;
@@ -71,9 +73,12 @@ impl RecordView {
         let decode = |name, given: &Option<OsString>| {
             given.as_ref().map(|it| args.common.decode(name, it)).transpose()
         };
-        let (prefix, pattern) =
-            (decode("--prefix", &options.prefix)?, decode("--match", &options.pattern)?);
-        let (db, limit, mut count) = (Rc::clone(&self.db), options.limit.unwrap_or(u64::MAX), 0);
+        let prefix = decode("--prefix", &options.prefix)?;
+        let pattern = decode("--match", &options.pattern)?;
+        let db = Rc::clone(&self.db);
+        let limit = options.limit.unwrap_or(u64::MAX);
+        let mut count = 0;
+
         self.for_each_committed(options.reverse, out, &mut |row, value, out| {
             if count < limit
                 && prefix.as_ref().is_none_or(|it| key_matches(row, &|key| key.starts_with(it)))
@@ -87,6 +92,7 @@ impl RecordView {
             }
             Ok(count < limit)
         })?;
+
         if options.count {
             out.line(count)?;
         }
@@ -106,11 +112,15 @@ impl RecordView {
         let mut offer =
             |sort_key: &[u8], value: Option<&[u8]>, out: &mut Output| -> CliResult<bool> {
                 let row = RowKey::from_sort_key(sort_key).filter(|row| !recovery.deletes(*row));
-                if let Some((row, value)) = row.zip(value).filter(|_| wants_more) {
+                if wants_more
+                    && let Some(row) = row
+                    && let Some(value) = value
+                {
                     wants_more = visit(row, value, out)?;
                 }
                 Ok(wants_more)
             };
+
         let mut restored = recovery.records.iter();
         let next = || if is_reverse { restored.next_back() } else { restored.next() };
         let mut restored = std::iter::from_fn(next).peekable();
@@ -122,7 +132,10 @@ impl RecordView {
             }
             offer(key, (!recovery.records.contains_key(key)).then_some(value), out)
         })?;
-        restored.try_for_each(|(key, value)| offer(key, value.as_deref(), out).map(drop))
+        for (key, value) in restored {
+            offer(key, value.as_deref(), out)?;
+        }
+        Ok(())
     }
 
     /// Lists every version of the matching records, with its value.
@@ -136,8 +149,10 @@ impl RecordView {
         let start = self.reader.keyspace.key(b"").into_stored();
         let all = KeyQuery::Prefix(&start);
         let versions = Versions::of_foreign(&self.reader.store, all.query(0, true))?;
+
         let mut inspection = Inspection::begin("find", true, out);
-        let (mut history, mut returned) = (RecordHistory::default(), 0);
+        let mut history = RecordHistory::default();
+        let mut returned = 0;
         let totals = find_among(versions, all, fits, &mut |item| match item {
             FindItem::Progress(progress) => inspection.progress(progress),
             FindItem::Finding(finding) => inspection.finding(finding, out),
@@ -149,6 +164,7 @@ impl RecordView {
                 Record::decode(&self.db, row, value, out).print_version(version, fate, options, out)
             }
         })?;
+
         let mut status = inspection.end().combine(self.end("are marked as pending", out)?);
         if totals.versions == 0 {
             status = status.combine(Status::Negative);
@@ -162,7 +178,8 @@ impl RecordView {
 
     /// Warns about transactions and corruption. `treatment` describes the uncommitted changes.
     fn end(self, treatment: &str, out: &mut Output) -> CliResult {
-        let (status, recovery) = (self.reader.end(out)?, &self.db.recovery);
+        let status = self.reader.end(out)?;
+        let recovery = &self.db.recovery;
         if recovery.open_count() > 0 {
             let transactions = plural(recovery.open_count(), "uncommitted transaction");
             out.warn(format_args!("the changes of {transactions} {treatment}"));
@@ -216,8 +233,13 @@ impl Record {
             value.map(|(value, age)| browser_storage::record_value(Some(db), row, value, age));
         let is_complete = is_complete && value.as_ref().is_none_or(|it| it.is_complete);
         out.data.count_record(is_complete);
-        let (value, undecoded) = (value.map(|it| it.json), (!is_complete).then_some(true));
-        Record { database, store, key: Some(key), value, undecoded }
+        Record {
+            database,
+            store,
+            key: Some(key),
+            value: value.map(|it| it.json),
+            undecoded: (!is_complete).then_some(true),
+        }
     }
 
     /// Joins the database, the object store and the key.
@@ -229,12 +251,19 @@ impl Record {
 
     fn print(mut self, options: &ScanArgs, out: &mut Output) -> CliResult<()> {
         if out.is_json() {
-            self.key.take_if(|_| options.values_only);
+            if options.values_only {
+                self.key = None;
+            }
             return out.report(fields!("record", ..record: self));
         }
-        let label = (!options.values_only).then(|| self.label("\t"));
-        let columns: Vec<_> =
-            label.into_iter().chain(self.value.as_deref().map(json::shown)).collect();
+
+        let mut columns = Vec::new();
+        if !options.values_only {
+            columns.push(self.label("\t"));
+        }
+        if let Some(value) = &self.value {
+            columns.push(json::shown(value));
+        }
         out.bytes(columns.join("\t").as_bytes())?;
         out.bytes(if options.null { b"\0" } else { b"\n" })
     }
@@ -257,8 +286,9 @@ impl Record {
             out.spans(&[(BOLD, &self.label("  ")), (PLAIN, &state), (DIM, &short_place(place))])?;
             return out.line(format_args!("    {}", value.as_deref().unwrap_or("(deleted)")));
         }
-        let (label, value, place) =
-            (self.label("\t"), value.unwrap_or_default(), long_place(place));
+        let label = self.label("\t");
+        let value = value.unwrap_or_default();
+        let place = long_place(place);
         out.line(format_args!("{label}\t#{seqno}\t{kind}\t{value}\t{fate}\t{place}"))
     }
 }

@@ -60,10 +60,11 @@ fn register_handlers() -> io::Result<()> {
         // The order of registration matters. Under a `ShutdownGuard`, `EXIT_IMMEDIATELY` is false
         // when the first signal arrives. The handlers record that signal and only then set the
         // flag, so that a second signal ends the process.
-        match is_process_one() {
-            true => flag::register_conditional_shutdown(signal, 128 + signal, &EXIT_IMMEDIATELY)?,
-            false => flag::register_conditional_default(signal, &EXIT_IMMEDIATELY)?,
-        };
+        if is_process_one() {
+            flag::register_conditional_shutdown(signal, 128 + signal, &EXIT_IMMEDIATELY)?;
+        } else {
+            flag::register_conditional_default(signal, &EXIT_IMMEDIATELY)?;
+        }
         flag::register_usize(signal, &CAUGHT, signal as usize)?;
         // A server reloads its files on SIGHUP, so repeated SIGHUPs must not end it.
         if signal != SIGHUP {
@@ -100,7 +101,9 @@ fn register_handlers() -> io::Result<()> {
 /// cleaned up after a signal, which is now raised again.
 pub(crate) fn end(code: u8) -> ExitCode {
     #[cfg(unix)]
-    if let Some(signal) = code.checked_sub(128).filter(|_| !is_process_one()) {
+    if let Some(signal) = code.checked_sub(128)
+        && !is_process_one()
+    {
         // If the signal cannot be raised, exit with the status instead.
         let _ = signal_hook::low_level::emulate_default_handler(signal.into());
     }
@@ -127,7 +130,10 @@ impl ShutdownGuard {
 
 /// Fails with [`CommandError::Signal`] if a [`ShutdownGuard`] has deferred a signal.
 pub(crate) fn check() -> CliResult<()> {
-    caught().map_or(Ok(()), |signal| Err(CommandError::Signal(signal)))
+    match caught() {
+        Some(signal) => Err(CommandError::Signal(signal)),
+        None => Ok(()),
+    }
 }
 
 /// Returns the signal that a [`ShutdownGuard`] has deferred, if there is one.

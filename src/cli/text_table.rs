@@ -37,12 +37,15 @@ impl TextTable {
         let width =
             |shown: &[usize]| shown.iter().map(|index| widths[*index] + 2).sum::<usize>() - 2;
         let limit = terminal.unwrap_or(usize::MAX / 2);
+
+        // Hide optional columns, from left to right, until the table fits.
         let mut hidden = Vec::new();
         while width(&shown) > limit
             && let Some(at) = shown.iter().position(|index| self.header[*index].ends_with('?'))
         {
             hidden.push(self.header[shown.remove(at)].trim_end_matches('?'));
         }
+
         let mut table = comfy_table::Table::new();
         table.load_style(presets::NOTHING);
         #[cfg(not(target_family = "wasm"))]
@@ -67,6 +70,8 @@ impl TextTable {
                 column.set_cell_alignment(CellAlignment::Right);
             }
         }
+
+        // If the table is still too wide, wrap its last column.
         let last = shown.last().copied().unwrap_or_default();
         let room = (limit + widths[last]).saturating_sub(width(&shown));
         if room < widths[last] && room >= WRAPPED_MIN && !self.is_numeric(last) {
@@ -80,6 +85,7 @@ impl TextTable {
                 });
             }
         }
+
         #[cfg(not(target_family = "wasm"))]
         if color {
             table.enforce_styling();

@@ -81,7 +81,7 @@ impl Rows {
     pub(crate) fn print(&self, out: &mut Output, cells: &[(&str, &str)]) -> CliResult<()> {
         let texts = self.lay_out(cells.iter().map(|(_, text)| *text));
         let spans: Vec<_> =
-            cells.iter().zip(&texts).map(|(cell, text)| (cell.0, &**text)).collect();
+            cells.iter().zip(&texts).map(|((color, _), text)| (*color, &**text)).collect();
         out.spans(&spans)
     }
 
@@ -96,20 +96,26 @@ impl Rows {
                 Width::Rest => 0,
             };
         }
+
+        // Empty cells at the end are left out, so that a row has no trailing spaces.
         let count = cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
-        let lay_out_cell = |(index, (cell, (_, width))): (usize, (&Cow<'_, str>, &(_, Width)))| {
+        let mut texts = Vec::with_capacity(count);
+        for (index, (cell, (_, width))) in cells[..count].iter().zip(&self.columns).enumerate() {
             let gap = if index + 1 == count { "" } else { GAP };
             let width = match *width {
-                Width::Number(width) => return format!("{cell:>width$}{gap}"),
+                Width::Number(width) => {
+                    texts.push(format!("{cell:>width$}{gap}"));
+                    continue;
+                }
                 Width::Text(width) => width,
                 Width::Rest => self.width.saturating_sub(used).max(Rows::REST_MIN),
             };
             let text = shorten(cell, width, &self.ellipsis);
             let padding =
                 if gap.is_empty() { 0 } else { width.saturating_sub(display_width(&text)) };
-            format!("{text}{:padding$}{gap}", "")
-        };
-        cells[..count].iter().zip(&self.columns).enumerate().map(lay_out_cell).collect()
+            texts.push(format!("{text}{:padding$}{gap}", ""));
+        }
+        texts
     }
 }
 
@@ -130,8 +136,13 @@ pub(crate) fn print_wrapped(out: &mut Output, color: &str, text: &str) -> CliRes
         None => (text.into_owned(), None),
     };
     let options = wrapping(out.view_width()).subsequent_indent(GAP);
-    let mut lines = textwrap::wrap(&text, options).into_iter().chain(command.map(Into::into));
-    lines.try_for_each(|line| out.spans(&[(color, &line)]))
+    for line in textwrap::wrap(&text, options) {
+        out.spans(&[(color, &line)])?;
+    }
+    if let Some(command) = command {
+        out.spans(&[(color, &command)])?;
+    }
+    Ok(())
 }
 
 /// Prints `label  text`, with the text wrapped in a column that starts after `label_width`.
@@ -179,7 +190,8 @@ pub(crate) fn ellipsis(out: &Output) -> String {
 /// Shortens text to at most `width` terminal columns, and marks the omission with `ellipsis`.
 pub(crate) fn shorten<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a, str> {
     let kept_width = width.saturating_sub(display_width(ellipsis));
-    let (mut used, mut kept) = (0, 0);
+    let mut used = 0;
+    let mut kept = 0;
     for (index, character) in text.char_indices() {
         used += display_width(character.encode_utf8(&mut [0; 4]));
         if used > width {

@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn waiting_ends_and_names_the_holder() {
         for wait in [Duration::ZERO, Duration::from_millis(120)] {
-            let (began, mut attempts) = (now(), 0);
+            let began = now();
+            let mut attempts = 0;
             let error = retry_while_locked(wait, || -> Result<()> {
                 attempts += 1;
                 Err(locked())

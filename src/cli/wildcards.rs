@@ -10,7 +10,9 @@ use crate::vfs::Vfs;
 pub(crate) fn expand(vfs: &dyn Vfs, path: &Path) -> Vec<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let mut found = Vec::new();
-    if let Some(dir) = path.parent().filter(|_| name.contains(['*', '?'])) {
+    if name.contains(['*', '?'])
+        && let Some(dir) = path.parent()
+    {
         // A bracket is an ordinary character in a file name on Windows.
         let pattern = name.to_lowercase().replace('[', r"\[");
         let matches =

@@ -28,6 +28,7 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
     };
     let text =
         File::open(path).and_then(charset::read).map_err(|error| invalid(format!(": {error}")))?;
+
     let options = options();
     let mut seen = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -43,6 +44,7 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
             )));
         }
         seen.push(name);
+
         let source = matches.value_source(id_in(&matches, option));
         if matches!(source, None | Some(ValueSource::DefaultValue)) {
             words.push(word.into());
@@ -72,7 +74,9 @@ fn id_in<'o>(matches: &ArgMatches, option: &'o Arg) -> &'o str {
 /// Returns the parsed arguments if the command is `serve`. Ignores errors, which the real parse
 /// reports later.
 fn serve_matches(words: &[OsString]) -> Option<ArgMatches> {
-    words.iter().find(|word| *word == "serve")?;
+    if !words.iter().any(|word| word == "serve") {
+        return None;
+    }
     let lenient = definition::<Args>().ignore_errors(true);
     let (verb, matches) = lenient.try_get_matches_from(words).ok()?.remove_subcommand()?;
     (verb == "serve").then_some(matches)
@@ -96,6 +100,7 @@ fn read_line<'o>(line: &str, options: &'o [Arg]) -> Result<(&'o Arg, String), St
         "" => format!("--{name}"),
         value => format!("--{name}={value}"),
     };
+
     // Parse the option on its own, so that an error is reported with its line number. Dependencies
     // between options are checked later.
     let alone = option.clone().env(Resettable::Reset).requires(Resettable::Reset).global(false);

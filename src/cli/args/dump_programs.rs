@@ -55,6 +55,7 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
     let start = before.len() - usize::from(before.last().is_some_and(|word| word == "--"));
     let parsed = DumpProgram::parse(name, &args.words[start..])?;
     let Some(Parsed { args: mut program, path }) = parsed else { return Ok(()) };
+
     let (common, store, select) = match &mut program {
         DumpProgram::Wal(it) => (&mut it.common, &mut it.store, &mut it.select),
         DumpProgram::Table(it) => (&mut it.common, &mut it.store, &mut it.select),

@@ -143,6 +143,7 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
         }
         sections.push(heading(command, "Global options") + "\n{options}");
     }
+
     if let Some((program, _)) = path.split_once(' ')
         && command.get_arguments().any(Arg::is_global_set)
     {
@@ -154,6 +155,7 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
         let text = format!("--{}; see `{program} --help`", names.join(", --"));
         sections.push(hang(&(heading(command, "Global options") + " "), 2, &text, width));
     }
+
     if let Some(examples) = examples(path) {
         let selected = if is_long { None } else { short_examples(examples, command.get_name()) };
         sections.push(match selected {

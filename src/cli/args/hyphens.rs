@@ -24,25 +24,31 @@ const TAKE_ANY_VALUE: [&str; 7] =
 /// value: the line is parsed again with that word replaced by a NUL placeholder, which no real
 /// argument can equal.
 pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
-    (1..words.len()).filter(|index| has_hyphen(&words[*index])).find_map(|index| {
-        let (word, mut tried) = (&words[index], words.to_vec());
-        tried[index] = OsString::from("\0");
-        // Do not call `parse`: with this word replaced, it might apply a different `--color`
-        // setting to the error.
-        let matches = definition::<Args>().try_get_matches_from(&tried).ok()?;
-        let mut args = Args::from_arg_matches(&matches).ok()?;
-        let Some(Verb::Put(put)) = &mut args.verb else { return None };
-        let value = put.value.as_mut().filter(|value| **value == tried[index])?;
-        value.clone_from(word);
-        if option_named(definition::<Args>().find_subcommand("put")?, word).is_some() {
-            let word = word.display();
-            return Some(Err(missing_value_error(format!(
-                "put has no value: {word} is one of its options. Is a variable empty? To store that text, write: put KEY -- {word}"
-            ))));
-        }
-        args.warning = Some(format!("treating {} as the value, not as an option", word.display()));
-        Some(Ok(args))
-    })
+    let mut candidates = (1..words.len()).filter(|index| has_hyphen(&words[*index]));
+    candidates.find_map(|index| parse_with_value_at(words, index))
+}
+
+/// Parses a command line on the assumption that the word at `index` is the value of `put`.
+fn parse_with_value_at(words: &[OsString], index: usize) -> Option<ClapResult<Args>> {
+    let word = &words[index];
+    let mut tried = words.to_vec();
+    tried[index] = OsString::from("\0");
+    // Do not call `parse`: with this word replaced, it might apply a different `--color`
+    // setting to the error.
+    let matches = definition::<Args>().try_get_matches_from(&tried).ok()?;
+    let mut args = Args::from_arg_matches(&matches).ok()?;
+    let Some(Verb::Put(put)) = &mut args.verb else { return None };
+    let value = put.value.as_mut().filter(|value| **value == tried[index])?;
+    value.clone_from(word);
+
+    if option_named(definition::<Args>().find_subcommand("put")?, word).is_some() {
+        let word = word.display();
+        return Some(Err(missing_value_error(format!(
+            "put has no value: {word} is one of its options. Is a variable empty? To store that text, write: put KEY -- {word}"
+        ))));
+    }
+    args.warning = Some(format!("treating {} as the value, not as an option", word.display()));
+    Some(Ok(args))
 }
 
 /// Rejects command lines such as `del --from --to z`, where an option has consumed the next option
@@ -59,6 +65,7 @@ pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
         else {
             continue;
         };
+
         let takes_value = option_named(verb, option).is_some_and(Arg::is_allow_hyphen_values_set);
         // Where the mistake would lose data or go unnoticed, a global option is not accepted as a
         // value either. For example, `del --from -q` would delete nearly every key.
@@ -73,7 +80,8 @@ pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
         });
         let is_global = (is_strict || has_argument) && option_named(&command, value).is_some();
         if takes_value && (is_global || option_named(verb, value).is_some()) {
-            let (option, value) = (option.display(), value.display());
+            let option = option.display();
+            let value = value.display();
             return Err(missing_value_error(format!(
                 "{option} has no value: {value} is another option. Is a variable empty? To use that text, write: {option}={value}"
             )));
@@ -149,6 +157,7 @@ mod tests {
         ] {
             assert!(parse(line).expect_err(line).contains("Is a variable empty?"), "{line}");
         }
+
         for line in [
             "put k -- --if-absent",
             "del --from=--to",

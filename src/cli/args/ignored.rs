@@ -117,6 +117,7 @@ pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
         (GlobalOption::NoCreate, _) if has_store && row.access != Access::Creates => None,
         _ => Some(format!("on `{name}`")),
     };
+
     let given = GlobalOption::VARIANTS.iter().copied().filter(|option| args.gives(*option));
     given.filter_map(|option| Some(IgnoredOption::new(option, context(option)?))).collect()
 }

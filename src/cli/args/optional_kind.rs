@@ -26,6 +26,7 @@ pub(super) fn with_default_kind(
     if error(&words).is_none() {
         return words;
     }
+
     let mut without_next = words.clone();
     without_next[index] = "--decode=chromium".into();
     let next = without_next.remove(index + 1);

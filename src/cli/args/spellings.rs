@@ -76,10 +76,11 @@ pub(super) fn convert_selector(verb: Verb) -> Verb {
 /// Parses `find --prefix=KEY` and `find --match=KEY`. Both options take a value in `scan`, but are
 /// switches in `find`. Returns `None` for any other command line.
 pub(super) fn parse_find_value(words: &[OsString]) -> Option<Args> {
-    let (index, (option, key)) = words.iter().enumerate().find_map(|(index, word)| {
-        let parts = word.to_str()?.split_once('=')?;
-        matches!(parts.0, "--prefix" | "--match").then_some((index, parts))
+    let (index, option, key) = words.iter().enumerate().find_map(|(index, word)| {
+        let (option, key) = word.to_str()?.split_once('=')?;
+        matches!(option, "--prefix" | "--match").then_some((index, option, key))
     })?;
+
     let mut tried = words.to_vec();
     tried[index] = option.into();
     tried.extend(["--", key].map(OsString::from));

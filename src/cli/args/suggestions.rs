@@ -42,6 +42,7 @@ pub(super) fn improve(
         let why = format!("the command '{name}' is not available on Windows\n");
         return clap::Error::raw(error.kind(), why);
     }
+
     if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
         names.retain(|name| {
             let command = program.find_subcommand(name).map_or(name.as_str(), Command::get_name);
@@ -51,6 +52,7 @@ pub(super) fn improve(
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));
         }
     }
+
     if program.get_name() == "beach"
         && let Some(tip) = tip(&error, words)
     {

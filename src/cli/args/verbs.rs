@@ -367,8 +367,11 @@ pub(crate) struct StatsArgs {
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
-    let step = Some(parse_duration(text)?).filter(|step| step.as_millis() >= 10);
-    step.ok_or_else(|| "the interval must be at least 0.01 seconds".to_owned())
+    let interval = parse_duration(text)?;
+    if interval.as_millis() < 10 {
+        return Err("the interval must be at least 0.01 seconds".to_owned());
+    }
+    Ok(interval)
 }
 
 /// `du`.

@@ -103,10 +103,11 @@ impl DataFormat {
     /// accepts. The default keyspace is omitted.
     pub(crate) fn key_fields<'a>(&self, stored: &'a [u8]) -> KeyFields<'a> {
         let (keyspace, key) = Keyspace::split(stored);
-        let name = || self.keyspaces.get(&keyspace).cloned();
-        let name =
-            (keyspace != Keyspace::DEFAULT).then(|| name().unwrap_or_else(|| keyspace.to_string()));
-        KeyFields { keyspace: name, key: ByteString(key) }
+        if keyspace == Keyspace::DEFAULT {
+            return KeyFields { keyspace: None, key: ByteString(key) };
+        }
+        let name = self.keyspaces.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string());
+        KeyFields { keyspace: Some(name), key: ByteString(key) }
     }
 
     /// An operation of a batch, for JSON output.
@@ -117,7 +118,8 @@ impl DataFormat {
             Op::Delete { .. } => (None, None),
             Op::DeleteRange { from, to } => (None, Keyspace::split_end(from, to).map(ByteString)),
         };
-        let (kind, key) = (op.kind(), self.key_fields(op.key()));
+        let kind = op.kind();
+        let key = self.key_fields(op.key());
         fields!(kind, ..key, value, ..attributes, to)
     }
 

@@ -12,8 +12,11 @@ impl Output {
     /// Returns the terminal's width in columns, if standard output is a terminal. `COLUMNS`
     /// overrides the detected width.
     pub(crate) fn width(&self) -> Option<usize> {
-        let width = || preferred_width().or_else(|| comfy_table::Table::new().width());
-        self.is_terminal.then(width)?.filter(|width| *width > 0).map(usize::from)
+        if !self.is_terminal {
+            return None;
+        }
+        let width = preferred_width().or_else(|| comfy_table::Table::new().width())?;
+        (width > 0).then_some(usize::from(width))
     }
 
     /// Returns the width for a terminal view. In a pipe, that is the width of the terminal on
@@ -61,7 +64,10 @@ impl Output {
         let Some(width) = self.width() else { return self.line(format_args!("{indent}{text}")) };
         let continued = format!("{indent}  ");
         let options = view::wrapping(width).initial_indent(indent).subsequent_indent(&continued);
-        textwrap::wrap(text, options).iter().try_for_each(|line| self.line(line))
+        for line in textwrap::wrap(text, options) {
+            self.line(line)?;
+        }
+        Ok(())
     }
 
     /// Writes a text table, unless output is JSON.

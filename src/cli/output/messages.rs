@@ -65,11 +65,13 @@ fn shortened(mut message: String) -> String {
 /// Prints the help, the version, or what is wrong with a command line.
 pub(crate) fn print_help(help: &clap::Error) -> io::Result<()> {
     if !help.use_stderr() {
-        return match cfg!(not(target_family = "wasm")) {
-            true => help.print().and_then(|()| io::stdout().flush()),
-            false => write!(streams::stdout(), "{help}"),
-        };
+        if cfg!(target_family = "wasm") {
+            return write!(streams::stdout(), "{help}");
+        }
+        help.print()?;
+        return io::stdout().flush();
     }
+
     // Use clap's plain text, because its color codes cannot be distinguished from escape sequences
     // in a quoted argument.
     let plain = help.to_string();

@@ -84,6 +84,7 @@ impl KeyShortener {
         let mut distinct = keys.to_vec();
         distinct.sort_unstable();
         distinct.dedup();
+
         let legend = self.update_groups(&distinct, room);
         let texts: Vec<String> = distinct.iter().map(|key| self.reduced(key, room)).collect();
         let is_lossy = texts.iter().any(|text| display_width(text) > room.limit);
@@ -98,6 +99,7 @@ impl KeyShortener {
         for key in keys.iter().filter(|key| display_width(key) > room.preferred) {
             members.entry(head(key, room)).or_default().push(key);
         }
+
         let mut legend = Vec::new();
         for (head, keys) in members {
             let before = self.groups.remove(head).unwrap_or_default();
@@ -135,6 +137,8 @@ impl KeyShortener {
     fn distinct_cells(&mut self, keys: &[&str], texts: &[String], limit: usize) -> Vec<String> {
         let cut = |text: &String| without_middle(text, limit, &self.ellipsis);
         let mut cells: Vec<String> = texts.iter().map(cut).collect();
+
+        // Where cuts made two cells equal, cut again around the place at which the keys differ.
         let mut alike: HashMap<String, Vec<usize>> = HashMap::new();
         for index in (0..keys.len()).filter(|index| cells[*index] != texts[*index]) {
             alike.entry(cells[index].clone()).or_default().push(index);
@@ -148,6 +152,7 @@ impl KeyShortener {
                 cells[index] = around_focus(&texts[index], focus, limit, &self.ellipsis);
             }
         }
+
         // Whole keys claim their cells first, so that only a shortened key is ever numbered.
         let mut order: Vec<usize> = (0..keys.len()).collect();
         order.sort_by_key(|index| cells[*index] != keys[*index]);
@@ -182,11 +187,13 @@ impl SharedParts {
             saving @ SAVING_MIN.. => (part.to_owned(), saving),
             _ => (String::new(), 0),
         };
+
         let prefix = keys.iter().fold(first, |shared, key| common_prefix(shared, key));
         let rests = keys.iter().map(|key| &key[prefix.len()..]);
         let suffix = rests.reduce(common_suffix).unwrap_or_default();
         let whole_prefix = &prefix[..prefix.rfind(is_separator).map_or(0, |at| at + 1)];
         let whole_suffix = &suffix[suffix.find(is_separator).unwrap_or(suffix.len())..];
+
         // Parts that end at a separator are easier to read, so longer parts are a last resort.
         let choices = [
             (whole_prefix, "", room.preferred),
@@ -194,13 +201,14 @@ impl SharedParts {
             (prefix, whole_suffix, room.limit),
             (prefix, suffix, usize::MAX),
         ];
-        let fitting = choices.into_iter().find_map(|(prefix, suffix, width)| {
+        for (prefix, suffix, width) in choices {
             let (prefix, prefix_saving) = useful(prefix, display_width(head) + mark);
             let (suffix, suffix_saving) = useful(suffix, mark);
-            let fits = widest.saturating_sub(prefix_saving + suffix_saving) <= width;
-            fits.then_some(SharedParts { prefix, suffix })
-        });
-        fitting.unwrap_or_default()
+            if widest.saturating_sub(prefix_saving + suffix_saving) <= width {
+                return SharedParts { prefix, suffix };
+            }
+        }
+        SharedParts::default()
     }
 
     /// Replaces the shared parts of a key, or returns `None` if the key lacks them.
@@ -245,11 +253,15 @@ fn common_suffix<'a>(a: &'a str, b: &'a str) -> &'a str {
 /// Returns the longest end of a text that fits into `width` columns.
 fn tail(text: &str, width: usize) -> &str {
     let mut used = 0;
-    let fitting = text.char_indices().rev().take_while(|(_, character)| {
+    let mut start = text.len();
+    for (at, character) in text.char_indices().rev() {
         used += display_width(character.encode_utf8(&mut [0; 4]));
-        used <= width
-    });
-    &text[fitting.last().map_or(text.len(), |(at, _)| at)..]
+        if used > width {
+            break;
+        }
+        start = at;
+    }
+    &text[start..]
 }
 
 /// Shortens a text to `width` columns, of which its end gets half.

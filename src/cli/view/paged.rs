@@ -142,6 +142,7 @@ impl PagedTable {
             end_width = words.len() + 1 + display_width(end);
             self.page_size += end.len();
         }
+
         let columns = self.columns.iter().zip(&mut self.needed);
         for ((_, text), ((_, column), needed)) in row.cells.iter_mut().zip(columns) {
             if *column != Column::Key {
@@ -177,13 +178,16 @@ impl PagedTable {
             _ => (heading, Width::Text(width)),
         });
         let rows = Rows::new(out, columns.collect());
+
         for line in page {
             match line {
                 Line::Text(color, text) => print_wrapped(out, color, &text)?,
                 Line::Note(text) => print_labelled(out, ("", GAP.len()), &text)?,
                 Line::Row(row) => {
-                    legend.drain(..).try_for_each(|line| print_wrapped(out, DIM, &line))?;
-                    self.print_row(out, (&rows, &widths), row)?;
+                    for line in legend.drain(..) {
+                        print_wrapped(out, DIM, &line)?;
+                    }
+                    self.print_row(out, &rows, &widths, row)?;
                 }
             }
         }
@@ -203,18 +207,30 @@ impl PagedTable {
             }
             *width = if *width > 0 { heading.len().max(*width) } else { 0 };
         }
-        let [key_at, value_at] = [Column::Key, Column::Value].map(|it| self.position(it));
-        let [key, value] =
-            [key_at, value_at].map(|at| at.map_or(0, |at| std::mem::take(&mut widths[at])));
+
+        // The key and the value share the room that the other columns leave.
+        let key_at = self.position(Column::Key);
+        let value_at = self.position(Column::Value);
+        let mut take_width = |at: Option<usize>| match at {
+            Some(at) => std::mem::take(&mut widths[at]),
+            None => 0,
+        };
+        let key = take_width(key_at);
+        let value = take_width(value_at);
         let gap = if key > 0 && value > 0 { GAP.len() } else { 0 };
         let room_beside = |others: &[usize]| self.width.saturating_sub(total_width(others) + gap);
         let value_min = value.min(VALUE_WIDTH_MIN);
-        if room_beside(&widths) < key.min(KEY_WIDTH_USEFUL) + value_min {
-            self.position(Column::Optional).into_iter().for_each(|at| widths[at] = 0);
+        if room_beside(&widths) < key.min(KEY_WIDTH_USEFUL) + value_min
+            && let Some(at) = self.position(Column::Optional)
+        {
+            widths[at] = 0;
         }
+
         let mut room = room_beside(&widths);
         let mut legend = Vec::new();
-        if let Some(at) = key_at.filter(|_| key > 0) {
+        if key > 0
+            && let Some(at) = key_at
+        {
             let limit = room.saturating_sub(value_min).max(KEY_WIDTH_MIN);
             let preferred = room.saturating_sub(value).max(KEY_WIDTH_AMPLE).min(limit);
             legend = self.shorten_keys(page, at, KeyRoom { preferred, limit });
@@ -233,7 +249,9 @@ impl PagedTable {
         for line in page {
             if let Line::Row(PagedRow { cells, range_end, .. }) = line {
                 keys.push(&mut cells[at].1);
-                keys.extend(range_end.as_mut().map(|(_, end)| end));
+                if let Some((_, end)) = range_end {
+                    keys.push(end);
+                }
             }
         }
         let texts: Vec<&str> = keys.iter().map(|key| key.as_str()).collect();
@@ -249,7 +267,8 @@ impl PagedTable {
     fn print_row(
         &mut self,
         out: &mut Output,
-        (rows, widths): (&Rows, &[usize]),
+        rows: &Rows,
+        widths: &[usize],
         PagedRow { mut cells, caption, range_end }: PagedRow,
     ) -> CliResult<()> {
         if self.headed.as_deref() != Some(widths) {
@@ -257,6 +276,7 @@ impl PagedTable {
             self.headed = Some(widths.to_vec());
             self.caption.clear();
         }
+
         let indent = |at: usize| total_width(&widths[..at]);
         if let Some(at) = self.position(Column::Optional).filter(|at| widths[*at] > 0)
             && !caption.is_empty()
@@ -265,6 +285,8 @@ impl PagedTable {
             out.colored_line(DIM, &format!("{:1$}{caption}", "", indent(at)), "")?;
             self.caption = caption;
         }
+
+        // The end of a range replaces an empty value if it fits, and otherwise gets a line of its own.
         let mut below = None;
         if let Some((words, end)) = range_end {
             let text = format!("{words} {end}");
@@ -278,13 +300,19 @@ impl PagedTable {
                 }
             }
         }
+
         let mut shown = Vec::with_capacity(cells.len());
         for (((color, text), width), needed) in cells.iter().zip(widths).zip(&self.needed) {
             self.is_shortened |= *needed > 0 && display_width(text) > *width;
-            shown.extend((*width > 0).then_some((*color, text.as_str())));
+            if *width > 0 {
+                shown.push((*color, text.as_str()));
+            }
         }
         rows.print(out, &shown)?;
-        below.map_or(Ok(()), |text| out.line(text))
+        if let Some(text) = below {
+            out.line(text)?;
+        }
+        Ok(())
     }
 }
 

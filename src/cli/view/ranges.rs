@@ -56,18 +56,24 @@ impl RangeRows {
         let widths = keys.each_ref().map(|key| display_width(key));
         let is_inline = self.key_width >= widths[0].max(widths[1]).min(CUT_WIDTH_MIN);
         let room = out.view_width().saturating_sub(INDENT.len() + BETWEEN.len());
-        let width = match is_inline {
-            true => self.key_width,
-            false => room.saturating_sub(widths[0].min(widths[1])).max(room / 2).max(6),
+        let width = if is_inline {
+            self.key_width
+        } else {
+            room.saturating_sub(widths[0].min(widths[1])).max(room / 2).max(6)
         };
+
         let short = self.keys.shorten(&[&keys[0], &keys[1]], KeyRoom::of(width));
         self.is_shortened |= short.is_lossy;
-        short.legend.iter().try_for_each(|line| print_wrapped(out, DIM, line))?;
-        let texts = cells.iter().chain(short.cells.iter().filter(|_| is_inline));
-        self.rows.print(out, &texts.map(|text| (color, text.as_str())).collect::<Vec<_>>())?;
-        match is_inline {
-            true => Ok(()),
-            false => out.spans(&[(color, &format!("{INDENT}{}", short.cells.join(BETWEEN)))]),
+        for line in &short.legend {
+            print_wrapped(out, DIM, line)?;
         }
+
+        let mut row: Vec<_> = cells.iter().map(|text| (color, text.as_str())).collect();
+        if is_inline {
+            row.extend(short.cells.iter().map(|text| (color, text.as_str())));
+            return self.rows.print(out, &row);
+        }
+        self.rows.print(out, &row)?;
+        out.spans(&[(color, &format!("{INDENT}{}", short.cells.join(BETWEEN)))])
     }
 }

@@ -68,9 +68,10 @@ impl DataFormat {
 
     /// Like [`DataFormat::value_into`], for the value of a known user key.
     pub(crate) fn value_of_into(&self, line: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-        match self.decodes_browser_storage() {
-            true => line.extend_from_slice(self.value_of(key, value).as_bytes()),
-            false => self.value_into(line, value),
+        if self.decodes_browser_storage() {
+            line.extend_from_slice(self.value_of(key, value).as_bytes());
+        } else {
+            self.value_into(line, value);
         }
     }
 
@@ -99,25 +100,27 @@ impl DataFormat {
 fn unescaped<'b>(json: Option<Box<RawValue>>, decoder: Option<Decoder>) -> Option<Cow<'b, [u8]>> {
     let json = json?;
     let is_stored_json = decoder == Some(Decoder::Value(ValueDecoder::Json));
-    let text = json::as_string(&json).filter(|_| !is_stored_json);
+    let text = if is_stored_json { None } else { json::as_string(&json) };
     Some(Cow::Owned(text.unwrap_or_else(|| json.get().to_owned()).into_bytes()))
 }
 
 impl Output {
     /// Warns about undecoded and uncommitted data after a command, and returns the final status.
     pub(crate) fn end_decoding(&mut self, mut status: Status) -> CliResult {
-        let undecoded = self.data.undecoded_count().map(|count| {
+        let mut warnings = Vec::new();
+        if let Some(count) = self.data.undecoded_count() {
             let records = plural(count, "record");
-            format!(
+            warnings.push(format!(
                 "could not fully decode {records}; each \"Undecoded\" placeholder gives the reason"
-            )
-        });
+            ));
+        }
         let open_count = self.data.rows.db.as_ref().map_or(0, |db| db.recovery.open_count());
-        let uncommitted = (open_count > 0).then(|| {
+        if open_count > 0 {
             let transactions = plural(open_count, "uncommitted transaction");
-            format!("the stored rows include the changes of {transactions}; `scan --records` shows only committed data")
-        });
-        for warning in undecoded.into_iter().chain(uncommitted) {
+            warnings.push(format!("the stored rows include the changes of {transactions}; `scan --records` shows only committed data"));
+        }
+
+        for warning in warnings {
             self.flush_stdout()?;
             self.warn(warning);
             status = status.combine(Status::Losses);
