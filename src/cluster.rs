@@ -42,7 +42,7 @@ pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, Sho
 pub(crate) use fitness::{Impairment, is_nearly_full};
 pub(crate) use forward::Handback;
 pub use forward::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
-pub(crate) use log::NODE as RAFT_LOG_KEY;
+pub(crate) use log::{NODE as RAFT_LOG_KEY, is_raft_log_owner};
 pub use log::{RaftLog, is_raft_log};
 pub use members::MemberChange;
 pub use node::{CommitFailure, Replica};

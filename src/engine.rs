@@ -28,6 +28,8 @@ pub use db::Db;
 pub use db::changes::{Change, ChangePosition, Changes};
 pub use db::checkpoint::Checkpoint;
 pub(crate) use db::checkpoint::{TableSource, check_vacant};
+#[cfg(feature = "cli")]
+pub(crate) use db::planned_read::PlannedRead;
 pub use db::readable::Readable;
 pub use events::{Event, Listener};
 pub(crate) use open::create_dir;

@@ -148,6 +148,8 @@ pub mod cli;
 #[path = "../tests/support/mod.rs"]
 mod support;
 
+#[cfg(feature = "cli")]
+pub(crate) use engine::PlannedRead;
 #[doc(inline)]
 pub use engine::{
     Action, Cause, Change, ChangePosition, Changes, Checkpoint, Clock, Cursor, Db, DroppedTail,

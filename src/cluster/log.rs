@@ -55,6 +55,11 @@ pub fn is_raft_log(db: &Db) -> bool {
     owner_in(db).is_ok_and(|owner| owner.is_some())
 }
 
+/// Whether a value of the key [`NODE`] is a server's identity, which makes its store a Raft log.
+pub(crate) fn is_raft_log_owner(value: &[u8]) -> bool {
+    from_json::<NodeIdentity>(value).is_ok()
+}
+
 /// Returns the identity of the server that owns the Raft log in `db`.
 pub(super) fn owner_in(db: &Db) -> Result<Option<NodeIdentity>> {
     db.get(NODE)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()

@@ -7,7 +7,7 @@ mod keyspaces;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod memtable_summary;
 #[cfg(feature = "lab")]
-mod planned_read;
+pub(super) mod planned_read;
 pub(super) mod readable;
 #[cfg(all(feature = "server", unix))]
 mod server_hooks;

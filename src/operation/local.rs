@@ -7,8 +7,8 @@ use super::{
     check_sizes, execute,
 };
 use crate::{
-    Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, Result, SeqNo, StoredKey,
-    Transaction, Value,
+    Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, PlannedRead, Result, SeqNo,
+    StoredKey, Transaction, Value,
 };
 
 /// A batch above this size, in bytes, is written only if enough memory is available.
@@ -185,7 +185,7 @@ impl BatchTransaction for LocalTransaction<'_> {
 
 /// One keyspace of a store that this process has open.
 pub(crate) struct LocalView<'a> {
-    pub db: &'a Db,
+    pub store: &'a PlannedRead<'a>,
     pub keyspace: Keyspace,
 }
 
@@ -193,14 +193,14 @@ impl ReadView for LocalView<'_> {
     type Error = Error;
 
     fn get_all(&mut self, keys: &[&[u8]]) -> Result<Vec<Option<Value>>> {
-        self.db.multi_get(keys.iter().map(|key| self.keyspace.key(key)))
+        self.store.multi_get(self.keyspace, keys)
     }
 
     fn now_ms(&self) -> u64 {
-        self.db.now_ms()
+        self.store.now_ms()
     }
 
     fn ahead_ms(&self) -> u64 {
-        self.db.ahead_ms()
+        self.store.ahead_ms()
     }
 }

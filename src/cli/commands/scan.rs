@@ -10,13 +10,13 @@ use crate::cli::store::pairs::PairSource;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::store::remote::RemoteStore;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range,
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range, store,
 };
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::inspect::versions::KeyRange;
-use crate::text::glob;
-use crate::{Attributes, ReadPlan};
+use crate::text::{expiry, glob};
+use crate::{Attributes, Listing, ReadPlan};
 
 /// The keys that show whether a store is a Raft log.
 const RAFT_LOG_KEYS: &[&[u8]] = &[
@@ -50,30 +50,17 @@ pub(super) fn scan(
     let is_export =
         count.is_none() && range == KeyRange::default() && args.store.keyspace.is_none();
     let is_plannable = !is_export && !kind.is_foreign() && !range::is_empty(&range);
-    let listing = is_plannable.then_some(listing);
-
-    #[cfg(all(feature = "server", unix))]
-    if let dir = args.store.dir()?
-        && let Some(pairs) = listing.and_then(|listing| RemoteStore::list(args, dir, listing, out))
-    {
-        for pair in pairs {
-            printer.print(&pair.key, &pair.value, pair.attributes, out)?;
-        }
-        return printer.end(Status::Done, LeftOut::default(), out);
+    if is_plannable {
+        return scan_listing(args, listing, printer, out);
     }
 
-    let plan = listing.map(|listing| ReadPlan { keys: RAFT_LOG_KEYS, listing: Some(listing) });
-    let mut source = PairSource::open_for(args, kind, plan.as_ref(), out)?;
+    let mut source = PairSource::open(args, kind, out)?;
     if kind.is_foreign() {
         hint_at_other_families(args, out);
     }
     #[cfg(all(feature = "server", unix))]
     if let PairSource::Native(db, _) = &source {
-        // Decode the entries of a Raft log, unless an option requests only a count, the keys, the
-        // values or the raw bytes.
-        let is_partial = options.count || options.keys_only || options.values_only;
-        let is_raw = options.null || args.common.enc.is_some();
-        printer.shows_entries = !is_partial && !is_raw && crate::cluster::is_raft_log(db);
+        printer.shows_entries = printer.may_show_entries() && crate::cluster::is_raft_log(db);
     }
     if let PairSource::Foreign(reader) = &source {
         let has_expiry = reader.store.settings.decodes_ttl && reader.store.has_ttl(reader.keyspace);
@@ -98,6 +85,39 @@ pub(super) fn scan(
         left_out = reader.left_out;
     }
     printer.end(source.end(out)?, left_out, out)
+}
+
+/// Lists one range of a BeachDB store. It asks the store's server if there is one. Otherwise it
+/// replays only the part of the WAL that the listing needs.
+fn scan_listing(
+    args: &Args,
+    listing: Listing<'_>,
+    mut printer: Printer<'_>,
+    out: &mut Output,
+) -> CliResult {
+    #[cfg(all(feature = "server", unix))]
+    if let Some(pairs) = RemoteStore::list(args, args.store.dir()?, listing, out) {
+        for pair in pairs {
+            printer.print(&pair.key, &pair.value, pair.attributes, out)?;
+        }
+        return printer.end(Status::Done, LeftOut::default(), out);
+    }
+
+    let plan = ReadPlan { keys: RAFT_LOG_KEYS, listing: Some(listing) };
+    let store = store::read_planned(args, out, &store::single_pass_options(), plan, Ok)?;
+    #[cfg(all(feature = "server", unix))]
+    if printer.may_show_entries()
+        && let Ok(Some(owner)) = store.get(crate::Keyspace::DEFAULT, RAFT_LOG_KEYS[0])
+    {
+        printer.shows_entries = crate::cluster::is_raft_log_owner(&owner);
+    }
+
+    let ahead_ms = store.ahead_ms();
+    store.list(|pair| {
+        let attributes = expiry::to_system_clock(pair.attributes(), ahead_ms);
+        printer.print(pair.key(), pair.value(), attributes, out)
+    })?;
+    printer.end(Status::Done, LeftOut::default(), out)
 }
 
 /// Selects, counts and prints the pairs of a scan.
@@ -163,6 +183,16 @@ impl<'a> Printer<'a> {
             }
         }
         Ok(self.count < limit)
+    }
+
+    /// Whether the entries of a Raft log are decoded. They are not if an option requests only a
+    /// count, the keys, the values or the raw bytes.
+    #[cfg(all(feature = "server", unix))]
+    fn may_show_entries(&self) -> bool {
+        let options = self.options;
+        let is_partial = options.count || options.keys_only || options.values_only;
+        let is_raw = options.null || self.args.common.enc.is_some();
+        !is_partial && !is_raw
     }
 
     fn end(self, status: Status, left_out: LeftOut, out: &mut Output) -> CliResult {

@@ -7,7 +7,7 @@
 
 use std::rc::Rc;
 
-use super::reading::{read_with, single_pass_options};
+use super::reading::{read_planned, single_pass_options};
 #[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
 use crate::cli::{Args, CliResult, Output, store};
@@ -29,8 +29,9 @@ pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliRes
     let options = if keys.len() > FEW_KEYS { Options::new() } else { single_pass_options() };
     let mut sorted = keys.clone();
     sorted.sort_unstable();
-    read_with(args, out, &options, Some(&ReadPlan { keys: &sorted, listing: None }), |db, _| {
-        let mut view = LocalView { db: &db, keyspace: store::existing_keyspace(args, &db)? };
+    let plan = ReadPlan { keys: &sorted, listing: None };
+    read_planned(args, out, &options, plan, |store| {
+        let mut view = LocalView { store: &store, keyspace: store.keyspace()? };
         operation::look_up(&mut view, &keys).map(Lookup::into_owned)
     })
 }

@@ -8,7 +8,7 @@ use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, CliResult, Output, Status, range};
 use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
-use crate::{Attributes, Db, Keyspace, ReadPlan, Snapshot};
+use crate::{Attributes, Db, Keyspace, Snapshot};
 
 /// A consistent view of the store on the command line.
 pub(crate) enum PairSource {
@@ -18,21 +18,13 @@ pub(crate) enum PairSource {
 
 impl PairSource {
     pub(crate) fn open(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult<PairSource> {
-        PairSource::open_for(args, kind, None, out)
-    }
-
-    /// With a `plan`, the source is correct only for the planned reads in the keyspace of `--in`.
-    pub(crate) fn open_for(
-        args: &Args,
-        kind: StoreKind,
-        plan: Option<&ReadPlan<'_>>,
-        out: &mut Output,
-    ) -> CliResult<PairSource> {
         if let Some(reader) = PairReader::open(args, kind, out)? {
             return Ok(PairSource::Foreign(Box::new(reader)));
         }
-        let source = |db, snapshot| Ok(PairSource::Native(db, snapshot));
-        read_with(args, out, &single_pass_options(), plan, source)
+        read_with(args, out, &single_pass_options(), |db| {
+            let snapshot = db.snapshot();
+            Ok(PairSource::Native(db, snapshot))
+        })
     }
 
     /// The keyspace of `--in`, or the default keyspace.

@@ -3,66 +3,98 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use super::keyspaces::hint_if_unknown_keyspace;
+use super::keyspaces::{hint_if_keyspace_not_in, hint_if_unknown_keyspace};
 use super::script::kept;
 use super::writing::{is_served, report_dropped};
 use crate::cli::{Args, CliResult, Output, size, waiting};
 use crate::inspect::view::StoreView;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Options, ReadPlan, Result, Snapshot};
+use crate::{Db, Keyspace, Options, PlannedRead, ReadPlan, Recovery, Result};
 
 /// A replay of more than this many bytes of WAL takes longer than the rest of a short command.
 const SLOW_REPLAY_SIZE: u64 = 4 << 20;
 
 /// The options for a command that reads each block only once. It needs little memory, and loading
 /// the Bloom filters would cost more time than it saves.
-pub(super) fn single_pass_options() -> Options {
+pub(crate) fn single_pass_options() -> Options {
     Options::with_memory(16 << 20).cache_size(2 << 20).filters(false)
 }
 
 /// Opens the store read-only for iteration. Retries if a writer removes files meanwhile. Never
 /// creates anything.
 pub(crate) fn open_reader(args: &Args, out: &mut Output) -> CliResult<Rc<Db>> {
-    read_with(args, out, &single_pass_options(), None, |db, _| Ok(db))
+    read_with(args, out, &single_pass_options(), Ok)
 }
 
 /// Opens the store read-only and calls `read`. Retries both if a writer removes files meanwhile.
 pub(crate) fn read<T>(
     args: &Args,
     out: &mut Output,
-    mut read: impl FnMut(Rc<Db>) -> Result<T>,
+    read: impl FnMut(Rc<Db>) -> Result<T>,
 ) -> CliResult<T> {
-    read_with(args, out, &Options::new(), None, |db, _| read(db))
+    read_with(args, out, &Options::new(), read)
 }
 
-/// Like [`read`], with the given engine options. With a `plan`, `read` may do only the planned reads
-/// in the keyspace of `--in`, and must use the snapshot for a listing.
+/// Like [`read`], with the given engine options.
 pub(super) fn read_with<T>(
     args: &Args,
     out: &mut Output,
     options: &Options,
-    plan: Option<&ReadPlan<'_>>,
-    mut read: impl FnMut(Rc<Db>, Snapshot) -> Result<T>,
+    mut read: impl FnMut(Rc<Db>) -> Result<T>,
 ) -> CliResult<T> {
     let dir = args.store.dir()?;
     if let Some(db) = kept(dir) {
         hint_if_unknown_keyspace(args, &db, out);
-        return Ok(read(Rc::clone(&db), db.snapshot())?);
+        return Ok(read(db)?);
     }
 
-    let found = waiting::retry_while_moved(|| {
-        let (db, snapshot) = options.open_for(dir, args.store.keyspace_name(), plan)?;
-        let db = Rc::new(db);
-        Ok((read(Rc::clone(&db), snapshot)?, db))
-    });
-    let (found, db) = found?;
-
+    let (found, db) = waiting::retry_while_moved(|| {
+        let db = Rc::new(options.clone().open_read_only(dir)?);
+        Ok((read(Rc::clone(&db))?, db))
+    })?;
     hint_if_unknown_keyspace(args, &db, out);
+    report_replay(dir, db.recovery(), out);
+    Ok(found)
+}
+
+/// Like [`read_with`], but opens the store only for the reads of `plan` in the keyspace of `--in`.
+/// That is faster, because it builds only a small memtable.
+pub(crate) fn read_planned<'a, T>(
+    args: &'a Args,
+    out: &mut Output,
+    options: &Options,
+    plan: ReadPlan<'a>,
+    mut read: impl FnMut(Rc<PlannedRead<'a>>) -> Result<T>,
+) -> CliResult<T> {
+    let dir = args.store.dir()?;
+    let keyspace_name = args.store.keyspace_name();
+    if let Some(db) = kept(dir) {
+        hint_if_unknown_keyspace(args, &db, out);
+        let store = PlannedRead::new(Db::clone(&db), keyspace_name, plan);
+        return Ok(read(Rc::new(store))?);
+    }
+
+    let (found, store) = waiting::retry_while_moved(|| {
+        let store = Rc::new(options.open_for(dir, keyspace_name, plan)?);
+        Ok((read(Rc::clone(&store))?, store))
+    })?;
+    if store.keyspace().is_ok_and(|keyspace| keyspace == Keyspace::NONEXISTENT)
+        && let Ok(names) = store.keyspace_names()
+    {
+        hint_if_keyspace_not_in(args, "the store", names.into_values(), out);
+    }
+    report_replay(dir, store.recovery(), out);
+    Ok(found)
+}
+
+/// Prints a hint if the replay of the WAL dropped a torn tail, or took long.
+fn report_replay(dir: &Path, recovery: &Recovery, out: &mut Output) {
     // A torn tail may be a record that is still being written, so print a hint rather than a
     // warning.
-    report_dropped(db.recovery(), |text| out.hint(text));
-    let replayed = db.recovery().replayed_bytes;
+    report_dropped(recovery, |text| out.hint(text));
+
+    let replayed = recovery.replayed_bytes;
     if replayed > SLOW_REPLAY_SIZE && !is_served(dir) {
         let replayed = size(replayed);
         let flush = ShellCommand::beach(dir).words("flush");
@@ -70,7 +102,6 @@ pub(super) fn read_with<T>(
             "each command first reads {replayed} of WAL; to save that time, run: {flush}"
         ));
     }
-    Ok(found)
 }
 
 /// Opens a view of a store's files. Retries if a writer removes files meanwhile.

@@ -13,9 +13,8 @@ pub(super) fn check(
     content: &Pairs,
     route: u64,
 ) -> Result<(), Violation> {
-    let (_db, names) =
-        expect_ok("opening for no read", options.open_for(dir, "", Some(&ReadPlan::default())))?;
-    let names = expect_ok("listing the names of keyspaces", names.keyspace_names())?;
+    let read = expect_ok("opening for no read", options.open_for(dir, "", ReadPlan::default()))?;
+    let names = expect_ok("listing the names of keyspaces", read.keyspace_names())?;
     for (keyspace, name) in &names {
         check_keyspace(options, dir, name, *keyspace, content, route)?;
     }
@@ -51,9 +50,8 @@ fn check_keyspace(
 
     for (listing, due) in listings {
         let plan = ReadPlan { keys: &[middle], listing: Some(listing) };
-        let (_db, snapshot) =
-            expect_ok("opening for a listing", options.open_for(dir, name, Some(&plan)))?;
-        let found = expect_ok("a planned get", snapshot.get(keyspace.key(middle)))?;
+        let read = expect_ok("opening for a listing", options.open_for(dir, name, plan))?;
+        let found = expect_ok("a planned get", read.get(keyspace, middle))?;
         ensure(
             found.as_deref() == Some(value),
             "a planned get to agree with the model",
@@ -61,7 +59,7 @@ fn check_keyspace(
         )?;
 
         let mut found = Vec::new();
-        let listed = snapshot.list(keyspace, listing, |pair| {
+        let listed = read.list(|pair| {
             found.push((pair.key().to_vec(), pair.value().to_vec()));
             Ok(true)
         });

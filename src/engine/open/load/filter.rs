@@ -17,7 +17,7 @@ use crate::types::{SeqNo, ValueKind};
 const LISTED_MAX: usize = 2000;
 
 /// All that a handle will ever read, besides the store's own records.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadPlan<'a> {
     /// The user keys of point reads, in ascending order.
     pub(crate) keys: &'a [&'a [u8]],
