@@ -49,6 +49,8 @@ pub mod usage;
 pub(crate) mod waiting;
 #[cfg(windows)]
 mod windows;
+#[cfg(all(feature = "server", unix))]
+pub(crate) mod wrong_clock;
 
 use std::fmt;
 use std::sync::Arc;

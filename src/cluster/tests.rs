@@ -23,7 +23,7 @@ use super::simulation::runtime::SimRuntime;
 use super::simulation::world::run_threads;
 use super::{Proposal, RaftLog, RaftTypes, StateMachine};
 use crate::runtime::inline::InlineRuntime;
-use crate::runtime::{Priority, Runtime, StepFn, Worker};
+use crate::runtime::wrong_clock::WrongClock;
 use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Db, Options, WriteBatch};
@@ -248,39 +248,14 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
     assert!(refusals > 20, "{refusals} refusals");
 }
 
-/// A runtime whose wall clock goes back by an hour with each reading.
-#[derive(Debug)]
-struct FallingClock {
-    inner: InlineRuntime,
-    behind_ms: AtomicU64,
-}
-
-impl Runtime for FallingClock {
-    fn now_ms(&self) -> u64 {
-        self.inner.now_ms() - self.behind_ms.fetch_add(3_600_000, Ordering::Relaxed)
-    }
-
-    fn monotonic_us(&self) -> u64 {
-        self.inner.monotonic_us()
-    }
-
-    fn random_u64(&self) -> u64 {
-        self.inner.random_u64()
-    }
-
-    fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
-        self.inner.spawn(name, priority, step)
-    }
-
-    fn sleep_us(&self, us: u64) {
-        self.inner.sleep_us(us);
-    }
-}
-
 #[test]
 fn the_log_stays_writable_when_the_clock_goes_back() {
     let lab = TestEnv::on(SimVfs::new());
-    let clock = Arc::new(FallingClock { inner: lab.runtime.clone(), behind_ms: AtomicU64::new(0) });
+    // The wall clock goes back by an hour with each reading.
+    let behind_ms = AtomicU64::new(0);
+    let distort = move |now_ms| now_ms - behind_ms.fetch_add(3_600_000, Ordering::Relaxed);
+    let clock = Arc::new(WrongClock { runtime: lab.runtime.clone(), distort });
+
     let mut log = RaftLog::open(Path::new(DIR), lab.options().runtime(clock)).expect("a log");
     for index in 0..100 {
         let (sender, receiver) = RaftTypes::oneshot();

@@ -16,7 +16,8 @@ use crate::format::filename::CLUSTER_LOG;
 use crate::lab::model::oracle::owned;
 use crate::lab::tiny_options;
 use crate::runtime::threads::ThreadRuntime;
-use crate::runtime::{Priority, Runtime, StepFn, Worker, waiting};
+use crate::runtime::wrong_clock::WrongClock;
+use crate::runtime::{Runtime, waiting};
 use crate::server::{Server, ServerOptions};
 use crate::vfs::fault::{FaultVfs, OpKind};
 use crate::vfs::os::OsVfs;
@@ -138,34 +139,14 @@ fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
     )
 }
 
-/// A runtime whose wall clock is ahead while the control file says so.
-#[derive(Debug)]
-struct FaultyClock {
-    runtime: ThreadRuntime,
-    fault_file: PathBuf,
-}
-
-impl Runtime for FaultyClock {
-    fn now_ms(&self) -> u64 {
-        let is_skewed = read_fault(&self.fault_file) == Some(MachineFault::SkewedClock);
-        self.runtime.now_ms() + u64::from(is_skewed) * SKEW_MS
-    }
-
-    fn monotonic_us(&self) -> u64 {
-        self.runtime.monotonic_us()
-    }
-
-    fn random_u64(&self) -> u64 {
-        self.runtime.random_u64()
-    }
-
-    fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
-        self.runtime.spawn(name, priority, step)
-    }
-
-    fn sleep_us(&self, us: u64) {
-        self.runtime.sleep_us(us);
-    }
+/// Returns a runtime whose wall clock is ahead while the control file says so.
+fn faulty_clock(dir: &Path) -> impl Runtime + use<> {
+    let fault_file = fault_file(dir);
+    let distort = move |now_ms| match read_fault(&fault_file) {
+        Some(MachineFault::SkewedClock) => now_ms + SKEW_MS,
+        _ => now_ms,
+    };
+    WrongClock { runtime: ThreadRuntime::default(), distort }
 }
 
 /// A server of the test, with a tiny store and Raft log, on a disk and with a clock that the test
@@ -183,7 +164,7 @@ impl TestMember {
         node: NodeOptions,
     ) -> crate::Result<TestMember> {
         let was_full = Arc::new(AtomicBool::new(false));
-        let clock = FaultyClock { runtime: ThreadRuntime::default(), fault_file: fault_file(dir) };
+        let clock = faulty_clock(dir);
         let store_options =
             tiny_options().vfs(faulty_disk(dir, Arc::clone(&was_full))).runtime(Arc::new(clock));
 
