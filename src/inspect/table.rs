@@ -32,9 +32,9 @@ use crate::types::SeqNo;
 use crate::vfs::File;
 
 pub use footer::FooterReport;
-#[cfg(feature = "cli")]
-pub(crate) use get::covering_tombstones;
 pub(super) use get::filter_of;
+#[cfg(feature = "cli")]
+pub(crate) use get::get_with_covering_tombstones;
 pub use get::{FilterAnswer, GetItem, GetTotals, get};
 pub use histogram::{Histogram, Sizes};
 pub use layout::{BytePlace, PartBytes, at, layout, part};

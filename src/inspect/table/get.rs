@@ -71,7 +71,36 @@ pub fn get<E: From<Error>>(
     user: &[u8],
     visit: &mut dyn FnMut(GetItem<'_>) -> Result<(), E>,
 ) -> Result<GetTotals, E> {
+    get_in(&Parts::read(file)?, user, visit)
+}
+
+/// Like [`get`], but also returns the range tombstones that start before the key and cover it.
+/// Those that start at the key are among the visited versions.
+#[cfg(feature = "cli")]
+pub(crate) fn get_with_covering_tombstones<E: From<Error>>(
+    file: &dyn File,
+    user: &[u8],
+    visit: &mut dyn FnMut(GetItem<'_>) -> Result<(), E>,
+) -> Result<(GetTotals, Vec<crate::format::range_tombstone::RangeTombstone>), E> {
     let parts = Parts::read(file)?;
+    let totals = get_in(&parts, user, visit)?;
+
+    let mut covering = Vec::new();
+    if let Some(properties) = &parts.properties.value {
+        for tombstone in properties.ranges.tombstones.iter() {
+            if tombstone.from != user && tombstone.touches(user, user) {
+                covering.push(tombstone.clone());
+            }
+        }
+    }
+    Ok((totals, covering))
+}
+
+fn get_in<E: From<Error>>(
+    parts: &Parts<'_>,
+    user: &[u8],
+    visit: &mut dyn FnMut(GetItem<'_>) -> Result<(), E>,
+) -> Result<GetTotals, E> {
     let mut totals = GetTotals::default();
     let findings = [&parts.report.damage, &parts.filter.finding, &parts.index.finding];
     for finding in findings.into_iter().flatten() {
@@ -79,26 +108,14 @@ pub fn get<E: From<Error>>(
         visit(GetItem::Damage(finding.clone()))?;
     }
 
-    let answer = check_filter(&parts, user);
+    let answer = check_filter(parts, user);
     visit(GetItem::Filter(answer))?;
-    for (position, handle) in candidates(&parts, user)? {
-        search_block(&parts, position, handle, user, &mut totals, visit)?;
+    for (position, handle) in candidates(parts, user)? {
+        search_block(parts, position, handle, user, &mut totals, visit)?;
     }
     let passed = answer == FilterAnswer::Passes;
     totals.false_positive = passed && totals.versions == 0 && totals.damaged == 0;
     Ok(totals)
-}
-
-/// Returns an SSTable's range tombstones that start before a key and cover it. [`get`] reports
-/// those that start at the key.
-#[cfg(feature = "cli")]
-pub(crate) fn covering_tombstones(
-    file: &dyn File,
-    user: &[u8],
-) -> Result<Vec<crate::format::range_tombstone::RangeTombstone>> {
-    let properties = Parts::read(file)?.properties.value;
-    let all = properties.iter().flat_map(|it| it.ranges.tombstones.iter());
-    Ok(all.filter(|it| it.from != user && it.touches(user, user)).cloned().collect())
 }
 
 /// Returns an SSTable's Bloom filter, if the filter is readable and the file has the given id.
