@@ -5,8 +5,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use crate::runtime::Runtime as _;
-use crate::runtime::threads::ThreadRuntime;
+use tempfile::TempPath;
+
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 
@@ -28,8 +28,9 @@ pub(crate) enum NewPermissions<'a> {
 pub(crate) struct AtomicFile {
     file: File,
     target: PathBuf,
-    /// The file's name until the commit, or `None` if the target is written directly.
-    temporary: Option<PathBuf>,
+    /// The file's name until the commit, or `None` if the target is written directly. Dropping it
+    /// removes the file.
+    temporary: Option<TempPath>,
 }
 
 impl AtomicFile {
@@ -46,14 +47,19 @@ impl AtomicFile {
                 return Ok(AtomicFile { file, target: target.to_owned(), temporary: None });
             }
         }
+
+        // A rename works only within one file system, so the file is created beside its target.
         let target = fs::canonicalize(target).or_else(|_| std::path::absolute(target))?;
-        let random = ThreadRuntime::default().random_u64();
-        let temporary = target.with_file_name(format!(".beach-{random:016x}.tmp"));
-        let file = match permissions {
-            NewPermissions::OfStore(dir) if old.is_none() => create_like_store(&temporary, dir)?,
-            _ => create_private(&temporary)?,
+        let dir = target.parent().unwrap_or(&target);
+        let create = |path: &Path| match permissions {
+            NewPermissions::OfStore(store) if old.is_none() => create_like_store(path, store),
+            _ => create_private(path),
         };
+        let named =
+            tempfile::Builder::new().prefix(".beach-").suffix(".tmp").make_in(dir, create)?;
+        let (file, temporary) = named.into_parts();
         let created = AtomicFile { file, target, temporary: Some(temporary) };
+
         if let Some(old) = old {
             // Only root can change the owner. For other users, only the permissions are kept.
             #[cfg(unix)]
@@ -68,10 +74,10 @@ impl AtomicFile {
 
     /// Makes the content durable under the target's name.
     pub(crate) fn commit(mut self) -> io::Result<()> {
-        let Some(temporary) = &self.temporary else { return Ok(()) };
+        let Some(temporary) = &mut self.temporary else { return Ok(()) };
         self.file.sync_all()?;
         OsVfs.rename(temporary, &self.target).map_err(io::Error::other)?;
-        self.temporary = None;
+        temporary.disable_cleanup(true);
         OsVfs.sync_dir(self.target.parent().unwrap_or(&self.target)).map_err(io::Error::other)
     }
 }
@@ -83,15 +89,6 @@ impl Write for AtomicFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
-    }
-}
-
-impl Drop for AtomicFile {
-    fn drop(&mut self) {
-        if let Some(temporary) = &self.temporary {
-            // The error that prevented the commit matters more than a failure here.
-            let _ = fs::remove_file(temporary);
-        }
     }
 }
 

@@ -83,7 +83,7 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
 fn choose_dir(args: &Args, settings: &Settings) -> CliResult<(PathBuf, Option<ScratchDir>)> {
     if args.store.dir_if_given().is_none() && !settings.use_existing {
         let scratch = ScratchDir::create("bench")?;
-        return Ok((scratch.0.clone(), Some(scratch)));
+        return Ok((scratch.path().to_owned(), Some(scratch)));
     }
     let dir = args.store.dir()?;
     if scratch::is_non_empty(dir) && !settings.use_existing {

@@ -469,7 +469,7 @@ fn dump(tool: &DumpTool, place: &TourDir, width: usize) -> Option<String> {
         command.arg(&place.store);
     } else {
         // A relative path keeps the temporary directory out of the view.
-        command.arg(TEMPORARY_NAME).current_dir(&place.scratch.0);
+        command.arg(TEMPORARY_NAME).current_dir(place.scratch.path());
     }
     let output = command.env("COLUMNS", width.to_string()).output().ok()?;
     if !output.status.success() {
@@ -495,13 +495,13 @@ impl TourDir {
             return Err(CommandError::Usage(text));
         }
         let scratch = ScratchDir::create("tour")?;
-        let store = named.map_or_else(|| scratch.0.join(TEMPORARY_NAME), Path::to_owned);
+        let store = named.map_or_else(|| scratch.path().join(TEMPORARY_NAME), Path::to_owned);
         Ok(TourDir { store, keep: named.is_some(), scratch })
     }
 
     /// Copies the store, to damage the copy.
     fn copy(&self, name: &str) -> CliResult<PathBuf> {
-        let copy = self.scratch.0.join(name);
+        let copy = self.scratch.path().join(name);
         let failed = || CommandError::file("create", &copy);
         std::fs::create_dir(&copy).map_err(failed())?;
         for entry in std::fs::read_dir(&self.store).map_err(failed())? {

@@ -392,7 +392,7 @@ impl MutantRunner {
     /// Returns the campaign's command, set to run in a fresh directory, and the file that receives
     /// its standard error.
     fn prepare_command(&self, campaign: &Campaign) -> io::Result<(Command, PathBuf)> {
-        let dir = self.scratch.0.join("campaign");
+        let dir = self.scratch.path().join("campaign");
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir(&dir)?;
         let stderr_path = dir.join("said");

@@ -95,7 +95,7 @@ impl TestPlace<'_> {
     fn path(&self) -> &Path {
         match self {
             TestPlace::Named(dir) => dir,
-            TestPlace::Temporary(scratch) => &scratch.0,
+            TestPlace::Temporary(scratch) => scratch.path(),
         }
     }
 

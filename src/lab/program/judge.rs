@@ -119,7 +119,7 @@ impl<'a> Judge<'a> {
         exit_code: Option<i32>,
     ) -> TestResult<Option<String>> {
         // The path of the temporary directory may be relative.
-        let path = self.trial.start_dir.join(&self.scratch.0).join("printed");
+        let path = self.trial.start_dir.join(self.scratch.path()).join("printed");
         if tree::find(&path)?.is_some() {
             tree::remove(&path)?;
         }

@@ -50,7 +50,8 @@ pub(super) struct TestServer {
 impl TestServer {
     pub(super) fn new(commands: ServerCommands) -> TestResult<TestServer> {
         let scratch = ScratchDir::create("server")?;
-        let dir = std::path::absolute(&scratch.0).map_err(TestError::file("find", &scratch.0))?;
+        let dir =
+            std::path::absolute(scratch.path()).map_err(TestError::file("find", scratch.path()))?;
         Ok(TestServer { commands, dir, _scratch: scratch })
     }
 

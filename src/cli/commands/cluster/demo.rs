@@ -90,7 +90,7 @@ impl RunningDemo {
     fn begin(listener: TcpListener) -> CliResult<RunningDemo> {
         let home = ScratchDir::create("cluster")?;
         let cluster =
-            free_addresses(SERVERS).and_then(|it| LocalCluster::start(&home.0, it, serve));
+            free_addresses(SERVERS).and_then(|it| LocalCluster::start(home.path(), it, serve));
         let cluster = cluster.map_err(CommandError::trying("start the servers"))?;
         cluster
             .wait_until_ready(START_TIMEOUT, false)

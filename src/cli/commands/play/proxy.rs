@@ -210,7 +210,7 @@ impl Practice {
 }
 
 fn store_dir(home: &ScratchDir, store: u64) -> PathBuf {
-    home.0.join(crate::web_ui::live::practice::name(store))
+    home.path().join(crate::web_ui::live::practice::name(store))
 }
 
 async fn start_process(dir: PathBuf, beginning: InitialContent) -> io::Result<StoreProcess> {

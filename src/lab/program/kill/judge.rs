@@ -246,7 +246,7 @@ impl CommandJudge {
     /// files.
     pub(crate) fn begin(command: &str, runner: &CommandRunner) -> TestResult<CommandJudge> {
         let scratch = ScratchDir::create("crash-run")?;
-        let path = scratch.0.join("printed");
+        let path = scratch.path().join("printed");
         let printed = File::create(&path).map_err(TestError::file("create", &path))?;
         let judge = CommandJudge {
             command: UserCommand::new("--check", command),
