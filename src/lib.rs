@@ -170,6 +170,8 @@ pub use format::attributes::Attributes;
 pub use format::batch::{Op, WriteBatch};
 #[doc(inline)]
 pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+#[cfg(feature = "cli")]
+pub(crate) use format::keyspace::DEFAULT_NAME;
 #[doc(inline)]
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
 #[doc(inline)]

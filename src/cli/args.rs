@@ -51,10 +51,10 @@ use crate::inspect::foreign::merge::MergeKind;
 use crate::text::{parse_duration, parse_size};
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
-use crate::{BASE_VERSION, FORMAT_VERSION, Keyspace};
+use crate::{BASE_VERSION, DEFAULT_NAME, FORMAT_VERSION, Keyspace};
 
 #[cfg(all(feature = "server", unix))]
-pub(crate) use address::{parse_address, split_address};
+pub(crate) use address::parse_address;
 pub(crate) use appearance::{Color, ViewArgs};
 pub(crate) use bulk::{Format, SheetArgs};
 #[cfg(all(feature = "server", unix))]
@@ -234,7 +234,7 @@ impl StoreArgs {
 
     /// The name of the keyspace of `--in`, or of the default keyspace.
     pub(crate) fn keyspace_name(&self) -> &str {
-        self.keyspace.as_deref().unwrap_or("default")
+        self.keyspace.as_deref().unwrap_or(DEFAULT_NAME)
     }
 
     /// The store's directory, if one was given.

@@ -33,9 +33,6 @@ const GAP: &str = "  ";
 /// The name that the views give to the keyspace of the store's own metadata.
 pub(crate) const INTERNAL: &str = "internal";
 
-/// The name of the default keyspace.
-pub(crate) const DEFAULT_KEYSPACE: &str = "default";
-
 impl ViewArgs {
     /// Whether to print the terminal view. JSON output has no views.
     #[inline]

@@ -76,14 +76,18 @@ impl NodeOptions {
 
     /// Returns the address at which the peers reach a server that listens on `bound`.
     pub(super) fn advertised(&self, bound: SocketAddr) -> String {
-        let has_port =
-            |name: &str| name.rsplit_once(':').is_some_and(|(_, it)| it.parse::<u16>().is_ok());
         match &self.name {
-            Some(address) if has_port(address) => address.clone(),
+            Some(address) if split_address(address).is_some() => address.clone(),
             Some(host) => format!("{host}:{}", bound.port()),
             None => bound.to_string(),
         }
     }
+}
+
+/// Splits `HOST:PORT` without resolving the host. Returns `None` if there is no valid port.
+pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host, port.parse().ok()?))
 }
 
 /// Returns the directory of a store's Raft log.

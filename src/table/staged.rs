@@ -26,7 +26,7 @@ const VALUE_LINES_MAX: usize = 4;
 pub(crate) struct StagedLookup<'k> {
     /// The caller's number for this key.
     pub(crate) number: usize,
-    pub(crate) user: &'k [u8],
+    pub(crate) user_key: &'k [u8],
     pub(crate) table: &'k Table,
     /// The number of Bloom filters that ruled the key out before.
     pub(crate) filter_negatives: u64,
@@ -69,7 +69,7 @@ pub(crate) fn get_cached(
     // Stage 1: search each index, and prefetch the block's cache slot.
     let mut slots = Vec::with_capacity(lookups.len());
     for lookup in lookups {
-        if let Some((blocks, slot)) = lookup.table.slot_of(lookup.user, target) {
+        if let Some((blocks, slot)) = lookup.table.slot_of(lookup.user_key, target) {
             blocks.prefetch_slot(slot);
             slots.push((lookup, blocks, slot));
         }
@@ -91,8 +91,8 @@ pub(crate) fn get_cached(
 
     // Stage 4: search each block, and prefetch the value.
     for (lookup, block) in cached {
-        let index = block.lower_bound(lookup.user, target);
-        if index == block.count() || !block.key_is(index, lookup.user) {
+        let index = block.lower_bound(lookup.user_key, target);
+        if index == block.count() || !block.key_is(index, lookup.user_key) {
             continue;
         }
         let trailer = block.trailer(index);

@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
+use crate::cluster::split_address;
+
 /// Completes a bare port with the loopback address, and returns any other text unchanged.
 pub(super) fn with_host(text: &str) -> String {
     text.parse::<u16>().map_or_else(|_| text.to_owned(), |port| format!("127.0.0.1:{port}"))
@@ -34,10 +36,4 @@ pub(super) fn parse_advertised(text: &str) -> Result<String, String> {
         return Err("expected a host and a port that others can reach, like db1:7381".to_owned());
     }
     Ok(address)
-}
-
-/// Splits `HOST:PORT` without resolving the host. Returns `None` if there is no valid port.
-pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    Some((host, port.parse().ok()?))
 }

@@ -6,9 +6,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use crate::cli::args::{ClusterArgs, ClusterVerb, parse_address, split_address};
+use crate::cli::args::{ClusterArgs, ClusterVerb, parse_address};
 use crate::cli::store;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
+use crate::cluster::split_address;
 use crate::cluster::{DetailedStatus, leave};
 use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::server::{RespClient, RespValue};

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::path::Path;
 
+use crate::DEFAULT_NAME;
 use crate::Keyspace;
 use crate::cli::args::SelectArgs;
 use crate::cli::{CliResult, CommandError, Common, Decoder, Output, range, view};
@@ -78,7 +79,7 @@ impl Selection {
     ) -> KeySelection<'_> {
         let keyspace = self.keyspace.as_deref().map(|name| {
             // Parsing any other name would only build an error message.
-            let is_number = name.starts_with('#') || name == view::DEFAULT_KEYSPACE;
+            let is_number = name.starts_with('#') || name == DEFAULT_NAME;
             let found = if is_number { name.parse().ok() } else { number_of(name) };
             if found.is_some() {
                 self.is_keyspace_known.set(true);

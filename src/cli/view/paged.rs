@@ -6,10 +6,8 @@
 
 use textwrap::core::display_width;
 
-use super::{
-    DEFAULT_KEYSPACE, GAP, KeyRoom, KeyShortener, Rows, Width, ellipsis, print_labelled,
-    print_wrapped,
-};
+use super::{GAP, KeyRoom, KeyShortener, Rows, Width, ellipsis, print_labelled, print_wrapped};
+use crate::DEFAULT_NAME;
 use crate::cli::output::DIM;
 use crate::cli::{CliResult, Output};
 use crate::text::encode::printable;
@@ -152,7 +150,7 @@ impl PagedTable {
             *text = escaped(text);
             self.page_size += text.len();
             let width = match column {
-                Column::Keyspace if text == DEFAULT_KEYSPACE => 0,
+                Column::Keyspace if text == DEFAULT_NAME => 0,
                 Column::Value => display_width(text).max(end_width),
                 _ => display_width(text),
             };

@@ -139,7 +139,12 @@ fn find_all(
             let Some(table) = tables.get(table) else { break };
             let Some(passes) = table.passes_loaded_filter(hash) else { break };
             if passes {
-                lookups.push(StagedLookup { number, user: keys[number], table, filter_negatives });
+                lookups.push(StagedLookup {
+                    number,
+                    user_key: keys[number],
+                    table,
+                    filter_negatives,
+                });
                 break;
             }
             if filter_negatives + 1 == of_key.len() as u64 {

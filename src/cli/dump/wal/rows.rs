@@ -1,9 +1,10 @@
 //! The columns of the terminal view.
 
+use crate::DEFAULT_NAME;
 use crate::SeqNo;
 use crate::cli::Output;
 use crate::cli::output::{DIM, PLAIN, YELLOW};
-use crate::cli::view::{Column, DEFAULT_KEYSPACE, PagedRow, PagedTable, date_and_time};
+use crate::cli::view::{Column, PagedRow, PagedTable, date_and_time};
 
 const COLUMNS: [(&str, Column); 9] = [
     ("", Column::Text),
@@ -58,7 +59,7 @@ impl Row {
         };
         let written = self.written_ms.map_or(String::new(), date_and_time);
         let (date, time) = written.split_once(' ').unwrap_or_default();
-        let keyspace = if self.is_secondary { "" } else { DEFAULT_KEYSPACE };
+        let keyspace = if self.is_secondary { "" } else { DEFAULT_NAME };
         let data = if self.is_secondary { DIM } else { PLAIN };
         let cells = vec![
             (DIM, bracket.to_owned()),

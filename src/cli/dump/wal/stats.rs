@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use super::filter::LoggedOp;
+use crate::DEFAULT_NAME;
 use crate::Keyspace;
 use crate::cli::args::OpKind;
 use crate::cli::output::DIM;
-use crate::cli::view::{DEFAULT_KEYSPACE, print_wrapped};
+use crate::cli::view::print_wrapped;
 use crate::cli::{ByteString, CliResult, Output, TextTable, fields, plural, size};
 
 /// The number of rows in each table, except for the kinds.
@@ -158,7 +159,7 @@ impl OpStats {
             out.report(fields!("stats", by, keyspace, key, ops, bytes, approximate))?;
             let label = keyspace.map_or(String::new(), |name| format!("[{name}] "));
             let text = match key {
-                None => keyspace.unwrap_or(DEFAULT_KEYSPACE).to_owned(),
+                None => keyspace.unwrap_or(DEFAULT_NAME).to_owned(),
                 Some(ByteString([])) if by == "prefix" => format!("{label}(no separator)"),
                 Some(ByteString(key)) => label + &out.data.compact_user_key(key),
             };
