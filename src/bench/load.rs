@@ -224,7 +224,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) fn load(
     settings: &LoadSettings,
     (address, keys, value_size, seed): (SocketAddr, u64, usize, u64),
-    (duration, requests): (Option<Duration>, u64),
+    duration: Option<Duration>,
+    requests: u64,
     runtime: &dyn Runtime,
     progress: &mut dyn FnMut(u64) -> bool,
 ) -> io::Result<LoadReport> {

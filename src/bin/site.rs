@@ -1,11 +1,14 @@
 //! `cargo site [DIR]`: compiles the WebAssembly module, and writes it and the web pages that use it
 //! into a directory.
-#![allow(clippy::disallowed_methods, reason = "the files of a build, in no store")]
+#![allow(clippy::disallowed_methods, reason = "this program writes build output, not a store")]
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::{env, fs};
+
+/// The exit status after a failed build.
+const FAILED: u8 = 5;
 
 const TARGET: &str = "wasm32-unknown-unknown";
 
@@ -28,7 +31,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("error: {why}");
-            5.into()
+            ExitCode::from(FAILED)
         }
     }
 }
@@ -38,8 +41,8 @@ fn build(dir: Option<PathBuf>) -> Result<(), String> {
     // levels up.
     let program = env::current_exe()
         .map_err(|error| format!("could not determine the path of this executable: {error}"))?;
-    let built = program.ancestors().nth(2).unwrap_or(Path::new("target"));
-    let dir = dir.unwrap_or_else(|| built.join("site"));
+    let target_dir = program.ancestors().nth(2).unwrap_or(Path::new("target"));
+    let dir = dir.unwrap_or_else(|| target_dir.join("site"));
     let is_taken = fs::read_dir(&dir).is_ok_and(|mut names| names.next().is_some());
     if is_taken && !dir.join("module.js").exists() {
         return Err(format!(
@@ -48,7 +51,8 @@ fn build(dir: Option<PathBuf>) -> Result<(), String> {
         ));
     }
 
-    let module = miniz_oxide::deflate::compress_to_vec_zlib(&compile(built)?, COMPRESSION_LEVEL);
+    let module =
+        miniz_oxide::deflate::compress_to_vec_zlib(&compile(target_dir)?, COMPRESSION_LEVEL);
 
     let could_not = |error| format!("could not write into {}: {error}", dir.display());
     fs::create_dir_all(&dir).map_err(could_not)?;
@@ -62,11 +66,15 @@ fn build(dir: Option<PathBuf>) -> Result<(), String> {
     Ok(())
 }
 
-fn compile(built: &Path) -> Result<Vec<u8>, String> {
+fn compile(target_dir: &Path) -> Result<Vec<u8>, String> {
     let tool =
         |name: &str| Command::new(env::var_os(name.to_uppercase()).unwrap_or_else(|| name.into()));
     let library = tool("rustc").args(["--print", "target-libdir", "--target", TARGET]).output();
-    if library.is_ok_and(|it| !Path::new(String::from_utf8_lossy(&it.stdout).trim()).is_dir()) {
+    let is_target_missing = match library {
+        Ok(output) => !Path::new(String::from_utf8_lossy(&output.stdout).trim()).is_dir(),
+        Err(_) => false,
+    };
+    if is_target_missing {
         return Err(format!(
             "the WebAssembly target is not installed; run: rustup target add {TARGET}"
         ));
@@ -89,11 +97,12 @@ fn compile(built: &Path) -> Result<Vec<u8>, String> {
         "--target",
         TARGET,
     ]);
-    let status = cargo.arg("--target-dir").arg(built).status();
-    if !status.map_err(|error| format!("could not run cargo: {error}"))?.success() {
+    let status = cargo.arg("--target-dir").arg(target_dir).status();
+    let status = status.map_err(|error| format!("could not run cargo: {error}"))?;
+    if !status.success() {
         return Err("could not compile the WebAssembly module".to_owned());
     }
 
-    let module = built.join(TARGET).join("browser/beachdb.wasm");
+    let module = target_dir.join(TARGET).join("browser/beachdb.wasm");
     fs::read(&module).map_err(|error| format!("could not read {}: {error}", module.display()))
 }

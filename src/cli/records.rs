@@ -38,7 +38,8 @@ impl RecordView {
     pub(crate) fn open(
         args: &Args,
         kind: StoreKind,
-        (is_requested, needs_rows): (bool, bool),
+        is_requested: bool,
+        needs_rows: bool,
         out: &mut Output,
     ) -> CliResult<Option<RecordView>> {
         let needs_rows =

@@ -145,7 +145,8 @@ pub(crate) fn print_wrapped(out: &mut Output, color: &str, text: &str) -> CliRes
 /// Prints `label  text`, with the text wrapped in a column that starts after `label_width`.
 pub(crate) fn print_labelled(
     out: &mut Output,
-    (label, label_width): (&str, usize),
+    label: &str,
+    label_width: usize,
     text: &str,
 ) -> CliResult<()> {
     let width = out.view_width().saturating_sub(label_width + GAP.len()).max(Rows::REST_MIN);

@@ -200,7 +200,7 @@ fn create(
     let names = vfs.list(dir)?;
     // Start the file numbers above those of any partly created store.
     let next = filename::number_above(&names);
-    let files = Arc::new(FileManager::new(&options, (vfs, dir), store, next));
+    let files = Arc::new(FileManager::new(&options, vfs, dir, store, next));
     let counters = Arc::new(HandleCounters::default());
 
     // Fill the first WAL with zeros. That pays off if it is synced often, and costs little if it
@@ -254,7 +254,7 @@ fn resume(
         return Err(Error::Outdated { path: dir.to_owned() });
     }
     let next = loaded.next_number();
-    let files = Arc::new(FileManager::new(&options, (vfs, dir), loaded.store.id, next));
+    let files = Arc::new(FileManager::new(&options, vfs, dir, loaded.store.id, next));
     let counters = Arc::new(HandleCounters::default());
     let clean = loaded.is_clean();
     let recovery = Recovery::of(&loaded, clean);

@@ -84,7 +84,7 @@ pub fn salvage<E: From<Error>>(
     };
 
     match good {
-        Some((vfs, path)) => write_new(vfs, (path, bad.path()), |file| save(Some(file))),
+        Some((vfs, path)) => write_new(vfs, path, bad.path(), |file| save(Some(file))),
         None => save(None),
     }
 }
@@ -95,7 +95,8 @@ pub fn salvage<E: From<Error>>(
 /// existing file is never replaced. The new file gets the permissions of `source`.
 pub(super) fn write_new<T, E: From<Error>>(
     vfs: &dyn Vfs,
-    (path, source): (&Path, &Path),
+    path: &Path,
+    source: &Path,
     fill: impl FnOnce(&Arc<dyn File>) -> Result<T, E>,
 ) -> Result<T, E> {
     let private = vfs.with_permissions_of(source);

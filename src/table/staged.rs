@@ -25,7 +25,7 @@ const VALUE_LINES_MAX: usize = 4;
 /// A key, and the first SSTable whose Bloom filter lets it pass.
 pub(crate) struct StagedLookup<'k> {
     /// The caller's number for this key.
-    pub(crate) number: usize,
+    pub(crate) key_index: usize,
     pub(crate) user_key: &'k [u8],
     pub(crate) table: &'k Table,
     /// The number of Bloom filters that ruled the key out before.
@@ -103,6 +103,10 @@ pub(crate) fn get_cached(
         stats.add(TableCounter::FilterNegative, lookup.filter_negatives);
         stats.count(TableCounter::FilterPassed);
         stats.count(TableCounter::CacheHit);
-        found(lookup.number, trailer, BlockEntry::new(value, BlockGuard::from_inner(Some(block))));
+        found(
+            lookup.key_index,
+            trailer,
+            BlockEntry::new(value, BlockGuard::from_inner(Some(block))),
+        );
     }
 }

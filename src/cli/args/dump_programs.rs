@@ -52,7 +52,10 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
     };
     // Clap has removed a leading `--`, which the dump program needs too.
     let (before, _) = args.words.split_at(args.words.len() - forwarded.words.len());
-    let start = before.len() - usize::from(before.last().is_some_and(|word| word == "--"));
+    let mut start = before.len();
+    if before.last().is_some_and(|word| word == "--") {
+        start -= 1;
+    }
     let parsed = DumpProgram::parse(name, &args.words[start..])?;
     let Some(Parsed { args: mut program, path }) = parsed else { return Ok(()) };
 

@@ -35,7 +35,7 @@ pub(super) fn with_default_kind(
         || define().find_subcommand(&next).is_some()
         || error(&without_next) == Some(ErrorKind::MissingRequiredArgument)
     {
-        words[index] = without_next.swap_remove(index);
+        words[index] = without_next[index].clone();
     }
     words
 }

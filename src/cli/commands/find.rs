@@ -44,8 +44,7 @@ pub(super) fn find(
     if options.is_pattern {
         crate::cli::range::warn_if_ambiguous(&given, out);
     }
-    if let Some(view) = RecordView::open(args, kind, (options.records, options.view.physical), out)?
-    {
+    if let Some(view) = RecordView::open(args, kind, options.records, options.view.physical, out)? {
         return view.find(&given, options, out);
     }
 

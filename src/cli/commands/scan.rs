@@ -33,7 +33,7 @@ pub(super) fn scan(
 ) -> CliResult {
     let pattern = range::pattern(&args.common, options.pattern.as_ref(), out)?;
     let needs_rows = options.ttl || options.range.from.is_some() || options.range.to.is_some();
-    if let Some(view) = RecordView::open(args, kind, (options.records, needs_rows), out)? {
+    if let Some(view) = RecordView::open(args, kind, options.records, needs_rows, out)? {
         return view.scan(args, options, out);
     }
 

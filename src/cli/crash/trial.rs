@@ -9,6 +9,7 @@ mod power_report;
 #[cfg(target_os = "linux")]
 mod shared;
 
+#[cfg(target_os = "linux")]
 use std::time::Duration;
 
 use crate::cli::args::crash::{DiskFullArgs, PowerLossArgs};

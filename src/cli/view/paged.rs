@@ -180,7 +180,7 @@ impl PagedTable {
         for line in page {
             match line {
                 Line::Text(color, text) => print_wrapped(out, color, &text)?,
-                Line::Note(text) => print_labelled(out, ("", GAP.len()), &text)?,
+                Line::Note(text) => print_labelled(out, "", GAP.len(), &text)?,
                 Line::Row(row) => {
                     for line in legend.drain(..) {
                         print_wrapped(out, DIM, &line)?;

@@ -134,7 +134,7 @@ impl Db {
 
         let store = StoreId(self.reader.files.runtime.random_u64());
         let next = self.reader.files.next_number();
-        let files = Arc::new(FileManager::new(&self.reader.options, (&vfs, dir), store, next));
+        let files = Arc::new(FileManager::new(&self.reader.options, &vfs, dir, store, next));
         let builder = CheckpointBuilder {
             reader: &self.reader,
             source,

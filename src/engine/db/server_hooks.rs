@@ -38,7 +38,8 @@ impl Db {
     /// snapshot or in the latest state.
     pub(crate) fn is_current(
         &self,
-        (seqno, value): (SeqNo, Option<&Value>),
+        seqno: SeqNo,
+        value: Option<&Value>,
         snapshot: Option<&Snapshot>,
     ) -> bool {
         let current = match snapshot {

@@ -29,8 +29,8 @@ const READ_ATTEMPTS_MAX: usize = 100;
 /// have been preempted in the middle of a record.
 const RECHECK_DELAYS_US: [u64; 3] = [1_000, 10_000, 40_000];
 
-/// Opens for reading: no lock, nothing written. With a `plan`, the reader is correct only for the
-/// planned reads, and its listing only up to the returned cutoffs.
+/// Opens a store for reading, without locking it or writing to it. With a `plan`, only the planned
+/// reads are correct, and a listing is correct only up to the returned cutoffs.
 pub(crate) fn open_read_only(
     dir: &Path,
     options: &Options,
@@ -57,6 +57,7 @@ pub(crate) fn open_read_only(
 /// A durable set of SSTables, and the WAL that continues after them.
 pub(crate) struct DurableTables {
     pub(crate) version: Arc<Version>,
+    /// The last sequence number in the SSTables.
     pub(crate) seqno: SeqNo,
     pub(crate) log: LogMeta,
     /// The manifest's file number and end offset.
@@ -216,6 +217,7 @@ fn load_with_retries<T>(
             if dropped.is_empty() || recheck.confirm(SuspectedDamage::Tails(dropped)) {
                 return make(loaded).map(Some);
             }
+            // The tail may belong to a write that is in progress, so the loop loads the store again.
             Ok(None)
         });
 
@@ -250,7 +252,7 @@ fn reader_of(
     mut loaded: LoadedStore,
 ) -> Result<StoreReader> {
     let next = loaded.next_number();
-    let files = Arc::new(FileManager::new(options, (vfs, dir), loaded.store.id, next));
+    let files = Arc::new(FileManager::new(options, vfs, dir, loaded.store.id, next));
     let counters = Arc::new(HandleCounters::default());
     let contents = StoreContents {
         state: &loaded.state,

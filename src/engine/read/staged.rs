@@ -1,8 +1,12 @@
 //! Gets several keys in stages, so that their waits for main memory overlap.
 //!
-//! The stages handle the common cases: the key is in a memtable, or in a cached block of the first
-//! SSTable whose Bloom filter lets it pass, or no Bloom filter lets it pass. They leave every other
-//! key to an ordinary get, which also reports any error.
+//! The stages handle three common cases:
+//!
+//! - The key is in a memtable.
+//! - The key is in a cached block of the first SSTable whose Bloom filter matches it.
+//! - Every Bloom filter rejects the key.
+//!
+//! They leave every other key to an ordinary get, which also reports any error.
 
 use std::sync::Arc;
 
@@ -31,17 +35,17 @@ type NewestVersion = Option<(Trailer, ValueLocation)>;
 /// An SSTable whose key range covers one of the keys.
 struct Candidate {
     /// The index of the key.
-    number: usize,
+    key_index: usize,
     /// The hash of the key, for Bloom filters.
     hash: u64,
-    /// The index of the SSTable in [`OpenTables`].
+    /// The index of the SSTable in [`NeededTables`].
     table: usize,
 }
 
-/// The SSTables that the keys need, each with its reader if it is open. Many keys share an SSTable,
-/// and taking a reference to it for each of them would cost more than this short list.
+/// The SSTables that the keys need, each with its reader if it is open. Keys often share an
+/// SSTable, and this short list lets them share one reference to it.
 #[derive(Default)]
-struct OpenTables<'v>(Vec<NeededTable<'v>>);
+struct NeededTables<'v>(Vec<NeededTable<'v>>);
 
 struct NeededTable<'v> {
     file: &'v Arc<TableFile>,
@@ -49,7 +53,7 @@ struct NeededTable<'v> {
     reader: Option<Arc<Table>>,
 }
 
-impl<'v> OpenTables<'v> {
+impl<'v> NeededTables<'v> {
     /// Returns the index of an SSTable, and adds the SSTable if necessary.
     fn index_of(&mut self, file: &'v Arc<TableFile>) -> usize {
         if let Some(index) = self.0.iter().position(|known| Arc::ptr_eq(known.file, file)) {
@@ -79,17 +83,17 @@ impl StoreReader {
             return values;
         }
 
-        find_all(superversion, keys, at.seqno, |number, version| {
+        find_all(superversion, keys, at.seqno, |key_index, version| {
             let Some((trailer, location)) = version else {
-                values[number] = Some(None);
+                values[key_index] = Some(None);
                 return;
             };
             // After an error the key stays unanswered, and the ordinary get reports the error.
             if let Ok(found) =
-                unless_deleted(superversion, keys[number], at.seqno, trailer, location)
+                unless_deleted(superversion, keys[key_index], at.seqno, trailer, location)
                 && let Ok(found) = self.unless_expired(found, at.now_ms)
             {
-                values[number] = Some(found.map(PinnedValue::into_value));
+                values[key_index] = Some(found.map(PinnedValue::into_value));
             }
         });
         values
@@ -109,11 +113,11 @@ fn find_all(
     }
 
     // Search the memtables. For the other keys, prefetch the Bloom filters of their SSTables.
-    let mut tables = OpenTables::default();
+    let mut tables = NeededTables::default();
     let mut candidates = Vec::new();
-    for (number, key) in keys.iter().enumerate() {
+    for (key_index, key) in keys.iter().enumerate() {
         if let Some(version) = find_in_memtables(superversion, key, seqno, &mut NoObserver) {
-            answer(number, Some(version));
+            answer(key_index, Some(version));
             continue;
         }
         let hash = bloom_filter::hash(key);
@@ -123,25 +127,25 @@ fn find_all(
             if let Some(reader) = tables.get(table) {
                 reader.prefetch_filter(hash);
             }
-            candidates.reserve(keys.len() - number);
-            candidates.push(Candidate { number, hash, table });
+            candidates.reserve(keys.len() - key_index);
+            candidates.push(Candidate { key_index, hash, table });
         }
         if candidates.len() == count_before {
-            answer(number, None);
+            answer(key_index, None);
         }
     }
 
     // For each key, find the newest SSTable whose Bloom filter lets it pass.
     let mut lookups = Vec::with_capacity(keys.len());
-    for of_key in candidates.chunk_by(|one, other| one.number == other.number) {
-        for (filter_negatives, &Candidate { number, hash, table }) in (0..).zip(of_key) {
+    for of_key in candidates.chunk_by(|one, other| one.key_index == other.key_index) {
+        for (filter_negatives, &Candidate { key_index, hash, table }) in (0..).zip(of_key) {
             // If this SSTable's filter is not in memory, an older SSTable must not answer instead.
             let Some(table) = tables.get(table) else { break };
             let Some(passes) = table.passes_loaded_filter(hash) else { break };
             if passes {
                 lookups.push(StagedLookup {
-                    number,
-                    user_key: keys[number],
+                    key_index,
+                    user_key: keys[key_index],
                     table,
                     filter_negatives,
                 });
@@ -149,15 +153,15 @@ fn find_all(
             }
             if filter_negatives + 1 == of_key.len() as u64 {
                 table.stats().add(TableCounter::FilterNegative, filter_negatives + 1);
-                answer(number, None);
+                answer(key_index, None);
             }
         }
     }
 
     // Search the cached blocks of those SSTables.
-    table::get_cached(&lookups, seqno, |number, trailer, entry| {
+    table::get_cached(&lookups, seqno, |key_index, trailer, entry| {
         Probe::StagedGet.hit();
-        answer(number, Some((trailer, ValueLocation::Block(entry))));
+        answer(key_index, Some((trailer, ValueLocation::Block(entry))));
     });
 }
 

@@ -82,7 +82,8 @@ impl FileManager {
     /// Creates the manager for `dir`. `held` is a file system that holds that directory open.
     pub(crate) fn new(
         options: &Options,
-        (held, dir): (&Arc<dyn Vfs>, &Path),
+        held: &Arc<dyn Vfs>,
+        dir: &Path,
         store: StoreId,
         next: FileNumber,
     ) -> FileManager {

@@ -46,7 +46,7 @@ pub fn write_fixed(
     changes: &BTreeMap<u64, Vec<u8>>,
     copy: &Path,
 ) -> Result<u64> {
-    write_new(vfs, (copy, file.path()), |copy| {
+    write_new(vfs, copy, file.path(), |copy| {
         copy_changed(file, changes, &**copy)?;
         Ok(doctor(Arc::clone(copy))?.iter().filter(|it| it.finding.is_damage()).count() as u64)
     })

@@ -124,7 +124,7 @@ pub fn read_foreign_table<E: From<Error>>(
     let has_key = |other: &[u8]| key.is_none_or(|key| key == other);
     let wanted =
         Wanted { range: &range, has_key: &has_key, is_done: &|| false, is_lookup: key.is_some() };
-    let (totals, _) = read(file, (wanted, with_entries), visit)?;
+    let (totals, _) = read(file, wanted, with_entries, visit)?;
     Ok(totals)
 }
 
@@ -135,16 +135,17 @@ pub(crate) struct Wanted<'a> {
     pub(crate) range: &'a KeyRange,
     /// Whether a key, with or without its timestamp, is wanted.
     pub(crate) has_key: &'a dyn Fn(&[u8]) -> bool,
-    /// Whether no further block is wanted.
+    /// Returns true to stop reading.
     pub(crate) is_done: &'a dyn Fn() -> bool,
-    /// Whether to omit the range deletions that are not known to overlap the range.
+    /// Whether to report only the range deletions that certainly overlap the range.
     pub(crate) is_lookup: bool,
 }
 
 /// Like [`read_foreign_table`], but also returns the size of the data blocks that were not read.
 pub(crate) fn read<E: From<Error>>(
     file: &Arc<dyn File>,
-    (wanted, with_entries): (Wanted<'_>, bool),
+    wanted: Wanted<'_>,
+    with_entries: bool,
     visit: &mut dyn FnMut(ForeignItem<'_>) -> Result<(), E>,
 ) -> Result<(TableTotals, u64), E> {
     let Wanted { range, has_key, is_done, is_lookup } = wanted;
@@ -171,7 +172,8 @@ pub(crate) fn read<E: From<Error>>(
             Some((untimed, _)) if is_timed => untimed,
             _ => entry.key,
         };
-        has_key(untimed) || is_lookup && has_key(entry.key)
+        // A lookup may also name the key together with its timestamp.
+        has_key(untimed) || (is_lookup && has_key(entry.key))
     };
 
     // Visit the metadata.
@@ -217,7 +219,8 @@ pub(crate) fn read<E: From<Error>>(
             }
         }
     }
-    let unread = if is_done() || is_bounded && walk.is_ordered { unread } else { 0 };
+    let may_skip_blocks = is_done() || (is_bounded && walk.is_ordered);
+    let unread = if may_skip_blocks { unread } else { 0 };
 
     // Visit the range deletions.
     let Some(handle) = walk.head.ranges() else { return Ok((totals, unread)) };
@@ -236,10 +239,10 @@ pub(crate) fn read<E: From<Error>>(
         }
     });
     let keys = KeySelection { keyspace: None, range };
-    let covers = |entry: &ForeignEntry<'_>| {
+    let may_overlap = |entry: &ForeignEntry<'_>| {
         if walk.is_ordered { keys.overlaps(entry.key, Some(entry.value)) } else { !is_lookup }
     };
-    let entries = entries.filter(|it| is_wanted(it) || covers(it));
+    let entries = entries.filter(|it| is_wanted(it) || may_overlap(it));
 
     let mut block = ForeignBlock { handle, ..ForeignBlock::default() };
     for entry in entries.clone() {

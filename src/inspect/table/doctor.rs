@@ -230,7 +230,7 @@ pub fn write_fixed(
     changes: &BTreeMap<u64, Vec<u8>>,
     copy: &Path,
 ) -> Result<u64> {
-    write_new(vfs, (copy, file.path()), |copy| copy_checked(file, changes, &**copy))
+    write_new(vfs, copy, file.path(), |copy| copy_checked(file, changes, &**copy))
 }
 
 /// Like [`write_fixed`], but writes into an open file and does not sync it.

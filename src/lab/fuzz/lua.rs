@@ -14,15 +14,20 @@ const MEMORY_MAX: usize = 16 << 20;
 /// The Lua source of the checks. They run Lua's built-in pattern matcher on an input only if our
 /// own matcher finished that input within the time limit.
 const CHECKS: &str = r#"
-local own = {find = string.find, match = string.match, gsub = string.gsub, gmatch = string.gmatch}
+local builtin = {find = string.find, match = string.match, gsub = string.gsub, gmatch = string.gmatch}
 local function all(gmatch, subject, pattern)
     local found = {}
     for first, second in gmatch(subject, pattern) do found[#found + 1] = first .. ',' .. (second or '') end
     return table.concat(found, ';')
 end
-local function shown(...) return select('#', ...) .. table.concat({...}, ',', 2, select(2, ...) and select('#', ...) or 1) end
+local function shown(...)
+    local count = select('#', ...)
+    local results = {...}
+    if not results[2] then return tostring(count) end
+    return count .. table.concat(results, ',', 2, count)
+end
 return function(bytes, is_in_time)
-    local pattern, subject, replacement = own.match(bytes, '([^\n]*)\n?([^\n]*)\n?(.*)')
+    local pattern, subject, replacement = builtin.match(bytes, '([^\n]*)\n?([^\n]*)\n?(.*)')
     for _, try in ipairs {
         function(it) return it.find(subject, pattern) end,
         function(it) return it.match(subject, pattern, #replacement - 3) end,
@@ -31,7 +36,7 @@ return function(bytes, is_in_time)
     } do
         local ours = shown(pcall(try, string))
         if not is_in_time() then return end
-        assert(ours == shown(pcall(try, own)), ours)
+        assert(ours == shown(pcall(try, builtin)), ours)
     end
     pcall(function() struct.pack(pattern, struct.unpack(pattern, subject)) end)
     for decode, encode in pairs {[cjson.decode] = cjson.encode, [cmsgpack.unpack] = cmsgpack.pack} do

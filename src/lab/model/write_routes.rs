@@ -130,7 +130,7 @@ fn abandon_transaction(db: &Db, ops: &Batch) -> Result<(), Violation> {
 }
 
 /// Commits `ops` through keyspace handles, in a single call if one fits. If `is_conditional` is set,
-/// that call is one that reads first.
+/// it prefers a call that reads before it writes, such as `compare_and_swap`.
 fn through_handles(db: &Db, ops: &Batch, sync: bool, is_conditional: bool) -> crate::Result<SeqNo> {
     let Some(handles) = open_handles(db, ops)? else {
         return db.write(write_batch(ops), durability(sync));
@@ -176,8 +176,8 @@ fn replace(handle: &KeyspaceHandle, key: &[u8], new: Option<&[u8]>) -> crate::Re
     Ok(handle.db().snapshot().seqno())
 }
 
-/// Steps the last woken worker until `future` is ready. That is the commit worker or the clock
-/// worker, so pending flushes and compactions stay pending, as they do during a blocking write.
+/// Runs only the most recently woken worker, which is the commit worker or the clock worker, until
+/// `future` is ready. Pending flushes and compactions stay pending, as in a blocking write.
 fn run_commit_worker(runtime: &InlineRuntime, future: WriteFuture) -> Result<SeqNo, Violation> {
     let step_last_worker = || runtime.step_one(runtime.woken_count().saturating_sub(1));
     let seqno = block_on(future, step_last_worker)?;

@@ -37,27 +37,29 @@ pub(super) enum ExpiryOption {
     #[default]
     Unspecified,
     /// The option that takes no time argument: `KEEPTTL` for `SET`, `PERSIST` for `GETEX`.
-    Same,
+    WithoutTime,
     /// An expiry option with its unit and the index of its time argument.
     Until(TimeUnit, usize),
 }
 
 impl ExpiryOption {
     /// Parses the expiry option at `index`, and returns how many further arguments it consumes.
-    /// `same` is the keyword that takes no time: `KEEPTTL` or `PERSIST`.
+    /// `keyword` is the keyword that takes no time: `KEEPTTL` or `PERSIST`.
     pub(super) fn parse(
         &mut self,
         args: Arguments<'_>,
         index: usize,
-        same: &str,
+        keyword: &str,
     ) -> Result<usize, RequestError> {
         let units = [("EX", S), ("PX", MS), ("EXAT", AT_S), ("PXAT", AT_MS)];
         match (*self, args.choice(index, units)) {
-            (ExpiryOption::Unspecified | ExpiryOption::Same, None) if args.is(index, same) => {
-                *self = ExpiryOption::Same;
+            (ExpiryOption::Unspecified | ExpiryOption::WithoutTime, None)
+                if args.is(index, keyword) =>
+            {
+                *self = ExpiryOption::WithoutTime;
                 Ok(0)
             }
-            (ExpiryOption::Same, _) => refuse(SYNTAX_ERROR),
+            (ExpiryOption::WithoutTime, _) => refuse(SYNTAX_ERROR),
             // Repeating an option is allowed, and the last one wins. Mixing different options is an
             // error.
             (ExpiryOption::Until(old, _), Some(unit)) if old != unit => refuse(SYNTAX_ERROR),
@@ -138,17 +140,20 @@ fn expire(call: &mut CommandContext<'_, '_>, unit: TimeUnit) -> Result<(), Reque
 
     let new = u64::try_from(deadline).unwrap_or(0);
     let old = value.attributes().expires_ms;
-    let is_done = !(if_none && old.is_some()
-        || if_some && old.is_none()
-        // A key without a TTL is treated as having an infinite one.
-        || if_later && old.is_none_or(|old| new <= old)
-        || if_earlier && old.is_some_and(|old| new >= old));
-    if is_done && new <= call.data.now_ms() {
+    // A key without a TTL is treated as having an infinite one.
+    let is_later = old.is_some_and(|old| new > old);
+    let is_earlier = old.is_none_or(|old| new < old);
+    let conditions_hold = (!if_none || old.is_none())
+        && (!if_some || old.is_some())
+        && (!if_later || is_later)
+        && (!if_earlier || is_earlier);
+
+    if conditions_hold && new <= call.data.now_ms() {
         call.delete(1);
-    } else if is_done {
+    } else if conditions_hold {
         call.put(1, &value, Attributes { expires_ms: Some(new), ..value.attributes() })?;
     }
-    call.reply.flag(is_done).finish()
+    call.reply.flag(conditions_hold).finish()
 }
 
 fn persist(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {

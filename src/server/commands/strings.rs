@@ -108,7 +108,8 @@ fn set(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     };
     let deadline = expiry.expires_ms(call)?;
 
-    let needs_old = returns_old || if_exists.is_some() || matches!(expiry, ExpiryOption::Same);
+    let needs_old =
+        returns_old || if_exists.is_some() || matches!(expiry, ExpiryOption::WithoutTime);
     let old = if needs_old { call.lookup(1)? } else { None };
     if returns_old && old.as_ref().is_some_and(|old| !is_string(old)) {
         return refuse(WRONG_TYPE);
@@ -118,7 +119,7 @@ fn set(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_done = is_equal && if_exists.is_none_or(|expected| expected == old.is_some());
     if is_done {
         let kept = attributes_of(old.as_ref()).expires_ms;
-        let expires_ms = if matches!(expiry, ExpiryOption::Same) { kept } else { deadline };
+        let expires_ms = if matches!(expiry, ExpiryOption::WithoutTime) { kept } else { deadline };
         call.put(1, call.arg(2), Attributes { expires_ms, tag: 0 })?;
     }
 

@@ -112,7 +112,7 @@ impl PrefetchedKeys {
         let stored = key.stored();
         let index = self.values.iter().position(|(span, _)| self.bytes[span.clone()] == *stored)?;
         let (_, value) = self.values.remove(index)?;
-        db.is_current((self.seqno, value.as_ref()), snapshot).then_some(value)
+        db.is_current(self.seqno, value.as_ref(), snapshot).then_some(value)
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn run(
     };
     let what = (address, settings.num, value_size, settings.seed);
     let runtime = ThreadRuntime::default();
-    let report = load(load_settings, what, (duration, requests), &runtime, &mut on_progress)
+    let report = load(load_settings, what, duration, requests, &runtime, &mut on_progress)
         .map_err(CommandError::trying(format!("load-test {address}")))?;
     drop(progress);
     shutdown.check()?;

@@ -114,8 +114,7 @@ impl RepairView {
         plan: &RepairPlan,
         made: Option<(&Path, &Filled)>,
     ) -> CliResult<()> {
-        let mut print =
-            |label: &str, text: String| print_labelled(out, (label, LABEL_WIDTH), &text);
+        let mut print = |label: &str, text: String| print_labelled(out, label, LABEL_WIDTH, &text);
 
         let corrupt = || plan.findings.iter().filter(|found| found.is_damage());
         let paths: BTreeSet<_> = corrupt().map(|found| &found.path).collect();
@@ -163,7 +162,7 @@ fn print_next_step(
         None => ("Write a repaired copy:", next_repair(options, plan, false)),
         Some(copy) => ("Verify the copy:", ShellCommand::beach(copy).words("check")),
     };
-    print_labelled(out, ("next", LABEL_WIDTH), text)?;
+    print_labelled(out, "next", LABEL_WIDTH, text)?;
     out.line(format_args!("{:LABEL_WIDTH$}  {command}", ""))
 }
 

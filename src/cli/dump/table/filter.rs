@@ -89,7 +89,7 @@ impl<'s> EntryFilter<'s> {
             is_lookup: false,
         };
 
-        let (totals, unchecked) = read(file, (wanted, true), &mut |item| {
+        let (totals, unchecked) = read(file, wanted, true, &mut |item| {
             match &item {
                 ForeignItem::Head(head, _) => is_other_family.set(!has_family(selection, head)),
                 ForeignItem::Entry(_) if is_done() => return Ok(()),

@@ -173,7 +173,7 @@ impl View {
 
     fn print_facts(&mut self, out: &mut Output, summary: &TableSummary) -> CliResult<()> {
         let fact = |out: &mut Output, label: &str, text: &str| {
-            print_labelled(out, (label, LABEL_WIDTH), text)
+            print_labelled(out, label, LABEL_WIDTH, text)
         };
         if let Some([first, last]) = &summary.keys {
             let width = out.view_width().saturating_sub(LABEL_WIDTH + GAP_WIDTH);

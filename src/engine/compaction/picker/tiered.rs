@@ -45,8 +45,8 @@ fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job
     })
 }
 
-/// Returns the compaction debt. It counts the small L0 runs in excess of the number that triggers a
-/// compaction. A run is small if it is at most twice the memtable size.
+/// Returns the compaction debt. Only the small L0 runs beyond the compaction trigger count as
+/// debt. A run is small if it is at most twice the memtable size.
 pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(SIZE_RATIO_MAX);
     let sizes = shape.levels[0].iter().map(|table| table.size).filter(|size| is_small(*size));

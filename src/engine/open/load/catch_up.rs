@@ -67,19 +67,23 @@ impl LoadedStore {
         // An ingest uses a sequence number without writing a WAL record, so the manifest may be
         // ahead.
         self.last_seqno = self.last_seqno.max(self.state.last_seqno);
-        let Some(are_logs_whole) = self.read_logs(vfs, dir)? else { return Ok(CaughtUp::Lost) };
+        let are_logs_whole = match self.read_logs(vfs, dir)? {
+            CaughtUp::Fully => true,
+            CaughtUp::Partly => false,
+            CaughtUp::Lost => return Ok(CaughtUp::Lost),
+        };
 
         self.fingerprints = self.compute_fingerprints()?;
         Ok(if is_manifest_whole && are_logs_whole { CaughtUp::Fully } else { CaughtUp::Partly })
     }
 
-    /// Replays the data appended to the WALs, and returns whether that data was complete. Returns
-    /// `None` if the manifest's list of WALs has changed other than by adding new WALs at the end.
-    fn read_logs(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<Option<bool>> {
+    /// Replays the data appended to the WALs. Returns [`CaughtUp::Lost`] if the manifest's list of
+    /// WALs has changed other than by adding new WALs at the end.
+    fn read_logs(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<CaughtUp> {
         if self.state.logs.len() < self.logs.len() {
-            return Ok(None);
+            return Ok(CaughtUp::Lost);
         }
-        let manifest = (self.manifest_header.number, self.manifest_end);
+        let manifest_read_to = (self.manifest_header.number, self.manifest_end);
 
         // Collect the sequence numbers at which live superversions read. `publish_ranges` keeps an
         // overwritten range tombstone only if one of these readers still needs it.
@@ -94,19 +98,19 @@ impl LoadedStore {
             readers[..older_count].last().copied()
         };
 
-        for (index, now) in self.state.logs.values().enumerate() {
+        for (index, listed) in self.state.logs.values().enumerate() {
             if index == self.logs.len() {
                 // This WAL is new. Only open it here, since the code below reads its frames.
                 let scan_nothing = |file: &dyn File, header: &_, _| {
                     record::scan_log(file, header, Some(FIRST_FRAME), &mut |_, _, _| Ok(()))
                 };
                 let log =
-                    open_log(vfs, dir, self.store.id, now.clone(), Access::Read, scan_nothing)?;
+                    open_log(vfs, dir, self.store.id, listed.clone(), Access::Read, scan_nothing)?;
                 self.logs.push(log);
             }
             let log = &mut self.logs[index];
-            if log.meta.id != now.meta.id || log.facts.recorded_end != now.end {
-                return Ok(None);
+            if log.meta.id != listed.meta.id || log.facts.recorded_end != listed.end {
+                return Ok(CaughtUp::Lost);
             }
             if log.facts.ending().is_complete() {
                 continue;
@@ -115,7 +119,7 @@ impl LoadedStore {
             let writer = &mut self.memtable_writer;
             let last_seqno = &mut self.last_seqno;
             let scan = &mut log.facts.scan;
-            let mut marked = None;
+            let mut manifest_synced_to = None;
             let mut has_ended = false;
             let on_frame = |at, kind, payload: &[u8]| {
                 match kind {
@@ -125,7 +129,7 @@ impl LoadedStore {
                     }
                     FrameKind::Mark | FrameKind::Close => {
                         let record = LogRecord::decode(kind, at, payload)?;
-                        marked = marked.max(record.manifest_promise());
+                        manifest_synced_to = manifest_synced_to.max(record.manifest_promise());
                     }
                     FrameKind::Time => {
                         replay_time(writer, payload)?;
@@ -143,16 +147,17 @@ impl LoadedStore {
             // Retry if a frame is incomplete. Also retry if the WAL refers to synced manifest edits
             // that have not been read yet, because the WAL's later records must be applied after
             // those edits (Rule 2 in docs/internals/durability.md).
-            if !is_whole || marked > Some(manifest) {
-                return Ok(Some(false));
+            if !is_whole || manifest_synced_to > Some(manifest_read_to) {
+                return Ok(CaughtUp::Partly);
             }
             // Do not read later WALs until this one has its end frame (Rule 4 in
             // docs/internals/durability.md).
             if !has_ended {
-                return Ok(Some(index + 1 == self.state.logs.len()));
+                let is_last = index + 1 == self.state.logs.len();
+                return Ok(if is_last { CaughtUp::Fully } else { CaughtUp::Partly });
             }
         }
-        Ok(Some(true))
+        Ok(CaughtUp::Fully)
     }
 
     /// Returns a checksum for each file, over its header and the last bytes read. The list is empty
@@ -175,7 +180,7 @@ impl LoadedStore {
     }
 }
 
-/// Passes the frames from offset `end` on to `on_frame`, and advances `end` past them. Returns
+/// Calls `on_frame` for each frame, starting at the offset `end`, and advances `end`. Returns
 /// whether only unused space follows.
 fn read_frames(
     file: &dyn File,

@@ -3,6 +3,8 @@
 //! The steps, each durable before the next, are: write the SSTable, sync the directory, append the
 //! manifest edit, publish the new superversion. The memtable's WALs then become retained WALs. A
 //! crash in between leaves an orphan SSTable or obsolete WALs, but never a gap in the data.
+//!
+//! The numbered rules in the comments are those of `docs/internals/durability.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,7 +35,8 @@ const LARGE_VALUE_SIZE: u64 = 300;
 /// A store counts as idle this many microseconds after its last flush.
 const IDLE_AFTER_US: u64 = 60_000_000;
 
-/// The delay between two attempts to write the sync mark after a flush.
+/// The delay between two attempts to write the sync mark after a flush. That frame of the WAL
+/// records that the flush's manifest edit is durable.
 const MARK_RETRY_US: u64 = 2000;
 
 /// A flush records in its manifest edit when each run of sequence numbers was written. It merges
@@ -51,7 +54,11 @@ impl StoreWriter {
         let superversion = self.reader.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
         let Some(oldest) = superversion.immutables.last().cloned() else {
-            return self.pending_mark_step().unwrap_or_else(|| self.retained_wals.shrink());
+            // With nothing to flush, the worker does its other two jobs.
+            if let Some(step) = self.pending_mark_step() {
+                return step;
+            }
+            return self.retained_wals.shrink();
         };
         drop(superversion);
 
@@ -76,9 +83,9 @@ impl StoreWriter {
             self.record_failed_job(&error);
             // Deleting the retained WALs may free enough space for the retry, and then no write has
             // to fail.
-            if self.poison.is_set()
-                || !self.retained_wals.free_on_full_disk(&self.reader.files, &error)
-            {
+            let has_freed_space = !self.poison.is_set()
+                && self.retained_wals.free_on_full_disk(&self.reader.files, &error);
+            if !has_freed_space {
                 *self.background_error.lock() = Some(error);
             }
         }
@@ -118,12 +125,12 @@ impl StoreWriter {
         let count = |counters: &mut Counters| count_flush(counters, table.as_ref());
 
         self.compactions.state.lock().idle_from_us = Some(started + IDLE_AFTER_US);
-        let keeping = self.retained_wals.rename_lock.lock();
+        let rename_guard = self.retained_wals.rename_lock.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, Some(immutable))?;
         self.reader.clock.flushed(&immutable.memtable);
         self.retained_wals.keep(&self.reader.files, &immutable.logs, self.queue.is_closed());
-        drop(keeping);
+        drop(rename_guard);
 
         self.notifier.notify_all();
         self.reader.report(&Event::FlushEnded {
@@ -141,14 +148,14 @@ impl StoreWriter {
     fn write_table(&self, job: u64, immutable: &Immutable) -> Result<Option<TableMeta>> {
         let compression = self.flush_compression(immutable);
         // Rule 13: versions that a snapshot sees are kept. Later snapshots see everything in the memtable.
-        let mut readers = self.reader.snapshots.seqnos();
-        readers.retain(|reader| *reader < immutable.last_seqno);
-        readers.push(immutable.last_seqno);
+        let mut snapshot_seqnos = self.reader.snapshots.seqnos();
+        snapshot_seqnos.retain(|seqno| *seqno < immutable.last_seqno);
+        snapshot_seqnos.push(immutable.last_seqno);
 
         let memtable = &immutable.memtable;
         let table = self.reader.files.write_memtable(
             memtable,
-            &readers,
+            &snapshot_seqnos,
             job,
             &immutable.logs,
             compression,
@@ -437,7 +444,7 @@ impl MemtableFlush<'_> {
         }
     }
 
-    /// Whether every reader that could see the version `seqno` of a key sees the version `newer`.
+    /// Whether the version `newer` of a key hides its version `seqno` from every reader.
     fn is_hidden_by(&self, seqno: SeqNo, newer: SeqNo) -> bool {
         if newer > self.upto {
             return false;

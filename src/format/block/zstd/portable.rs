@@ -6,7 +6,8 @@ use ruzstd::decoding::{self, FrameDecoder};
 /// An estimate of the memory for a decoder's tables and buffers, in bytes.
 const DECODER_SIZE: u64 = 64 << 10;
 
-/// A decoder keeps its buffers, so a block with more bytes than this gets a temporary decoder.
+/// A decoder never shrinks its buffers. A block with more bytes than this gets a temporary decoder,
+/// so that the shared decoder stays small.
 const SHARED_BLOCK_SIZE_MAX: usize = 16 << 10;
 
 /// A dictionary that is prepared for decoding.
