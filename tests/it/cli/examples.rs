@@ -4,7 +4,7 @@
 //! `Ctrl-C` or `Ctrl-D` means that the command keeps running, and is stopped with that key once its
 //! output shows that it works. Ports in addresses are replaced with free ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::process::Stdio;
@@ -50,8 +50,12 @@ fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
     let mut found = vec![(words.join(" "), examples)];
     // These commands show the help of another command or program.
     let forwards = ["help", "wal", "sst", "manifest"];
-    for name in help::listed_commands(&long).into_iter().filter(|it| !forwards.contains(it)) {
-        found.extend(blocks(&[words, &[name]].concat()));
+    // The help of `beach-crash` lists `run` under two headings.
+    let mut seen = BTreeSet::new();
+    for name in help::listed_commands(&long) {
+        if !forwards.contains(&name) && seen.insert(name) {
+            found.extend(blocks(&[words, &[name]].concat()));
+        }
     }
     found
 }
