@@ -199,11 +199,11 @@ impl BackupDir {
         let (mut backups, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
 
         // Take the newest backups off the list. A backup with foreign files does not count as kept.
-        let mut kept = 0;
-        while kept < count
+        let mut kept_count = 0;
+        while kept_count < count
             && let Some(backup) = backups.pop()
         {
-            kept += usize::from(check_removable(&backup).is_ok());
+            kept_count += usize::from(check_removable(&backup).is_ok());
         }
 
         let (unfinished, _) = self.remove_unfinished()?;
@@ -513,8 +513,8 @@ pub(crate) fn retire(dir: &Path) -> Result<()> {
 /// copy has a new creation time, while a move keeps it.
 #[cfg(all(feature = "server", unix))]
 pub(crate) fn creation_time_ns(dir: &Path) -> Option<u64> {
-    let made = fs::metadata(dir).and_then(|found| found.created()).ok()?;
-    let since = made.duration_since(std::time::UNIX_EPOCH).ok()?;
+    let created_at = fs::metadata(dir).and_then(|found| found.created()).ok()?;
+    let since = created_at.duration_since(std::time::UNIX_EPOCH).ok()?;
     u64::try_from(since.as_nanos()).ok()
 }
 

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 #[cfg(all(feature = "server", unix))]
 pub(crate) use load::{LoadSettings, load};
-pub(crate) use metrics::{Percentiles, StatsChange, stalls};
+pub(crate) use metrics::{Percentiles, StatsChange, stall_count, stall_us};
 pub(crate) use runner::{Second, WorkloadObserver};
 pub(crate) use settings::Settings;
 pub(crate) use verify::Verification;
@@ -39,7 +39,7 @@ pub(crate) use workload::{Workload, WorkloadKind};
 use crate::runtime::Runtime;
 use crate::runtime::usage::{self, Usage};
 use crate::{Db, Durability, Error, Result};
-use settings::LANES_PER_WORKLOAD;
+use settings::{BACKGROUND_LANE, LANES_PER_WORKLOAD};
 use stream::{Stream, ThreadShare, Values};
 use work::{ThreadCounts, ThreadJob};
 
@@ -260,8 +260,9 @@ impl Bench {
         if let Some(written) = &mut self.written
             && (workload.writes() || results.background.is_some())
         {
-            let taken = results.tallies.iter().chain(&results.background).map(|tally| tally.taken);
-            let streams = streams.into_iter().zip(taken).collect();
+            let taken_counts =
+                results.tallies.iter().chain(&results.background).map(|tally| tally.taken);
+            let streams = streams.into_iter().zip(taken_counts).collect();
             written.push(Written { workload, streams, value_size });
         }
         Ok(results)
@@ -294,7 +295,7 @@ impl Bench {
             .collect();
         let back = (workload == Workload::ReadWhileWriting).then(|| {
             let share = ThreadShare::of(0, 1, u64::MAX, space);
-            job(Workload::Overwrite, LANES_PER_WORKLOAD / 2, share, 0)
+            job(Workload::Overwrite, BACKGROUND_LANE, share, 0)
         });
 
         let us = |length: Duration| u64::try_from(length.as_micros()).unwrap_or(u64::MAX);

@@ -9,6 +9,10 @@
 //! - `read`: gets, iterators, snapshots and the expiry clock;
 //! - `tree`: the files, and which of them are live at any time;
 //! - `compaction` and `memtable`, which do not depend on a store.
+//!
+//! A comment that starts with "Rule" and a number refers to that rule in
+//! `docs/internals/durability.md`. `docs/glossary.md` defines terms such as promise, mark and dead
+//! run.
 
 pub mod compaction;
 mod counters;
@@ -39,6 +43,8 @@ pub use options::{Clock, Options};
 pub use read::cursor::Cursor;
 pub use read::iter::Iter;
 pub use read::snapshot::Snapshot;
+#[cfg(all(feature = "server", unix))]
+pub(crate) use read::staged::StagedValue;
 pub use read::trace::{Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep};
 pub use read::value::Value;
 pub use stats::{

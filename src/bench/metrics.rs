@@ -38,12 +38,16 @@ impl StatsChange {
     }
 }
 
-/// Returns the number of write stalls and their total duration in microseconds.
-pub(crate) fn stalls(stats: &Stats) -> (u64, u64) {
+/// Returns the number of write stalls.
+pub(crate) fn stall_count(stats: &Stats) -> u64 {
     let all = [stats.stalls.debt, stats.stalls.memory, stats.stalls.stop];
-    let count = all.iter().map(|(count, _)| count).sum();
-    let total_us = all.iter().map(|(_, us)| us).sum();
-    (count, total_us)
+    all.iter().map(|(count, _)| count).sum()
+}
+
+/// Returns the total duration of the write stalls, in microseconds.
+pub(crate) fn stall_us(stats: &Stats) -> u64 {
+    let all = [stats.stalls.debt, stats.stalls.memory, stats.stalls.stop];
+    all.iter().map(|(_, us)| us).sum()
 }
 
 fn ratio(part: u64, whole: u64) -> Option<f64> {
@@ -80,8 +84,8 @@ pub(crate) struct Percentiles {
 
 impl Default for Latency {
     fn default() -> Latency {
-        let made = Histogram::new_with_bounds(1, NS_MAX, DIGITS);
-        Latency(made.expect("the histogram bounds are valid constants"))
+        let histogram = Histogram::new_with_bounds(1, NS_MAX, DIGITS);
+        Latency(histogram.expect("the histogram bounds are valid constants"))
     }
 }
 

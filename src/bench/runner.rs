@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use super::metrics::stalls;
+use super::metrics::stall_us;
 use super::work::{Controls, ThreadCounts, ThreadJob};
 use crate::runtime::{Priority, Runtime, Step, Worker, usage};
 use crate::{Db, Result, Stats};
@@ -83,7 +83,7 @@ pub(super) fn run_jobs(
     let front = BenchThreads::start(jobs.front, "bench", runtime);
     let back = BenchThreads::start(jobs.back.into_iter().collect(), "bench-back", runtime);
 
-    let (_, last_stall_us) = stalls(&db.stats());
+    let last_stall_us = stall_us(&db.stats());
     let mut seconds =
         IntervalTracker { next_us: SECOND_US, last_stall_us, ..IntervalTracker::default() };
     let mut finished: Vec<FinishedThread> = Vec::new();
@@ -237,7 +237,7 @@ impl IntervalTracker {
         }
 
         let stats = db.stats();
-        let (_, total_stall_us) = stalls(&stats);
+        let total_stall_us = stall_us(&stats);
         let second = Second {
             at: now_us as f64 / SECOND_US as f64,
             length: length_us.max(1) as f64 / SECOND_US as f64,

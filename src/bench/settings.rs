@@ -12,6 +12,9 @@ use crate::{Compression, Durability, Error, Options, Result, Strategy};
 /// own.
 pub(super) const LANES_PER_WORKLOAD: u64 = 1024;
 
+/// The lane of a workload's background writer. The other threads use the lanes below it.
+pub(super) const BACKGROUND_LANE: u64 = 512;
+
 /// The settings of a run: the arguments of `beach bench`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Settings {
@@ -120,7 +123,7 @@ impl Settings {
         if self.value_size.is_some_and(|size| size > crate::VALUE_SIZE_MAX) {
             return refuse("--value-size must be at most 256 MiB");
         }
-        if self.threads >= LANES_PER_WORKLOAD / 2 {
+        if self.threads >= BACKGROUND_LANE {
             return refuse("--threads must be at most 511");
         }
         Ok(())

@@ -51,18 +51,18 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
     let mut last = Vec::new();
     for pair in db.iter() {
         let (key, value) = pair?;
-        let shown = key.escape_ascii();
+        let key_text = key.escape_ascii();
         if key <= last {
-            return wrong(format!("the scan is out of order at key \"{shown}\""));
+            return wrong(format!("the scan is out of order at key \"{key_text}\""));
         }
         if let Some(expected) = expected
             && keys.number(&key).and_then(|number| expected.get(number as usize)) != Some(&true)
         {
-            return wrong(format!("the store contains the unexpected key \"{shown}\""));
+            return wrong(format!("the store contains the unexpected key \"{key_text}\""));
         }
         if count % SAMPLE_EVERY == 0 && db.get(&key)?.as_ref() != Some(&value) {
             return wrong(format!(
-                "a get and a scan return different results for the key \"{shown}\""
+                "a get and a scan return different results for the key \"{key_text}\""
             ));
         }
         count += 1;

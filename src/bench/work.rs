@@ -130,8 +130,12 @@ impl ThreadState<'_> {
             self.tally.taken += 1;
             match op {
                 KeyOp::Put(_) | KeyOp::Delete(_) => self.write(op)?,
-                KeyOp::Get(number) => self.timed(|thread| thread.get(number, false))?,
-                KeyOp::GetAbsent(number) => self.timed(|thread| thread.get(number, true))?,
+                KeyOp::Get(number) => {
+                    self.timed(|thread| thread.get(number, /* is_absent */ false))?
+                }
+                KeyOp::GetAbsent(number) => {
+                    self.timed(|thread| thread.get(number, /* is_absent */ true))?
+                }
                 KeyOp::Seek(number) => self.timed(|thread| thread.seek(number))?,
             }
             self.controls.done.store(self.tally.ops, Relaxed);

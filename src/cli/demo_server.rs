@@ -126,7 +126,7 @@ async fn respond<F: Future<Output = io::Result<Response<Body>>>>(
     mode: PageMode,
     handler: impl FnOnce(Request<Incoming>) -> F,
 ) -> Result<Response<Body>, Infallible> {
-    if let Err(why) = check_origin(request.headers(), true) {
+    if let Err(why) = check_origin(request.headers(), /* is_open */ true) {
         return Ok(error_response(StatusCode::FORBIDDEN, why));
     }
 

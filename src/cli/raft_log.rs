@@ -26,7 +26,7 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
     let ShownEntry { leader, term, batch, .. } = entry;
     let head = format!("term {term}, by {leader}");
     let Some(batch) = batch else { return format!("{head}: about the cluster") };
-    let shown = |op: Op<'_>| {
+    let describe_op = |op: Op<'_>| {
         let key = out.data.key(op.key());
         let (_, value) = Attributes::of(op.kind(), op.value());
         match op {
@@ -35,7 +35,7 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
             _ => format!("put {key} = {}", out.data.value(value)),
         }
     };
-    let mut ops: Vec<String> = batch.ops().take(SHOWN_MAX).map(shown).collect();
+    let mut ops: Vec<String> = batch.ops().take(SHOWN_MAX).map(describe_op).collect();
     if let more @ 1.. = batch.len().saturating_sub(SHOWN_MAX) {
         ops.push(format!("{more} more"));
     }

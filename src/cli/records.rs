@@ -149,9 +149,9 @@ impl RecordView {
         let fits = |stored: &[u8]| row_of(stored).is_some_and(|row| key_matches(row, &is_match));
         let start = self.reader.keyspace.key(b"").into_stored();
         let all = KeyQuery::Prefix(&start);
-        let versions = Versions::of_foreign(&self.reader.store, all.query(0, true))?;
+        let versions = Versions::of_foreign(&self.reader.store, all.query(0, /* values */ true))?;
 
-        let mut inspection = Inspection::begin("find", true, out);
+        let mut inspection = Inspection::begin("find", /* streams */ true, out);
         let mut history = RecordHistory::default();
         let mut returned = 0;
         let totals = find_among(versions, all, fits, &mut |item| match item {

@@ -189,14 +189,14 @@ pub(crate) fn ellipsis(out: &Output) -> String {
 pub(crate) fn shorten<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a, str> {
     let kept_width = width.saturating_sub(display_width(ellipsis));
     let mut used = 0;
-    let mut kept = 0;
+    let mut kept_size = 0;
     for (index, character) in text.char_indices() {
         used += display_width(character.encode_utf8(&mut [0; 4]));
         if used > width {
-            return format!("{}{ellipsis}", &text[..kept]).into();
+            return format!("{}{ellipsis}", &text[..kept_size]).into();
         }
         if used <= kept_width {
-            kept = index + character.len_utf8();
+            kept_size = index + character.len_utf8();
         }
     }
     text.into()

@@ -94,7 +94,7 @@ impl NodeShared {
             let is_stalled = progressed_at.elapsed() > timing.scaled(STALL_MIN);
             self.set_impairment(Impairment::StalledDisk, is_stalled);
             if self.db.has_compaction_found_corruption() {
-                self.set_impairment(Impairment::Corruption, true);
+                self.set_impairment(Impairment::Corruption, /* is_present */ true);
             }
             self.set_impairment(Impairment::FullDisk, is_nearly_full(&self.db));
             self.set_impairment(Impairment::ClockSkew, self.compare_clocks(&metrics));
@@ -120,7 +120,7 @@ impl NodeShared {
 
             // A new leader first completes the others' logs. But if its disk stalls right after the
             // election, it never applies the first entry of its term, and must not wait for that.
-            let can_hand_over = self.term() > 0 || is_stalled && metrics.state.is_leader();
+            let can_hand_over = self.term() > 0 || (is_stalled && metrics.state.is_leader());
             if gives_way && can_hand_over && Instant::now() >= next_handover {
                 next_handover = Instant::now() + timing.outage();
                 let node = Arc::clone(&self);

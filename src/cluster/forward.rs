@@ -130,7 +130,9 @@ async fn leader_lost(node: &NodeShared, leader: u64) {
     let replaced = async {
         let _ = leaders.wait_for(|now| now.as_ref().is_none_or(|(now, _)| *now != leader)).await;
         sleep(timing.scaled(DRAIN_TIMEOUT)).await;
-        if node.metrics().is_some_and(|it| !node.observations.lock().is_silent(&it, leader)) {
+        let still_answers =
+            node.metrics().is_some_and(|it| !node.observations.lock().is_silent(&it, leader));
+        if still_answers {
             sleep(timing.reachable()).await;
         }
     };

@@ -116,7 +116,9 @@ impl NodeShared {
             Some(_) => ChangeMembers::SetNodes(nodes),
             None => ChangeMembers::AddNodes(nodes),
         };
-        self.change_membership(change, true).await.map_err(|_| self.redirect_to_leader())
+        self.change_membership(change, /* retain */ true)
+            .await
+            .map_err(|_| self.redirect_to_leader())
     }
 
     /// Commits one membership change at a time. A change of voters takes two log entries, and Raft
@@ -264,7 +266,9 @@ impl NodeShared {
             if self.term() > 0 {
                 if let Some(own_node) = own_node {
                     let nodes = BTreeMap::from([(self.me.node, own_node)]);
-                    let _ = self.change_membership(ChangeMembers::SetNodes(nodes), true).await;
+                    let _ = self
+                        .change_membership(ChangeMembers::SetNodes(nodes), /* retain */ true)
+                        .await;
                 }
 
                 let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
@@ -279,7 +283,7 @@ impl NodeShared {
                     // An earlier change left a joint configuration, which needs a majority of both
                     // voter sets. An empty change completes it.
                     let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-                    let _ = self.change_membership(nothing, false).await;
+                    let _ = self.change_membership(nothing, /* retain */ false).await;
                 } else if let Some((node, _)) = ready {
                     let _ = self.change(MemberChange::Promote(*node)).await;
                 }
@@ -335,9 +339,9 @@ pub(super) struct LogPin<'n> {
 
 impl Drop for LogPin<'_> {
     fn drop(&mut self) {
-        let mut kept = self.node.log_pins.lock();
-        if let Some(position) = kept.iter().position(|it| *it == self.index) {
-            kept.swap_remove(position);
+        let mut pins = self.node.log_pins.lock();
+        if let Some(position) = pins.iter().position(|it| *it == self.index) {
+            pins.swap_remove(position);
         }
     }
 }

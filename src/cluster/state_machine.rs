@@ -276,7 +276,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<SnapshotOf<RaftTypes, StoreSnapshot>>> {
-        let built = self.build_snapshot().await?;
-        Ok(built.meta.last_log_id.is_some().then_some(built))
+        let snapshot = self.build_snapshot().await?;
+        Ok(snapshot.meta.last_log_id.is_some().then_some(snapshot))
     }
 }

@@ -64,7 +64,8 @@ impl HandleCounters {
         }
     }
 
-    pub(crate) fn sync(&self, us: u64) {
+    /// Counts an fsync that took `us` microseconds.
+    pub(crate) fn record_sync(&self, us: u64) {
         let mut times = self.times();
         self.syncs.add(1);
         self.sync_us.add(us);

@@ -187,7 +187,7 @@ impl Db {
     /// As [`Db::get`].
     pub fn get_traced(&self, key: impl Key) -> (Trace, Result<Option<Value>>) {
         let (trace, found) = match self.reader.stored_for_direct_read(&key) {
-            Ok(key) => self.reader.get_traced(&key, true, |_| true),
+            Ok(key) => self.reader.get_traced(&key, /* is_exact */ true, |_| true),
             Err(error) => (None, Err(error)),
         };
         (trace.unwrap_or_default(), found)

@@ -161,18 +161,18 @@ fn check_creatable(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
 
 /// Creates the directory and missing parents, and makes their names durable.
 pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    let mut made = Vec::new();
+    let mut missing_dirs = Vec::new();
     for ancestor in dir.ancestors() {
         if ancestor.as_os_str().is_empty() || vfs.exists(ancestor)? {
             break;
         }
-        made.push(ancestor);
+        missing_dirs.push(ancestor);
     }
     vfs.create_dir_all(dir)?;
 
     // Sync the parent of each new directory, so that the store's path survives a crash (Rule 9 in
     // docs/internals/durability.md).
-    for path in made {
+    for path in missing_dirs {
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         vfs.sync_dir(parent.unwrap_or(Path::new(".")))?;
     }
@@ -487,7 +487,7 @@ impl StoreWriter {
         if !has_many_logs && write_state.memtable.memtable().size_bytes() <= size_max {
             return;
         }
-        if let Err(error) = self.rotate(&mut write_state, 0) {
+        if let Err(error) = self.rotate(&mut write_state, /* expected */ 0) {
             *self.background_error.lock() = Some(error);
         }
     }

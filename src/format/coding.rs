@@ -86,9 +86,9 @@ impl<'a> ByteReader<'a> {
     /// The next `size` bytes.
     pub fn take(&mut self, size: usize) -> Option<&'a [u8]> {
         let end = self.position.checked_add(size)?;
-        let taken = self.bytes.get(self.position..end)?;
+        let bytes = self.bytes.get(self.position..end)?;
         self.position = end;
-        Some(taken)
+        Some(bytes)
     }
 
     /// The next `N` bytes as an array.

@@ -140,11 +140,11 @@ impl RangeTombstones {
     /// [`RangeTombstones::wrote`].
     pub fn insert(&mut self, tombstone: &RangeTombstone, readers: Option<&[SeqNo]>) {
         let Some(readers) = readers else {
-            self.cover(tombstone, None, false);
+            self.cover(tombstone, None, /* has_newer_writes */ false);
             return;
         };
         let reader_before = |newer: SeqNo| readers.iter().copied().rfind(|reader| *reader < newer);
-        self.cover(tombstone, Some(&reader_before), false);
+        self.cover(tombstone, Some(&reader_before), /* has_newer_writes */ false);
     }
 
     /// Adds every tombstone in `newer`, like [`RangeTombstones::insert`].

@@ -152,7 +152,7 @@ impl FileAccounting {
                 (FileType::Manifest, frames::layout(file, FileKind::Manifest, expect, &mut take))
             }
             name if matches!(name, FileName::Table(_)) || filename::is_table_kept(file.path()) => {
-                (FileType::Table, table::layout(file, false, &mut take))
+                (FileType::Table, table::layout(file, /* unpack */ false, &mut take))
             }
             name => {
                 if let Some(purpose) = purpose_of(name, &vfs::read_all(file, 1024)?) {

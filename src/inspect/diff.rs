@@ -131,8 +131,9 @@ pub fn diff<E: From<Error>>(
         let key = if order.is_le() { &a.key } else { &b.key };
         let old = order.is_le().then_some((&*a.value, a.attributes));
         let new = order.is_ge().then_some((&*b.value, b.attributes));
-        let either =
-            |has: fn(&VisiblePairs) -> bool| order.is_le() && has(&a) || order.is_ge() && has(&b);
+        let either = |has: fn(&VisiblePairs) -> bool| {
+            (order.is_le() && has(&a)) || (order.is_ge() && has(&b))
+        };
         let is_unmerged = either(|it| it.is_unmerged);
         totals.left_out.wide += u64::from(either(|it| it.is_wide));
 

@@ -129,7 +129,8 @@ pub fn find<E: From<Error>>(
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
     let log_history = LogHistory::of(vfs, view)?;
-    let versions = past_versions(vfs, (view, &log_history), keys.query(now_ms, false))?;
+    let versions =
+        past_versions(vfs, (view, &log_history), keys.query(now_ms, /* values */ false))?;
     find_among(versions, keys, |_| true, visit)
 }
 

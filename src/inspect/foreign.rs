@@ -176,7 +176,7 @@ impl ForeignStore {
         // Without a manifest, a column family may appear only in the WALs.
         if !store.has_manifest() {
             let mut logged = HashSet::new();
-            store.replay(false, &mut ForeignNotes::default(), &mut |op, _, _| {
+            store.replay(/* all */ false, &mut ForeignNotes::default(), &mut |op, _, _| {
                 logged.insert(op.family);
             })?;
             for number in logged {
@@ -227,7 +227,7 @@ impl ForeignStore {
     /// its own name is lost, invalid, or used by a later family.
     #[must_use]
     pub fn keyspaces(&self) -> Vec<(String, Keyspace)> {
-        let mut taken = HashSet::from([DEFAULT_NAME]);
+        let mut used_names = HashSet::from([DEFAULT_NAME]);
         let mut all = vec![(DEFAULT_NAME.to_owned(), Keyspace::DEFAULT)];
         for (number, family) in self.families.range(1..).rev() {
             let keyspace = family::keyspace(*number);
@@ -235,7 +235,7 @@ impl ForeignStore {
                 |name: &str| !name.starts_with('#') && Keyspace::check_name(name).is_ok();
             if let Some(name) = family.name.as_deref()
                 && is_valid(name)
-                && taken.insert(name)
+                && used_names.insert(name)
             {
                 all.push((name.to_owned(), keyspace));
             } else {

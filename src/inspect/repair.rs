@@ -225,7 +225,7 @@ impl RepairPlan {
     /// # Errors
     /// [`crate::Error::InvalidArgument`] when `out` is not empty; I/O errors.
     pub fn apply(&self, vfs: &dyn Vfs, out: &Path, runtime: &dyn Runtime) -> Result<Repaired> {
-        self.apply_with(vfs, out, runtime, false, &mut |_| Ok(()))
+        self.apply_with(vfs, out, runtime, /* leaves_out */ false, &mut |_| Ok(()))
     }
 
     /// Like [`RepairPlan::apply`], but also visits each key whose value may be outdated, because a

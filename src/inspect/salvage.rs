@@ -199,15 +199,17 @@ impl Salvage<'_> {
 
     fn frame(&mut self, frame: &LogFrame<'_>) -> Result<()> {
         match frame.content {
-            LogRecord::Nonsense => self.leave_out(frame.offset, frame.size, true),
+            LogRecord::Nonsense => {
+                self.leave_out(frame.offset, frame.size, /* is_damage */ true)
+            }
             LogRecord::Batch(payload, count) => {
                 let expected = self.last.map_or(payload.first, |last| last.plus(1));
                 if payload.first < expected {
-                    self.leave_out(frame.offset, frame.size, true);
+                    self.leave_out(frame.offset, frame.size, /* is_damage */ true);
                     return Ok(());
                 }
                 if payload.first > expected {
-                    self.leave_out(frame.offset, 0, true);
+                    self.leave_out(frame.offset, 0, /* is_damage */ true);
                 }
 
                 self.last = Some(SeqNo((payload.first.0 + count).saturating_sub(1)));

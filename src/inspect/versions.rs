@@ -175,13 +175,15 @@ impl Versions {
 
     /// Returns the versions in these SSTables.
     pub(super) fn of_tables(tables: Vec<StoreTable>, range: KeyRange) -> Result<Versions> {
-        let logs = Logs::new(Vec::new(), range.clone(), false, SeqNo::ZERO, 0);
+        let logs =
+            Logs::new(Vec::new(), range.clone(), /* with_values */ false, SeqNo::ZERO, 0);
         Ok(NativeVersions::new(tables, logs, range)?.into())
     }
 
     /// Returns the versions in these WALs, including their values.
     pub(super) fn of_logs(logs: Vec<StoreLog>, range: KeyRange) -> Result<Versions> {
-        let logs = Logs::new(logs, range.clone(), true, SeqNo::ZERO, log::BUDGET);
+        let logs =
+            Logs::new(logs, range.clone(), /* with_values */ true, SeqNo::ZERO, log::BUDGET);
         Ok(NativeVersions::new(Vec::new(), logs, range)?.into())
     }
 

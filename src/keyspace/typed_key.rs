@@ -124,7 +124,7 @@ macro_rules! impl_integers {
     ($($unsigned:ty, $signed:ty);*) => {$(
         impl EncodeKey<$unsigned> for $unsigned {
             fn encode_key(&self, writer: &mut KeyWriter) {
-                writer.integer(false, *self as u128);
+                writer.integer(/* is_negative */ false, *self as u128);
             }
         }
 

@@ -270,7 +270,7 @@ fn inject_random_fault(
         7 if count < 3 => {}
         7 => {
             faults.replaced += 1;
-            cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
+            cluster.wait_until_ready(RECOVERY_TIMEOUT, /* fully_applied */ false)?;
             scenarios::replace_server(cluster, workload, rng, victim, count + faults.replaced)?;
         }
         _ => {
@@ -309,15 +309,16 @@ fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), Cluste
         history.push(last);
         if !is_linearizable(&history) {
             let file = dir.join("history.json");
-            let kept = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
+            let replay_hint = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
                 Ok(()) => {
                     ShellCommand::new("beach-crash cluster").option("--history", &file).to_string()
                 }
                 Err(error) => format!("the history could not be saved: {error}"),
             };
-            return Err(
-                format!("the clients' history of key {key} is not linearizable ({kept})").into()
-            );
+            return Err(format!(
+                "the clients' history of key {key} is not linearizable ({replay_hint})"
+            )
+            .into());
         }
     }
     Ok(())

@@ -106,8 +106,8 @@ pub fn run(name: &str, bytes: &[u8]) {
 #[cfg(feature = "cli")]
 fn value(bytes: &[u8]) {
     for decoder in <crate::text::Decoder as clap::ValueEnum>::value_variants() {
-        let shown = decoder.show(bytes).unwrap_or_default();
-        assert!(!shown.contains(['\n', '\t']), "{decoder:?}: {shown}");
+        let text = decoder.show(bytes).unwrap_or_default();
+        assert!(!text.contains(['\n', '\t']), "{decoder:?}: {text}");
     }
 
     let is_typed_key = crate::format::tuple::elements(bytes).is_some();

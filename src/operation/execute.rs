@@ -107,9 +107,9 @@ pub(crate) fn execute<T: BatchTransaction>(
         (RESERVE, [prefix, last]) => tx.raise_append_counter(prefix, number(last)?)?,
         (EXPIRE, [key]) => return expire(tx, key, None),
         (EXPIRE, [key, ttl_ms]) => return expire(tx, key, Some(number(ttl_ms)?)),
-        (RENAME, [old, new]) => return rename(tx, old, new, false),
+        (RENAME, [old, new]) => return rename(tx, old, new, /* if_absent */ false),
         (RENAME, [old, new, option]) if option.eq_ignore_ascii_case(NX) => {
-            return rename(tx, old, new, true);
+            return rename(tx, old, new, /* if_absent */ true);
         }
         (DEL_MATCH, [pattern]) => return delete_matching(tx, pattern),
         (ANY, [from, to]) if from >= to => return Ok(Executed::Number(0)),

@@ -111,9 +111,9 @@ pub fn scan_log(
                 };
 
                 // A frame after a bad region is not replayed, but its synced offsets count.
-                let marked = record.and_then(|record| record.manifest_promise());
+                let manifest_promise = record.and_then(|record| record.manifest_promise());
                 scan.promised = scan.promised.max(synced_upto);
-                scan.manifest_promise = scan.manifest_promise.max(marked);
+                scan.manifest_promise = scan.manifest_promise.max(manifest_promise);
                 if let Some(bad) = &mut scan.first_bad {
                     bad.frames_after += 1;
                     bad.bytes = offset + size - bad.offset;

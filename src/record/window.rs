@@ -79,16 +79,17 @@ impl<'f> FileWindow<'f> {
         let left = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
         let target_size = size.max(WINDOW_SIZE).min(left);
         self.buffer.shrink_to(target_size.max(WINDOW_SIZE));
-        let kept = self.buffer.len();
-        if target_size > kept {
+        let buffered_size = self.buffer.len();
+        if target_size > buffered_size {
             self.buffer.resize(target_size, 0);
-            let read = self.file.read_at(&mut self.buffer[kept..], offset + kept as u64);
+            let read =
+                self.file.read_at(&mut self.buffer[buffered_size..], offset + buffered_size as u64);
             // Truncate even after an error, so that bytes that were not read do not appear as
             // zeros.
-            self.buffer.truncate(kept + *read.as_ref().unwrap_or(&0));
+            self.buffer.truncate(buffered_size + *read.as_ref().unwrap_or(&0));
             // Rule 16: an I/O error while reading a WAL is not the end of the WAL.
             let read = read?;
-            if kept + read < target_size {
+            if buffered_size + read < target_size {
                 // The file was truncated after its size was read.
                 self.end = offset + self.buffer.len() as u64;
             }

@@ -47,11 +47,11 @@ pub fn in_order<T: Send, E>(
             });
         }
 
-        let taken = take_all(results, take);
+        let outcome = take_all(results, take);
         // Stop handing out tasks. After an error, `take_all` has dropped the receivers, so no
         // thread stays blocked on a full queue.
         claims.lock().queues = None;
-        taken
+        outcome
     })
 }
 

@@ -1,4 +1,4 @@
-//! What an operator sees and controls: parameters, metrics, log lines, notifications for systemd,
+//! The server's interface for operators: parameters, metrics, log lines, notifications for systemd,
 //! and the transfer of leadership.
 
 pub(super) mod handover;

@@ -1,5 +1,5 @@
-//! What the server keeps for each client: its connection, session, user, cursors, watched keys and
-//! share of memory.
+//! The state of each client: its connection, session, user, cursors, watched keys and share of
+//! memory.
 
 pub(super) mod auth;
 pub(super) mod client;

@@ -255,7 +255,7 @@ pub(crate) fn find(
 
     let arity = command.arity;
     let count = args.count() as i64;
-    if arity > 0 && count != arity || count < -arity {
+    if (arity > 0 && count != arity) || count < -arity {
         return Err(format!("wrong number of arguments for '{}' command", command.name));
     }
     if command.key_positions(args.count()).any(|position| args[position].len() > NAME_SIZE_MAX) {
@@ -296,17 +296,17 @@ fn command_named(requested: &[u8]) -> Option<&'static Command> {
 
 /// Returns Redis's message for an unknown command, which shows the first arguments.
 fn unknown_command(requested: &[u8], args: Arguments<'_>) -> String {
-    let mut shown = String::new();
+    let mut quoted_arguments = String::new();
     for argument in args.from(1) {
-        if shown.len() >= 128 {
+        if quoted_arguments.len() >= 128 {
             break;
         }
-        let size = argument.len().min(128 - shown.len());
-        shown += &format!("'{}' ", String::from_utf8_lossy(&argument[..size]));
+        let size = argument.len().min(128 - quoted_arguments.len());
+        quoted_arguments += &format!("'{}' ", String::from_utf8_lossy(&argument[..size]));
     }
 
     let name = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
-    format!("unknown command '{name}', with args beginning with: {shown}")
+    format!("unknown command '{name}', with args beginning with: {quoted_arguments}")
 }
 
 /// The context of a running command.
@@ -474,13 +474,14 @@ fn attributes_of(value: Option<&Value>) -> Attributes {
 fn help(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let group = call.command.name.split('|').next().unwrap_or_default();
     let commands = COMMANDS.get(group).map_or(&[][..], |group| group.subcommands);
-    let shown = |it: &Command| it.name.split_once('|').map_or("", |(_, name)| name).to_uppercase();
+    let subcommand_name =
+        |it: &Command| it.name.split_once('|').map_or("", |(_, name)| name).to_uppercase();
 
     call.reply.array(2 * commands.len() + 1);
     let title = "<subcommand> [<arg> [value] [opt] ...]. Subcommands are:";
     call.reply.simple(&format!("{} {title}", group.to_uppercase()));
     for command in commands {
-        call.reply.simple(format!("{} {}", shown(command), command.syntax).trim_end());
+        call.reply.simple(format!("{} {}", subcommand_name(command), command.syntax).trim_end());
         call.reply.simple(&format!("    {}.", command.summary));
     }
     Ok(())

@@ -298,7 +298,7 @@ impl EventLoop {
         let next = std::mem::take(&mut self.scheduled);
         let sharers = next.len().max(self.waiting.len()).max(self.committing);
         let room = (PIPELINE_SIZE_MAX / sharers.max(1)).clamp(READ_SIZE, READ_SIZE_MAX);
-        let read_only = || Dataset::read_only(&state, false).shared_by(sharers);
+        let read_only = || Dataset::read_only(&state, /* may_block */ false).shared_by(sharers);
         let mut data = read_only();
         let memory_max = self.clients_memory + state.memory_max;
 
@@ -369,7 +369,7 @@ impl EventLoop {
             group.lock().iter().any(|it| it.client.needs_background_commit);
         let has_many = self.committing > 1 && self.state.node.get().is_none();
         let is_long =
-            size >= LARGE_SIZE || has_many && self.run_ns * self.committing as u64 > LONG_RUN_NS;
+            size >= LARGE_SIZE || (has_many && self.run_ns * self.committing as u64 > LONG_RUN_NS);
         let is_inline =
             !needs_background_commit && (durability == Durability::Buffered || !is_long);
         self.check_disk_space(size);
@@ -613,13 +613,19 @@ impl EventLoop {
                         Box::new(socket),
                         address,
                         local,
-                        false,
+                        /* is_owner */ false,
                         Some(forwarded),
                     );
                 }
                 LoopEvent::Accepted(socket, address) => {
                     let local = self.state.address.to_string();
-                    let _ = self.add_connection(Box::new(socket), address, local, false, None);
+                    let _ = self.add_connection(
+                        Box::new(socket),
+                        address,
+                        local,
+                        /* is_owner */ false,
+                        None,
+                    );
                 }
                 // If the store is not poisoned, the error dates from before it was reopened.
                 LoopEvent::Synced(Err(error)) if self.is_poisoned() => self.reopen_or_stop(error),

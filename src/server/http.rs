@@ -150,7 +150,7 @@ impl<'a> HttpClient<'a> {
 
     async fn route(&self, request: &mut Request<Incoming>) -> Result<HttpResponse, HttpError> {
         let hosts = request.headers().get_all(HOST).iter().count();
-        if hosts > 1 || hosts == 0 && request.version() == Version::HTTP_11 {
+        if hosts > 1 || (hosts == 0 && request.version() == Version::HTTP_11) {
             return Err(HttpError::bad_request(format!("expected one Host header, found {hosts}")));
         }
         let is_open = self.state.server.with(|server| !server.requires_auth()).unwrap_or(false);

@@ -56,7 +56,7 @@ impl LongDouble {
                 );
                 let read = read.ok()?;
                 let is_lost = read.status.intersects(Status::OVERFLOW)
-                    || read.status.intersects(Status::UNDERFLOW) && read.value.is_zero();
+                    || (read.status.intersects(Status::UNDERFLOW) && read.value.is_zero());
                 if is_lost {
                     return None;
                 }
@@ -115,10 +115,10 @@ fn is_decimal(text: &str) -> bool {
 
 /// Shifts right, rounding to nearest, ties to even.
 fn rounded_shift(number: u128, shift: u32) -> u128 {
-    let kept = number >> shift;
+    let truncated = number >> shift;
     let half = 1 << (shift - 1);
     let rest = number & (2 * half - 1);
-    kept + u128::from(rest > half || rest == half && kept % 2 == 1)
+    truncated + u128::from(rest > half || (rest == half && truncated % 2 == 1))
 }
 
 /// Returns `number * 2^shift` in decimal, even if it does not fit in a `u128`.

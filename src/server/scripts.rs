@@ -263,7 +263,7 @@ pub(crate) fn load(
     script: &Arc<LuaScript>,
 ) -> Result<(), RequestError> {
     within_limits(call, |_, interpreter| interpreter.compile(script))?;
-    call.data.server.scripts.cache(call.session, script, true);
+    call.data.server.scripts.cache(call.session, script, /* is_loaded */ true);
     Ok(())
 }
 
@@ -278,7 +278,7 @@ pub(crate) fn run(
     within_limits(call, |call, interpreter| {
         interpreter.compile(script)?;
         if is_new {
-            call.data.server.scripts.cache(call.session, script, false);
+            call.data.server.scripts.cache(call.session, script, /* is_loaded */ false);
         }
         host::run(call, interpreter, script, key_count)
     })

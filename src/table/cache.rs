@@ -520,9 +520,10 @@ impl Queues {
 
         let entries = self.young.len() + self.old.len();
         if entries > 2 * self.counts.blocks as usize + STALE_MIN {
-            let kept = |entry: &QueueEntry| entry.slots.peek(entry.position as usize).is_some();
-            self.young.retain(kept);
-            self.old.retain(kept);
+            let is_cached =
+                |entry: &QueueEntry| entry.slots.peek(entry.position as usize).is_some();
+            self.young.retain(is_cached);
+            self.old.retain(is_cached);
         }
     }
 }

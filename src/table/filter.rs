@@ -123,7 +123,7 @@ impl Table {
         observer: &mut impl TableObserver,
     ) -> Result<FilterCheck> {
         let Some(Partitions { place, cached, reads }) = &self.filter.partitions else {
-            return match self.load_filter(true, observer)? {
+            return match self.load_filter(/* is_needed */ true, observer)? {
                 Some(filter) => Ok(FilterCheck::of_whole(filter, hash)),
                 None => Ok(FilterCheck { exists: false, may_contain: true }),
             };
@@ -139,7 +139,7 @@ impl Table {
         // After enough cache misses, the whole filter is cheaper than more partitions.
         let reads = reads.fetch_add(1, Ordering::Relaxed) as usize + 1;
         if reads * LOAD_WHOLE_DIVISOR >= place.checksums.len()
-            && let Some(filter) = self.load_filter(false, observer)?
+            && let Some(filter) = self.load_filter(/* is_needed */ false, observer)?
         {
             return Ok(FilterCheck::of_whole(filter, hash));
         }

@@ -41,7 +41,7 @@ thread_local! {
     /// thread is restricted to reading from memory.
     static MISSING: RefCell<Option<Vec<MissingPart>>> = const { RefCell::new(None) };
     /// Whether this thread may read blocks from disk if they are too large for the cache.
-    static READS_UNCACHEABLE: Cell<bool> = const { Cell::new(false) };
+    static MAY_READ_UNCACHEABLE: Cell<bool> = const { Cell::new(false) };
     static BLOCK_LIMIT: Cell<BlockLimit> = const { Cell::new(BlockLimit::NONE) };
 }
 
@@ -60,13 +60,13 @@ impl BlockLimit {
 /// Restores the state of the enclosing call when dropped, even after a panic.
 struct ScopeGuard {
     missing: Option<Vec<MissingPart>>,
-    reads_uncacheable: bool,
+    may_read_uncacheable: bool,
 }
 
 impl Drop for ScopeGuard {
     fn drop(&mut self) {
         MISSING.set(self.missing.take());
-        READS_UNCACHEABLE.set(self.reads_uncacheable);
+        MAY_READ_UNCACHEABLE.set(self.may_read_uncacheable);
     }
 }
 
@@ -75,7 +75,7 @@ impl Drop for ScopeGuard {
 pub fn from_memory<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
     let _guard = ScopeGuard {
         missing: MISSING.replace(Some(Vec::new())),
-        reads_uncacheable: READS_UNCACHEABLE.replace(false),
+        may_read_uncacheable: MAY_READ_UNCACHEABLE.replace(false),
     };
     let done = read();
     (done, MISSING.take().unwrap_or_default())
@@ -85,14 +85,14 @@ pub fn from_memory<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
 /// prefetch could bring such a block into memory.
 pub(crate) fn from_memory_if_cacheable<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
     from_memory(|| {
-        READS_UNCACHEABLE.set(true);
+        MAY_READ_UNCACHEABLE.set(true);
         read()
     })
 }
 
 /// Whether this thread is in [`from_memory_if_cacheable`].
-pub(super) fn reads_uncacheable() -> bool {
-    READS_UNCACHEABLE.get()
+pub(super) fn may_read_uncacheable() -> bool {
+    MAY_READ_UNCACHEABLE.get()
 }
 
 /// Runs `read` with a size limit on the data blocks that it reads from files. A read of a larger
@@ -129,7 +129,8 @@ pub fn may_hold(size: u64) -> Result<()> {
 
 /// Runs `read` with disk reads allowed again, even inside a [`from_memory`] call.
 pub fn from_disk<T>(read: impl FnOnce() -> T) -> T {
-    let _guard = ScopeGuard { missing: MISSING.take(), reads_uncacheable: READS_UNCACHEABLE.get() };
+    let _guard =
+        ScopeGuard { missing: MISSING.take(), may_read_uncacheable: MAY_READ_UNCACHEABLE.get() };
     read()
 }
 

@@ -49,7 +49,7 @@ impl ReadAhead {
         fill_cache: bool,
     ) -> Result<Arc<CachedBlock>> {
         let block =
-            table.reading_block(position, || self.read(table, leaf, position, direction))?;
+            table.run_block_read(position, || self.read(table, leaf, position, direction))?;
         self.last = Some(position);
         let fill_cache = fill_cache && !(self.is_in_page_cache && table.cache_declines());
         Ok(table.cache_block(leaf, position, fill_cache, block))

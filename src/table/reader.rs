@@ -109,7 +109,7 @@ impl Table {
     ) -> Result<Table> {
         let file = vfs.open(path, Access::Read)?;
         Table::check_file(&*file, meta)?;
-        Table::open_in(file, meta.clone(), cache, true)
+        Table::open_in(file, meta.clone(), cache, /* with_filter */ true)
     }
 
     /// Checks the file's size and footer to confirm that it is the SSTable that `meta` describes.
@@ -152,7 +152,7 @@ impl Table {
         let (footer, offset) = read_footer(&*file)?;
         let properties = read_properties(&*file, footer.id, footer.properties)?;
         let meta = TableMeta::of(&properties, &footer, offset + FOOTER_SIZE as u64);
-        Ok((Table::open_in(file, meta, None, true)?, properties))
+        Ok((Table::open_in(file, meta, None, /* with_filter */ true)?, properties))
     }
 
     /// Like [`Table::open`], for a file that [`Table::check_file`] has accepted. If `with_filter`
@@ -182,7 +182,7 @@ impl Table {
             root = Some(TableRoot::new(decoded.leaves, &meta).map_err(damaged)?);
         } else {
             let whole = Arc::new(Cached::new(read_whole_index(&*file, &meta, cache.clone())?));
-            account.hold(HeldPart::Index, whole.weight(), true);
+            account.hold(HeldPart::Index, whole.weight(), /* is_needed */ true);
             index.get_or_init(|| whole);
         }
         if !with_filter {
@@ -197,7 +197,11 @@ impl Table {
         }
         let slots_size = leaves.as_ref().map_or(0, TableBlocks::size);
         let root_size = root.as_ref().map_or(0, TableRoot::size);
-        account.hold(HeldPart::Index, slots_size + root_size + filter.size(), true);
+        account.hold(
+            HeldPart::Index,
+            slots_size + root_size + filter.size(),
+            /* is_needed */ true,
+        );
 
         Ok(Table {
             file,
@@ -253,7 +257,9 @@ impl Table {
         }
 
         let target = Trailer::seek(seqno);
-        let Some((leaf, position)) = self.find(user_key, target, true, observer)? else {
+        let Some((leaf, position)) =
+            self.find(user_key, target, /* fill_cache */ true, observer)?
+        else {
             observer.absent(self.count_false_positive(self.meta.largest.user == user_key));
             return Ok(None);
         };
@@ -380,10 +386,16 @@ impl Table {
         }
 
         let size = u64::from(self.meta.index.size) + BLOCK_OVERHEAD * root.blocks() as u64;
-        let index = self.account.load_whole(&self.index, HeldPart::Index, size, false, || {
-            let whole = read_whole_index(&*self.file, &self.meta, self.cache.clone())?;
-            Ok(Arc::new(Cached::new(whole)))
-        })?;
+        let index = self.account.load_whole(
+            &self.index,
+            HeldPart::Index,
+            size,
+            /* is_needed */ false,
+            || {
+                let whole = read_whole_index(&*self.file, &self.meta, self.cache.clone())?;
+                Ok(Arc::new(Cached::new(whole)))
+            },
+        )?;
         if index.is_some() {
             if let Some(leaves) = &self.leaves {
                 leaves.clear();
@@ -416,7 +428,9 @@ impl Table {
     /// # Errors
     /// As [`Table::get`].
     pub fn place_of(&self, user_key: &[u8], trailer: Trailer) -> Result<Range<u64>> {
-        let Some((leaf, position)) = self.find(user_key, trailer, true, &mut NoObserver)? else {
+        let Some((leaf, position)) =
+            self.find(user_key, trailer, /* fill_cache */ true, &mut NoObserver)?
+        else {
             let data_end = self.meta.filter.offset;
             return Ok(data_end..data_end);
         };
@@ -432,7 +446,7 @@ impl Table {
     pub fn for_each_place(&self, mut visit: impl FnMut(Vec<u8>, Handle)) -> Result<()> {
         let mut next = 0;
         while next < self.block_count() {
-            let leaf = self.leaf_of(next, false)?;
+            let leaf = self.leaf_of(next, /* fill_cache */ false)?;
             for position in leaf.positions() {
                 visit(leaf.user_key(position), leaf.handle(position));
             }
@@ -454,12 +468,12 @@ impl Table {
             }
             TablePart::Leaf(number) => {
                 if let Some(root) = &self.root {
-                    self.leaf(root, number, true, &mut NoObserver)?;
+                    self.leaf(root, number, /* fill_cache */ true, &mut NoObserver)?;
                 }
             }
             TablePart::Data(first) => {
                 for position in first..self.block_count().min(first + count) {
-                    self.data_block(position, true)?;
+                    self.data_block(position, /* fill_cache */ true)?;
                 }
             }
         }

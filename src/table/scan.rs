@@ -161,7 +161,7 @@ impl TableScan {
         self.next = self.table.block_count();
         let leaf = match self.leaf.take().filter(|leaf| leaf.positions().contains(&position)) {
             Some(leaf) => leaf,
-            None => self.table.leaf_of(position, false)?.into(),
+            None => self.table.leaf_of(position, /* fill_cache */ false)?.into(),
         };
         let block = self.read(&leaf, position)?;
         if block.size() as u64 > WINDOW_SIZE {

@@ -126,7 +126,7 @@ impl TableAccount {
         let stats = Arc::<TableStats>::default();
         stats.open.count.fetch_add(1, Ordering::Relaxed);
         if let Some(cache) = &cache {
-            cache.hold(TABLE_OVERHEAD, true);
+            cache.hold(TABLE_OVERHEAD, /* is_needed */ true);
         }
         TableAccount {
             stats,

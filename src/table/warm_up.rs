@@ -67,7 +67,8 @@ impl Table {
                 blocks.remove(old.slot);
             }
 
-            let found = self.find(&old.key, Trailer::FIRST, true, &mut NoObserver)?;
+            let found =
+                self.find(&old.key, Trailer::FIRST, /* fill_cache */ true, &mut NoObserver)?;
             let Some((leaf, position)) = found else { continue };
             if !needs_loading(&leaf, position) {
                 continue;
@@ -89,7 +90,7 @@ impl Table {
         self.expect_leaf_reads(self.block_count());
         let mut window = BlockWindow::default();
         for position in positions {
-            let leaf = self.leaf_of(position, true)?;
+            let leaf = self.leaf_of(position, /* fill_cache */ true)?;
             if !needs_loading(&leaf, position) {
                 continue;
             }

@@ -62,8 +62,8 @@ impl Encoding {
 /// Whether the bytes are UTF-8 that a terminal prints unchanged; line ends and tabs are allowed.
 #[must_use]
 pub fn is_text(bytes: &[u8]) -> bool {
-    let shown = |c| matches!(c, '\n' | '\t') || is_printable(c);
-    str::from_utf8(bytes).is_ok_and(|text| text.chars().all(shown))
+    let is_readable = |c| matches!(c, '\n' | '\t') || is_printable(c);
+    str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_readable))
 }
 
 /// Escapes the characters that a terminal would interpret instead of printing. Unlike
@@ -74,8 +74,9 @@ pub(crate) fn printable(line: &str) -> Cow<'_, str> {
     if line.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) || line.chars().all(is_kept) {
         return Cow::Borrowed(line);
     }
-    let shown = |c: char| if is_kept(c) { c.to_string() } else { escape(c.to_string().as_bytes()) };
-    Cow::Owned(line.chars().map(shown).collect())
+    let escape_char =
+        |c: char| if is_kept(c) { c.to_string() } else { escape(c.to_string().as_bytes()) };
+    Cow::Owned(line.chars().map(escape_char).collect())
 }
 
 /// The escaped start of some input, short enough to quote in a message.
@@ -106,8 +107,8 @@ pub fn decode_base64(text: &[u8]) -> Result<Vec<u8>, String> {
 fn decode_hex(text: &[u8]) -> Result<Vec<u8>, String> {
     hex::decode(text).map_err(|error| match error {
         hex::FromHexError::InvalidHexCharacter { index, .. } => {
-            let shown = escape(&text[index..=index]);
-            format!("bad hex: byte {shown} at {index} is not a hexadecimal digit")
+            let bad_byte = escape(&text[index..=index]);
+            format!("bad hex: byte {bad_byte} at {index} is not a hexadecimal digit")
         }
         _ => format!("bad hex: {} digits, an even number is needed", text.len()),
     })
@@ -185,9 +186,9 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
             Some(b'0') => (0, 2),
             Some(b'x') => (decode_hex_escape(text, at)?, 4),
             Some(other) => {
-                let shown = escape(&[*other]);
+                let bad_byte = escape(&[*other]);
                 return Err(format!(
-                    "bad escape at {at}: \\{shown} is not one of \\\\ \\t \\n \\r \\0 \\xNN"
+                    "bad escape at {at}: \\{bad_byte} is not one of \\\\ \\t \\n \\r \\0 \\xNN"
                 ));
             }
             None => return Err(format!("bad escape at {at}: nothing follows the backslash")),

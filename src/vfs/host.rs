@@ -124,12 +124,14 @@ impl File for HostFile {
 
 impl Vfs for HostVfs {
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
-        HostFile::of_kind("open", dir, true).map(|_| Arc::new(HostVfs) as _)
+        HostFile::of_kind("open", dir, /* wants_dir */ true).map(|_| Arc::new(HostVfs) as _)
     }
 
     fn open(&self, path: &Path, access: Access) -> Result<Arc<dyn File>> {
         match access {
-            Access::Read => Ok(Arc::new(HostFile::of_kind("open", path, false)?)),
+            Access::Read => {
+                Ok(Arc::new(HostFile::of_kind("open", path, /* wants_dir */ false)?))
+            }
             Access::ReadWrite => refused(path),
         }
     }
@@ -139,7 +141,8 @@ impl Vfs for HostVfs {
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<String>> {
-        let all = super::read_all(&HostFile::of_kind("list", dir, true)?, u64::MAX)?;
+        let all =
+            super::read_all(&HostFile::of_kind("list", dir, /* wants_dir */ true)?, u64::MAX)?;
         let mut names: Vec<_> =
             String::from_utf8_lossy(&all).split_terminator('/').map(str::to_owned).collect();
         names.sort_unstable();

@@ -519,7 +519,7 @@ impl File for OsFile {
         // Block writes through the memory mapping, because a failure below truncates the file to
         // its old size.
         #[cfg(target_os = "linux")]
-        let _held = self.mapped.hold();
+        let _mapping_guard = self.mapped.hold();
         let old = self.size()?;
         if size <= old {
             return Ok(());

@@ -59,11 +59,11 @@ pub(super) fn next(
 fn parse_header(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
     let mut columns = Vec::new();
     for cell in cells {
-        let shown = excerpt(cell);
+        let column_name = excerpt(cell);
         match HEADER.split(',').chain([APOSTROPHE_COLUMN]).find(|name| name.as_bytes() == cell) {
-            None => return Err(format!("unknown column \"{shown}\"; {EXPECTED_COLUMNS}")),
+            None => return Err(format!("unknown column \"{column_name}\"; {EXPECTED_COLUMNS}")),
             Some(name) if columns.contains(&name) => {
-                return Err(format!("the column \"{shown}\" occurs twice"));
+                return Err(format!("the column \"{column_name}\" occurs twice"));
             }
             Some(name) => columns.push(name),
         }

@@ -98,10 +98,13 @@ impl Sheet {
     /// Returns the next record. Skips blank rows.
     pub(super) fn next(&self, lines: &mut Lines) -> Option<Result<Record, InputError>> {
         loop {
-            let row = match rows::next(lines, self.separator, self.quotes, true).transpose()? {
-                Ok(row) => row,
-                Err(problem) => return Some(Err(problem)),
-            };
+            let row =
+                match rows::next(lines, self.separator, self.quotes, /* may_reread */ true)
+                    .transpose()?
+                {
+                    Ok(row) => row,
+                    Err(problem) => return Some(Err(problem)),
+                };
             if row.iter().any(|cell| !is_blank(cell)) {
                 let trusted = rows::check_reread(lines, row.len(), self.columns.len());
                 let record = trusted.and_then(|()| self.record(row));

@@ -29,10 +29,10 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
     if let Some(counts) = crate::cli::store::remote::RemoteStore::compact(args, &[b"LOG"])? {
         return out.end(Status::Done, fields!(tables: counts.first()));
     }
-    let db = store::open_writer(args, false, out)?;
+    let db = store::open_writer(args, /* create */ false, out)?;
     db.flush()?;
     let tables = db.tables().len();
-    store::close(db, false)?;
+    store::close(db, /* no_sync */ false)?;
     out.end(Status::Done, fields!(tables))
 }
 
@@ -40,12 +40,12 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
 /// another process is writing.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
     store::warn_of_missing_parent(target, out);
-    let made = store::read(args, out, |db| db.checkpoint(target))?;
+    let checkpoint = store::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
 
-    let tables = made.tables;
-    let linked = made.linked;
-    let bytes = made.table_bytes;
+    let tables = checkpoint.tables;
+    let linked = checkpoint.linked;
+    let bytes = checkpoint.table_bytes;
     out.hint(format_args!(
         "{} holds {} of {}, {linked} of them shared with {}",
         target.display(),
@@ -53,7 +53,10 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliRes
         size(bytes),
         args.store.dir()?.display(),
     ));
-    out.end(Status::Done, fields!(store: made.store, seq: made.last_seqno, tables, linked, bytes))
+    out.end(
+        Status::Done,
+        fields!(store: checkpoint.store, seq: checkpoint.last_seqno, tables, linked, bytes),
+    )
 }
 
 /// Shows statistics.
@@ -117,11 +120,11 @@ fn foreign_stats(store: &ForeignStore, out: &mut Output) -> CliResult {
 fn table_of(values: &impl Serialize) -> TextTable {
     let mut table = TextTable::new("figure\tvalue");
     for (name, number) in json!(values).as_object().into_iter().flatten() {
-        let shown = match number.as_u64() {
+        let value_text = match number.as_u64() {
             Some(bytes) if name.ends_with("bytes") => size(bytes),
             _ => number.to_string(),
         };
-        table.row(format_args!("{}\t{shown}", figure_label(name)));
+        table.row(format_args!("{}\t{value_text}", figure_label(name)));
     }
     table
 }

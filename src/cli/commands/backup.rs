@@ -24,8 +24,8 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
         store::read(args, out, |db| {
             let open = || BackupDir::open(dir, store);
             let backups = waiting::retry_while_locked(args.store.wait, open)?;
-            let made = backups.make(&db, (!backup_args.no_verify).then_some(options))?;
-            Ok((backups, made))
+            let new_backup = backups.make(&db, (!backup_args.no_verify).then_some(options))?;
+            Ok((backups, new_backup))
         })
     })?;
 
@@ -46,10 +46,10 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
     let is_shared = made.shared_tables > 0;
     let path = ByteString::of(&made.path);
     let new = made.new_tables;
-    let made = made.checkpoint;
-    let tables = made.tables;
-    let linked = made.linked;
-    let bytes = made.table_bytes;
+    let checkpoint = made.checkpoint;
+    let tables = checkpoint.tables;
+    let linked = checkpoint.linked;
+    let bytes = checkpoint.table_bytes;
     out.hint(format_args!(
         "the backup holds {} of {}, {new} of them new",
         plural(tables, "SSTable"),
@@ -62,10 +62,10 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
         out.hint(format_args!("removed {}", plural(removed as u64, "old backup")));
     }
 
-    let seq = made.last_seqno;
+    let seq = checkpoint.last_seqno;
     out.end(
         Status::Done,
-        fields!(path, store: made.store, seq, tables, new, linked, bytes, removed),
+        fields!(path, store: checkpoint.store, seq, tables, new, linked, bytes, removed),
     )
 }
 
@@ -87,9 +87,9 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
     let restored = restored.map_err(|error| with_restore_advice(error, &backup, target))?;
     OsVfs::hand_over_store(target, &backup);
 
-    let made = restored.checkpoint;
-    let tables = made.tables;
-    let bytes = made.table_bytes;
+    let checkpoint = restored.checkpoint;
+    let tables = checkpoint.tables;
+    let bytes = checkpoint.table_bytes;
     out.line(format_args!(
         "restored {} from {}, made {}: {} of {}, last seqno {}",
         target.display(),
@@ -97,13 +97,13 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
         utc(restored.made_ms),
         plural(tables, "SSTable"),
         size(bytes),
-        made.last_seqno,
+        checkpoint.last_seqno,
     ))?;
     let path = ByteString::of(&backup);
     let made_ms = restored.made_ms;
     out.end(
         Status::Done,
-        fields!(path, made_ms, store: made.store, seq: made.last_seqno, tables, bytes),
+        fields!(path, made_ms, store: checkpoint.store, seq: checkpoint.last_seqno, tables, bytes),
     )
 }
 

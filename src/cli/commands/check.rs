@@ -38,7 +38,7 @@ pub(super) fn check(
     let dir = args.store.dir()?;
     let mut report = check_store(dir, out)?;
     let covered = if with_coverage { Some(report_coverage(dir, &mut report, out)?) } else { None };
-    let status = end(&report, covered, false, out)?;
+    let status = end(&report, covered, /* has_unread_log */ false, out)?;
     if report.damaged > 0 && !out.is_json() {
         out.flush_stdout()?;
         out.hint(format_args!(

@@ -49,7 +49,13 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
         let expect = Operation::Expect(None, key.clone(), Some(old.clone()));
         let operations = vec![expect, Operation::Delete(None, key.clone())];
         let (outcome, seq) = kv::write(args, operations, IfMissing::Fail, false, out)?;
-        return end_conditional(key, true, matches!(outcome, Outcome::Written(_)), seq, out);
+        return end_conditional(
+            key,
+            /* had_value */ true,
+            matches!(outcome, Outcome::Written(_)),
+            seq,
+            out,
+        );
     }
 
     let has_hint = !out.is_quiet() && (selection.range.is_some() || selection.pattern.is_some());
@@ -157,16 +163,22 @@ fn list(args: &Args, selection: &Selection, out: &mut Output) -> CliResult {
 
     let mut count = 0;
     for range in ranges.chain(selection.pattern.as_deref().map(range::of_pattern)) {
-        source.for_each(keyspace, range, false, out, |key, value, _, out| {
-            if selection.old.as_ref().is_none_or(|old| old == value)
-                && selection.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
-            {
-                count += 1;
-                out.report(fields!("entry", key: ByteString(key)))?;
-                out.line(out.data.user_key(key))?;
-            }
-            Ok(true)
-        })?;
+        source.visit_pairs(
+            keyspace,
+            range,
+            /* is_reverse */ false,
+            out,
+            |key, value, _, out| {
+                if selection.old.as_ref().is_none_or(|old| old == value)
+                    && selection.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
+                {
+                    count += 1;
+                    out.report(fields!("entry", key: ByteString(key)))?;
+                    out.line(out.data.user_key(key))?;
+                }
+                Ok(true)
+            },
+        )?;
     }
 
     out.flush_stdout()?;

@@ -41,7 +41,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
 
-    let mut inspection = Inspection::begin("diff", true, out);
+    let mut inspection = Inspection::begin("diff", /* streams */ true, out);
     // An expired key cannot be migrated, so it is no difference.
     let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(args, out)? };
     let mut totals = DiffTotals::default();
@@ -146,9 +146,9 @@ fn show_difference(
             out.report(fields!("changed", ..changed, ..after, old_expires_ms, old_tag))?;
 
             let values = [old, new].map(|value| out.data.value_of(Keyspace::split(key).1, value));
-            let shown = format!("~ {}\t{}", out.data.key(key), values.join(" -> "));
+            let line = format!("~ {}\t{}", out.data.key(key), values.join(" -> "));
             let more = if old == new { ", other attributes" } else { "" };
-            out.colored_line(YELLOW, &(shown + more), "")
+            out.colored_line(YELLOW, &(line + more), "")
         }
         DiffItem::Key { key, old, new } => {
             let (kind, sign, color) =
@@ -159,8 +159,8 @@ fn show_difference(
             out.report(fields!(t: kind, ..pair))?;
 
             let value = out.data.value_of(Keyspace::split(key).1, value);
-            let shown = format!("{sign} {}\t{value}", out.data.key(key));
-            out.colored_line(color, &shown, "")
+            let line = format!("{sign} {}\t{value}", out.data.key(key));
+            out.colored_line(color, &line, "")
         }
     }
 }

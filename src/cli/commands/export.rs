@@ -55,13 +55,19 @@ pub(super) fn dump(
     for (name, keyspace) in keyspaces {
         warn_if_unknown(args, keyspace, out);
         let mut record = Record { keyspace: name, ..Record::default() };
-        source.for_each(keyspace, range.clone(), false, out, |key, value, attributes, out| {
-            key.clone_into(&mut record.key);
-            value.clone_into(&mut record.value);
-            record.attributes = attributes;
-            exporter.write(&record, out)?;
-            Ok(true)
-        })?;
+        source.visit_pairs(
+            keyspace,
+            range.clone(),
+            /* is_reverse */ false,
+            out,
+            |key, value, attributes, out| {
+                key.clone_into(&mut record.key);
+                value.clone_into(&mut record.value);
+                record.attributes = attributes;
+                exporter.write(&record, out)?;
+                Ok(true)
+            },
+        )?;
     }
 
     // The dump of a corrupt foreign store also gets a valid end line, so that it can be loaded.

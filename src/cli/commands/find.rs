@@ -73,7 +73,7 @@ pub(super) fn find(
 
     let mut table =
         options.view.is_pretty(out).then(|| FindView::new(out, options, foreign.is_some()));
-    let mut inspection = Inspection::begin("find", true, out);
+    let mut inspection = Inspection::begin("find", /* streams */ true, out);
     let mut merged = MergedValues::new(foreign.clone(), options.values);
     let mut show = |item: FindItem<'_>, timeline: &Timeline, out: &mut Output| {
         merged.observe(&item, table.as_mut(), out)?;
@@ -121,10 +121,10 @@ pub(super) fn find(
         table.end(out, totals)?;
     }
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NONEXISTENT {
-        let shown = out.data.key(&keyspace.key(given).into_stored()).to_string();
+        let key_text = out.data.key(&keyspace.key(given).into_stored()).to_string();
         let part = if is_one { "--match '*PART*' finds keys by a substring, " } else { "" };
         out.hint(format_args!(
-            "no version of {shown} in any file; {part}other keyspaces need --in, and compaction drops deleted keys"
+            "no version of {key_text} in any file; {part}other keyspaces need --in, and compaction drops deleted keys"
         ));
     }
     let answer = if totals.versions == 0 { Status::Negative } else { Status::Done };

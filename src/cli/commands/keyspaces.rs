@@ -45,14 +45,20 @@ pub(super) fn hint_nameless(dir: &Path, found: &[(String, Keyspace)], out: &mut 
 pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
     let mut selected = args.clone();
     selected.store.keyspace = Some(name.to_owned());
-    let dropped = with_executor(&selected, IfMissing::Fail, false, out, |executor, out| {
-        let all = KeyRange::default();
-        let operations = [Operation::AnyKey(all.clone()), Operation::DeleteRange(None, all)];
-        match executor.transact(operations, out)? {
-            Outcome::Written(Some(0)) => Ok(None),
-            _ => executor.seqno(out).map(Some),
-        }
-    })?;
+    let dropped = with_executor(
+        &selected,
+        IfMissing::Fail,
+        /* no_sync */ false,
+        out,
+        |executor, out| {
+            let all = KeyRange::default();
+            let operations = [Operation::AnyKey(all.clone()), Operation::DeleteRange(None, all)];
+            match executor.transact(operations, out)? {
+                Outcome::Written(Some(0)) => Ok(None),
+                _ => executor.seqno(out).map(Some),
+            }
+        },
+    )?;
 
     let Some(seq) = dropped else {
         let names = store::read(args, out, |db| db.keyspaces())?.into_iter().map(|(name, _)| name);
@@ -71,8 +77,8 @@ pub(super) fn set_name(args: &Args, words: &[String], out: &mut Output) -> CliRe
     };
     let keyspace: Keyspace =
         format!("#{}", number.trim_start_matches('#')).parse().map_err(CommandError::Usage)?;
-    let db = store::open_writer(args, false, out)?;
+    let db = store::open_writer(args, /* create */ false, out)?;
     let seq = db.name_keyspace(keyspace, name)?;
-    store::close(db, false)?;
+    store::close(db, /* no_sync */ false)?;
     out.end(Status::Done, fields!(seq))
 }

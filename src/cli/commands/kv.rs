@@ -110,7 +110,7 @@ pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
 pub(super) fn expire(args: &Args, options: &ExpireArgs, out: &mut Output) -> CliResult {
     let key = key_to_write(args, "KEY", &options.key)?;
     let operations = vec![Operation::Expire { key: key.clone(), ttl: options.ttl.0 }];
-    match write(args, operations, IfMissing::Fail, false, out)? {
+    match write(args, operations, IfMissing::Fail, /* no_sync */ false, out)? {
         (Outcome::Written(Some(1)), seq) => out.end(Status::Done, fields!(seq, written: true)),
         (_, seq) => end_absent(&key, seq, out),
     }
@@ -122,9 +122,11 @@ pub(super) fn rename(args: &Args, options: &RenameArgs, out: &mut Output) -> Cli
     let new = key_to_write(args, "NEW", &options.new)?;
     let rename =
         Operation::Rename { old: old.clone(), new: new.clone(), if_absent: options.if_absent };
-    match write(args, vec![rename], IfMissing::Fail, false, out)? {
+    match write(args, vec![rename], IfMissing::Fail, /* no_sync */ false, out)? {
         (Outcome::Unmet, seq) => end_absent(&old, seq, out),
-        (Outcome::Written(moved), seq) => end_conditional(&new, false, moved != Some(0), seq, out),
+        (Outcome::Written(moved), seq) => {
+            end_conditional(&new, /* had_value */ false, moved != Some(0), seq, out)
+        }
     }
 }
 

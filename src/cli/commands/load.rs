@@ -46,12 +46,12 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
 
     let (ended, closed) = if options.sorted {
         let had_directory = args.store.dir()?.exists();
-        let db = store::open_writer(args, true, out)?;
+        let db = store::open_writer(args, /* create */ true, out)?;
         let ended = loader.ingest(args, &db, out);
         let closed = if ended.is_err() && db.recovery().created {
             store::remove_new_store(args, db, had_directory, out)
         } else {
-            store::close(db, false)
+            store::close(db, /* no_sync */ false)
         };
         (ended, closed)
     } else {

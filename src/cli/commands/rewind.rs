@@ -56,7 +56,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let query = RewindQuery { range, upto, now_ms: catalog.now_ms };
     let copies = open_copies(&options.with)?;
 
-    let inspection = Inspection::begin("rewind", true, out);
+    let inspection = Inspection::begin("rewind", /* streams */ true, out);
     let mut printer = RewindPrinter {
         options,
         ahead_ms: catalog.ahead_ms,
@@ -131,7 +131,9 @@ impl RewindPrinter<'_> {
                 out.warn(format_args!("{} {what}", path.display()));
                 Ok(())
             }
-            RewindItem::Change(key, value) => self.operation(key, value, false, out),
+            RewindItem::Change(key, value) => {
+                self.operation(key, value, /* is_guess */ false, out)
+            }
             RewindItem::UnknownKey(key, why, guess) => {
                 out.report(fields!("unknown", ..key: out.data.key_fields(key), why))?;
                 self.unknown_keys += 1;
@@ -141,7 +143,7 @@ impl RewindPrinter<'_> {
                 if self.options.guess
                     && let Some(value) = guess
                 {
-                    self.operation(key, Some(value), true, out)?;
+                    self.operation(key, Some(value), /* is_guess */ true, out)?;
                 }
                 Ok(())
             }

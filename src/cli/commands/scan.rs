@@ -68,7 +68,7 @@ pub(super) fn scan(
     }
 
     let keyspace = source.selected_keyspace(args)?;
-    source.for_each(keyspace, range, options.reverse, out, |key, value, attributes, out| {
+    source.visit_pairs(keyspace, range, options.reverse, out, |key, value, attributes, out| {
         printer.print(key, value, attributes, out)
     })?;
 

@@ -132,7 +132,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         }
         serve_args.compression.apply(store_options.clock(clock)).listener(Arc::clone(&listener))
     };
-    let db = store::open_writer_silently(args, true, set)?;
+    let db = store::open_writer_silently(args, /* create */ true, set)?;
     match serve_args.log {
         Some(_) => log_recovery(db.recovery(), dir),
         None => store::report_recovery(db.recovery(), dir, out),

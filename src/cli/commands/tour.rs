@@ -65,10 +65,10 @@ impl Guide<'_> {
         self.flush(&db).map_err(during("step flush"))?;
         self.compact(&db).map_err(during("step compact"))?;
         db.close().map_err(CommandError::during("closing the tour's store"))?;
-        let kept = self.crash(&place.store).map_err(during("step crash"))?;
+        let kept_all_writes = self.crash(&place.store).map_err(during("step crash"))?;
         let detected = self.damage(place).map_err(during("step damage"))?;
         self.look_inside(place).map_err(during("step look inside"))?;
-        Ok(kept.combine(detected))
+        Ok(kept_all_writes.combine(detected))
     }
 
     /// With `--pause`, waits for Enter. Once the input has ended, the tour continues without
@@ -139,16 +139,20 @@ impl Guide<'_> {
         let grins = db.range("1F600"..="1F602");
         for pair in grins {
             let (key, value) = pair?;
-            let shown = |bytes: &[u8]| Encoding::Escape.encode(bytes);
-            self.print_note(&format!("scan 1F600 to 1F602: {} → {}", shown(&key), shown(&value)))?;
+            let escaped = |bytes: &[u8]| Encoding::Escape.encode(bytes);
+            self.print_note(&format!(
+                "scan 1F600 to 1F602: {} → {}",
+                escaped(&key),
+                escaped(&value)
+            ))?;
         }
         Ok(())
     }
 
     fn show_get(&mut self, db: &Db, key: &str) -> CliResult<()> {
         let value = db.get(key)?;
-        let shown = value.map_or("none".to_owned(), |value| Encoding::Escape.encode(&value));
-        self.print_note(&format!("get {key} → {shown}"))
+        let value_text = value.map_or("none".to_owned(), |value| Encoding::Escape.encode(&value));
+        self.print_note(&format!("get {key} → {value_text}"))
     }
 
     fn overwrite(&mut self, db: &Db) -> CliResult<()> {
@@ -160,8 +164,8 @@ impl Guide<'_> {
         self.show_get(db, "1F3D6")?;
         self.show_get(db, "1F3D7")?;
         let before = snapshot.get("1F3D7")?;
-        let shown = before.map_or("none".to_owned(), |value| Encoding::Escape.encode(&value));
-        self.print_note(&format!("snapshot get 1F3D7 → {shown}"))
+        let value_text = before.map_or("none".to_owned(), |value| Encoding::Escape.encode(&value));
+        self.print_note(&format!("snapshot get 1F3D7 → {value_text}"))
     }
 
     fn flush(&mut self, db: &Db) -> CliResult<()> {
@@ -178,13 +182,13 @@ impl Guide<'_> {
 
         let db = Db::open(dir)?;
         let unclean = !db.recovery().clean;
-        let kept = writer::has_first(&db, acked)?;
+        let kept_all_writes = writer::has_first(&db, acked)?;
         db.close()?;
 
         if unclean {
             self.print_note("the next open finds a WAL that was not closed, and replays it")?;
         }
-        if !kept {
+        if !kept_all_writes {
             self.print_note("ACKNOWLEDGED WRITES ARE MISSING")?;
             return Ok(Status::Damage);
         }

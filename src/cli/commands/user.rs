@@ -47,11 +47,11 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
     write_secret(&options.file, &(others + if options.remove { "" } else { &line }))?;
 
     let is_generated = own.is_none() && !options.remove;
-    let shown = is_generated.then_some(password);
-    if let Some(password) = &shown {
+    let generated_password = is_generated.then_some(password);
+    if let Some(password) = &generated_password {
         out.line(password)?;
     }
-    out.end(Status::Done, fields!(user: &options.name, password: shown))
+    out.end(Status::Done, fields!(user: &options.name, password: generated_password))
 }
 
 /// The password in the first line of a file.

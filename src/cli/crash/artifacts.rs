@@ -86,8 +86,8 @@ fn report(
 
 /// Rechecks the directory that a failed kill test left.
 fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> CliResult {
-    let kept = lab::verify_kept(json, dir, &ThreadRuntime::default());
-    let broken = violation(kept, "check the store")?.map(|(_, broken)| broken);
+    let verified = lab::verify_kept(json, dir, &ThreadRuntime::default());
+    let broken = violation(verified, "check the store")?.map(|(_, broken)| broken);
     let kind = json["kind"].as_str().unwrap_or_default();
     let cause = format!("seed {}, cycle {}", json["seed"], json["cycle"]);
     let verdict =

@@ -80,7 +80,13 @@ pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliR
 /// `bank`: like `run`, but the workers transfer money between accounts.
 pub(super) fn bank(args: &BankArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
-    kill_and_verify(TestPlace::Named(&args.dir), &args.kills, StreamKind::Bank, false, out)
+    kill_and_verify(
+        TestPlace::Named(&args.dir),
+        &args.kills,
+        StreamKind::Bank,
+        /* failpoints */ false,
+        out,
+    )
 }
 
 /// The directory in which BeachDB is killed.

@@ -64,10 +64,14 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
         let all = Selection::default();
         let mut dump = Dump::new(out);
         let mut edits = EditDump::new(&all, *at, None);
-        let is_foreign =
-            dump.dump_foreign_files(target, FileKind::Manifest, false, |dump, manifest, _| {
-                foreign::dump(dump, manifest, false, &mut edits)
-            })?;
+        let is_foreign = dump.dump_foreign_files(
+            target,
+            FileKind::Manifest,
+            /* with_old */ false,
+            |dump, manifest, _| {
+                foreign::dump(dump, manifest, /* with_edits */ false, &mut edits)
+            },
+        )?;
         if is_foreign {
             return dump.end(edits.counts);
         }
@@ -198,7 +202,7 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
         let with_old = history && args.at.is_none();
         let is_foreign =
             dump.dump_foreign_files(path, FileKind::Manifest, with_old, |dump, manifest, _| {
-                foreign::dump(dump, manifest, true, &mut edits)
+                foreign::dump(dump, manifest, /* with_edits */ true, &mut edits)
             })?;
         if is_foreign {
             edits.is_found = args.at.is_some();

@@ -137,9 +137,10 @@ fn parts(
             [(totals.blocks, "block"), (totals.entries, "entry"), (totals.tombstones, "tombstone")];
         let mut counts = counts.map(|(count, word)| plural(count, word)).join(", ");
         if selection.is_given {
-            let shown = filter.shown - shown_before;
+            let selected_count = filter.shown - shown_before;
             let unchecked = filter.unchecked - unchecked_before;
-            counts += &format!(", {shown} selected, {} unchecked", plural(unchecked, "byte"));
+            counts +=
+                &format!(", {selected_count} selected, {} unchecked", plural(unchecked, "byte"));
         }
         dump.end_of_file(file.path(), &counts, totals.damaged)?;
 

@@ -19,10 +19,12 @@ pub(super) fn logs(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
             .map(|()| true)
     };
     for path in paths {
-        let is_recognized =
-            dump.dump_foreign_files(path, FileKind::Wal, true, |dump, log, _| {
-                dump_log(dump, &*log.file, log.source.number)
-            })?;
+        let is_recognized = dump.dump_foreign_files(
+            path,
+            FileKind::Wal,
+            /* with_old */ true,
+            |dump, log, _| dump_log(dump, &*log.file, log.source.number),
+        )?;
         // A WAL without an intact fragment cannot be recognized, but may still have readable data.
         if !is_recognized {
             let path = std::slice::from_ref(path);

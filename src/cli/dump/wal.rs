@@ -103,7 +103,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
             let needs_oldest = !printer.filter.quota.is_skipping;
             let history = args.window.logs(path, needs_oldest, &mut dump)?;
             missing_upto = missing_upto.max(history.missing_upto);
-            printer.begin_store(history.ingests, true);
+            printer.begin_store(history.ingests, /* with_old */ true);
             for past in history.logs {
                 // With `--last`, an intact WAL whose operations are all skipped need not be read again.
                 if past.is_whole
@@ -117,7 +117,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
             }
         } else {
             if is_store {
-                printer.begin_store(read_ingests(path), false);
+                printer.begin_store(read_ingests(path), /* with_old */ false);
             }
             dump.dump_paths(
                 std::slice::from_ref(path),

@@ -58,7 +58,7 @@ pub(crate) fn remove_new_store(
 ) -> CliResult<()> {
     let dir = args.store.dir()?;
     if STDIN_IS_SCRIPT.get() && db.stats().last_seqno > SeqNo::ZERO {
-        return close(db, false);
+        return close(db, /* no_sync */ false);
     }
 
     KEPT.take();

@@ -45,7 +45,7 @@ impl PairSource {
     }
 
     /// Passes the pairs in a range of user keys to `visit`, until it returns false.
-    pub(crate) fn for_each(
+    pub(crate) fn visit_pairs(
         &mut self,
         keyspace: Keyspace,
         range: KeyRange,

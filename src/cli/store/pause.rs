@@ -46,10 +46,10 @@ impl Pauses {
         while !is_ready_within(input, PAUSE_MIN) {
             waited += PAUSE_MIN;
             // Locks that are requested from other machines cannot be noticed.
-            let kept = KEPT.with_borrow(|kept| {
+            let kept_store = KEPT.with_borrow(|kept| {
                 kept.as_ref().map(|(dir, db)| (dir.clone(), db.recovery().network.is_none()))
             });
-            let Some((dir, is_local)) = kept else { return Ok(false) };
+            let Some((dir, is_local)) = kept_store else { return Ok(false) };
 
             let may_keep = is_local && waited < self.patience;
             let is_wanted = if may_keep { self.is_lock_wanted(&dir) } else { None };

@@ -46,7 +46,7 @@ pub(crate) fn kept(dir: &Path) -> Option<Rc<Db>> {
 /// Closes the store that is kept open, so that others can write to it.
 pub(crate) fn release() -> CliResult<()> {
     match KEPT.take() {
-        Some((_, db)) => close(db, false),
+        Some((_, db)) => close(db, /* no_sync */ false),
         None => Ok(()),
     }
 }

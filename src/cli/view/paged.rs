@@ -170,8 +170,8 @@ impl PagedTable {
         let mut page = std::mem::take(&mut self.page);
         self.page_size = 0;
         let (widths, mut legend) = self.lay_out(&mut page);
-        let shown = self.columns.iter().zip(&widths).filter(|(_, width)| **width > 0);
-        let columns = shown.map(|(&(heading, column), &width)| match column {
+        let visible_columns = self.columns.iter().zip(&widths).filter(|(_, width)| **width > 0);
+        let columns = visible_columns.map(|(&(heading, column), &width)| match column {
             Column::Number => (heading, Width::Number(width)),
             _ => (heading, Width::Text(width)),
         });
@@ -299,14 +299,14 @@ impl PagedTable {
             }
         }
 
-        let mut shown = Vec::with_capacity(cells.len());
+        let mut fitted_cells = Vec::with_capacity(cells.len());
         for (((color, text), width), needed) in cells.iter().zip(widths).zip(&self.needed) {
             self.is_shortened |= *needed > 0 && display_width(text) > *width;
             if *width > 0 {
-                shown.push((*color, text.as_str()));
+                fitted_cells.push((*color, text.as_str()));
             }
         }
-        rows.print(out, &shown)?;
+        rows.print(out, &fitted_cells)?;
         if let Some(text) = below {
             out.line(text)?;
         }

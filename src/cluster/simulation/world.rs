@@ -139,8 +139,9 @@ impl World {
     /// Returns the seed and the Raft metrics of all servers as text.
     pub(super) fn describe(&self) -> String {
         let nodes = self.nodes.lock();
-        let shown = nodes.values().map(|node| node.raft.metrics().borrow_watched().to_string());
-        format!("seed {}:\n{}", self.seed, shown.collect::<Vec<_>>().join("\n"))
+        let metrics_lines =
+            nodes.values().map(|node| node.raft.metrics().borrow_watched().to_string());
+        format!("seed {}:\n{}", self.seed, metrics_lines.collect::<Vec<_>>().join("\n"))
     }
 
     /// Breaks the links between two servers in both directions.
@@ -210,8 +211,11 @@ impl World {
         });
 
         let me = NodeIdentity { cluster: "simulated".to_owned(), node: number, life: 0 };
-        let transport =
-            Arc::new(PeerTransport::new(None, false, Timing { election: ELECTION_TIMEOUT }));
+        let transport = Arc::new(PeerTransport::new(
+            None,
+            /* requires_auth */ false,
+            Timing { election: ELECTION_TIMEOUT },
+        ));
         let shared = Arc::new(NodeShared::new(NodeParts {
             me,
             address: String::new(),

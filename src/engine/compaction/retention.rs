@@ -259,8 +259,8 @@ pub(super) mod tests {
         assert_eq!(kept(&[5, 8], false), [put(9), del(7), put(5)]);
         assert_eq!(kept(&[4], true), [put(9), del(3)]);
         assert_eq!(kept(&[4, 8], true), [put(9), del(3)]); // One tombstone is as good as two.
-        assert_eq!(merge(&history, &[SeqNo(4), SeqNo(8)], true).1, [1, 1]);
-        assert_eq!(merge(&history, &[SeqNo(4), SeqNo(8)], false).1, [1, 2]);
+        assert_eq!(merge(&history, &[SeqNo(4), SeqNo(8)], /* older */ true).1, [1, 1]);
+        assert_eq!(merge(&history, &[SeqNo(4), SeqNo(8)], /* older */ false).1, [1, 2]);
     }
 
     /// Returns SSTable metadata with these bounds. The other fields are placeholders.

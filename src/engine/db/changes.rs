@@ -178,7 +178,7 @@ impl Db {
         let (mut changes, tables) = self.open_feed_after_tables()?;
         // Stop at the write that was the latest when this call began. Otherwise the loop might
         // never catch up with a fast writer.
-        while changes.at.seqno < tables.written {
+        while changes.at.seqno < tables.logged_seqno {
             if changes.next_batch()?.is_none() {
                 break;
             }

@@ -325,19 +325,19 @@ fn lock_dir(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
 
 /// Checks that a checkpoint can be made in a directory.
 pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    let taken = |why: &str| {
+    let refuse = |why: &str| {
         let detail = format!("cannot create a store in {}: {why}", dir.display());
         Err(Error::InvalidArgument(detail))
     };
     match record::read_current(vfs, dir) {
         Ok(None) => {}
-        Ok(Some(_)) => return taken("it holds a store"),
-        Err(Error::NoStore { detail, .. }) => return taken(&detail),
+        Ok(Some(_)) => return refuse("it holds a store"),
+        Err(Error::NoStore { detail, .. }) => return refuse(&detail),
         Err(error) => return Err(error),
     }
     match load::classify_missing_current(vfs, dir)? {
         MissingCurrent::Free | MissingCurrent::Unfinished => Ok(()),
-        MissingCurrent::Taken(name) => taken(&format!("it holds {name}")),
+        MissingCurrent::Taken(name) => refuse(&format!("it holds {name}")),
     }
 }
 

@@ -130,7 +130,7 @@ impl Db {
         key: impl crate::Key,
         wants_trace: impl Fn(u64) -> bool,
     ) -> (Option<Trace>, Result<Option<Value>>) {
-        self.reader.get_traced(&key.stored(), false, wants_trace)
+        self.reader.get_traced(&key.stored(), /* is_exact */ false, wants_trace)
     }
 
     /// Deletes the retained WALs to free space, and returns whether there were any.

@@ -184,8 +184,8 @@ impl StoreReader {
             deleted += size_between(older, Some(from), to).unwrap_or(0);
         }
 
-        let kept = size(largest).saturating_sub(deleted) as f64 * kept_share;
-        Some(all / kept.max(all / 1000.0))
+        let live_bytes = size(largest).saturating_sub(deleted) as f64 * kept_share;
+        Some(all / live_bytes.max(all / 1000.0))
     }
 }
 

@@ -117,7 +117,7 @@ impl<'t> Node<'t> {
         skip: usize,
         entries: &[MemEntry<'t>],
     ) -> Node<'t> {
-        let start = bump.node(arena, NodeKeys::new(skip, false, entries));
+        let start = bump.node(arena, NodeKeys::new(skip, /* inner */ false, entries));
         Node { start, arena: PhantomData }
     }
 
@@ -131,7 +131,7 @@ impl<'t> Node<'t> {
     ) -> Node<'t> {
         assert!(!separators.is_empty() && children.len() == separators.len() + 1);
         let node = InnerNode {
-            keys: NodeKeys::new(skip, true, separators),
+            keys: NodeKeys::new(skip, /* inner */ true, separators),
             children: [const { AtomicPtr::new(std::ptr::null_mut()) }; 2 * SLOT_COUNT],
         };
         for (slot, pair) in children.windows(2).enumerate() {

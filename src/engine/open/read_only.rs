@@ -63,7 +63,7 @@ pub(crate) struct DurableTables {
     /// The manifest's file number and end offset.
     pub(crate) manifest: (FileNumber, u64),
     /// The last sequence number in the WALs.
-    pub(crate) written: SeqNo,
+    pub(crate) logged_seqno: SeqNo,
 }
 
 impl DurableTables {
@@ -71,10 +71,10 @@ impl DurableTables {
         state: &State,
         manifest: (FileNumber, u64),
         version: Arc<Version>,
-        written: SeqNo,
+        logged_seqno: SeqNo,
     ) -> Self {
         let log = state.logs.values().next().map(|log| log.meta).unwrap_or_default();
-        DurableTables { version, seqno: state.last_seqno, log, manifest, written }
+        DurableTables { version, seqno: state.last_seqno, log, manifest, logged_seqno }
     }
 }
 
@@ -87,7 +87,10 @@ impl StoreReader {
         load_with_retries(&*files.vfs, &*files.runtime, &files.dir, Some(&plan), |loaded| {
             // The last edit may not be durable: the writer is still syncing it, or was killed
             // before it could record the sync. Sync the manifest here before relying on that edit.
-            if loaded.manifest_promised < loaded.manifest_end && loaded.state.edits > 1 {
+            // The first edit is an exception, because it is durable before CURRENT names the file.
+            let is_first_edit = loaded.state.edits <= 1;
+            let is_known_durable = is_first_edit || loaded.manifest_promised >= loaded.manifest_end;
+            if !is_known_durable {
                 loaded.manifest_file.sync()?;
             }
 
@@ -162,8 +165,8 @@ impl StoreReader {
             version,
             frozen_at: Some(loaded.last_seqno),
         };
-        let _held = self.clock.lock();
-        self.clock.load(&superversion, loaded.last_seqno, false)?;
+        let _clock_guard = self.clock.lock();
+        self.clock.load(&superversion, loaded.last_seqno, /* is_durable */ false)?;
         self.replace_superversion(|_| superversion);
         loaded.published.push(Arc::downgrade(&self.superversion.load()));
         Ok(())
@@ -212,7 +215,7 @@ fn load_with_retries<T>(
 ) -> Result<T> {
     let mut recheck = Recheck { runtime, suspected: None, checks: 0 };
     for _ in 0..READ_ATTEMPTS_MAX {
-        let made = load_read_only(vfs, dir, plan).and_then(|loaded| {
+        let attempt = load_read_only(vfs, dir, plan).and_then(|loaded| {
             let dropped = loaded.dropped();
             if dropped.is_empty() || recheck.confirm(SuspectedDamage::Tails(dropped)) {
                 return make(loaded).map(Some);
@@ -221,8 +224,8 @@ fn load_with_retries<T>(
             Ok(None)
         });
 
-        match made {
-            Ok(Some(made)) => return Ok(made),
+        match attempt {
+            Ok(Some(result)) => return Ok(result),
             Ok(None) | Err(Error::Moved { .. }) => {}
             Err(Error::Corruption(found)) => {
                 if recheck.confirm(SuspectedDamage::Damage(found.clone())) {

@@ -360,11 +360,11 @@ impl StoreReader {
 
     #[cold]
     fn reload_time(&self) -> Result<u64> {
-        let _held = self.clock.lock();
+        let _clock_guard = self.clock.lock();
         if self.clock.is_unread.load(Ordering::Acquire) {
             let superversion = self.superversion.load_full();
             let seqno = self.seqno_of(&superversion);
-            self.clock.load(&superversion, seqno, false)?;
+            self.clock.load(&superversion, seqno, /* is_durable */ false)?;
             // If the time still cannot be read, this returns the error.
             read_written_time(&superversion, seqno)?;
         }

@@ -227,8 +227,8 @@ impl Iterator for Iter {
         if self.failed {
             return None;
         }
-        let taken = self.take_front();
-        self.fuse(taken)
+        let pair = self.take_front();
+        self.fuse(pair)
     }
 
     /// Seeks to the last pair instead of reading the whole range.
@@ -242,8 +242,8 @@ impl DoubleEndedIterator for Iter {
         if self.failed {
             return None;
         }
-        let taken = self.take_back();
-        self.fuse(taken)
+        let pair = self.take_back();
+        self.fuse(pair)
     }
 }
 

@@ -345,22 +345,22 @@ impl MergeIter {
 
     /// Moves to the very first entry, ready for [`MergeIter::next`].
     pub(crate) fn first(&mut self) -> Result<()> {
-        self.seek_all(SeekTarget::First, true)
+        self.seek_all(SeekTarget::First, /* forward */ true)
     }
 
     /// Moves to the very last entry, ready for [`MergeIter::prev`].
     pub(crate) fn last(&mut self) -> Result<()> {
-        self.seek_all(SeekTarget::Last, false)
+        self.seek_all(SeekTarget::Last, /* forward */ false)
     }
 
     /// Moves to the first entry at or after the key, ready for [`MergeIter::next`].
     pub(crate) fn seek(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        self.seek_all(SeekTarget::From(user, trailer), true)
+        self.seek_all(SeekTarget::From(user, trailer), /* forward */ true)
     }
 
     /// Moves to the last entry before the key, ready for [`MergeIter::prev`].
     pub(super) fn seek_before(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        self.seek_all(SeekTarget::Before(user, trailer), false)
+        self.seek_all(SeekTarget::Before(user, trailer), /* forward */ false)
     }
 
     /// The current internal key.

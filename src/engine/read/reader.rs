@@ -222,7 +222,7 @@ impl StoreReader {
 
     /// Replaces the superversion by the result of `change`.
     pub(crate) fn replace_superversion(&self, change: impl FnOnce(&SuperVersion) -> SuperVersion) {
-        let _tree = self.superversion_lock.lock();
+        let _superversion_guard = self.superversion_lock.lock();
         let next = change(&self.superversion.load());
         self.tables.budget.reserve_for_memtables(&next, 0);
         self.superversion.store(Arc::new(next));

@@ -11,7 +11,7 @@ use super::cursor::Cursor;
 use super::get::PinnedValue;
 use super::iter::Iter;
 use super::reader::{ReadPin, StoreReader};
-use super::staged::{STAGED_KEYS, StagedValues};
+use super::staged::{STAGED_KEYS, StagedValue, StagedValues};
 use super::transaction_scope::TransactionStart;
 use super::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
@@ -222,8 +222,8 @@ impl Snapshot {
             let staged = self.get_staged(&group)?;
             for (key, staged) in group.drain(..).zip(staged) {
                 match staged {
-                    Some(value) => values.push(value),
-                    None => self.start_get(key, &mut values, &mut pending)?,
+                    StagedValue::Answered(value) => values.push(value),
+                    StagedValue::Unanswered => self.start_get(key, &mut values, &mut pending)?,
                 }
             }
         }

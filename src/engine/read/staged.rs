@@ -26,8 +26,17 @@ use crate::types::SeqNo;
 /// stay in the L1 cache.
 pub(crate) const STAGED_KEYS: usize = 16;
 
-/// For each key, the result of a get, or `None` if the key needs an ordinary get.
-pub(crate) type StagedValues = [Option<Option<Value>>; STAGED_KEYS];
+/// The result of the stages for one key.
+#[derive(Default)]
+pub(crate) enum StagedValue {
+    /// The key needs an ordinary get.
+    #[default]
+    Unanswered,
+    /// A get would return this result.
+    Answered(Option<Value>),
+}
+
+pub(crate) type StagedValues = [StagedValue; STAGED_KEYS];
 
 /// The newest visible version of a key, if it has any.
 type NewestVersion = Option<(Trailer, ValueLocation)>;
@@ -85,7 +94,7 @@ impl StoreReader {
 
         find_all(superversion, keys, at.seqno, |key_index, version| {
             let Some((trailer, location)) = version else {
-                values[key_index] = Some(None);
+                values[key_index] = StagedValue::Answered(None);
                 return;
             };
             // After an error the key stays unanswered, and the ordinary get reports the error.
@@ -93,7 +102,7 @@ impl StoreReader {
                 unless_deleted(superversion, keys[key_index], at.seqno, trailer, location)
                 && let Ok(found) = self.unless_expired(found, at.now_ms)
             {
-                values[key_index] = Some(found.map(PinnedValue::into_value));
+                values[key_index] = StagedValue::Answered(found.map(PinnedValue::into_value));
             }
         });
         values
@@ -138,7 +147,8 @@ fn find_all(
     // For each key, find the newest SSTable whose Bloom filter lets it pass.
     let mut lookups = Vec::with_capacity(keys.len());
     for of_key in candidates.chunk_by(|one, other| one.key_index == other.key_index) {
-        for (filter_negatives, &Candidate { key_index, hash, table }) in (0..).zip(of_key) {
+        let mut filter_negatives = 0;
+        for &Candidate { key_index, hash, table } in of_key {
             // If this SSTable's filter is not in memory, an older SSTable must not answer instead.
             let Some(table) = tables.get(table) else { break };
             let Some(passes) = table.passes_loaded_filter(hash) else { break };
@@ -151,8 +161,10 @@ fn find_all(
                 });
                 break;
             }
-            if filter_negatives + 1 == of_key.len() as u64 {
-                table.stats().add(TableCounter::FilterNegative, filter_negatives + 1);
+
+            filter_negatives += 1;
+            if filter_negatives == of_key.len() as u64 {
+                table.stats().add(TableCounter::FilterNegative, filter_negatives);
                 answer(key_index, None);
             }
         }

@@ -206,8 +206,8 @@ impl<W> Tracer<'_, W> {
 
         // The steps in memtables come first. They have no file number.
         let mut steps = Vec::new();
-        let mut taken = self.steps.drain(..).peekable();
-        while let Some((_, step)) = taken.next_if(|(number, _)| number.is_none()) {
+        let mut recorded_steps = self.steps.drain(..).peekable();
+        while let Some((_, step)) = recorded_steps.next_if(|(number, _)| number.is_none()) {
             steps.push(step);
         }
 
@@ -216,14 +216,14 @@ impl<W> Tracer<'_, W> {
         let below = superversion.version.levels[1..].iter().map(AsRef::as_ref);
         let levels = std::iter::repeat_n(0, superversion.version.levels[0].len()).chain(1u8..);
         for (level, tables) in levels.zip(top.chain(below)) {
-            if is_over && taken.peek().is_none() {
+            if is_over && recorded_steps.peek().is_none() {
                 break;
             }
             let level = Level(level);
-            let next = taken.peek().and_then(|(number, _)| *number);
+            let next = recorded_steps.peek().and_then(|(number, _)| *number);
             let searched = tables.iter().find(|table| Some(table.meta.number) == next);
             if let Some(table) = searched
-                && let Some((_, step)) = taken.next()
+                && let Some((_, step)) = recorded_steps.next()
             {
                 steps.push(TraceStep { place: table_place(level, table), ..step });
                 continue;

@@ -154,7 +154,7 @@ impl RetainedWals {
         let mut count = 0;
         let mut total_size = 0;
         for path in &all {
-            let size = size_of(vfs, path, false).unwrap_or(u64::MAX);
+            let size = size_of(vfs, path, /* trims */ false).unwrap_or(u64::MAX);
             total_size = size.saturating_add(total_size);
             let is_wanted = count < latest || (total_size <= self.size_max && count < COUNT_MAX);
             if !is_wanted || total_size > usable_space(files) || number_of(path) <= gone {

@@ -182,7 +182,7 @@ impl StoreWriter {
         E: From<Error> + Send + 'static,
     {
         self.poison.check()?;
-        let (request, slot) = self.request(durability, work, true);
+        let (request, slot) = self.request(durability, work, /* from_memory */ true);
 
         let callback = move |committed: Result<SeqNo>| {
             // `_work` keeps the closure alive until `done` has returned.

@@ -323,7 +323,7 @@ impl<'a> IngestWriter<'a> {
         // Pause compactions. A job picked before the superversion is published would not see the
         // new SSTables. A job that compacts them before their sequence number is visible would drop
         // versions that readers still need.
-        let _held = store.compactions.pause();
+        let _compaction_pause = store.compactions.pause();
 
         let edit = self.edit(&manifest);
         let edit = match manifest.append(edit) {

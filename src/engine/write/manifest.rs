@@ -321,11 +321,11 @@ pub(super) fn manifests_before(
 
 /// Removes the oldest manifests before `current` until the rest fit into `HISTORY_SIZE_MAX`.
 fn trim_history(files: &FileManager, current: FileNumber) -> Result<()> {
-    let mut kept = 0;
+    let mut kept_size = 0;
     for number in manifests_before(files, current)?.into_iter().rev() {
         let path = files.path(filename::manifest(number));
-        kept += files.vfs.open(&path, Access::Read)?.size()?;
-        if kept > HISTORY_SIZE_MAX {
+        kept_size += files.vfs.open(&path, Access::Read)?.size()?;
+        if kept_size > HISTORY_SIZE_MAX {
             files.vfs.remove(&path)?;
         }
     }

@@ -62,8 +62,8 @@ impl Savepoints {
 
     /// Discards the savepoints after the first `count` operations.
     pub(super) fn discard_after(&mut self, count: u32) {
-        let kept = self.rollbacks.partition_point(|rollback| rollback.count < count);
-        self.rollbacks.truncate(kept);
+        let kept_count = self.rollbacks.partition_point(|rollback| rollback.count < count);
+        self.rollbacks.truncate(kept_count);
         self.rollbacks.push(Rollback { index: self.current.rollbacks, count });
         self.current.rollbacks += 1;
     }

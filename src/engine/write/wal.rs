@@ -358,7 +358,7 @@ impl Wal {
         self.file.sync()?;
 
         let us = self.files.runtime.monotonic_us().saturating_sub(started);
-        self.counters.sync(us);
+        self.counters.record_sync(us);
         self.last_sync = Some(CompletedSync { upto: self.writer.end(), us });
         self.syncs += 1;
         self.check_not_replaced()

@@ -1,10 +1,18 @@
 //! The state that the writers and the workers of an open store share.
 //!
-//! Lock order, for code that takes more than one lock: `queue` (inside [`super::queue`]),
-//! `write_state` (the write lock), the lock of the retained WALs in `retained_wals`, `installing`,
-//! `manifest`, `superversion_lock`, the state of `compactions`, the list of `snapshots`. The locks
-//! of the synced offsets, which sync marks record, are taken last, one at a time. Readers take none
-//! of these locks: they load `superversion`, then `visible`.
+//! Code that takes more than one lock takes them in this order:
+//!
+//! 1. `queue`, inside [`super::queue`];
+//! 2. `write_state`, which is the write lock;
+//! 3. the lock inside `retained_wals`;
+//! 4. `installing`;
+//! 5. `manifest`;
+//! 6. `superversion_lock`;
+//! 7. the state of `compactions`;
+//! 8. the list of `snapshots`;
+//! 9. the locks of the synced offsets, one at a time.
+//!
+//! Readers take none of these locks. They load `superversion`, and then `visible`.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -191,7 +199,7 @@ impl StoreWriter {
 
     /// Wakes the threads that wait for a worker.
     pub(super) fn notify_waiting(&self) {
-        let _tree = self.reader.superversion_lock.lock();
+        let _superversion_guard = self.reader.superversion_lock.lock();
         self.reader.tree_changed.notify_all();
     }
 

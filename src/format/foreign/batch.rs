@@ -135,7 +135,8 @@ impl<'a> ForeignBatch<'a> {
         let byte = loop {
             let Some(byte) = reader.u8() else { return Ok(None) };
             let is_noop = self.dialect == RocksDb && byte == 13;
-            if is_noop && self.has_ops || matches!(byte, 10..=12 | 21) {
+            let ends_transaction = matches!(byte, 10..=12 | 21);
+            if (is_noop && self.has_ops) || ends_transaction {
                 self.has_ops = false;
                 self.boundary_count += 1;
             }

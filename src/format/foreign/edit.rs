@@ -286,8 +286,8 @@ impl ForeignFamily {
     /// than the oldest one that an SSTable refers to are not live, because RocksDB removes them.
     pub fn blobs(&self) -> impl Iterator<Item = (u64, BlobAmount, BlobAmount)> {
         let oldest = self.tables.values().filter_map(|table| table.oldest_blob).min();
-        let kept = oldest.into_iter().flat_map(|oldest| self.blobs.range(oldest..));
-        kept.map(|(number, (all, garbage))| (*number, *all, *garbage))
+        let live_blobs = oldest.into_iter().flat_map(|oldest| self.blobs.range(oldest..));
+        live_blobs.map(|(number, (all, garbage))| (*number, *all, *garbage))
     }
 
     fn add(&mut self, edit: ForeignEdit) {

@@ -67,7 +67,7 @@ impl<'a> PartialBlock<'a> {
 pub(crate) fn block_content(block: &[u8]) -> Vec<u8> {
     let candidates = prefix::candidates(block).chain([(ForeignCompression::None, block)]);
     let entry_bytes = |content: &Vec<u8>| {
-        let mut entries = PartialBlock::new(content, false);
+        let mut entries = PartialBlock::new(content, /* has_value_prefix */ false);
         let mut size = 0;
         while entries.advance().is_some() {
             size = content.len() - entries.rest.len();

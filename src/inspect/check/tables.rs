@@ -131,7 +131,7 @@ pub(in crate::inspect) fn verify<E>(
     let mut footer = None;
     let mut properties = None;
     let mut unreported = 0;
-    let read = read_table(&*table.file, false, &mut |item| {
+    let read = read_table(&*table.file, /* with_entries */ false, &mut |item| {
         match &item {
             TableItem::Footer(report) => footer = Some((*report).clone()),
             TableItem::Properties(_, found) => properties = Some((*found).clone()),

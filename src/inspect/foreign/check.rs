@@ -73,7 +73,7 @@ impl ForeignStore {
             progress(notes.read, total);
         }
 
-        survey.log_bytes = self.replay(false, &mut notes, &mut |op, _, dead| {
+        survey.log_bytes = self.replay(/* all */ false, &mut notes, &mut |op, _, dead| {
             if dead.is_none_or(DeadReason::is_read_if_foreign) {
                 survey.log_ops += 1;
                 last = last.max(op.trailer.seqno());

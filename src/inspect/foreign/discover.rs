@@ -165,7 +165,7 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
 
     // A RocksDB checkpoint has the `wal_dir` option of its source, but not the source's WALs.
     let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK")
-        || dialect == Dialect::Pebble && store.options.dir("wal_dir").is_some();
+        || (dialect == Dialect::Pebble && store.options.dir("wal_dir").is_some());
     let mut files = DataFiles::default();
     store.classify_files(vfs, dir, &names, manifest.as_deref(), &mut files)?;
     match Backup::of_private_dir(vfs, dir) {
@@ -401,7 +401,7 @@ impl ForeignStore {
         for number in missing {
             let mut log = self.missing(Code::LogMissing, &format!("{number:06}.log"), "wal_dir=");
             if number == 0
-                || may_date_from_open(number) && !state.tracked_logs.contains_key(&number)
+                || (may_date_from_open(number) && !state.tracked_logs.contains_key(&number))
             {
                 log.what += "; the WAL's actual number may be higher";
             }

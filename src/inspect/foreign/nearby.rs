@@ -94,7 +94,7 @@ pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
         }
 
         // Symbolic links may form a loop.
-        if depth == DEPTH_MAX || depth > 0 && path.is_symlink() {
+        if depth == DEPTH_MAX || (depth > 0 && path.is_symlink()) {
             continue;
         }
         let is_wanted = |name: &&String| {

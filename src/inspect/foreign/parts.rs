@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::table::{ForeignTable, ForeignWalk};
 use super::{ForeignNotes, ForeignStore, KeyOrder, is_table};
 use crate::error::{Error, Result};
-use crate::format::foreign::table::unpack::{ForeignCompression, MINLZ};
+use crate::format::foreign::table::unpack::ForeignCompression;
 use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Finding;
 use crate::inspect::selection::KeySelection;
@@ -102,7 +102,7 @@ fn standalone_table(file: &Arc<dyn File>) -> Result<ForeignTable> {
 /// Opens an iterator over an SSTable. It checks the key order if the properties name the bytewise
 /// comparator.
 pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
-    let mut walk = ForeignWalk::open(standalone_table(file)?, false, notes)?;
+    let mut walk = ForeignWalk::open(standalone_table(file)?, /* is_ordered */ false, notes)?;
     walk.is_ordered =
         walk.head.properties.comparator().is_some_and(|it| KeyOrder::is_plain(Some(&it)));
     Ok(walk)
@@ -124,8 +124,31 @@ pub fn read_foreign_table<E: From<Error>>(
     let has_key = |other: &[u8]| key.is_none_or(|key| key == other);
     let wanted =
         Wanted { range: &range, has_key: &has_key, is_done: &|| false, is_lookup: key.is_some() };
-    let (totals, _) = read(file, wanted, with_entries, visit)?;
-    Ok(totals)
+    let summary = read(file, wanted, with_entries, &mut |item, _| visit(item))?;
+    Ok(summary.totals)
+}
+
+/// Receives an item of an SSTable. For a readable data block, it also receives the name of the
+/// compression, which tells MinLZ from Snappy.
+pub(crate) type ForeignVisitor<'a, E> =
+    dyn FnMut(ForeignItem<'_>, Option<&'static str>) -> Result<(), E> + 'a;
+
+/// Reads a whole SSTable, like [`read_foreign_table`] without a key.
+pub(crate) fn read_whole<E: From<Error>>(
+    file: &Arc<dyn File>,
+    with_entries: bool,
+    visit: &mut ForeignVisitor<'_, E>,
+) -> Result<TableTotals, E> {
+    let range = KeyRange::default();
+    let wanted = Wanted { range: &range, has_key: &|_| true, is_done: &|| false, is_lookup: false };
+    Ok(read(file, wanted, with_entries, visit)?.totals)
+}
+
+/// The result of [`read`].
+pub(crate) struct ReadSummary {
+    pub(crate) totals: TableTotals,
+    /// The size of the data blocks that were not read.
+    pub(crate) unread_size: u64,
 }
 
 /// The entries to read from an SSTable.
@@ -141,13 +164,13 @@ pub(crate) struct Wanted<'a> {
     pub(crate) is_lookup: bool,
 }
 
-/// Like [`read_foreign_table`], but also returns the size of the data blocks that were not read.
+/// Reads the metadata of an SSTable, and the blocks that may contain `wanted` entries.
 pub(crate) fn read<E: From<Error>>(
     file: &Arc<dyn File>,
     wanted: Wanted<'_>,
     with_entries: bool,
-    visit: &mut dyn FnMut(ForeignItem<'_>) -> Result<(), E>,
-) -> Result<(TableTotals, u64), E> {
+    visit: &mut ForeignVisitor<'_, E>,
+) -> Result<ReadSummary, E> {
     let Wanted { range, has_key, is_done, is_lookup } = wanted;
     let open = |notes: &mut ForeignNotes| -> Result<ForeignWalk> {
         let mut walk = walk(file, notes)?;
@@ -184,7 +207,7 @@ pub(crate) fn read<E: From<Error>>(
     }
     let damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
     let mut totals = TableTotals { damaged, ..TableTotals::default() };
-    visit(ForeignItem::Head(&walk.head, &std::mem::take(&mut notes.findings)))?;
+    visit(ForeignItem::Head(&walk.head, &std::mem::take(&mut notes.findings)), None)?;
 
     // Visit the data blocks, which end where the first other block starts.
     let others =
@@ -206,7 +229,7 @@ pub(crate) fn read<E: From<Error>>(
             }
         }
         totals.blocks += 1;
-        visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
+        visit(ForeignItem::Block(block.close(notes, &mut totals)), walk.compression_name())?;
 
         if let Some(second) = &mut second
             && second.next_block(ignored)?
@@ -214,18 +237,18 @@ pub(crate) fn read<E: From<Error>>(
             while block.entries > 0 && second.next_entry(ignored)? {
                 let entry = entry_of(second);
                 if is_wanted(&entry) {
-                    visit(ForeignItem::Entry(entry))?;
+                    visit(ForeignItem::Entry(entry), None)?;
                 }
             }
         }
     }
     let may_skip_blocks = is_done() || (is_bounded && walk.is_ordered);
-    let unread = if may_skip_blocks { unread } else { 0 };
+    let unread_size = if may_skip_blocks { unread } else { 0 };
 
     // Visit the range deletions.
-    let Some(handle) = walk.head.ranges() else { return Ok((totals, unread)) };
+    let Some(handle) = walk.head.ranges() else { return Ok(ReadSummary { totals, unread_size }) };
     if is_done() {
-        return Ok((totals, unread));
+        return Ok(ReadSummary { totals, unread_size });
     }
     let ranges = walk.table.range_deletions(&walk.head, notes)?;
     let entries = (0..).zip(&ranges).map(|(position, range)| {
@@ -248,13 +271,13 @@ pub(crate) fn read<E: From<Error>>(
     for entry in entries.clone() {
         block.add(&entry, &mut totals);
     }
-    visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
+    visit(ForeignItem::Block(block.close(notes, &mut totals)), None)?;
     if with_entries {
         for entry in entries {
-            visit(ForeignItem::Entry(entry))?;
+            visit(ForeignItem::Entry(entry), None)?;
         }
     }
-    Ok((totals, unread))
+    Ok(ReadSummary { totals, unread_size })
 }
 
 fn entry_of(walk: &ForeignWalk) -> ForeignEntry<'_> {
@@ -277,19 +300,12 @@ impl ForeignEntry<'_> {
 }
 
 impl ForeignBlock {
-    /// Returns the name of the block's compression, which tells MinLZ from Snappy.
-    pub(crate) fn compression_name(&self, file: &dyn File) -> Option<String> {
-        let (compression, _) = self.packing?;
-        let trailer = || super::read(file, self.handle.offset + self.handle.size, 1);
-        let is_minlz =
-            compression == ForeignCompression::Snappy && trailer().is_ok_and(|it| it == [MINLZ]);
-        Some(if is_minlz { "minlz".to_owned() } else { compression.to_string() })
-    }
-
     fn add(&mut self, entry: &ForeignEntry<'_>, totals: &mut TableTotals) {
-        let owned = |_| (entry.key.to_vec(), entry.seqno, entry.kind);
-        let [_, (last_key, last_seqno, last_kind)] =
-            self.bounds.get_or_insert_with(|| std::array::from_fn(owned));
+        let bound = || (entry.key.to_vec(), entry.seqno, entry.kind);
+        let [_first, last] = self.bounds.get_or_insert_with(|| [bound(), bound()]);
+
+        // Reuse the buffer of the last key, because this runs for every entry.
+        let (last_key, last_seqno, last_kind) = last;
         entry.key.clone_into(last_key);
         *last_seqno = entry.seqno;
         *last_kind = entry.kind;

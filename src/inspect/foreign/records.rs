@@ -359,7 +359,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         // moves to the next block if it does not fit.
         let padding = at.header.max(if part.is_some() { 0 } else { size }) as u64;
         let follows = at.used == offset
-            || offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding;
+            || (offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding);
         if !follows || flipped.is_some() || log != at.own_log() {
             at.note_gap(at.used);
         }
@@ -379,7 +379,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         // Early versions of LevelDB could leave an empty first fragment before a record.
         let is_lost =
             if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
-        if is_lost || !follows || at.anomaly > WalkAnomaly::None && is_first {
+        if is_lost || !follows || (at.anomaly > WalkAnomaly::None && is_first) {
             at.anomaly = WalkAnomaly::Damage;
             at.begun = None;
             at.is_skipped |= self.source.dialect != Dialect::LevelDb;

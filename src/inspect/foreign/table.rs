@@ -72,7 +72,7 @@ impl ForeignTable {
         let stored = |key: &[u8]| self.keyspace.key(key).into_stored();
         let keys = (stored(&named.keys.0), stored(&named.keys.1));
         let end = || read(&*self.file.file, named.size.saturating_sub(8), 8);
-        if self.size == named.size || self.size > named.size && table::has_magic(&end()?) {
+        if self.size == named.size || (self.size > named.size && table::has_magic(&end()?)) {
             self.size = named.size;
             self.keys = is_bytewise.then_some(keys);
             return Ok(None);
@@ -97,7 +97,7 @@ impl ForeignTable {
     /// found.
     pub(super) fn find_order(&mut self) -> Result<Vec<Finding>> {
         let mut notes = ForeignNotes::default();
-        let meta = self.survey(true, &mut notes)?;
+        let meta = self.survey(/* is_ordered */ true, &mut notes)?;
         let is_disorder =
             |it: &Finding| matches!(it.code, Code::KeysDescend | Code::IndexDisagrees);
         if notes.findings.iter().any(is_disorder) {

@@ -137,7 +137,7 @@ impl TableVersions {
                 for deletion in &ranges {
                     let (_, first) = Keyspace::split(&deletion.from);
                     let (_, end) = Keyspace::split(&deletion.to);
-                    let KeyRange { from, to } = shape.range(first, end, false);
+                    let KeyRange { from, to } = shape.range(first, end, /* has_last */ false);
                     // Clip the deletion to its SSTable's range. Outside that range it may cover
                     // newer versions whose sequence numbers a compaction has set to 0.
                     let from = from.max(span.from.clone());
@@ -216,7 +216,8 @@ impl ForeignRun {
 
             self.walk = None;
             let Some(table) = self.tables.pop_front() else { return Ok(()) };
-            let it = self.walk.insert(TableVersions::open(table, false, reading)?);
+            let it =
+                self.walk.insert(TableVersions::open(table, /* was_read */ false, reading)?);
             // An index key that includes a timestamp may wrongly compare as past the end, so use no
             // upper bound then.
             let KeyRange { from, to } = &reading.query.range;
@@ -495,9 +496,9 @@ impl ForeignVersions {
             // The engine stops replaying a WAL at the first corruption. The `find` tool, which sets
             // `dead_files`, does the same, so it ignores range deletions that follow corruption.
             let applies = |dead: DeadReason| {
-                dead == DeadReason::NoManifest || dead.is_read_if_foreign() && !query.dead_files
+                dead == DeadReason::NoManifest || (dead.is_read_if_foreign() && !query.dead_files)
             };
-            let range = shape.range(op.key, op.value, false);
+            let range = shape.range(op.key, op.value, /* has_last */ false);
             if is_first && dead.is_none_or(applies) && overlaps(&range, &query.range) {
                 match shape.order {
                     KeyOrder::Unknown => *unapplied_counts.entry(at.log).or_default() += 1,
@@ -515,7 +516,7 @@ impl ForeignVersions {
             let is_later =
                 window.limit.as_ref().is_some_and(|(limit, _)| span.from.as_ref() > Some(limit));
             let is_earlier = window.floor.as_ref().is_some_and(|(floor, _)| span.is_passed(floor));
-            if is_later || *was_read && is_earlier {
+            if is_later || (*was_read && is_earlier) {
                 continue;
             }
 

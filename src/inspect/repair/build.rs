@@ -218,7 +218,7 @@ impl StoreBuilder<'_> {
                 Some((value, attributes)) => attributes.stored(value),
                 None => (ValueKind::Delete, Default::default()),
             };
-            let table = self.table(&mut writer, Level(0), &[], true)?;
+            let table = self.table(&mut writer, Level(0), &[], /* may_end */ true)?;
             table.add(key, Trailer::new(seqno, kind), &stored)
         })?;
 

@@ -136,8 +136,9 @@ pub(super) fn survey(
                     broken = false;
                     let seqnos = payload.first.0..payload.first.0.saturating_add(count);
                     survey.next = survey.next.max(Some(SeqNo(seqnos.end)));
-                    let kept = seqnos.filter(|seqno| part.should_replay(SeqNo(*seqno), in_tables));
-                    survey.ops += kept.count() as u64;
+                    let replayed_seqnos =
+                        seqnos.filter(|seqno| part.should_replay(SeqNo(*seqno), in_tables));
+                    survey.ops += replayed_seqnos.count() as u64;
                 }
                 LogRecord::Gap(gap) => {
                     broken = true;

@@ -62,7 +62,7 @@ pub(super) fn nearest<E: From<Error>>(
         if !set.shares_history {
             visit(RewindItem::Copy(&view.dir, relation))?;
         }
-        if set.shares_history || relation == CopyRelation::Unproven && side.is_none() {
+        if set.shares_history || (relation == CopyRelation::Unproven && side.is_none()) {
             *side = Some(set);
         }
     }
@@ -125,7 +125,7 @@ pub(super) fn locate(
 
     // Matching SSTables prove nothing in two cases. An empty set also matches an unrelated store.
     // The store's initial set also matches any other store that was copied from the same source.
-    let has_evidence = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
+    let has_evidence = agrees || times.is_some_and(|(a, b)| a == b) || (shared != 0 && index > 0);
     let is_in_time = times.is_none_or(|(_, own)| own.from_ms <= made_ms);
     Ok(if has_evidence && is_in_time { CopyRelation::Proven } else { CopyRelation::Unproven })
 }

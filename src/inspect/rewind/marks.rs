@@ -44,7 +44,7 @@ impl KeyMarks {
     /// Raises the sequence number of the keys in `from..to` to at least `seqno`. An empty `to`
     /// means unbounded.
     pub(super) fn raise(&mut self, from: &[u8], to: &[u8], seqno: SeqNo) {
-        if seqno == SeqNo::ZERO || !to.is_empty() && to <= from {
+        if seqno == SeqNo::ZERO || (!to.is_empty() && to <= from) {
             return;
         }
         if !to.is_empty() {

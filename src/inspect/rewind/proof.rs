@@ -272,6 +272,6 @@ impl RewindContext {
         };
         let has_trace = || own.value.is_none() || versions.iter().any(is_trace);
         gaps.range_deleted.at(key) > since
-            || gaps.shadowed.at(key) > since && had_reason() && has_trace()
+            || (gaps.shadowed.at(key) > since && had_reason() && has_trace())
     }
 }

@@ -140,7 +140,7 @@ pub struct Diagnosis {
 /// their blocks was written into `file` by mistake.
 pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
     let mut findings = Vec::new();
-    read_table(file, false, &mut |item: TableItem<'_>| {
+    read_table(file, /* with_entries */ false, &mut |item: TableItem<'_>| {
         findings.extend(item.finding().cloned());
         Ok::<(), Error>(())
     })?;

@@ -77,7 +77,7 @@ impl Histogram {
     ) -> Result<TableTotals, E> {
         let mut prefix = Vec::new();
         let mut run = 0;
-        let totals = read_table(file, true, &mut |item| {
+        let totals = read_table(file, /* with_entries */ true, &mut |item| {
             match &item {
                 TableItem::Block(report) if report.bounds.is_some() => {
                     self.blocks.add(report.entries);

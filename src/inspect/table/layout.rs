@@ -161,7 +161,8 @@ fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
         }));
     };
 
-    RegionWriter::begin(name.to_string(), handle.offset, &mut push).block(&block, true)?;
+    RegionWriter::begin(name.to_string(), handle.offset, &mut push)
+        .block(&block, /* unpack */ true)?;
     let (packed, regions) = regions.into_iter().partition(|region: &Region| region.is_packed);
     let finding = parts.finding_of(name, &block);
     let is_packed = block.codec().is_some_and(|codec| codec != Codec::None);
@@ -219,7 +220,7 @@ pub fn at(file: &dyn File, offset: u64) -> Result<Option<BytePlace>> {
         None => None,
     };
     let Some((name, part)) = found else {
-        let region = region_holding(offset, |visit| layout(file, false, visit))?;
+        let region = region_holding(offset, |visit| layout(file, /* unpack */ false, visit))?;
         let finding = parts.report.damage.clone();
         return Ok(region.map(|region| place(region, finding)));
     };

@@ -8,7 +8,7 @@ use std::ops::Range;
 /// Returns `None` if `stored` is not an LZ4 block, or ends before `at`.
 pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u64>)> {
     let mut next = 0;
-    let mut made = 0u64;
+    let mut output_size = 0u64;
     loop {
         let start = next;
         let token = *stored.get(next)?;
@@ -25,14 +25,14 @@ pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u
             length(stored, &mut next, token & 15)? + 4
         };
 
-        let copy_from = made + literals;
+        let copy_from = output_size + literals;
         let end = copy_from + copied;
         if at < next {
             return Some(match at {
-                _ if at == start => ("token", made..end),
-                _ if at < literals_at => ("length of literals", made..copy_from),
+                _ if at == start => ("token", output_size..end),
+                _ if at < literals_at => ("length of literals", output_size..copy_from),
                 _ if at < offset_at => {
-                    let from = made + (at - literals_at) as u64;
+                    let from = output_size + (at - literals_at) as u64;
                     ("literal", from..from + 1)
                 }
                 _ if at < offset_at + 2 => ("distance of a match", copy_from..end),
@@ -40,7 +40,7 @@ pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u
             });
         }
 
-        made = end;
+        output_size = end;
         if is_last {
             return None;
         }

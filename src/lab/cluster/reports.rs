@@ -92,7 +92,7 @@ impl Report {
 pub(super) fn expect_outage(cluster: &LocalCluster, servers: &[u64]) -> Result<(), String> {
     let check = &|number: u64| -> Result<(), String> {
         for report in Report::OF_EVERY_MEMBER.into_iter().chain([Report::Leads]) {
-            report.wait_for(false, cluster, number)?;
+            report.wait_for(/* expected */ false, cluster, number)?;
         }
         Ok(())
     };
@@ -111,7 +111,7 @@ pub(super) fn expect_outage(cluster: &LocalCluster, servers: &[u64]) -> Result<(
 pub(super) fn expect_health(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
     for number in 0..cluster.count() {
         for report in Report::OF_EVERY_MEMBER {
-            report.wait_for(true, cluster, number)?;
+            report.wait_for(/* expected */ true, cluster, number)?;
         }
     }
     let leads = |number: &u64| Report::Leads.is_positive(cluster, *number) == Some(true);

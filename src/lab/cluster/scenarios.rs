@@ -20,7 +20,7 @@ pub(super) fn lose_majority(
 ) -> Result<(), ClusterTestError> {
     // The number of servers that form a majority is known only when all servers are voters.
     expect_health(cluster)?;
-    cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
+    cluster.wait_until_ready(RECOVERY_TIMEOUT, /* fully_applied */ false)?;
 
     let count = cluster.count();
     let first = rng.below(count);
@@ -55,7 +55,7 @@ pub(super) fn lag_behind_raft_log(
     rng: &mut SeededRng,
 ) -> Result<(), ClusterTestError> {
     expect_health(cluster)?;
-    cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
+    cluster.wait_until_ready(RECOVERY_TIMEOUT, /* fully_applied */ false)?;
     let victim = rng.below(cluster.count());
     let others = || (0..cluster.count()).filter(|it| *it != victim);
     cluster.kill(victim);

@@ -216,7 +216,7 @@ pub(super) fn start_cluster(
 
 /// Waits until all servers have caught up, kills them, and checks that they hold the same data.
 pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
-    cluster.wait_until_ready(CONVERGENCE_TIMEOUT, true)?;
+    cluster.wait_until_ready(CONVERGENCE_TIMEOUT, /* fully_applied */ true)?;
     for number in 0..cluster.count() {
         cluster.kill(number);
     }

@@ -156,7 +156,7 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
 
 /// Runs every SSTable inspection tool.
 fn table_reports(file: &dyn File) -> Result<()> {
-    table::read_table(file, true, &mut |item| {
+    table::read_table(file, /* with_entries */ true, &mut |item| {
         let _ = item.finding().map(ToString::to_string);
         Ok::<(), Error>(())
     })?;

@@ -151,9 +151,9 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     for CrashImage { disk, is_kill, acked } in &crashes {
         let db = options.clone().vfs(Arc::new(disk.clone())).open(DIR);
         let mut expected = ExpectedState::new(streams);
-        let kept = if *is_kill { u64::MAX } else { expected.durable(acked) };
+        let durable_seqno = if *is_kill { u64::MAX } else { expected.durable(acked) };
         let db = expect_ok("opening the store after the crash", db)?;
-        expected.check_recovered(&db, acked, kept)?;
+        expected.check_recovered(&db, acked, durable_seqno)?;
     }
 
     let written = messages.acked.iter().filter(|ack| ack.stream < WRITERS);

@@ -365,8 +365,9 @@ impl KillRun<'_> {
         if let Some(count) = fired.and_then(|name| self.report.fired.get_mut(name)) {
             *count += 1;
         }
-        let kept = output.acked.iter().filter(|ack| ack.stream == MAINTENANCE_STREAM);
-        self.maintenance_ops = kept.map(|ack| ack.n).max().unwrap_or(self.maintenance_ops);
+        let maintenance_acks = output.acked.iter().filter(|ack| ack.stream == MAINTENANCE_STREAM);
+        self.maintenance_ops =
+            maintenance_acks.map(|ack| ack.n).max().unwrap_or(self.maintenance_ops);
 
         let report = &mut self.report;
         report.kills += u64::from(!closed);
@@ -517,9 +518,9 @@ impl RecoveryCheck<'_> {
                 continue;
             }
 
-            let made = expect_ok("opening a checkpoint", tiny_options().open_read_only(&dir));
-            let made = made.map_err(violated)?;
-            self.expected.check_checkpoint(&made, slot, acked).map_err(violated)?;
+            let opened = expect_ok("opening a checkpoint", tiny_options().open_read_only(&dir));
+            let checkpoint = opened.map_err(violated)?;
+            self.expected.check_checkpoint(&checkpoint, slot, acked).map_err(violated)?;
             self.report.checkpoints += u64::from(is_made);
         }
         Ok(())

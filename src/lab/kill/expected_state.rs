@@ -1,4 +1,4 @@
-//! What a store must hold if it was killed or lost power while several writers were active.
+//! The required content of a store that was killed or lost power while several writers were active.
 //!
 //! Each writer's operations are ordered, with at most one in flight. So the store must hold each
 //! writer's acknowledged operations, and at most one more. Each writer stores the number of its
@@ -125,7 +125,7 @@ impl ExpectedState {
         let due = self.model.seqnos + self.skipped_seqnos;
         let expected =
             format_args!("{due} as the last sequence number, according to the writers' counters");
-        ensure(last == due || last > due && self.model.ingests != self.ingests, expected, last)?;
+        ensure(last == due || (last > due && self.model.ingests != self.ingests), expected, last)?;
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
     }
 
@@ -138,11 +138,12 @@ impl ExpectedState {
         acked: &[AckedOp],
     ) -> Result<(), Violation> {
         let last = db.stats().last_seqno.0;
-        let made = acked.iter().find(|ack| ack.checkpoint == Some(slot)).map(|ack| ack.seqno);
-        let made = made.unwrap_or(last);
+        let acked_seqno =
+            acked.iter().find(|ack| ack.checkpoint == Some(slot)).map(|ack| ack.seqno);
+        let checkpoint_seqno = acked_seqno.unwrap_or(last);
         ensure(
-            made == last,
-            format_args!("checkpoint {slot} to end at sequence number {made}"),
+            checkpoint_seqno == last,
+            format_args!("checkpoint {slot} to end at sequence number {checkpoint_seqno}"),
             last,
         )?;
 

@@ -18,22 +18,22 @@ pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
 /// - no value comes from a later operation than its writer's counter shows.
 pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Violation> {
     let snapshot = db.snapshot();
-    let shown = content_of(&snapshot)?;
+    let content = content_of(&snapshot)?;
     let again = content_of(&snapshot)?;
     ensure(
-        again == shown,
+        again == content,
         "the same pairs from two reads of a snapshot",
         "different pairs in the second read",
     )?;
 
     if let Some((stream, written)) = writer {
         let expected = format_args!("a snapshot that shows what stream {stream} has written");
-        ensure(of_writer(stream, &shown) == *written, expected, "different pairs")?;
+        ensure(of_writer(stream, &content) == *written, expected, "different pairs")?;
     }
 
-    let counts =
-        [0, 1, 2, 3].map(|stream| shown.get(&counter_key(stream)).and_then(|it| parse_counter(it)));
-    for (key, value) in &shown {
+    let counts = [0, 1, 2, 3]
+        .map(|stream| content.get(&counter_key(stream)).and_then(|it| parse_counter(it)));
+    for (key, value) in &content {
         let Some(writer) = owner(key).filter(|writer| *writer < WRITERS) else { continue };
         let known = counts[writer as usize].unwrap_or(0);
         let is_known = origin(value).is_some_and(|(stream, n)| stream == writer && n <= known);

@@ -298,7 +298,7 @@ impl World {
     fn kill(&mut self, db: Db) -> Result<Db> {
         let files = self.files_of(STORE);
         drop(db);
-        self.install(&files, true)?;
+        self.install(&files, /* overwrites */ true)?;
         // The store may not have written the time at which it found these keys expired.
         self.expired.clear();
         self.open(STORE)
@@ -334,7 +334,7 @@ impl World {
         let result = self.catch_up(&mut consumer, db);
         let must_resync = match &result {
             Err(StepError::Engine(Error::BeginAgain(reason))) => {
-                was_replaced || has_lost_wals && !reason.contains("restore")
+                was_replaced || (has_lost_wals && !reason.contains("restore"))
             }
             Err(StepError::Engine(Error::InvalidArgument(_))) => has_own_keyspace,
             // Guarantee S75 allows a wrong copy only if the directory was replaced and WALs were

@@ -533,8 +533,9 @@ fn mixed_step(rng: &mut SeededRng, in_threads: bool) -> HistoryStep {
         }
         17 | 18 if in_threads => {
             let length = 5 + rng.below(30);
-            let mut threads: Vec<Vec<_>> =
-                (0..3).map(|_| (0..length).map(|_| mixed_step(rng, false)).collect()).collect();
+            let mut threads: Vec<Vec<_>> = (0..3)
+                .map(|_| (0..length).map(|_| mixed_step(rng, /* in_threads */ false)).collect())
+                .collect();
             if rng.below(2) == 0 {
                 // Add a thread that repeats the same range deletes throughout.
                 threads.push(vec![random_range_deletes(rng); 2 * length as usize]);

@@ -133,7 +133,7 @@ impl Oracle {
         let expected = format_args!(
             "sequence number {due} for the batch written after sequence number {before}"
         );
-        ensure(last == due || last > due && is_ingest, expected, last)?;
+        ensure(last == due || (last > due && is_ingest), expected, last)?;
         self.push(batch);
         self.ingested(last);
         self.acknowledge(false);
@@ -493,13 +493,13 @@ pub fn get_past_errors<'k>(
 pub fn first_difference(expected: &Pairs, found: &Pairs) -> Option<Violation> {
     let mut keys = expected.keys().chain(found.keys());
     let key = keys.find(|key| expected.get(*key) != found.get(*key))?;
-    let shown = |pairs: &Pairs| {
+    let describe = |pairs: &Pairs| {
         let start = |value: &Vec<u8>| value[..value.len().min(24)].escape_ascii().to_string();
         let value =
             pairs.get(key).map(|value| format!("\"{}\", {} bytes", start(value), value.len()));
         format!("\"{}\": {}", key.escape_ascii(), value.unwrap_or_else(|| "nothing".to_owned()))
     };
-    Some(Violation::new(shown(expected), shown(found)))
+    Some(Violation::new(describe(expected), describe(found)))
 }
 
 /// Converts the error of a call that must succeed into a violation. `what` describes the call.

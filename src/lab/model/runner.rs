@@ -328,7 +328,11 @@ impl HistoryRunner {
         expect_ok("opening a keyspace", db.open_keyspace(write_routes::KEYSPACE_NAME))?;
         let key = Keyspace::SYSTEM.key(format!("keyspace {}", write_routes::KEYSPACE_NAME));
         let batch = vec![(key.into_stored(), OpEffect::Value(b"2".to_vec()))];
-        self.oracle.lock().record_concurrent(batch, db.snapshot().seqno().0, false)
+        self.oracle.lock().record_concurrent(
+            batch,
+            db.snapshot().seqno().0,
+            /* is_ingest */ false,
+        )
     }
 
     /// Runs a call that must make all acknowledged writes durable, and records that in the oracle.
@@ -389,7 +393,7 @@ impl HistoryRunner {
         }
 
         let writer = expect_ok("an ingest", begin_ingest(self.db()?, then.issue(&changes)))?;
-        self.write(meanwhile, true)?;
+        self.write(meanwhile, /* sync */ true)?;
         self.oracle.lock().issue_ingest(&changes);
         let seqno = expect_ok("the commit of an ingest", writer.commit())?;
         let mut oracle = self.oracle.lock();
@@ -446,12 +450,12 @@ impl HistoryRunner {
 
         let mut check_view =
             |db: &Db, snapshot: &Snapshot, batches: usize, held: Option<&HeldRead>| {
-                let shown = oracle.check_shown(snapshot, batches)?;
+                let snapshot_content = oracle.check_shown(snapshot, batches)?;
                 if let Some(held) = held {
-                    held.check_snapshot(&shown)?;
+                    held.check_snapshot(&snapshot_content)?;
                 }
-                read_routes::check(db, snapshot, &shown, oracle.hash())?;
-                let plain = shown.into_iter().filter_map(|(key, value)| {
+                read_routes::check(db, snapshot, &snapshot_content, oracle.hash())?;
+                let plain = snapshot_content.into_iter().filter_map(|(key, value)| {
                     let (keyspace, key) = Keyspace::split(&key);
                     (keyspace == Keyspace::DEFAULT).then(|| (key.to_vec(), value))
                 });
@@ -512,7 +516,7 @@ impl HistoryRunner {
 
     /// Releases old snapshots and compacts everything. The SSTables must then hold only live pairs.
     fn settle(&mut self, held: bool) -> Result<(), Violation> {
-        let _held = if held { Some(self.db()?.snapshot()) } else { None };
+        let _snapshot = if held { Some(self.db()?.snapshot()) } else { None };
         self.release_all()?;
         self.run_durable_call("a full compaction", |db| compact(db, &None, &None))?;
         if self.shape.forgets() {

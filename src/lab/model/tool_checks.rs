@@ -27,11 +27,11 @@ pub(super) fn check_tools(
 ) -> Result<(), Violation> {
     ensure_intact(vfs, dir)?;
 
-    let mut shown = pairs_by_diff(vfs, dir, now_ms)?;
+    let mut listed_pairs = pairs_by_diff(vfs, dir, now_ms)?;
     // `diff` omits the system keyspace.
     let own = content.iter().filter(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
-    shown.extend(own.map(|(key, value)| (key.clone(), value.clone())));
-    if let Some(Violation { expected, found }) = first_difference(content, &shown) {
+    listed_pairs.extend(own.map(|(key, value)| (key.clone(), value.clone())));
+    if let Some(Violation { expected, found }) = first_difference(content, &listed_pairs) {
         return Err(Violation::new(expected, format!("{found}, according to `diff`")));
     }
 
@@ -79,7 +79,7 @@ pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pa
     let sides = (of(&KeyRange::default())?, of(&none)?);
     let mut pairs = Pairs::new();
     let mut totals = DiffTotals::default();
-    let done = diff(sides, false, &mut totals, &mut |item| {
+    let done = diff(sides, /* is_one_keyspace */ false, &mut totals, &mut |item| {
         if let DiffItem::Key { key, old: Some((value, _)), .. } = item {
             pairs.insert(key.to_vec(), value.to_vec());
         }

@@ -181,7 +181,7 @@ impl Selection {
 
         let earlier = changes.range(..self.cut - 1);
         let tear = |position| match earlier.clone().nth_back(position) {
-            Some(call) => tears(record, rules, *call, false),
+            Some(call) => tears(record, rules, *call, /* is_last */ false),
             None => Vec::new(),
         };
         let count = changes.len() - usize::from(newest + 1 == self.cut);
@@ -232,7 +232,9 @@ pub(super) fn select(record: &Record, signatures: &[Signature], rules: &Rules) -
         for (signature, changes) in &pending {
             selection.offer_pending(record, rules, *signature, changes);
         }
-        selection.offer(Likeness::Torn(signatures[last]), 1, |_| tears(record, rules, last, true));
+        selection.offer(Likeness::Torn(signatures[last]), 1, |_| {
+            tears(record, rules, last, /* is_last */ true)
+        });
     }
 
     selection.candidates.sort_by_key(|(rank, _)| *rank);

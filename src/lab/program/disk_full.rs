@@ -121,8 +121,9 @@ impl<'a> DiskFullTest<'a> {
 /// neighbours have the same signatures. Each signature gets a turn before any gets a second one.
 pub(crate) fn faults(first: &Recorded) -> Vec<Fault> {
     let record = &first.record;
-    let signature =
-        |index: usize| record.calls.get(index).map(|call| record.signature(call, false));
+    let signature = |index: usize| {
+        record.calls.get(index).map(|call| record.signature(call, /* has_header */ false))
+    };
 
     let mut kinds = HashSet::new();
     let mut turns = HashMap::<&str, usize>::new();

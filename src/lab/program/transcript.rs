@@ -115,10 +115,10 @@ impl StoreContents {
 
         let has_same_bytes = written.hash == found.hash && written.size == found.size;
         let asked = written.attributes;
-        let kept = found.attributes;
-        let has_same_attributes = asked.tag == kept.tag
-            && asked.expires_ms.is_some() == kept.expires_ms.is_some()
-            && asked.expires_ms <= kept.expires_ms;
+        let found_attributes = found.attributes;
+        let has_same_attributes = asked.tag == found_attributes.tag
+            && asked.expires_ms.is_some() == found_attributes.expires_ms.is_some()
+            && asked.expires_ms <= found_attributes.expires_ms;
         has_same_bytes && (has_same_attributes || !self.has_attributes)
     }
 }

@@ -105,12 +105,12 @@ impl TreeWriter {
         let entries: Vec<(PathBuf, &DiskEntry)> =
             disk.entries.iter().map(|entry| (self.root.join(&entry.path), entry)).collect();
         let wanted = self.take_reusable(&entries);
-        let mut kept = HashMap::new();
-        prune(&self.root, &wanted, &mut kept)?;
+        let mut kept_entries = HashMap::new();
+        prune(&self.root, &wanted, &mut kept_entries)?;
 
         let mut first_names: HashMap<NodeId, &Path> =
-            kept.iter().map(|(path, node)| (*node, path.as_path())).collect();
-        for (path, entry) in entries.iter().filter(|(path, _)| !kept.contains_key(path)) {
+            kept_entries.iter().map(|(path, node)| (*node, path.as_path())).collect();
+        for (path, entry) in entries.iter().filter(|(path, _)| !kept_entries.contains_key(path)) {
             let created = match (&entry.kind, first_names.get(&entry.node)) {
                 (EntryKind::Directory, _) => fs::create_dir(path),
                 (_, Some(first_name)) => fs::hard_link(first_name, path),

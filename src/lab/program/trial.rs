@@ -58,7 +58,8 @@ pub(crate) struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     pub(crate) fn begin(options: TrialOptions<'a>) -> TestResult<Trial<'a>> {
-        let mut runner = CommandRunner::new(true, options.wait, options.interrupt)?;
+        let mut runner =
+            CommandRunner::new(/* wants_tracing */ true, options.wait, options.interrupt)?;
         if !runner.supervisor.is_tracing {
             return Err(TestError::NoVerdict(CANNOT_TRACE.to_owned()));
         }

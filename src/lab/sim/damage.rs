@@ -51,14 +51,14 @@ pub fn setup(seed: u64) -> TestCase {
     let mut rng = SeededRng::new(seed, 0xda_4a9e);
     // A small memtable leaves WALs that have not been flushed yet.
     let shape = Thresholds::random(&mut rng, &[700, LARGE, LARGE], &[600], &[500, LARGE, LARGE]);
-    let mut steps = vec![write(&mut rng, true)];
+    let mut steps = vec![write(&mut rng, /* sync */ true)];
     for _ in 0..4 + rng.below(7) {
         steps.push(match rng.below(11) {
             0 | 1 => HistoryStep::Flush,
             2 => HistoryStep::COMPACT_ALL,
             3 => HistoryStep::Reopen,
             4 => HistoryStep::Kill,
-            5 => HistoryStep::put(&format!("k{}", rng.below(6)), 6000, true),
+            5 => HistoryStep::put(&format!("k{}", rng.below(6)), 6000, /* sync */ true),
             6 => HistoryStep::BackgroundStep { worker: 0 },
             _ => {
                 let sync = rng.below(2) == 0;
@@ -140,7 +140,7 @@ impl BaseStore {
             sampled.extend(kinds.into_iter().map(|kind| DamagedFile { path: path.clone(), kind }));
         }
         if extents::is_own(setup) {
-            sampled = extents::cases(&files, false);
+            sampled = extents::cases(&files, /* with_index */ false);
         }
 
         let promises = promises(&disk, &files)?;
@@ -351,13 +351,13 @@ fn examine(
     };
 
     let last = db.stats().last_seqno.0;
-    let kept = oracle.batches_of(last).filter(|&kept| kept >= floor).ok_or_else(|| {
+    let kept_batches = oracle.batches_of(last).filter(|&kept| kept >= floor).ok_or_else(|| {
         let due = oracle.ops(floor);
         let expected = format!("a failed open, or at least {due} operations in whole batches");
         Violation::new(expected, format!("{last} operations"))
     })?;
 
-    let errors = read(&db, oracle, kept)?;
+    let errors = read(&db, oracle, kept_batches)?;
     for error in &errors {
         ensure_corruption(error)?;
     }
@@ -370,7 +370,7 @@ fn examine(
         (true, false) => DetectionPoint::AsTail,
         (true, true) => DetectionPoint::Never,
     };
-    Ok((found, Some(kept)))
+    Ok((found, Some(kept_batches)))
 }
 
 fn ensure_corruption(error: &Error) -> Result<(), Violation> {

@@ -248,13 +248,17 @@ impl<'s> FaultyRun<'s> {
         self.expects_unclean = false;
         self.logs = self.logs();
 
-        let kept = db.recovery().last_seqno.0;
+        let recovered_seqno = db.recovery().last_seqno.0;
         let oracle = &mut self.oracle;
         let acknowledged = oracle.acknowledged();
-        let Some(batches) = (acknowledged..=oracle.issued()).find(|&it| oracle.ops(it) == kept)
+        let Some(batches) =
+            (acknowledged..=oracle.issued()).find(|&it| oracle.ops(it) == recovered_seqno)
         else {
             let due = oracle.ops(acknowledged);
-            return Err(Violation::new(format!("at least {due} operations"), format!("{kept}")));
+            return Err(Violation::new(
+                format!("at least {due} operations"),
+                format!("{recovered_seqno}"),
+            ));
         };
         oracle.keep_first(batches);
         if !is_clean {
@@ -272,7 +276,7 @@ impl<'s> FaultyRun<'s> {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             // Ingests have a separate fault test, so write a plain batch here.
-            HistoryStep::Ingest { changes, .. } => self.write(changes, true)?,
+            HistoryStep::Ingest { changes, .. } => self.write(changes, /* sync */ true)?,
             HistoryStep::Sync => self.check_durable_call(self.db()?.sync())?,
             HistoryStep::Flush => self.check_durable_call(self.db()?.flush())?,
             HistoryStep::Compact { from, to } => {

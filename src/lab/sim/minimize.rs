@@ -110,7 +110,9 @@ fn fails(cause: &FaultScenario, setup: &TestCase) -> Option<Artifact> {
         }
         // Try the sampled corruptions first, because flipping every bit takes seconds.
         FaultScenario::Damage { .. } => {
-            damage::sweep(setup, false).and_then(|_| damage::sweep(setup, true)).err()
+            damage::sweep(setup, /* every_bit */ false)
+                .and_then(|_| damage::sweep(setup, /* every_bit */ true))
+                .err()
         }
         FaultScenario::Repair { .. } => repair::sweep(setup).err(),
         FaultScenario::Metamorphic { .. } => metamorphic::compare(setup).err(),

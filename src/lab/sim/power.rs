@@ -398,9 +398,9 @@ pub(super) fn check_image(
     counts.unclean += u64::from(!db.recovery().clean);
     counts.torn_tails += u64::from(!db.recovery().dropped.is_empty());
 
-    let kept = oracle.check(&db, floor)?;
-    counts.lost_batches += u64::from(kept < oracle.acknowledged());
-    counts.unknown_kept += u64::from(kept > oracle.acknowledged());
+    let kept_batches = oracle.check(&db, floor)?;
+    counts.lost_batches += u64::from(kept_batches < oracle.acknowledged());
+    counts.unknown_kept += u64::from(kept_batches > oracle.acknowledged());
 
     let due = db.stats().last_seqno.0 + 1;
     let after = expect_ok("a write after recovery", db.put(b"~afterwards", b"1"))?;

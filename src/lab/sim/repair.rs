@@ -249,7 +249,7 @@ fn run_case(
         Vec::new()
     } else {
         let index = (case % CASES_PER_IMAGE) as usize;
-        Vec::from_iter(extents::cases(&files, true).get(index).cloned())
+        Vec::from_iter(extents::cases(&files, /* with_index */ true).get(index).cloned())
     };
     let disk = image.disk.kill();
     for case in &cases {
@@ -291,8 +291,8 @@ fn check_repair(
         return expect_ok("opening a store that needs no repair", open(DIR)).map(drop);
     }
 
-    let made = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
-    expect_ok("a repair", made)?;
+    let repaired = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
+    expect_ok("a repair", repaired)?;
     tool_checks::ensure_intact(disk, Path::new(OUT))?;
     let db = expect_ok("opening the repaired store", open(OUT))?;
     let content = content_of(&db.snapshot())?;
@@ -347,19 +347,19 @@ fn is_reported(plan: &RepairPlan, key: &[u8], only_metadata: bool) -> bool {
 }
 
 fn value_mismatch(key: &[u8], content: &Pairs, allowed: &[Pairs], is_whole: bool) -> Violation {
-    let shown = |value: Option<&Vec<u8>>| match value {
+    let describe = |value: Option<&Vec<u8>>| match value {
         Some(value) => format!("\"{}\"", value[..value.len().min(14)].escape_ascii()),
         None => "nothing".to_owned(),
     };
     let expected: BTreeSet<String> =
-        allowed.iter().map(|allowed| shown(allowed.get(key))).collect();
+        allowed.iter().map(|allowed| describe(allowed.get(key))).collect();
     let expected: Vec<String> = expected.into_iter().collect();
     let said = if is_whole {
         "the repair reports no loss"
     } else {
         "the repair reports only other losses"
     };
-    let found = shown(content.get(key));
+    let found = describe(content.get(key));
     let key = key.escape_ascii();
     Violation::new(format!("{key} = {}", expected.join(" or ")), format!("{found}, and {said}"))
 }

@@ -148,7 +148,7 @@ impl User {
         command: &Command,
         args: Arguments<'_>,
     ) -> std::result::Result<(), String> {
-        if self.role == Role::Admin && self.prefixes.is_empty() || command.is(NO_AUTH) {
+        if (self.role == Role::Admin && self.prefixes.is_empty()) || command.is(NO_AUTH) {
             return Ok(());
         }
 

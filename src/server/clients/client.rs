@@ -128,7 +128,7 @@ impl InputBuffer {
         // Reserve memory only after `READ_SIZE` bytes have arrived. Announcing a large size costs a
         // client nothing, so that alone must not block other clients.
         let is_small = size <= LARGE_SIZE || self.size() < READ_SIZE;
-        is_small || !self.is_claim_spent && large.admit(&mut self.claim, size)
+        is_small || (!self.is_claim_spent && large.admit(&mut self.claim, size))
     }
 
     /// The arguments of the current, complete request.
@@ -293,7 +293,7 @@ impl ClientSession {
             || !self.watched.is_empty()
             || self.is_monitor
             || self.is_observer
-            || self.is_forwarded && self.handback_marker.is_none()
+            || (self.is_forwarded && self.handback_marker.is_none())
     }
 
     /// Copies the session's state into the client's `CLIENT LIST` entry.

@@ -300,7 +300,7 @@ fn ready(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn background_save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    if call.args.count() > 2 || call.args.count() == 2 && !call.args.is(1, "SCHEDULE") {
+    if call.args.count() > 2 || (call.args.count() == 2 && !call.args.is(1, "SCHEDULE")) {
         return refuse(SYNTAX_ERROR);
     }
     begin_saving(call.server())?;
@@ -336,12 +336,12 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         tracing::warn!(%why, "the backup may lack recent writes of the cluster");
     }
 
-    let made =
+    let new_backup =
         BackupDir::open(dir, &server.dir)?.make(&server.db, Some(&CheckOptions::default()))?;
-    for error in &made.remains {
+    for error in &new_backup.remains {
         tracing::warn!(%error, "could not remove the leftover files of an earlier backup");
     }
-    call.reply.bulk(made.path.as_os_str().as_bytes()).finish()
+    call.reply.bulk(new_backup.path.as_os_str().as_bytes()).finish()
 }
 
 fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -538,7 +538,7 @@ fn reset_latencies(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError
 const ENTRY_OVERHEAD: usize = 24;
 
 fn usage(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let is_valid = call.args.count() == 3 || call.args.count() == 5 && call.args.is(3, "SAMPLES");
+    let is_valid = call.args.count() == 3 || (call.args.count() == 5 && call.args.is(3, "SAMPLES"));
     if !is_valid {
         return refuse(SYNTAX_ERROR);
     }

@@ -138,7 +138,7 @@ fn find_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     }
 
     // Without an explicit end, the string is treated as padded with zeros.
-    let is_found = at < range.end || !wanted && !has_end && !range.is_empty();
+    let is_found = at < range.end || (!wanted && !has_end && !range.is_empty());
     let position = if at < range.end { at } else { range.end };
     call.reply.integer(if is_found { position as i64 } else { -1 }).finish()
 }
@@ -278,10 +278,10 @@ impl BitField {
 
         let is_narrow = self.is_signed && self.width < 64;
         let is_beyond = if self.is_signed { number > most } else { number as u64 > most as u64 };
-        let is_above =
-            is_beyond || (is_narrow || by > 0 && (number >= 0 || !self.is_signed)) && by > up;
-        let is_below = self.is_signed && number < least
-            || (is_narrow || by < 0 && (number < 0 || !self.is_signed)) && by < down;
+        let can_overflow = is_narrow || (by > 0 && (number >= 0 || !self.is_signed));
+        let can_underflow = is_narrow || (by < 0 && (number < 0 || !self.is_signed));
+        let is_above = is_beyond || (can_overflow && by > up);
+        let is_below = (self.is_signed && number < least) || (can_underflow && by < down);
 
         match overflow {
             _ if !is_above && !is_below => Some(number.wrapping_add(by)),

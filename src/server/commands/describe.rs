@@ -112,7 +112,7 @@ fn key_specification(reply: &mut Reply<'_>, command: &Command) {
 
     let last = if last < 0 { last } else { last - first };
     reply.array(1).map(3).bulk("flags");
-    let writes = command.is(WRITE) || command.is(SCRIPTED) && !command.is(READ);
+    let writes = command.is(WRITE) || (command.is(SCRIPTED) && !command.is(READ));
     reply.words(if writes { &["RW", "access", "update"] } else { &["RO", "access"] });
 
     reply.bulk("begin_search").map(2).bulk("type").bulk("index").bulk("spec").map(1).bulk("index");

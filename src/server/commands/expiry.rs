@@ -51,24 +51,29 @@ impl ExpiryOption {
         index: usize,
         keyword: &str,
     ) -> Result<usize, RequestError> {
-        let units = [("EX", S), ("PX", MS), ("EXAT", AT_S), ("PXAT", AT_MS)];
-        match (*self, args.choice(index, units)) {
-            (ExpiryOption::Unspecified | ExpiryOption::WithoutTime, None)
-                if args.is(index, keyword) =>
-            {
-                *self = ExpiryOption::WithoutTime;
-                Ok(0)
+        // Repeating an option is allowed, and the last one wins. Mixing different options is an
+        // error.
+        if args.is(index, keyword) {
+            if matches!(self, ExpiryOption::Until(..)) {
+                return refuse(SYNTAX_ERROR);
             }
-            (ExpiryOption::WithoutTime, _) => refuse(SYNTAX_ERROR),
-            // Repeating an option is allowed, and the last one wins. Mixing different options is an
-            // error.
-            (ExpiryOption::Until(old, _), Some(unit)) if old != unit => refuse(SYNTAX_ERROR),
-            (_, Some(unit)) if index + 1 < args.count() => {
-                *self = ExpiryOption::Until(unit, index + 1);
-                Ok(1)
-            }
-            _ => refuse(SYNTAX_ERROR),
+            *self = ExpiryOption::WithoutTime;
+            return Ok(0);
         }
+
+        let units = [("EX", S), ("PX", MS), ("EXAT", AT_S), ("PXAT", AT_MS)];
+        let Some(unit) = args.choice(index, units) else { return refuse(SYNTAX_ERROR) };
+        let is_mixed = match *self {
+            ExpiryOption::Unspecified => false,
+            ExpiryOption::WithoutTime => true,
+            ExpiryOption::Until(earlier_unit, _) => earlier_unit != unit,
+        };
+        let has_time = index + 1 < args.count();
+        if is_mixed || !has_time {
+            return refuse(SYNTAX_ERROR);
+        }
+        *self = ExpiryOption::Until(unit, index + 1);
+        Ok(1)
     }
 
     /// The resulting expiry time, in milliseconds since 1970.

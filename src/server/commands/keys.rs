@@ -55,12 +55,12 @@ fn kind(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn rename(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    rename_to(call, false)?;
+    rename_to(call, /* if_absent */ false)?;
     call.reply.ok().finish()
 }
 
 fn rename_if_absent(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let is_done = rename_to(call, true)?;
+    let is_done = rename_to(call, /* if_absent */ true)?;
     call.reply.flag(is_done).finish()
 }
 
@@ -117,7 +117,7 @@ fn move_key(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if target == call.session.database {
         return refuse(SAME_PLACE);
     }
-    let is_done = copy_to(call, target, 1, false)?;
+    let is_done = copy_to(call, target, 1, /* replaces */ false)?;
     if is_done {
         call.delete(1);
     }

@@ -118,8 +118,9 @@ fn set(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_equal = if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
     let is_done = is_equal && if_exists.is_none_or(|expected| expected == old.is_some());
     if is_done {
-        let kept = attributes_of(old.as_ref()).expires_ms;
-        let expires_ms = if matches!(expiry, ExpiryOption::WithoutTime) { kept } else { deadline };
+        let old_expires_ms = attributes_of(old.as_ref()).expires_ms;
+        let expires_ms =
+            if matches!(expiry, ExpiryOption::WithoutTime) { old_expires_ms } else { deadline };
         call.put(1, call.arg(2), Attributes { expires_ms, tag: 0 })?;
     }
 

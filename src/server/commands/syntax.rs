@@ -50,7 +50,7 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
             _ => {
                 let is_word = word.bytes().all(|byte| !byte.is_ascii_lowercase());
                 let kind = if is_word { SyntaxKind::Word } else { SyntaxKind::Argument };
-                parts.push(part(word, kind, false));
+                parts.push(part(word, kind, /* is_optional */ false));
             }
         }
     }
@@ -61,9 +61,9 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
     all.push(parts);
     let choice = all.into_iter().map(|mut parts| match parts.len() {
         1 => parts.remove(0),
-        _ => part(&parts[0].name.clone(), SyntaxKind::Block(parts), false),
+        _ => part(&parts[0].name.clone(), SyntaxKind::Block(parts), /* is_optional */ false),
     });
-    vec![part("choice", SyntaxKind::OneOf(choice.collect()), false)]
+    vec![part("choice", SyntaxKind::OneOf(choice.collect()), /* is_optional */ false)]
 }
 
 /// Appends `inner`, the contents of a pair of brackets, to the parts before it.
@@ -78,14 +78,14 @@ fn add_bracketed(parts: &mut Vec<SyntaxPart>, mut inner: Vec<SyntaxPart>) {
         let mut repeated = parts.split_off(before);
         let whole = match repeated.len() {
             1 => repeated.remove(0),
-            _ => part("data", SyntaxKind::Block(repeated), false),
+            _ => part("data", SyntaxKind::Block(repeated), /* is_optional */ false),
         };
         parts.push(SyntaxPart { is_repeated: true, ..whole });
     } else if inner.len() == 1 {
         parts.push(SyntaxPart { is_optional: true, ..inner.remove(0) });
     } else {
         let name = inner.first().map_or(String::new(), |it| it.name.clone());
-        parts.push(part(&name, SyntaxKind::Block(inner), true));
+        parts.push(part(&name, SyntaxKind::Block(inner), /* is_optional */ true));
     }
 }
 

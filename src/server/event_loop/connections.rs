@@ -12,12 +12,24 @@ impl EventLoop {
             keep_alive(&socket, self.state.parameters.keep_alive());
             let local = socket.local_addr().map_or_else(|_| String::new(), |it| it.to_string());
             // On an error, the socket is dropped, which closes the client's connection.
-            let _ = self.add_connection(Box::new(socket), address.to_string(), local, false, None);
+            let _ = self.add_connection(
+                Box::new(socket),
+                address.to_string(),
+                local,
+                /* is_owner */ false,
+                None,
+            );
         }
 
         while let Some(Ok((socket, _))) = self.local_listener.as_ref().map(UnixListener::accept) {
             let address = self.state.dir.display().to_string();
-            let _ = self.add_connection(Box::new(socket), address, String::new(), true, None);
+            let _ = self.add_connection(
+                Box::new(socket),
+                address,
+                String::new(),
+                /* is_owner */ true,
+                None,
+            );
         }
     }
 

@@ -178,7 +178,7 @@ impl EventLoop {
                 && !client.session.no_evict;
             let stall_ms = if reply_blocks_others { BLOCKING_STALL_MS_MAX } else { STALL_MS_MAX };
             let is_stalled = since_ms.is_some_and(|since_ms| since_ms + stall_ms < now_ms)
-                || blocks_others && is_silent;
+                || (blocks_others && is_silent);
 
             if is_idle || is_stalled {
                 count(&self.state.stats.stalled, u64::from(is_stalled));

@@ -116,7 +116,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
             Ok(false) => break BlockReason::Memory,
             Err(why) => {
                 let text = format!("ERR Protocol error: {why}");
-                Reply::new(&mut client.output, false).error(&text);
+                Reply::new(&mut client.output, /* is_resp3 */ false).error(&text);
                 client.session.close_after_reply = true;
                 break BlockReason::Input;
             }
@@ -363,7 +363,7 @@ pub(crate) fn process_blocking(
     server: &ServerState,
     reason: BlockReason,
 ) -> BlockReason {
-    let mut data = Dataset::read_only(server, true);
+    let mut data = Dataset::read_only(server, /* may_block */ true);
     data.allows_slow = reason == BlockReason::Slow;
     data.checks_passwords = reason == BlockReason::Login;
     if data.checks_passwords
@@ -420,7 +420,7 @@ fn add_to_slowlog(client: &Client, server: &ServerState, took_us: i64) {
     let args = client.input.request();
     // Passwords must not be recorded.
     let is_secret = client.session.last_command.is_some_and(|last| last.is(ADMIN | NO_AUTH));
-    let shown = if is_secret { 1 } else { SLOW_ARGUMENTS_MAX };
+    let logged_count = if is_secret { 1 } else { SLOW_ARGUMENTS_MAX };
     let cut = |argument: &[u8]| argument[..argument.len().min(SLOW_ARGUMENT_SIZE_MAX)].to_vec();
 
     let info = client.session.info.lock();
@@ -430,7 +430,7 @@ fn add_to_slowlog(client: &Client, server: &ServerState, took_us: i64) {
         id,
         at_s: server.now_s(),
         took_us,
-        arguments: args.from(0).take(shown).map(cut).collect(),
+        arguments: args.from(0).take(logged_count).map(cut).collect(),
         address: info.address.clone(),
         name: info.name.clone(),
     });

@@ -91,7 +91,7 @@ impl PrefetchedKeys {
         }
         let (seqno, values) = db.get_staged(&keys, snapshot);
         for (span, value) in self.spans.drain(..).zip(values) {
-            if let Some(value) = value {
+            if let crate::engine::StagedValue::Answered(value) = value {
                 self.values.push_back((span, value));
             }
         }
@@ -137,7 +137,7 @@ pub(crate) fn prefetch_more<'k>(
     database: usize,
     keys: impl Iterator<Item = &'k [u8]>,
 ) {
-    refill(data, database, true, |prefetched, keyspace| {
+    refill(data, database, /* only_reads */ true, |prefetched, keyspace| {
         for key in keys.take(Db::STAGED_KEYS) {
             prefetched.push(keyspace, key);
         }
@@ -164,7 +164,7 @@ fn refill(
 /// Starts disk reads for the keys of a request that had a cache miss, and of the requests after it.
 /// Does not wait for the reads.
 pub(crate) fn prefetch_from_disk(client: &Client, server: &ServerState) {
-    let data = Dataset::read_only(server, false);
+    let data = Dataset::read_only(server, /* may_block */ false);
     if !has_single_key(client) {
         each_key(client, Db::READS_AHEAD, |key| data.prefetch(client.session.database, key));
     }

@@ -107,7 +107,7 @@ async fn watch(
         };
 
         silent = if lines.is_empty() { silent + 1 } else { 0 };
-        if silent == SILENT_TICKS || silent >= PROBE_TICKS && peer.is_read_closed() {
+        if silent == SILENT_TICKS || (silent >= PROBE_TICKS && peer.is_read_closed()) {
             silent = 0;
             out.send_data(":\n\n".into()).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }

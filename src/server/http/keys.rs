@@ -54,8 +54,9 @@ struct Preconditions {
 fn check_preconditions(headers: &HeaderMap, tag: Option<&str>) -> Preconditions {
     let is_in = |list: &HeaderValue, weak_counts: bool| {
         let list = list.to_str().unwrap_or_default();
-        let is_same =
-            |it: &str| it == "*" || Some(it) == tag || weak_counts && it.strip_prefix("W/") == tag;
+        let is_same = |it: &str| {
+            it == "*" || Some(it) == tag || (weak_counts && it.strip_prefix("W/") == tag)
+        };
         tag.is_some() && list.split(',').map(str::trim).any(is_same)
     };
     Preconditions {
@@ -228,7 +229,12 @@ impl HttpClient<'_> {
         query: &Query,
     ) -> Result<HttpResponse, HttpError> {
         check_unconditional(request.headers())?;
-        let (answer, tag) = self.put(conn, request, prefix, query, false, false).await?;
+        let (answer, tag) = self
+            .put(
+                conn, request, prefix, query, /* is_queued */ false,
+                /* must_exist */ false,
+            )
+            .await?;
         let RespValue::Bytes(Some(key)) = answer else { return Err(answer.into()) };
 
         let mut response = object(StatusCode::CREATED, &fields!("result", key: ByteString(&key)));

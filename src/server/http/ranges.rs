@@ -261,9 +261,9 @@ impl RangeLines {
     /// Returns the URL of the next page, which continues after the key `last`.
     fn next_url(&self, last: Vec<u8>) -> String {
         let moved = (self.pairs > 0).then_some(if self.is_reversed { "to" } else { "after" });
-        let kept = self.query.iter().map(|(name, value)| (&**name, &value[..]));
-        let kept = kept.filter(|(name, _)| Some(*name) != moved);
-        let pairs = kept.chain(moved.map(|name| (name, &last[..])));
+        let query_pairs = self.query.iter().map(|(name, value)| (&**name, &value[..]));
+        let unchanged_pairs = query_pairs.filter(|(name, _)| Some(*name) != moved);
+        let pairs = unchanged_pairs.chain(moved.map(|name| (name, &last[..])));
         let pairs = pairs
             .map(|(name, value)| format!("{name}={}", percent_encode(value, NON_ALPHANUMERIC)));
         format!("/v1/keys?{}", pairs.collect::<Vec<_>>().join("&"))

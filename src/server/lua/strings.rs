@@ -10,8 +10,8 @@ use super::pattern::{Captured, PatternMatcher, before_nul};
 use super::{LuaLibrary, NativeCall, NativeError};
 
 pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
-    string.add("find", |call| find(call, true))?;
-    string.add("match", |call| find(call, false))?;
+    string.add("find", |call| find(call, /* returns_position */ true))?;
+    string.add("match", |call| find(call, /* returns_position */ false))?;
 
     let next = reporting(string.lua, string.budget, Box::new(next_match))?;
     string.add("gmatch", move |call| {
@@ -36,7 +36,8 @@ fn find(call: &NativeCall<'_>, returns_position: bool) -> Result<MultiValue, Nat
     let size = subject.len() as i64;
     let from = if from < 0 { from + size } else { from - 1 }.clamp(0, size) as usize;
 
-    let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
+    let mut matcher =
+        PatternMatcher::new(&subject, &pattern, /* may_anchor */ true, call.budget)?;
     let is_plain = !matches!(call.get(4), Value::Nil | Value::Boolean(false))
         || !before_nul(&pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte));
     let found = if returns_position && is_plain {
@@ -63,7 +64,8 @@ fn next_match(call: &NativeCall<'_>) -> Result<MultiValue, NativeError> {
     let part = |index| state.raw_get::<LuaString>(index).map(|part| part.as_bytes());
     let subject = part(1)?;
     let pattern = part(2)?;
-    let mut matcher = PatternMatcher::new(&subject, &pattern, false, call.budget)?;
+    let mut matcher =
+        PatternMatcher::new(&subject, &pattern, /* may_anchor */ false, call.budget)?;
     let from = state.raw_get::<Option<usize>>(3)?.unwrap_or(0);
     let Some(found) = matcher.find(from)? else { return Ok(MultiValue::new()) };
     state.raw_set(3, found.end + usize::from(found.is_empty()))?;
@@ -85,7 +87,8 @@ fn substitute(
         return Err(NativeError::Argument(3, "string/function/table expected".into()));
     }
 
-    let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
+    let mut matcher =
+        PatternMatcher::new(&subject, &pattern, /* may_anchor */ true, call.budget)?;
     let mut result = call.buffer();
     let mut count = 0;
     let mut copied = 0;

@@ -74,7 +74,7 @@ impl RequestParser {
                 Some(_) => return self.parse_inline(input),
             }
             let Some(count) = self.length(input, "mbulk")? else { return Ok(None) };
-            let count = count.filter(|count| *count <= limits.arguments as i64);
+            let count = parse_integer(count).filter(|count| *count <= limits.arguments as i64);
             let count = count.ok_or("invalid multibulk length")?;
             if limits.is_unauthenticated && count > UNAUTHENTICATED_ARGUMENTS_MAX {
                 return Err("unauthenticated multibulk length".to_owned());
@@ -90,7 +90,7 @@ impl RequestParser {
             }
             let before = self.size;
             let Some(size) = self.length(input, "bulk")? else { return Ok(None) };
-            let size = size.and_then(|size| usize::try_from(size).ok());
+            let size = parse_integer(size).and_then(|size| usize::try_from(size).ok());
             let size = size.filter(|size| *size <= limits.argument_size);
             let size = size.ok_or("invalid bulk length")?;
             if limits.is_unauthenticated && size > UNAUTHENTICATED_ARGUMENT_SIZE_MAX {
@@ -140,14 +140,14 @@ impl RequestParser {
         Arguments { bytes: self.words.as_deref().unwrap_or(input), spans: &self.spans }
     }
 
-    /// Reads `*12` or `$12` and the line end. Returns `None` if the line is incomplete, and
-    /// `Some(None)` if it is not a number.
-    fn length(&mut self, input: &[u8], what: &str) -> Result<Option<Option<i64>>, String> {
+    /// Reads `*12` or `$12` and the line end. Returns the text of the number, or `None` if the line
+    /// is incomplete.
+    fn length<'a>(&mut self, input: &'a [u8], what: &str) -> Result<Option<&'a [u8]>, String> {
         let line = &input[self.size + 1..];
         match line.iter().take(LINE_SIZE_MAX).position(|byte| *byte == b'\r') {
             Some(end) if line.len() > end + 1 => {
                 self.size += end + 3;
-                Ok(Some(parse_integer(&line[..end])))
+                Ok(Some(&line[..end]))
             }
             None if line.len() >= LINE_SIZE_MAX => Err(format!("too big {what} count string")),
             _ => Ok(None),

@@ -189,9 +189,9 @@ fn failure<T>(call: &NativeCall<'_>, text: &str) -> Result<T, NativeError> {
 
 /// Returns Redis's message for an unknown command, followed by the first words of the request.
 fn unknown_command(args: Arguments<'_>, word_count: usize) -> String {
-    let shown =
+    let shorten =
         |word: &[u8]| word[..word.len().min(SHOWN_NAME_SIZE_MAX)].escape_ascii().to_string();
-    let words: Vec<String> = args.from(0).take(word_count).map(shown).collect();
+    let words: Vec<String> = args.from(0).take(word_count).map(shorten).collect();
     format!("ERR Unknown Redis command called from script: '{}'", words.join(" "))
 }
 

@@ -111,11 +111,11 @@ impl Interpreter {
         }
 
         let limit = self.lua.set_memory_limit(0);
-        let made = make();
+        let result = make();
         if let Ok(limit) = limit {
             let _ = self.lua.set_memory_limit(limit);
         }
-        made
+        result
     }
 
     /// Returns the interpreter for reuse, unless it retains too much memory.

@@ -21,13 +21,13 @@ pub(crate) fn path_for(store: &Path) -> PathBuf {
 /// # Errors
 /// Returns the error message if the checkpoint fails. The previous checkpoint then still exists.
 pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
-    let made = replace(server, &path_for(&server.dir)).map_err(|error| error.to_string());
-    if made.is_ok() {
+    let result = replace(server, &path_for(&server.dir)).map_err(|error| error.to_string());
+    if result.is_ok() {
         server.saved_s.store(server.now_s(), Ordering::Release);
     }
-    *server.save_failure.lock() = made.as_ref().err().cloned();
+    *server.save_failure.lock() = result.as_ref().err().cloned();
     server.is_saving.store(false, Ordering::Release);
-    made
+    result
 }
 
 /// Replaces the checkpoint at `target`. Until the new checkpoint is complete, the previous one is

@@ -120,7 +120,10 @@ impl<'a> Dataset<'a> {
         server: &'a ServerState,
         transaction: &'a mut Transaction,
     ) -> Dataset<'a> {
-        Dataset { transaction: Some(transaction), ..Dataset::read_only(server, false) }
+        Dataset {
+            transaction: Some(transaction),
+            ..Dataset::read_only(server, /* may_block */ false)
+        }
     }
 
     /// Divides the budget of a round among this many clients. Even if some of them send long
@@ -158,10 +161,10 @@ impl<'a> Dataset<'a> {
             return Ok(known);
         }
         let name = self.databases.names[database].clone();
-        let made = self.with_io_mode(|this| this.writer().keyspace(&name))?;
+        let new_keyspace = self.with_io_mode(|this| this.writer().keyspace(&name))?;
         self.effects.created(database);
-        Arc::make_mut(&mut self.databases.known)[database] = Some(made);
-        Ok(made)
+        Arc::make_mut(&mut self.databases.known)[database] = Some(new_keyspace);
+        Ok(new_keyspace)
     }
 
     /// Runs `work`. Unless `may_block` is set, reads that need the disk fail with

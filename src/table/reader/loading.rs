@@ -8,7 +8,7 @@ use crate::format::block::Block;
 use crate::table::cache::CachedBlock;
 use crate::table::leaf::Leaf;
 use crate::table::nonblocking::{
-    TablePart, from_disk, from_memory, reads_uncacheable, track_missing,
+    TablePart, from_disk, from_memory, may_read_uncacheable, track_missing,
 };
 use crate::table::stats::TableCounter;
 
@@ -21,7 +21,7 @@ impl Table {
         position: usize,
         fill_cache: bool,
     ) -> Result<Arc<CachedBlock>> {
-        let block = self.reading_block(position, || self.read_data_block(leaf, position))?;
+        let block = self.run_block_read(position, || self.read_data_block(leaf, position))?;
         Ok(self.cache_block(leaf, position, fill_cache, block))
     }
 
@@ -38,17 +38,18 @@ impl Table {
         if self.cache_declines()
             && let (Ok(block), _) = from_memory(|| self.read_data_block(leaf, position))
         {
-            return Ok(self.cache_block(leaf, position, false, block));
+            return Ok(self.cache_block(leaf, position, /* fill_cache */ false, block));
         }
-        self.load_block(leaf, position, true)
+        self.load_block(leaf, position, /* fill_cache */ true)
     }
 
     pub(in crate::table) fn cache_declines(&self) -> bool {
         self.cache.as_ref().is_some_and(|cache| cache.declines())
     }
 
-    /// Runs `read`, which reads the data block at `position` from the file.
-    pub(in crate::table) fn reading_block(
+    /// Runs `read`, which reads the data block at `position` from the file. If this thread may
+    /// read only from memory, the block is recorded as missing instead, so that it can be prefetched.
+    pub(in crate::table) fn run_block_read(
         &self,
         position: usize,
         read: impl FnOnce() -> Result<Block>,
@@ -57,7 +58,7 @@ impl Table {
             0 => true,
             capacity => self.oversized.lock().get(&position).is_some_and(|size| *size > capacity),
         };
-        if reads_uncacheable() && is_uncacheable() {
+        if may_read_uncacheable() && is_uncacheable() {
             return from_disk(read);
         }
         track_missing(self.meta.id, TablePart::Data(position), read)

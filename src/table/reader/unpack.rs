@@ -79,7 +79,11 @@ impl Table {
             && let Some(dictionary) = self.read_dictionary()?
         {
             self.dictionary.get_or_init(|| {
-                self.account.hold(HeldPart::Index, dictionary.memory_size(), true);
+                self.account.hold(
+                    HeldPart::Index,
+                    dictionary.memory_size(),
+                    /* is_needed */ true,
+                );
                 dictionary
             });
         }
@@ -91,7 +95,7 @@ impl Table {
         let mut io_error = None;
         let mut position = 0;
         while position < self.block_count() {
-            let handle = self.leaf_of(position, true)?.handle(position);
+            let handle = self.leaf_of(position, /* fill_cache */ true)?.handle(position);
             position += 1;
             if handle.offset >= CARRIER_OFFSET_MAX && position < self.block_count() {
                 // Only the last block can have another copy.

@@ -28,7 +28,7 @@ const TEXT_SIZE: usize = 32;
 
 /// Locks `path` and the directory that it is in, and writes `content` into `path`.
 pub(super) fn take(vfs: &OsVfs, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {
-    let taken = vfs.resolve_for_write(path).and_then(|_| {
+    let locks = vfs.resolve_for_write(path).and_then(|_| {
         let dir = FileLock::on(vfs.open_dir(dir_of(path))?)?;
         let text = FileLock::on(open_lock_file(vfs, path)?)?;
         if !dir.is_supported && !text.is_supported {
@@ -37,7 +37,7 @@ pub(super) fn take(vfs: &OsVfs, path: &Path, content: &[u8]) -> Result<Box<dyn L
         write_lock_file(&text, content)?;
         Ok(OsLock { _text: text, dir })
     });
-    match taken {
+    match locks {
         Ok(lock) => Ok(Box::new(lock)),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             Err(Error::Locked { path: path.to_owned(), pid: holder(vfs, path) })
@@ -105,7 +105,7 @@ fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
             // On Btrfs, `/proc/locks` shows a different device number than `stat`, so also accept a
             // match on inode and pid.
             let is_same_inode = locked.rsplit(':').next() == file_id.rsplit(':').next();
-            (locked == file_id || is_same_inode && pid == written).then_some(pid)
+            (locked == file_id || (is_same_inode && pid == written)).then_some(pid)
         })
     };
 

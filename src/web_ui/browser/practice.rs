@@ -230,7 +230,9 @@ impl PracticeStore {
                 *self = PracticeStore::new(self.earlier + 1, InitialContent::from_query(query))?;
                 self.process.emit_state()?;
             }
-            ("POST", None, "/practice/kill") => self.recover(self.process.disk.kill(), None)?,
+            ("POST", None, "/practice/kill") => {
+                self.recover(self.process.disk.kill(), /* is_power_loss */ false)?
+            }
             ("POST", None, "/practice/plug") => {
                 let cut = PowerLoss::from_name(
                     param("disk").unwrap_or_default(),
@@ -251,7 +253,9 @@ impl PracticeStore {
 
     /// Reopens the store on the disk left by a crash, and reports whether every acknowledged write
     /// survived.
-    fn recover(&mut self, disk: SimVfs, power: Option<bool>) -> Result<()> {
+    fn recover(&mut self, disk: SimVfs, is_power_loss: bool) -> Result<()> {
+        // The page expects the field only after a power loss.
+        let power = is_power_loss.then_some(true);
         emit(&object(&fields!("killed", acked: self.ledger.acked(), power)));
         self.process = SimProcess::begin(self.earlier, disk)?;
 
@@ -307,13 +311,13 @@ impl PracticeStore {
             self.ledger.record_unknown((path, Some(value.to_vec())));
         }
 
-        let kept = cut.apply(&disk);
+        let disk_after_cut = cut.apply(&disk);
         // Recovery modifies the disk, so give it a copy.
-        self.recover(kept.kill(), Some(true))?;
+        self.recover(disk_after_cut.kill(), /* is_power_loss */ true)?;
         let put = (during == "put").then(|| self.process.db.stats().last_seqno > before);
         Ok(super::power_loss::report(
             &disk,
-            &kept,
+            &disk_after_cut,
             &self.process.disk,
             self.process.db.recovery(),
             put,

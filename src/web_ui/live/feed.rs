@@ -103,8 +103,8 @@ impl EventFeed {
     /// `writes` is the number of writes since the previous tick. If that number is too high, no
     /// writes are shown.
     pub(super) fn ticked(&self, writes: u64) {
-        let shown = if writes > u64::from(WRITES_SHOWN) { 0 } else { WRITES_SHOWN };
-        self.writes_left.store(shown, Ordering::Relaxed);
+        let writes_to_show = if writes > u64::from(WRITES_SHOWN) { 0 } else { WRITES_SHOWN };
+        self.writes_left.store(writes_to_show, Ordering::Relaxed);
     }
 
     /// Returns the number of writes that were not shown individually.

@@ -269,7 +269,7 @@ impl ObserverState {
             FeedItem::Store(event) => event,
         };
         let is_reported =
-            |job| self.ended.contains(&job) || is_begun(event) && self.running.contains(&job);
+            |job| self.ended.contains(&job) || (is_begun(event) && self.running.contains(&job));
         if job_of(event).is_some_and(is_reported) {
             return Vec::new();
         }
@@ -383,7 +383,8 @@ impl ObserverState {
         let skipped_writes = feed.skipped_writes();
         let has_skipped = skipped_writes != self.skipped_writes;
         self.skipped_writes = skipped_writes;
-        let untold = has_skipped || std::mem::take(&mut self.was_large);
+        let was_large = std::mem::take(&mut self.was_large);
+        let untold = has_skipped || was_large;
         self.is_behind |= untold;
 
         let fullest = stats.levels.iter().skip(1).map(|it| it.bytes).max().unwrap_or(0);

@@ -39,9 +39,14 @@ pub(in crate::cli::commands) fn compact(
         out.warn(warning);
     }
     let db = if compression.is_given() {
-        store::reopen_writer(args, false, out, |options| compression.apply(options))?
+        store::reopen_writer(
+            args,
+            /* create */ false,
+            out,
+            |options| compression.apply(options),
+        )?
     } else {
-        store::open_writer(args, false, out)?
+        store::open_writer(args, /* create */ false, out)?
     };
     store::hint_if_unknown_keyspace(args, &db, out);
     let range = range::within(args, store::existing_keyspace(args, &db)?, range);
@@ -58,7 +63,7 @@ pub(in crate::cli::commands) fn compact(
 
     let after = lsm::total(&db.tables());
     let stats = db.stats();
-    store::close(db, false)?;
+    store::close(db, /* no_sync */ false)?;
     shutdown.check()?;
     print(&before, &after, flushed, stats.compaction_counters().map(|(_, figure)| figure), out)?;
     Ok(Status::Done)

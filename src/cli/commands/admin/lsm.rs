@@ -428,8 +428,8 @@ pub(super) fn density(bytes: u64, raw_bytes: u64) -> String {
 /// A ratio with two decimals, or a dash.
 pub(super) fn ratio(ratio: Option<f64>) -> String {
     // Estimates are capped at 1000, so show that value as a lower bound.
-    let shown = |it: f64| if it < 1000.0 { format!("{it:.2}") } else { "1000+".to_owned() };
-    ratio.map_or("-".to_owned(), shown)
+    let format_ratio = |it: f64| if it < 1000.0 { format!("{it:.2}") } else { "1000+".to_owned() };
+    ratio.map_or("-".to_owned(), format_ratio)
 }
 
 /// A bar of at most `width` cells, proportional to `bytes`, at least an eighth of a cell long.

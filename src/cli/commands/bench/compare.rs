@@ -25,12 +25,12 @@ impl EarlierRun {
     pub(super) fn read(path: &Path) -> CliResult<EarlierRun> {
         let (input, _) = input::open(path)?;
         let mut earlier = EarlierRun { setup: None, workloads: Vec::new() };
-        let shown = path.display();
+        let path_text = path.display();
         for (number, line) in (1..).zip(input.lines()) {
             let line = line.map_err(CommandError::file("read", path))?;
             let object: Value = serde_json::from_str(&line).map_err(|error| {
                 let what = "not the output of beach bench --json";
-                CommandError::Usage(format!("{shown}, line {number}: {what}: {error}"))
+                CommandError::Usage(format!("{path_text}, line {number}: {what}: {error}"))
             })?;
             match object["t"].as_str() {
                 Some("setup") => earlier.setup = Some(object),
@@ -40,7 +40,7 @@ impl EarlierRun {
         }
 
         if earlier.workloads.is_empty() {
-            let text = format!("{shown} has no results of an earlier run");
+            let text = format!("{path_text} has no results of an earlier run");
             return Err(CommandError::Usage(text));
         }
         Ok(earlier)

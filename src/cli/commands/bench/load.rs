@@ -39,8 +39,8 @@ pub(super) fn run(
         return Err(CommandError::Vacuous("the server did not answer".to_owned()));
     };
     let rate = report.answers as f64 / report.seconds.max(1e-9);
-    let shown = print::rounded(Some(rate));
-    out.line(format_args!("{shown} replies per second, {} errors", report.refusals))?;
+    let rate_text = print::rounded(Some(rate));
+    out.line(format_args!("{rate_text} replies per second, {} errors", report.refusals))?;
     if load_settings.give_up.is_some() {
         out.line(format_args!("{} requests not sent: all clients were busy", report.unsent))?;
     }

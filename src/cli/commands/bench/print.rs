@@ -7,7 +7,9 @@ use serde::Serialize;
 
 use super::{WorkloadRun, measured};
 use crate::Durability;
-use crate::bench::{Percentiles, Settings, Verification, WorkloadKind, WorkloadReport, stalls};
+use crate::bench::{
+    Percentiles, Settings, Verification, WorkloadKind, WorkloadReport, stall_count, stall_us,
+};
 use crate::cli::{CliResult, Nullable, Output, TextTable, fields, size};
 
 /// Returns the settings of the run, which `--json` prints as its first object.
@@ -75,8 +77,8 @@ pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> CliResult<()> {
         write_amplification: measured(stats.write_amplification()),
         read_amplification: stats.after.read_amplification,
         space_amplification_max: measured(stats.after.space_amplification),
-        stalls: stats.delta(|it| stalls(it).0),
-        stall_us: stats.delta(|it| stalls(it).1),
+        stalls: stats.delta(stall_count),
+        stall_us: stats.delta(stall_us),
         cpu_seconds: measured(usage.cpu_seconds),
         rss_peak_bytes: Nullable(usage.rss_peak_bytes),
         disk_read_bytes: Nullable(usage.disk_read_bytes),
@@ -139,7 +141,7 @@ fn costs(report: &WorkloadReport) -> String {
         cell(stats.write_amplification(), 2),
         after.read_amplification.to_string(),
         cell(after.space_amplification, 2),
-        cell(Some(stats.delta(|it| stalls(it).1) as f64 / 1000.0), 1),
+        cell(Some(stats.delta(stall_us) as f64 / 1000.0), 1),
         cell(report.usage.cpu_seconds, 2),
         report.usage.rss_peak_bytes.map_or("-".to_owned(), size),
     ]

@@ -93,7 +93,7 @@ impl RunningDemo {
             free_addresses(SERVERS).and_then(|it| LocalCluster::start(home.path(), it, serve));
         let cluster = cluster.map_err(CommandError::trying("start the servers"))?;
         cluster
-            .wait_until_ready(START_TIMEOUT, false)
+            .wait_until_ready(START_TIMEOUT, /* fully_applied */ false)
             .map_err(CommandError::trying("start a cluster"))?;
 
         let demo = Arc::new(ClusterDemo {

@@ -159,7 +159,7 @@ fn print_next_step(
              If you have backups, add their directory after --with:",
             next_repair(options, plan, copy.is_some()),
         ),
-        None => ("Write a repaired copy:", next_repair(options, plan, false)),
+        None => ("Write a repaired copy:", next_repair(options, plan, /* has_copy */ false)),
         Some(copy) => ("Verify the copy:", ShellCommand::beach(copy).words("check")),
     };
     print_labelled(out, "next", LABEL_WIDTH, text)?;

@@ -68,12 +68,12 @@ pub(super) fn run(args: &TrialArgs, duration: Duration, out: &mut Output) -> Cli
                 counts.runs += 1;
                 counts.violations += 1;
                 let record = &failure.run.record;
-                let kept = test.judge.trial.keep(
+                let kept_state = test.judge.trial.keep(
                     counts.violations,
                     &record.final_state(),
                     &record.printed,
                 )?;
-                print_failure(args, counts.violations, &failure, &kept, out)?;
+                print_failure(args, counts.violations, &failure, &kept_state, out)?;
             }
         }
     }
@@ -193,14 +193,14 @@ fn shown_calls(failure: &Failure, mistake: Mistake) -> Vec<usize> {
     let is_shown = |index: &usize| {
         !matches!(calls[*index].effect, Effect::Sync { .. } | Effect::Writeback { .. })
     };
-    let mut shown = vec![first];
-    shown.extend((first + 1..calls.len()).filter(is_shown).take(LATER_CALLS_MAX));
+    let mut shown_calls = vec![first];
+    shown_calls.extend((first + 1..calls.len()).filter(is_shown).take(LATER_CALLS_MAX));
     if let Mistake::ChangedInPlace(call) | Mistake::IgnoredError(call) = mistake {
-        shown.push(call);
+        shown_calls.push(call);
     }
-    shown.sort_unstable();
-    shown.dedup();
-    shown
+    shown_calls.sort_unstable();
+    shown_calls.dedup();
+    shown_calls
 }
 
 fn line_of(failure: &Failure, index: usize) -> String {

@@ -94,7 +94,7 @@ impl Checker for Checking<'_> {
             return self.report.print_object(cause, None, self.out);
         }
         self.violation_count += 1;
-        let kept = self.judge.trial.keep(self.violation_count, disk, printed)?;
-        self.report.print_violation(self.violation_count, cause, &kept, self.out)
+        let kept_state = self.judge.trial.keep(self.violation_count, disk, printed)?;
+        self.report.print_violation(self.violation_count, cause, &kept_state, self.out)
     }
 }

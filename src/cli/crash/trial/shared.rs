@@ -73,12 +73,12 @@ impl TrialArgs {
         let is_own = self.check.is_some() && !complaint.starts_with(SERVER_DOWN);
         let label = if is_own { "Your check said" } else { "The check found" };
         let lines: Vec<&str> = complaint.trim().lines().collect();
-        let mut shown = lines[lines.len().saturating_sub(COMPLAINT_LINES_MAX)..].iter();
+        let mut last_lines = lines[lines.len().saturating_sub(COMPLAINT_LINES_MAX)..].iter();
         out.line(format_args!(
             "   {before}{label}: {}",
-            shown.next().copied().unwrap_or_default()
+            last_lines.next().copied().unwrap_or_default()
         ))?;
-        for line in shown {
+        for line in last_lines {
             out.line(format_args!("      {line}"))?;
         }
         Ok(())

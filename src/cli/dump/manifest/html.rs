@@ -113,7 +113,7 @@ impl Animation {
 
     fn edit(&mut self, applied: &AppliedEdit<'_>) {
         let Edit { time_ms, reason, job, .. } = *applied.edit;
-        let kept = |(level, table): &(Level, TableMeta)| {
+        let with_short_keys = |(level, table): &(Level, TableMeta)| {
             let mut table = table.clone();
             table.smallest.user.truncate(KEY_KEPT_MAX);
             table.largest.user.truncate(KEY_KEPT_MAX);
@@ -136,7 +136,7 @@ impl Animation {
             job,
             note: notes.join("; "),
             removed: applied.change.removed.iter().map(|(_, table)| table.number.0).collect(),
-            added: applied.change.added.iter().map(kept).collect(),
+            added: applied.change.added.iter().map(with_short_keys).collect(),
         });
     }
 

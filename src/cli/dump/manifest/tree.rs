@@ -22,12 +22,12 @@ pub(super) struct StoreVersion {
 struct DatedVersion {
     version: StoreVersion,
     time_ms: u64,
-    made: String,
+    origin: String,
 }
 
 /// Runs `beach-manifest lsm`.
 pub(super) fn lsm(dump: &mut Dump<'_>, target: &Path, at: Option<u64>) -> CliResult {
-    let [Some(DatedVersion { version, time_ms, made })] = read(dump, target, [at])? else {
+    let [Some(DatedVersion { version, time_ms, origin })] = read(dump, target, [at])? else {
         return Err(no_such_edit(at));
     };
     let state = &version.state;
@@ -40,7 +40,7 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &Path, at: Option<u64>) -> CliRes
     let time = utc(time_ms);
     let tables = plural(all.tables, "table");
     let bytes = size(all.bytes);
-    dump.out.line(format!("version after edit {edit}, {time}, {made}: {tables}, {bytes}"))?;
+    dump.out.line(format!("version after edit {edit}, {time}, {origin}: {tables}, {bytes}"))?;
     if all.tables > 0 {
         let levels = (0..=Level::MAX.0).map(Level);
         dump.out.levels("size", levels.map(|it| (it, state.tree.level(it).sum())))?;
@@ -104,13 +104,13 @@ fn read<const N: usize>(
     let totals = read_history(dump, target, &mut |event| {
         let HistoryEvent::Edit(applied) = event else { return };
         let dated = |state| {
-            let made = match applied.edit.job {
+            let origin = match applied.edit.job {
                 0 => applied.edit.reason.to_string(),
                 job => format!("{}, job {job}", applied.edit.reason),
             };
             let version =
                 StoreVersion { state, end: applied.offset + applied.size, is_partial: false };
-            DatedVersion { version, time_ms: applied.edit.time_ms, made }
+            DatedVersion { version, time_ms: applied.edit.time_ms, origin }
         };
         for (slot, at) in found.iter_mut().zip(requested) {
             if at == Some(applied.number) {

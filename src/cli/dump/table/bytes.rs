@@ -22,7 +22,7 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
         let mut part = String::new();
         let mut is_intact = true;
         header(dump, file.path(), file.size()?)?;
-        table::layout(file, true, &mut |region| {
+        table::layout(file, /* unpack */ true, &mut |region| {
             if !region.is_packed {
                 regions += 1;
                 if region.purpose == Purpose::Unexplained {
@@ -41,7 +41,11 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
             dump.out.line(region_line(&region))
         })?;
 
-        let totals = table::read_table(file, false, &mut |item| dump.finding(item.finding()))?;
+        let totals = table::read_table(
+            file,
+            /* with_entries */ false,
+            &mut |item| dump.finding(item.finding()),
+        )?;
         dump.report_corrupt_file(file.path(), totals.damaged)?;
         Ok(is_intact && totals.damaged == 0)
     })?;

@@ -102,7 +102,7 @@ impl<'s> EntryList<'s> {
         let EntryList { filter, table, title, titles, entries, .. } = self;
         let mut add = |out: &mut Output, line: Result<PagedRow, &Finding>| {
             if let Some(title) = title.take() {
-                table.restart(out, false)?;
+                table.restart(out, /* has_single_rows */ false)?;
                 if *titles > 0 {
                     out.line("")?;
                 }
@@ -125,27 +125,31 @@ impl<'s> EntryList<'s> {
         let out = &mut *dump.out;
         let mut label = String::new();
         let totals = match foreign {
-            Some(file) => filter.read_foreign(&file, true, &mut |item| match item {
-                ForeignItem::Head(head, findings) => {
-                    foreign::warn_of_range_keys(out, head);
-                    label = family_label(head);
-                    for found in findings {
-                        add(out, Err(found))?;
+            Some(file) => filter.read_foreign(
+                &file,
+                /* with_entries */ true,
+                &mut |item, _| match item {
+                    ForeignItem::Head(head, findings) => {
+                        foreign::warn_of_range_keys(out, head);
+                        label = family_label(head);
+                        for found in findings {
+                            add(out, Err(found))?;
+                        }
+                        Ok(())
                     }
-                    Ok(())
-                }
-                ForeignItem::Block(block) => {
-                    for found in &block.findings {
-                        add(out, Err(found))?;
+                    ForeignItem::Block(block) => {
+                        for found in &block.findings {
+                            add(out, Err(found))?;
+                        }
+                        Ok(())
                     }
-                    Ok(())
-                }
-                ForeignItem::Entry(entry) => {
-                    let row = foreign_row(out, &label, &entry);
-                    add(out, Ok(row))
-                }
-            }),
-            None => filter.read(file, true, &mut |item| match &item {
+                    ForeignItem::Entry(entry) => {
+                        let row = foreign_row(out, &label, &entry);
+                        add(out, Ok(row))
+                    }
+                },
+            ),
+            None => filter.read(file, /* with_entries */ true, &mut |item| match &item {
                 TableItem::Entry(entry) => {
                     let row = native_row(out, entry);
                     add(out, Ok(row))

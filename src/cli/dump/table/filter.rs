@@ -8,7 +8,9 @@ use std::sync::Arc;
 use crate::cli::dump::selection::Selection;
 use crate::cli::{CliResult, CommandError, size};
 use crate::inspect::foreign::keyspace_of_family;
-use crate::inspect::foreign::parts::{ForeignHead, ForeignItem, Wanted, read, read_foreign_table};
+use crate::inspect::foreign::parts::{
+    ForeignHead, ForeignItem, ForeignVisitor, Wanted, read, read_whole,
+};
 use crate::inspect::selection::KeySelection;
 use crate::inspect::table::{TableItem, TableTotals, TableVisitor, read_selected, read_table};
 use crate::vfs::File;
@@ -44,23 +46,28 @@ impl<'s> EntryFilter<'s> {
         }
 
         let keys = self.keys_of(file.path());
-        let shown = Cell::new(self.shown);
-        let is_done = || selection.limit.is_some_and(|limit| shown.get() >= limit);
-        let (totals, unchecked) = read_selected(file, true, Some((keys, &is_done)), &mut |item| {
-            if let TableItem::Entry(entry) = &item {
-                let (keyspace, key) = Keyspace::split(entry.key);
-                let is_selected = match entry.trailer.kind() {
-                    Some(ValueKind::DeleteRange) => keys.is_covered_by(entry.key, entry.value),
-                    _ => keys.has_keyspace(keyspace) && selection.has_key(key),
-                };
-                if !is_selected || is_done() {
-                    return Ok(());
+        let shown_count = Cell::new(self.shown);
+        let is_done = || selection.limit.is_some_and(|limit| shown_count.get() >= limit);
+        let (totals, unchecked) = read_selected(
+            file,
+            /* with_entries */ true,
+            Some((keys, &is_done)),
+            &mut |item| {
+                if let TableItem::Entry(entry) = &item {
+                    let (keyspace, key) = Keyspace::split(entry.key);
+                    let is_selected = match entry.trailer.kind() {
+                        Some(ValueKind::DeleteRange) => keys.is_covered_by(entry.key, entry.value),
+                        _ => keys.has_keyspace(keyspace) && selection.has_key(key),
+                    };
+                    if !is_selected || is_done() {
+                        return Ok(());
+                    }
+                    shown_count.set(shown_count.get() + 1);
                 }
-                shown.set(shown.get() + 1);
-            }
-            visit(item)
-        })?;
-        self.shown = shown.get();
+                visit(item)
+            },
+        )?;
+        self.shown = shown_count.get();
         self.unchecked += unchecked;
         Ok(totals)
     }
@@ -70,17 +77,17 @@ impl<'s> EntryFilter<'s> {
         &mut self,
         file: &Arc<dyn File>,
         with_entries: bool,
-        visit: &mut dyn FnMut(ForeignItem<'_>) -> CliResult<()>,
+        visit: &mut ForeignVisitor<'_, crate::cli::CommandError>,
     ) -> CliResult<TableTotals> {
         let selection = self.selection;
         if !selection.is_given {
-            return read_foreign_table(file, (None, with_entries), visit);
+            return read_whole(file, with_entries, visit);
         }
 
-        let shown = Cell::new(self.shown);
+        let shown_count = Cell::new(self.shown);
         let is_other_family = Cell::new(false);
         let is_done =
-            || is_other_family.get() || selection.limit.is_some_and(|it| shown.get() >= it);
+            || is_other_family.get() || selection.limit.is_some_and(|it| shown_count.get() >= it);
         let has_key = |key: &[u8]| selection.has_key(key);
         let wanted = Wanted {
             range: &selection.range,
@@ -89,18 +96,18 @@ impl<'s> EntryFilter<'s> {
             is_lookup: false,
         };
 
-        let (totals, unchecked) = read(file, wanted, true, &mut |item| {
+        let summary = read(file, wanted, /* with_entries */ true, &mut |item, compression| {
             match &item {
                 ForeignItem::Head(head, _) => is_other_family.set(!has_family(selection, head)),
                 ForeignItem::Entry(_) if is_done() => return Ok(()),
-                ForeignItem::Entry(_) => shown.set(shown.get() + 1),
+                ForeignItem::Entry(_) => shown_count.set(shown_count.get() + 1),
                 ForeignItem::Block(_) => {}
             }
-            visit(item)
+            visit(item, compression)
         })?;
-        self.shown = shown.get();
-        self.unchecked += unchecked;
-        Ok(totals)
+        self.shown = shown_count.get();
+        self.unchecked += summary.unread_size;
+        Ok(summary.totals)
     }
 
     /// Looks up the selected keyspace once for each store.

@@ -78,11 +78,11 @@ pub(super) fn parts(
 ) -> CliResult<TableTotals> {
     let mut progress = dump.out.reading_bar("read", Some(file.size()?));
     let mut line = Vec::new();
-    filter.read_foreign(file, with_entries, &mut |item| match item {
+    filter.read_foreign(file, with_entries, &mut |item, compression| match item {
         ForeignItem::Head(it, findings) => head(dump, &**file, it, findings, level),
         ForeignItem::Block(it) => {
             progress.set(it.handle.offset);
-            block(dump, &**file, it, level)
+            block(dump, it, compression, level)
         }
         ForeignItem::Entry(it) => entry(dump, &mut line, &it, None),
     })
@@ -246,12 +246,11 @@ fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> CliResult<()> {
 
 fn block(
     dump: &mut Dump<'_>,
-    file: &dyn File,
     block: &ForeignBlock,
+    compression: Option<&str>,
     level: Option<Level>,
 ) -> CliResult<()> {
     let ForeignBlock { position, handle, packing, entries, bounds, findings } = block;
-    let compression = block.compression_name(file);
     dump.out.report(fields!(
         t: if position.is_some() { "block" } else { "range_deletions" },
         block: position,

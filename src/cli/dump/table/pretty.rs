@@ -90,7 +90,7 @@ impl View {
     fn file(&mut self, dump: &mut Dump<'_>, path: &Path) -> CliResult<()> {
         self.load_keyspace_names(dump.out, store_of(path));
         dump.tables(&[path.to_owned()], |dump, file, _| {
-            let mut summary = TableSummary::read(dump, file, true)?;
+            let mut summary = TableSummary::read(dump, file, /* with_entries */ true)?;
             self.print_heading(dump.out, path)?;
             self.print_facts(dump.out, &summary)?;
             if !summary.findings.is_empty() {
@@ -120,7 +120,7 @@ impl View {
         let mut totals = StoreTotals::default();
 
         let is_complete = dump.tables_at(dir, &mut |dump, file, level| {
-            let summary = TableSummary::read(dump, file, false)?;
+            let summary = TableSummary::read(dump, file, /* with_entries */ false)?;
             if totals.tables == 0 {
                 self.print_heading(dump.out, dir)?;
                 rows.print_headings(dump.out)?;

@@ -12,7 +12,7 @@ use crate::SeqNo;
 use crate::cli::view::{PagedRow, date_and_time};
 use crate::cli::{CliResult, CommandError, Dump, Output, plural};
 use crate::inspect::Origin;
-use crate::inspect::foreign::parts::{ForeignHandle, ForeignHead, ForeignItem, read_foreign_table};
+use crate::inspect::foreign::parts::{ForeignHandle, ForeignHead, ForeignItem, read_whole};
 use crate::inspect::table::{TableItem, TableTotals, read_table};
 use crate::inspect::{Filter, Finding, Properties};
 use crate::vfs::File;
@@ -140,7 +140,7 @@ impl TableSummary {
         let mut metadata = None;
         let mut prefix = String::new();
         let mut data_end = 0;
-        let totals = read_foreign_table::<CommandError>(file, (None, with_entries), &mut |item| {
+        let totals = read_whole::<CommandError>(file, with_entries, &mut |item, compression| {
             match item {
                 ForeignItem::Head(head, findings) => {
                     for found in findings {
@@ -154,9 +154,8 @@ impl TableSummary {
                         self.add_finding(found);
                     }
                     if block.position.is_some() {
-                        let content = block
-                            .compression_name(&**file)
-                            .zip(block.packing.map(|(_, size)| size as u64));
+                        let content_size = block.packing.map(|(_, size)| size as u64);
+                        let content = compression.map(str::to_owned).zip(content_size);
                         self.add_block(block.handle.end() - block.handle.offset, content);
                         data_end = block.handle.end();
                     }

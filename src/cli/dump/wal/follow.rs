@@ -47,7 +47,7 @@ pub(super) fn follow(
     let shown = following.printer.filter.shown();
     let all = following.all;
     if let Some(view) = &mut following.printer.view {
-        view.summary(&mut following.dump, &all, false, None)?;
+        view.summary(&mut following.dump, &all, /* is_live_only */ false, None)?;
     }
     following.dump.end(fields!(..all, shown))
 }
@@ -78,7 +78,7 @@ impl Following<'_, '_> {
 
         if args.wants_old_logs() {
             let history = args.window.logs(dir, true, &mut self.dump)?;
-            self.printer.follow_store(dir, history.ingests, true, args.tail);
+            self.printer.follow_store(dir, history.ingests, /* with_old */ true, args.tail);
             for past in &history.logs {
                 let log = &past.log;
                 if log.number < live_files::number_of(&path) {
@@ -86,7 +86,7 @@ impl Following<'_, '_> {
                 }
             }
         } else {
-            self.printer.follow_store(dir, read_ingests(dir), false, args.tail);
+            self.printer.follow_store(dir, read_ingests(dir), /* with_old */ false, args.tail);
         }
 
         loop {

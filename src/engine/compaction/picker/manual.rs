@@ -55,11 +55,11 @@ pub(crate) fn pick(
 /// Picks a single job for all L0 SSTables that the manual compaction covers, because each L0
 /// SSTable usually spans all keys.
 fn pick_l0(shape: &TreeShape<'_>, limits: &PickerInputs, target: ManualTarget<'_>) -> Option<Job> {
-    let taken = shape.l0_with_older_overlaps(|table| target.includes(table));
-    if taken.is_empty() {
+    let l0_inputs = shape.l0_with_older_overlaps(|table| target.includes(table));
+    if l0_inputs.is_empty() {
         return None;
     }
-    Some(l0_slice(shape, limits, taken).job(Cause::Manual))
+    Some(l0_slice(shape, limits, l0_inputs).job(Cause::Manual))
 }
 
 /// Picks a job that merges SSTables of `level` into the bottom level, with everything that they

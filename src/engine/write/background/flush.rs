@@ -160,8 +160,8 @@ impl StoreWriter {
             &immutable.logs,
             compression,
         )?;
-        let kept = table.as_ref().map_or(0, |table| table.entries);
-        self.reader.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept));
+        let kept_entries = table.as_ref().map_or(0, |table| table.entries);
+        self.reader.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept_entries));
 
         // Rule 8: an SSTable has its final name before an edit refers to it.
         self.reader.files.sync_dir()?;
@@ -228,9 +228,9 @@ impl StoreWriter {
             self.has_pending_mark.store(true, Ordering::Relaxed);
             return Some(Step::After(MARK_RETRY_US));
         };
-        let marked = if self.poison.is_set() { Ok(()) } else { write_state.wal.mark() };
+        let mark_result = if self.poison.is_set() { Ok(()) } else { write_state.wal.mark() };
         drop(write_state);
-        if let Err(error) = marked {
+        if let Err(error) = mark_result {
             self.background_failed(WriteFailure::Poison(error));
         }
         Some(Step::Worked)
@@ -254,7 +254,7 @@ impl StoreWriter {
         if write_state.memtable.memtable().is_empty() {
             return Ok(());
         }
-        self.rotate(write_state, 0)
+        self.rotate(write_state, /* expected */ 0)
     }
 
     /// Waits until there is room for another immutable memtable. The first one always has room.
@@ -287,7 +287,7 @@ impl StoreWriter {
     /// Takes the memory for a write of `size` bytes from the block cache, if that is necessary.
     #[cold]
     pub(crate) fn reserve_for_write(&self, size: u64) {
-        let _tree = self.reader.superversion_lock.lock();
+        let _superversion_guard = self.reader.superversion_lock.lock();
         self.reader.tables.budget.reserve_for_memtables(&self.reader.superversion.load(), size);
     }
 

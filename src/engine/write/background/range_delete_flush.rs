@@ -64,7 +64,7 @@ impl StoreWriter {
         // Never wait for the flush worker. Retry later if it is busy, or if the disk has no room
         // for another WAL.
         let is_flushing = !self.reader.superversion.load().immutables.is_empty();
-        if is_flushing || self.rotate(&mut write_state, 0).is_err() {
+        if is_flushing || self.rotate(&mut write_state, /* expected */ 0).is_err() {
             self.schedule_range_delete_check(false);
         }
         Step::Worked

@@ -21,7 +21,9 @@ pub(crate) const MINLZ: u8 = 8;
 const DEFLATE_WINDOW: usize = 32 << 10;
 
 /// The compression of a block.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, serde::Serialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::IntoStaticStr, serde::Serialize,
+)]
 #[strum(serialize_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 pub enum ForeignCompression {

@@ -2,7 +2,7 @@
 
 use super::ForeignTable;
 use crate::error::Result;
-use crate::format::foreign::table::unpack::{ForeignCompression, Unpacker};
+use crate::format::foreign::table::unpack::{ForeignCompression, MINLZ, Unpacker};
 use crate::format::foreign::table::{ForeignFormat, ForeignHandle, SIZE_MAX};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
@@ -26,6 +26,8 @@ pub(super) struct ForeignBlocks {
     pub(super) readahead_end: u64,
     /// The compression of the last block.
     pub(super) compression: ForeignCompression,
+    /// Whether the last block has Pebble's MinLZ compression, which `compression` calls Snappy.
+    pub(super) is_minlz: bool,
     bytes: Vec<u8>,
     offset: u64,
     effort: u64,
@@ -38,6 +40,7 @@ impl ForeignBlocks {
             unpacker: Unpacker::default(),
             readahead_end: 0,
             compression: ForeignCompression::None,
+            is_minlz: false,
             bytes: Vec::new(),
             offset: 0,
             effort: EFFORT_MAX,
@@ -112,12 +115,14 @@ impl ForeignBlocks {
             return Ok(false);
         }
         let place = (handle.offset - self.offset) as usize..(handle.end() - self.offset) as usize;
-        let unpacked = self.unpacker.unpack(self.format, &self.bytes[place], content);
+        let sealed = &self.bytes[place];
+        let unpacked = self.unpacker.unpack(self.format, sealed, content);
         let Some(compression) = none_if_malformed(&*table.file.file, unpacked)? else {
             notes.findings.push(report("its checksum matches, but it cannot be decompressed"));
             return Ok(false);
         };
         self.compression = compression;
+        self.is_minlz = sealed.get(handle.size as usize) == Some(&MINLZ);
         Ok(true)
     }
 

@@ -300,7 +300,10 @@ impl ChecksumSearch {
 
         // A compressed block begins with its uncompressed size, which exceeds the block's size.
         let claimed = ByteReader::new(rest).varint().and_then(|it| it.try_into().ok()).unwrap_or(0);
-        for size in checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true) {
+        for size in checksum::possible_sizes(
+            &rest[..rest.len().min(GUESSED_SIZE_MAX)],
+            /* may_be_zero */ true,
+        ) {
             let sealed = &rest[..size + TRAILER];
             let next = at + sealed.len();
             let is_compressed = sealed[size] != 0;
@@ -347,7 +350,7 @@ impl ChecksumSearch {
     /// Whether these bytes decompress to a block with valid entries, regardless of their checksum.
     fn has_entries(&mut self, sealed: &[u8]) -> bool {
         let (block, trailer) = sealed.split_at(sealed.len() - TRAILER);
-        if self.guessed >= self.budget || trailer[0] == 0 && !ForeignEntries::may_be(block) {
+        if self.guessed >= self.budget || (trailer[0] == 0 && !ForeignEntries::may_be(block)) {
             return false;
         }
 

@@ -136,6 +136,12 @@ impl ForeignWalk {
 
     /// Returns the current block's handle and its number among the data blocks, from 0.
     #[inline]
+    /// Returns the name of the current block's compression, or `None` if the block is unreadable.
+    pub(in crate::inspect::foreign) fn compression_name(&self) -> Option<&'static str> {
+        let (compression, _) = self.packing?;
+        Some(if self.blocks.is_minlz { "minlz" } else { compression.into() })
+    }
+
     pub(in crate::inspect::foreign) fn block(&self) -> (ForeignHandle, u64) {
         self.index.block()
     }
@@ -279,7 +285,7 @@ impl ForeignWalk {
             ));
         }
         if let Some((first, last)) = &self.table.keys
-            && (is_first && *key < **first || *key > **last)
+            && ((is_first && *key < **first) || *key > **last)
         {
             return Err(EntryError::Invalid(
                 Code::TableDisagrees,

@@ -97,8 +97,9 @@ fn rebuild_index(parts: &Parts<'_>, footer: Footer) -> Result<Option<BytePatch>>
 /// Rebuilds the root block from the Bloom filter and the index.
 fn rebuild_root(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> {
     let content = parts.expected_root()?.zip(parts.report.id);
-    let made = content.map(|(content, id)| sealed(id, BlockKind::Root, &content, handle.offset));
-    first_match(parts, handle, [Ok(made)].into_iter())
+    let rebuilt_root =
+        content.map(|(content, id)| sealed(id, BlockKind::Root, &content, handle.offset));
+    first_match(parts, handle, [Ok(rebuilt_root)].into_iter())
 }
 
 /// Builds the content of an index from the data blocks.
@@ -186,8 +187,10 @@ fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
     let mut bytes = sealed(id, BlockKind::Index, &content, offset);
     let index = Handle { offset, size: bytes.len() as u32 };
     if version > 1 {
-        let kept = parts.content(PartName::Filter, filter)?;
-        let root = kept.map(|kept| Root::build(id, (filter.offset, &kept), (offset, &content)));
+        let filter_content = parts.content(PartName::Filter, filter)?;
+        let root = filter_content.map(|filter_content| {
+            Root::build(id, (filter.offset, &filter_content), (offset, &content))
+        });
         let Some(Ok(root)) = root else { return Ok(None) };
         bytes.extend(sealed(id, BlockKind::Root, &root, offset + bytes.len() as u64));
     }

@@ -89,7 +89,7 @@ impl<'a> Recorder<'a> {
         if let Some(failure) = self.failure {
             return Err(failure);
         }
-        self.mappings.compare(&mut self.builder, true)?;
+        self.mappings.compare(&mut self.builder, /* is_required */ true)?;
 
         let notices = [
             self.has_refused_io_uring.then_some(IO_URING_NOTICE),
@@ -152,13 +152,13 @@ impl<'a> Recorder<'a> {
             Plan::Sync { .. }
             | Plan::Writeback(..)
             | Plan::Write { target: Target::Output, .. } => {
-                self.mappings.compare(&mut self.builder, true)?;
+                self.mappings.compare(&mut self.builder, /* is_required */ true)?;
             }
             Plan::Write { .. }
             | Plan::Resize { .. }
             | Plan::Names(_)
             | Plan::SetAttributes { .. } => {
-                self.mappings.compare(&mut self.builder, false)?;
+                self.mappings.compare(&mut self.builder, /* is_required */ false)?;
             }
             Plan::SyncOutside(_) | Plan::Map(_) | Plan::AllowStores => {}
         }
@@ -250,7 +250,7 @@ impl<'a> Recorder<'a> {
             }
             Plan::Resize { verb, target: Target::Node(node), zeroed } => {
                 for range in zeroed {
-                    builder.write(verb, node, range, false)?;
+                    builder.write(verb, node, range, /* is_durable */ false)?;
                 }
                 builder.update_size(verb, node)?;
             }
@@ -293,7 +293,7 @@ impl<'a> Recorder<'a> {
             Plan::Resize { verb, target: Target::Node(node), zeroed } => {
                 if was_killed {
                     for range in zeroed {
-                        builder.write(verb, node, range, false)?;
+                        builder.write(verb, node, range, /* is_durable */ false)?;
                     }
                 }
                 builder.update_size(verb, node)

@@ -96,21 +96,21 @@ pub(super) fn check(
     }
 
     // The plan takes intact SSTables from the backups, so it can save more than the plain repair.
-    let made = new_plan()?.apply(disk, Path::new(UNFILLED), &runtime);
-    expect_ok("a repair with the SSTables of backups", made)?;
+    let repaired = new_plan()?.apply(disk, Path::new(UNFILLED), &runtime);
+    expect_ok("a repair with the SSTables of backups", repaired)?;
     let unfilled = read(UNFILLED)?;
 
     // If the store's time is lost, expired values may reappear.
-    let is_time_lost = is_reported(&plan, &TIME_KEY, false);
+    let is_time_lost = is_reported(&plan, &TIME_KEY, /* only_metadata */ false);
     for key in content.keys().chain(oracle.keys()) {
         let is_due = allowed.iter().any(|allowed| allowed.get(key) == content.get(key));
-        let is_still_lost = is_reported(&plan, key, false)
+        let is_still_lost = is_reported(&plan, key, /* only_metadata */ false)
             && (content.get(key) == unfilled.get(key) || !content.contains_key(key));
         // The store's own records are never listed, so a backup's older time counts as still lost.
         let was_stored = |count| oracle.content(count).get(key) == content.get(key);
         let depends_on_time =
-            oracle.expires(key) || key[..] == TIME_KEY && (0..floor).any(was_stored);
-        if !(is_due || is_still_lost || listed.contains(key) || is_time_lost && depends_on_time) {
+            oracle.expires(key) || (key[..] == TIME_KEY && (0..floor).any(was_stored));
+        if !(is_due || is_still_lost || listed.contains(key) || (is_time_lost && depends_on_time)) {
             let mismatch = value_mismatch(key, &content, &allowed, plan.losses.is_empty());
             return Err(Violation::new(
                 format!("with backups, {}", mismatch.expected),

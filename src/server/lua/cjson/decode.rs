@@ -171,7 +171,7 @@ impl JsonDecoder<'_> {
             || begins(b"inf")
             || begins(b"nan");
         let is_allowed = !is_invalid || self.is_lax;
-        if !(matches!(rest[0], b'-' | b'0'..=b'9') || is_invalid && is_allowed) {
+        if !(matches!(rest[0], b'-' | b'0'..=b'9') || (is_invalid && is_allowed)) {
             return Ok(JsonToken::Invalid("invalid token"));
         }
         if !is_allowed {
