@@ -13,7 +13,7 @@ use crate::{Compression, Durability, Error, Options, Result, Strategy};
 pub(super) const LANES_PER_WORKLOAD: u64 = 1024;
 
 /// The lane of a workload's background writer. The other threads use the lanes below it.
-pub(super) const BACKGROUND_LANE: u64 = 512;
+pub(super) const BACKGROUND_LANE: u64 = LANES_PER_WORKLOAD / 2;
 
 /// The settings of a run: the arguments of `beach bench`.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -45,8 +45,7 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
 /// Whether a key matches, either as raw bytes or in its decoded form.
 pub(crate) fn matches_key(pattern: &[u8], key: &[u8], decoder: Option<Decoder>) -> bool {
     let decoded_key = || decoder.and_then(|decoder| decoder.show(key));
-    matches(pattern, key)
-        || decoded_key().is_some_and(|decoded_key| matches(pattern, decoded_key.as_bytes()))
+    matches(pattern, key) || decoded_key().is_some_and(|text| matches(pattern, text.as_bytes()))
 }
 
 /// A literal prefix that all matches share; not necessarily the longest.

@@ -65,10 +65,10 @@ impl Guide<'_> {
         self.flush(&db).map_err(during("step flush"))?;
         self.compact(&db).map_err(during("step compact"))?;
         db.close().map_err(CommandError::during("closing the tour's store"))?;
-        let kept_all_writes = self.crash(&place.store).map_err(during("step crash"))?;
+        let crash_status = self.crash(&place.store).map_err(during("step crash"))?;
         let detected = self.damage(place).map_err(during("step damage"))?;
         self.look_inside(place).map_err(during("step look inside"))?;
-        Ok(kept_all_writes.combine(detected))
+        Ok(crash_status.combine(detected))
     }
 
     /// With `--pause`, waits for Enter. Once the input has ended, the tour continues without

@@ -120,11 +120,21 @@ pub fn read_foreign_table<E: From<Error>>(
     (key, with_entries): (Option<&[u8]>, bool),
     visit: &mut dyn FnMut(ForeignItem<'_>) -> Result<(), E>,
 ) -> Result<TableTotals, E> {
+    read_with_compression(file, key, with_entries, &mut |item, _| visit(item))
+}
+
+/// Like [`read_foreign_table`], but `visit` also receives the compression of each data block.
+pub(crate) fn read_with_compression<E: From<Error>>(
+    file: &Arc<dyn File>,
+    key: Option<&[u8]>,
+    with_entries: bool,
+    visit: &mut ForeignVisitor<'_, E>,
+) -> Result<TableTotals, E> {
     let range = key.map(KeyRange::key).unwrap_or_default();
     let has_key = |other: &[u8]| key.is_none_or(|key| key == other);
     let wanted =
         Wanted { range: &range, has_key: &has_key, is_done: &|| false, is_lookup: key.is_some() };
-    let summary = read(file, wanted, with_entries, &mut |item, _| visit(item))?;
+    let summary = read(file, wanted, with_entries, visit)?;
     Ok(summary.totals)
 }
 
@@ -132,17 +142,6 @@ pub fn read_foreign_table<E: From<Error>>(
 /// compression, which tells MinLZ from Snappy.
 pub(crate) type ForeignVisitor<'a, E> =
     dyn FnMut(ForeignItem<'_>, Option<&'static str>) -> Result<(), E> + 'a;
-
-/// Reads a whole SSTable, like [`read_foreign_table`] without a key.
-pub(crate) fn read_whole<E: From<Error>>(
-    file: &Arc<dyn File>,
-    with_entries: bool,
-    visit: &mut ForeignVisitor<'_, E>,
-) -> Result<TableTotals, E> {
-    let range = KeyRange::default();
-    let wanted = Wanted { range: &range, has_key: &|_| true, is_done: &|| false, is_lookup: false };
-    Ok(read(file, wanted, with_entries, visit)?.totals)
-}
 
 /// The result of [`read`].
 pub(crate) struct ReadSummary {

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use crate::engine::StagedValue;
 use crate::format::keyspace::Key;
 use crate::server::clients::client::{Client, each_request};
 use crate::server::commands::{self, Command, READ, WRITE};
@@ -91,7 +92,7 @@ impl PrefetchedKeys {
         }
         let (seqno, values) = db.get_staged(&keys, snapshot);
         for (span, value) in self.spans.drain(..).zip(values) {
-            if let crate::engine::StagedValue::Answered(value) = value {
+            if let StagedValue::Answered(value) = value {
                 self.values.push_back((span, value));
             }
         }

@@ -9,7 +9,7 @@ use crate::cli::dump::selection::Selection;
 use crate::cli::{CliResult, CommandError, size};
 use crate::inspect::foreign::keyspace_of_family;
 use crate::inspect::foreign::parts::{
-    ForeignHead, ForeignItem, ForeignVisitor, Wanted, read, read_whole,
+    ForeignHead, ForeignItem, ForeignVisitor, Wanted, read, read_with_compression,
 };
 use crate::inspect::selection::KeySelection;
 use crate::inspect::table::{TableItem, TableTotals, TableVisitor, read_selected, read_table};
@@ -77,11 +77,11 @@ impl<'s> EntryFilter<'s> {
         &mut self,
         file: &Arc<dyn File>,
         with_entries: bool,
-        visit: &mut ForeignVisitor<'_, crate::cli::CommandError>,
+        visit: &mut ForeignVisitor<'_, CommandError>,
     ) -> CliResult<TableTotals> {
         let selection = self.selection;
         if !selection.is_given {
-            return read_whole(file, with_entries, visit);
+            return read_with_compression(file, None, with_entries, visit);
         }
 
         let shown_count = Cell::new(self.shown);

@@ -12,7 +12,9 @@ use crate::SeqNo;
 use crate::cli::view::{PagedRow, date_and_time};
 use crate::cli::{CliResult, CommandError, Dump, Output, plural};
 use crate::inspect::Origin;
-use crate::inspect::foreign::parts::{ForeignHandle, ForeignHead, ForeignItem, read_whole};
+use crate::inspect::foreign::parts::{
+    ForeignHandle, ForeignHead, ForeignItem, read_with_compression,
+};
 use crate::inspect::table::{TableItem, TableTotals, read_table};
 use crate::inspect::{Filter, Finding, Properties};
 use crate::vfs::File;
@@ -140,41 +142,46 @@ impl TableSummary {
         let mut metadata = None;
         let mut prefix = String::new();
         let mut data_end = 0;
-        let totals = read_whole::<CommandError>(file, with_entries, &mut |item, compression| {
-            match item {
-                ForeignItem::Head(head, findings) => {
-                    for found in findings {
-                        self.add_finding(found);
+        let totals = read_with_compression::<CommandError>(
+            file,
+            None,
+            with_entries,
+            &mut |item, compression| {
+                match item {
+                    ForeignItem::Head(head, findings) => {
+                        for found in findings {
+                            self.add_finding(found);
+                        }
+                        prefix = family_label(head);
+                        metadata = Some(head.clone());
                     }
-                    prefix = family_label(head);
-                    metadata = Some(head.clone());
+                    ForeignItem::Block(block) => {
+                        for found in &block.findings {
+                            self.add_finding(found);
+                        }
+                        if block.position.is_some() {
+                            let content_size = block.packing.map(|(_, size)| size as u64);
+                            let content = compression.map(str::to_owned).zip(content_size);
+                            self.add_block(block.handle.end() - block.handle.offset, content);
+                            data_end = block.handle.end();
+                        }
+                        // Range deletions are sorted separately, so they give the key range only if the
+                        // SSTable has no other entries.
+                        if let Some([first, last]) = &block.bounds
+                            && (block.position.is_some() || self.keys.is_none())
+                        {
+                            let key =
+                                |key: &[u8]| format!("{prefix}{}", out.data.compact_user_key(key));
+                            self.extend_keys(key(&first.0), key(&last.0));
+                        }
+                    }
+                    ForeignItem::Entry(entry) => {
+                        self.add_entry(entry.seqno, &|| foreign_row(out, &prefix, &entry));
+                    }
                 }
-                ForeignItem::Block(block) => {
-                    for found in &block.findings {
-                        self.add_finding(found);
-                    }
-                    if block.position.is_some() {
-                        let content_size = block.packing.map(|(_, size)| size as u64);
-                        let content = compression.map(str::to_owned).zip(content_size);
-                        self.add_block(block.handle.end() - block.handle.offset, content);
-                        data_end = block.handle.end();
-                    }
-                    // Range deletions are sorted separately, so they give the key range only if the
-                    // SSTable has no other entries.
-                    if let Some([first, last]) = &block.bounds
-                        && (block.position.is_some() || self.keys.is_none())
-                    {
-                        let key =
-                            |key: &[u8]| format!("{prefix}{}", out.data.compact_user_key(key));
-                        self.extend_keys(key(&first.0), key(&last.0));
-                    }
-                }
-                ForeignItem::Entry(entry) => {
-                    self.add_entry(entry.seqno, &|| foreign_row(out, &prefix, &entry));
-                }
-            }
-            Ok(())
-        })?;
+                Ok(())
+            },
+        )?;
 
         if let Some(head) = &metadata {
             self.describe_foreign(head, data_end, totals.damaged == 0);

@@ -222,8 +222,8 @@ impl RecordFilter {
             LogItem::Hole(_) => self.has_hole = true,
             LogItem::Unused { .. } => {}
             LogItem::Frame(frame) => {
-                let selection = self.frame(frame);
-                return if frame.finding.is_some() { Shown::Yes } else { selection };
+                let shown = self.frame(frame);
+                return if frame.finding.is_some() { Shown::Yes } else { shown };
             }
         }
         Shown::Yes

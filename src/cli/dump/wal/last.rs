@@ -78,8 +78,8 @@ impl Counter {
     fn native(&mut self, file: &dyn File, expect: &FileExpectation) -> Result<()> {
         self.file(file.path(), |filter| {
             read_log::<Error>(file, expect, &mut |item| {
-                let selection = filter.item(&item);
-                if selection != Shown::No
+                let shown = filter.item(&item);
+                if shown != Shown::No
                     && let LogItem::Frame(frame) = &item
                 {
                     for (seqno, op) in frame.content.ops() {

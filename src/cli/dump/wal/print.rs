@@ -19,14 +19,14 @@ pub(super) fn item(
     item: &LogItem<'_>,
     filter: &mut RecordFilter,
 ) -> CliResult<()> {
-    let selection = filter.item(item);
+    let shown = filter.item(item);
     match item {
         LogItem::Header(header) => dump.header(header)?,
         LogItem::Hole(hole) => dump.hole(hole)?,
         LogItem::Unused { offset, size } => dump.unused(*offset, *size)?,
-        LogItem::Frame(_) if selection == Shown::No => {}
+        LogItem::Frame(_) if shown == Shown::No => {}
         LogItem::Frame(frame) => {
-            let mut is_announced = selection == Shown::Yes;
+            let mut is_announced = shown == Shown::Yes;
             if is_announced {
                 announce(dump, frame, filter)?;
             }

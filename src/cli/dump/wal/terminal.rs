@@ -54,7 +54,7 @@ impl TerminalView {
         item: &LogItem<'_>,
         filter: &mut RecordFilter,
     ) -> CliResult<()> {
-        let selection = filter.item(item);
+        let shown = filter.item(item);
         match item {
             LogItem::Header(header) => {
                 self.title(out, header.path.display().to_string())?;
@@ -63,7 +63,7 @@ impl TerminalView {
                     None => Ok(()),
                 }
             }
-            LogItem::Frame(frame) if selection != Shown::No => self.frame(out, frame, filter),
+            LogItem::Frame(frame) if shown != Shown::No => self.frame(out, frame, filter),
             LogItem::Hole(hole) => self.hole(out, hole),
             LogItem::Frame(_) | LogItem::Unused { .. } => Ok(()),
         }

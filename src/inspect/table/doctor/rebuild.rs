@@ -188,9 +188,8 @@ fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
     let index = Handle { offset, size: bytes.len() as u32 };
     if version > 1 {
         let filter_content = parts.content(PartName::Filter, filter)?;
-        let root = filter_content.map(|filter_content| {
-            Root::build(id, (filter.offset, &filter_content), (offset, &content))
-        });
+        let root = filter_content
+            .map(|bytes| Root::build(id, (filter.offset, &bytes), (offset, &content)));
         let Some(Ok(root)) = root else { return Ok(None) };
         bytes.extend(sealed(id, BlockKind::Root, &root, offset + bytes.len() as u64));
     }
