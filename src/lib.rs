@@ -150,6 +150,8 @@ mod support;
 
 #[cfg(feature = "cli")]
 pub(crate) use engine::PlannedRead;
+#[cfg(all(feature = "server", unix))]
+pub(crate) use engine::StagedValue;
 #[doc(inline)]
 pub use engine::{
     Action, Cause, Change, ChangePosition, Changes, Checkpoint, Clock, Cursor, Db, DroppedTail,

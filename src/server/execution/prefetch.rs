@@ -7,14 +7,13 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::engine::StagedValue;
 use crate::format::keyspace::Key;
 use crate::server::clients::client::{Client, each_request};
 use crate::server::commands::{self, Command, READ, WRITE};
 use crate::server::resp::parser::Arguments;
 use crate::server::state::ServerState;
 use crate::server::store::dataset::Dataset;
-use crate::{Db, Keyspace, SeqNo, Snapshot, Value};
+use crate::{Db, Keyspace, SeqNo, Snapshot, StagedValue, Value};
 
 /// The maximum number of bytes of a client's input that are scanned for keys.
 const LOOKAHEAD_SIZE: usize = 64 << 10;
