@@ -14,6 +14,7 @@ import collections
 import json
 import os
 import pathlib
+import shutil
 import statistics
 import subprocess
 import sys
@@ -25,12 +26,16 @@ CGROUPS = pathlib.Path("/sys/fs/cgroup")
 GROUP, LIMIT = (CGROUPS / "memory/beachdb", "memory.limit_in_bytes") if (CGROUPS / "memory").is_dir() else (CGROUPS / "beachdb", "memory.max")
 REALISTIC = {"fill": 2 * 10**6, "get": 10**6, "seek": 50_000, "cold-scan": 1, "cold-reverse": 1, "ycsb-a": 500_000, "ycsb-e": 50_000}
 
+# Each of these workloads begins with an empty store. For the queue, the number of keys is its backlog.
+ORDERED = dict.fromkeys(["series-1", "series-16", "series-1000", "series-100000", "queue"], 4 * 10**6)
+
 # `memory` limits a control group, which counts the page cache too. All sizes in MiB, but that of values.
 Setting = collections.namedtuple("Setting", "engines keys size memory cache memtable workloads")
 SETTINGS = {
     "orders": Setting("beachdb beachdb-zstd rocksdb rocksdb-dictionary fjall", 2 * 10**6, "orders", None, 192, 64, REALISTIC),
     "text": Setting("beachdb beachdb-zstd rocksdb rocksdb-dictionary fjall", 2 * 10**6, "text", None, 192, 64, REALISTIC),
     "scans": Setting("beachdb lmdb", 10**6, 100, None, 256, 64, {"fill": 10**6, "hot": 10**6, "ycsb-a": 500_000, "ycsb-e": 200_000, "ycsb-e-deleted": 200_000}),
+    "series": Setting("beachdb rocksdb fjall", 500_000, 200, None, 64, 16, ORDERED),
     "durable": Setting("beachdb fjall rocksdb", 10**6, 100, None, 256, 64, {"durable": 4000}),
     "memory": Setting("beachdb lmdb rocksdb fjall", 2 * 10**6, 100, None, 256, 64, {"fill": 2 * 10**6, "hot": 2 * 10**6, "hot100": 2 * 10**6}),
     "beyond": Setting("beachdb rocksdb", 36 * 10**6, 100, 512, 64, 16,
@@ -63,6 +68,11 @@ WORKLOADS = {
     "ycsb-a": "YCSB A: half gets, half puts",
     "ycsb-e": "YCSB E: short scans, 5% puts",
     "ycsb-e-deleted": "YCSB E after 500,000 deletes",
+    "series-1": "Readings of 1 device",
+    "series-16": "Readings of 16 devices",
+    "series-1000": "Readings of 1,000 devices",
+    "series-100000": "Readings of 100,000 devices",
+    "queue": "Jobs through a queue",
 }
 
 
@@ -112,6 +122,11 @@ def run(program, engine, store, workload, setting):
         figures[f"MiB in the directory after the {what}"] = sum(path.stat().st_blocks for path in store.rglob("*")) >> 11
         tables = [path for path in store.rglob("*") if path.suffix == ".sst" or path.parent.name == "tables"]
         figures[f"MiB of SSTables after the {what}"] = sum(path.stat().st_blocks for path in tables) >> 11
+    if workload in ORDERED:
+        what = WORKLOADS[workload].lower()
+        figures[f"MiB written for the {what}"] = result["issued"] >> 20
+        figures[f"MiB in the directory after the {what}"] = sum(path.stat().st_blocks for path in store.rglob("*")) >> 11
+        shutil.rmtree(store)
     if workload == "get":
         figures["MiB of peak memory during the gets"] = result["peak_kib"] >> 10
     print(engine, workload, result, file=sys.stderr)

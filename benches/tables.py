@@ -35,6 +35,7 @@ TABLES = {
     "large": Table("benches/peers.py large"),
     "durable": Table("benches/peers.py durable --rounds 9"),
     "scans": Table("benches/peers.py scans"),
+    "series": Table("benches/peers.py series"),
     "strategies": Table("benches/strategies.py 300000"),
     "scale": Table("benches/sizes.py docs/images/sizes.svg 1 2 10 100"),
     "server": Table("benches/redis.py --tests set,get,incr,mset --keys 100000 --memory 1G", peer="redis-server"),

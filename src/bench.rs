@@ -1,5 +1,4 @@
-//! The benchmark suite: the fixed workloads A, B and C, and common workloads under their `db_bench`
-//! names.
+//! The benchmark suite: five fixed workloads, and common workloads under their `db_bench` names.
 //!
 //! A workload is a stream of operations that depends only on the seed ([`stream`]). One or more
 //! threads run it on an open store (`work`), another thread monitors them (`runner`), and the
@@ -154,6 +153,11 @@ impl Bench {
             }
             WorkloadKind::Maintenance => self.run_maintenance(&db, workload, observer)?,
         };
+
+        if workload.settles() {
+            db.flush()?;
+            db.wait_for_compactions()?;
+        }
 
         let tally = ThreadCounts::sum(&results.tallies);
         let does_lookups = workload.does_lookups();

@@ -44,6 +44,14 @@ impl Rng {
 /// A key that needs no allocation.
 pub struct Key([u8; 50], usize);
 
+impl Key {
+    pub fn formatted(text: std::fmt::Arguments<'_>) -> Key {
+        let mut writer = std::io::Cursor::new([0; 50]);
+        writer.write_fmt(text).unwrap();
+        Key(*writer.get_ref(), writer.position() as usize)
+    }
+}
+
 impl Deref for Key {
     type Target = [u8];
 
@@ -109,7 +117,7 @@ pub struct Values {
 }
 
 impl Values {
-    pub fn cycle(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn cycle(&self) -> impl Iterator<Item = &[u8]> + Clone {
         self.ranges.iter().cycle().map(|range| &self.bytes[range.clone()])
     }
 }

@@ -4,6 +4,7 @@
 
 mod data;
 mod engines;
+mod ordered;
 mod rocksdb;
 
 use std::fs;
@@ -84,10 +85,15 @@ fn main() {
         [0, 2, 3, 4].map(|at| numbers[at].parse::<u64>().unwrap());
     let (dir, data, workload) = (Path::new(dir), DataSet::named(&numbers[1]), workload.as_str());
     let mut rng = Rng(workload.bytes().map(u64::from).sum::<u64>() << 40);
-    let writes =
-        matches!(workload, "fill" | "overwrite" | "durable") || workload.starts_with("ycsb");
+    let devices = workload.strip_prefix("series-").map(|count| count.parse().unwrap());
+    let is_ordered = devices.is_some() || workload == "queue";
+    let settles = is_ordered || matches!(workload, "fill" | "overwrite");
+    let writes = settles || workload == "durable" || workload.starts_with("ycsb");
     let values = data.values(if writes { operations } else { 0 }, &mut rng);
-    let (mut values, mut seen) = (values.cycle(), Seen::default());
+    let ordered_values =
+        values.cycle().take(ordered::DISTINCT_VALUES).cycle().take(operations as usize);
+    let mut values = values.cycle();
+    let mut seen = Seen::default();
     let mut uniform = Rng(rng.next());
     let mut random_key = || data.key(uniform.below(keys));
     // The workloads that run under a memory limit are timed with the opening of the store, because
@@ -150,20 +156,30 @@ fn main() {
         }
         "cold-scan" | "cold-reverse" => operations = store.scan(workload == "cold-scan", &mut seen),
         "disk" => disk(dir, operations),
-        _ => panic!("no workload {workload}"),
+        "queue" => ordered::run_queue(&*store, keys, ordered_values, &mut seen),
+        _ => {
+            let Some(devices) = devices else { panic!("no workload {workload}") };
+            ordered::write_series(&*store, devices, ordered_values);
+        }
     }
     let rate = operations as f64 / began.elapsed().as_secs_f64();
     let ended = Instant::now();
-    if workload == "fill" || workload == "overwrite" {
+    if settles {
         store.settle();
     }
     let settling = ended.elapsed().as_secs_f64();
+    if is_ordered {
+        store.scan(true, &mut seen);
+    }
     drop(store);
     let io = |name| process_figure("io", name);
-    let (read, written) =
-        (io("read_bytes"), io("write_bytes").saturating_sub(io("cancelled_write_bytes")));
-    let (peak, seen) = (process_figure("status", "VmHWM"), seen.0);
+    let read = io("read_bytes");
+    // The kernel cancels the writes to a file that is removed soon enough, such as a WAL.
+    let issued = io("write_bytes");
+    let written = issued.saturating_sub(io("cancelled_write_bytes"));
+    let peak = process_figure("status", "VmHWM");
+    let seen = seen.0;
     println!(
-        r#"{{"rate":{rate:.0},"settling":{settling:.2},"read":{read},"written":{written},"peak_kib":{peak},"seen":{seen}}}"#
+        r#"{{"rate":{rate:.0},"settling":{settling:.2},"read":{read},"issued":{issued},"written":{written},"peak_kib":{peak},"seen":{seen}}}"#
     );
 }

@@ -30,6 +30,16 @@ impl StatsChange {
         ratio(hits, hits + self.delta(|it| it.reads.cache_misses))
     }
 
+    /// The bytes written to WALs and SSTables.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.delta(|it| it.wal_bytes + it.lifetime.flushed_bytes + it.lifetime.compacted_bytes_out)
+    }
+
+    /// The size of the SSTables at the later reading.
+    pub(crate) fn table_bytes(&self) -> u64 {
+        self.after.levels.iter().map(|level| level.bytes).sum()
+    }
+
     /// SSTable bytes written per byte of keys and values flushed. Excludes the WAL.
     pub(crate) fn write_amplification(&self) -> Option<f64> {
         let flushed = self.delta(|it| it.lifetime.flushed_bytes);

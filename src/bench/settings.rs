@@ -26,8 +26,8 @@ pub(crate) struct Settings {
     /// Number of keys, which is also the number of operations per workload
     #[arg(long, value_name = "N", default_value = "1000000")]
     pub num: u64,
-    /// Number of operations per workload; ignored by workloads that visit every key once [default:
-    /// --num]
+    /// Number of operations per workload; ignored by series, queue and the workloads that visit
+    /// every key once [default: --num]
     #[arg(long, value_name = "N")]
     pub ops: Option<u64>,
     /// End each workload after this many seconds
@@ -36,8 +36,8 @@ pub(crate) struct Settings {
     /// Key size in bytes; a key is an 8-byte big-endian number, padded with ASCII zeros
     #[arg(long, value_name = "BYTES", default_value = "16")]
     pub key_size: usize,
-    /// Value size in bytes; values are 50% compressible [default: 256 for A, B and C, otherwise
-    /// 100]
+    /// Value size in bytes; values are 50% compressible [default: 256 for A, B, C, series and
+    /// queue, otherwise 100]
     #[arg(long, value_name = "BYTES")]
     pub value_size: Option<usize>,
     /// Number of threads; the operations are divided among them

@@ -18,6 +18,15 @@ const PADDING: u8 = b'0';
 /// One in this many puts of the write-heavy workload overwrites an earlier key.
 const OVERWRITE_ONE_IN: u64 = 5;
 
+/// Each thread of the time series workload appends to this many series.
+const SERIES_COUNT: u64 = 16;
+
+/// The time series workload rewrites its checkpoint key after this many other puts.
+const CHECKPOINT_INTERVAL: u64 = 100;
+
+/// The queue's backlog is its number of operations divided by this number.
+const BACKLOG_DIVISOR: u64 = 16;
+
 /// An operation on the key with the given number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum KeyOp {
@@ -149,6 +158,30 @@ impl Stream {
         self.share.first + self.rng.below(self.next - self.share.first)
     }
 
+    /// Returns operation `index` of the time series. Each series has an equal part of this thread's
+    /// keys, and the first key is the checkpoint.
+    fn time_series(&self, index: u64) -> KeyOp {
+        if index.is_multiple_of(CHECKPOINT_INTERVAL + 1) {
+            return KeyOp::Put(self.share.first);
+        }
+        let key_count = self.share.end - self.share.first;
+        let series = index % SERIES_COUNT;
+        let start = series * (key_count / SERIES_COUNT) + series.min(key_count % SERIES_COUNT);
+        KeyOp::Put(self.share.first + start + index / SERIES_COUNT)
+    }
+
+    /// Returns operation `index` of the queue.
+    fn queue(&mut self, index: u64) -> KeyOp {
+        let backlog = (self.share.end - self.share.first) / BACKLOG_DIVISOR;
+        let Some(index) = index.checked_sub(backlog) else { return KeyOp::Put(self.sequential()) };
+        let oldest = self.share.first + index / 3;
+        match index % 3 {
+            0 => KeyOp::Put(self.sequential()),
+            1 => KeyOp::Get(oldest),
+            _ => KeyOp::Delete(oldest),
+        }
+    }
+
     fn write_heavy(&mut self) -> KeyOp {
         let draw = self.rng.below(100);
         if self.next == self.share.first {
@@ -171,6 +204,7 @@ impl Iterator for Stream {
         if self.taken >= self.share.ops || walked || empty {
             return None;
         }
+        let index = self.taken;
         self.taken += 1;
 
         use Workload::*;
@@ -184,6 +218,8 @@ impl Iterator for Stream {
                 0..99 => KeyOp::GetAbsent(self.random()),
                 _ => KeyOp::Get(self.random()),
             },
+            Series => self.time_series(index),
+            Queue => self.queue(index),
             FillSeq => KeyOp::Put(self.sequential()),
             FillUniqueRandom => {
                 let number = self.sequential();
@@ -296,7 +332,9 @@ mod tests {
         for &workload in <Workload as clap::ValueEnum>::value_variants() {
             let one = stream(workload, 7, 0, 1, 1000);
             assert_eq!(one, stream(workload, 7, 0, 1, 1000));
-            let is_fixed_order = workload == Workload::FillSeq || one.is_empty();
+            let is_fixed_order =
+                matches!(workload, Workload::FillSeq | Workload::Series | Workload::Queue)
+                    || one.is_empty();
             assert_eq!(one == stream(workload, 8, 0, 1, 1000), is_fixed_order, "{workload}");
             assert_eq!(one.len(), if one.is_empty() { 0 } else { 1000 }, "{workload}");
         }

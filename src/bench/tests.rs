@@ -81,6 +81,21 @@ fn workloads_write_and_find_the_expected_keys() {
     bench.close().expect("a good end");
 }
 
+/// Both workloads end with all their data in SSTables, so that their costs are complete.
+#[test]
+fn the_time_series_and_the_queue_report_their_writes_and_size() {
+    let mut bench = bench(Settings { threads: 2, ..small(2020) });
+    let series = run(&mut bench, Workload::Series);
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 2000 + 2 });
+    assert_eq!(series.stats.after.memtable_entries, 0);
+    assert!(series.stats.table_bytes() > series.bytes / 3);
+    assert!(series.stats.written_bytes() > series.bytes + series.stats.table_bytes());
+
+    let queue = run(&mut bench, Workload::Queue);
+    assert_eq!((queue.ops, queue.gets, queue.found), (2020, 632, Some(632)));
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 128 });
+}
+
 /// A random fill skips each key with a probability of 1/e. The skipped keys must be absent
 /// afterwards, even though an earlier fill wrote them.
 #[test]

@@ -27,7 +27,7 @@ pub(crate) enum Verification {
 
 /// Replays the streams, and returns for each key number whether the key must exist.
 ///
-/// A workload's writes are either all puts or all deletes, so the order among its threads does not matter.
+/// No thread deletes a key that another thread of its workload puts, so their order does not matter.
 pub(super) fn expected(space: u64, written: &[Written]) -> Vec<bool> {
     let mut keys = vec![false; usize::try_from(space).unwrap_or(usize::MAX)];
     for (stream, taken) in written.iter().flat_map(|one| &one.streams) {

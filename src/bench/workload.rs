@@ -20,6 +20,12 @@ pub(crate) enum Workload {
     #[strum(serialize = "C")]
     #[value(name = "C")]
     C,
+    /// time series: append to 16 series in an empty store, and rewrite a checkpoint key after every
+    /// 100 puts
+    Series,
+    /// queue: put a backlog of jobs into an empty store, then put a new job, and get and delete the
+    /// oldest, in turns
+    Queue,
     /// write all keys in order to an empty store
     FillSeq,
     /// write random keys to an empty store
@@ -83,14 +89,19 @@ impl Workload {
         }
     }
 
-    /// Whether this is one of the fixed workloads A, B and C.
+    /// Whether this is one of the fixed workloads.
     pub(crate) fn is_fixed(self) -> bool {
-        matches!(self, A | B | C)
+        matches!(self, A | B | C | Series | Queue)
+    }
+
+    /// Whether the workload's costs include the flush and the compactions that remain at its end.
+    pub(super) fn settles(self) -> bool {
+        matches!(self, Series | Queue)
     }
 
     /// Whether the workload starts with an empty store.
     pub(crate) fn is_fresh(self) -> bool {
-        matches!(self, A | FillSeq | FillRandom | FillUniqueRandom | FillSync)
+        matches!(self, A | Series | Queue | FillSeq | FillRandom | FillUniqueRandom | FillSync)
     }
 
     /// Whether the workload needs a store that already has data.
@@ -108,14 +119,14 @@ impl Workload {
         matches!(self, FillSeq | FillUniqueRandom)
     }
 
-    /// Whether the workload visits every key once and then ends.
+    /// Whether the workload makes one operation for each key and then ends.
     pub(super) fn is_full_pass(self) -> bool {
-        self.fills_all() || self.kind() == WorkloadKind::Scan
+        self.fills_all() || matches!(self, Series | Queue) || self.kind() == WorkloadKind::Scan
     }
 
     /// Whether the workload looks up keys, and so reports how many it found.
     pub(super) fn does_lookups(self) -> bool {
-        self.is_fixed() || matches!(self, ReadRandom | ReadMissing | SeekRandom | ReadWhileWriting)
+        matches!(self, A | B | C | Queue | ReadRandom | ReadMissing | SeekRandom | ReadWhileWriting)
     }
 
     /// The workload's default value size in bytes.

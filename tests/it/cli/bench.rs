@@ -34,7 +34,7 @@ fn entries(dir: &Path) -> usize {
 #[test]
 fn every_workload_runs_and_leaves_nothing() {
     let place = TestDir::new();
-    let names = "A,B,C,fillseq,overwrite,readrandom,readmissing,readseq,readreverse,seekrandom,\
+    let names = "A,B,C,series,queue,fillseq,overwrite,readrandom,readmissing,readseq,readreverse,seekrandom,\
                  readwhilewriting,flush,compact,waitcompact,stats,deleterandom,filluniquerandom,\
                  fillrandom,fillsync";
     let words = [names, "--num", by_tier("300", "2000"), "--memtable", "64KiB"];

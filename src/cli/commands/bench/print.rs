@@ -79,6 +79,8 @@ pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> CliResult<()> {
         flushed_bytes: stats.delta(|it| it.lifetime.flushed_bytes),
         compactions: stats.delta(|it| it.lifetime.compactions),
         compacted_bytes: stats.delta(|it| it.lifetime.compacted_bytes_out),
+        written_bytes: stats.written_bytes(),
+        table_bytes: stats.table_bytes(),
         write_amplification: measured(stats.write_amplification()),
         read_amplification: stats.after.read_amplification,
         space_amplification_max: measured(stats.after.space_amplification),
@@ -106,7 +108,8 @@ pub(super) fn line(row: &WorkloadRun) -> String {
 /// Prints two tables: the performance reached, and the resources used.
 pub(super) fn tables(rows: &[WorkloadRun], out: &mut Output) -> CliResult<()> {
     let mut performance = TextTable::new(
-        "workload\tops?\tfound?\tseconds\tops/s\tworst s?\tMB/s\tp50 us\tp99 us\tp99.9 us?\tmax us",
+        "workload\tops?\tfound?\tseconds\tops/s\tworst s?\tMB/s\tp50 us\tp99 us\tp99.9 us?\tmax us\t\
+         written\tsize",
     );
     let mut resources = TextTable::new(
         "workload\tblocks/get?\tcache hits?\tfiltered?\tlog?\tsyncs?\tsync us?\tflushed\tcompacted\t\
@@ -120,8 +123,10 @@ pub(super) fn tables(rows: &[WorkloadRun], out: &mut Output) -> CliResult<()> {
         let worst = rounded(report.worst_second);
         let mb = cell(mb_per_second(report), 1);
         let latencies = latencies(report).join("\t");
+        let written = size(report.stats.written_bytes());
+        let final_size = size(report.stats.table_bytes());
         performance.row(format_args!(
-            "{name}\t{ops}\t{found}\t{seconds:.3}\t{rate}\t{worst}\t{mb}\t{latencies}"
+            "{name}\t{ops}\t{found}\t{seconds:.3}\t{rate}\t{worst}\t{mb}\t{latencies}\t{written}\t{final_size}"
         ));
         resources.row(format_args!("{name}\t{}", costs(report)));
     }
