@@ -151,10 +151,16 @@ impl Streak {
         streaks
     }
 
+    /// Whether the range of dead keys has begun. Its end is then never empty, so this needs no
+    /// comparison of keys. A cursor asks at every tombstone.
+    fn has_keys(&self) -> bool {
+        !self.keys.end.is_empty()
+    }
+
     /// Adds a dead key. Returns a known run around it, if the cursor should skip one.
     fn step(&mut self, key: &[u8], relied_on: ReadHorizon) -> Option<DeadRun> {
         self.steps += 1;
-        if self.steps < LOOKUP_INTERVAL && self.keys.is_empty() {
+        if self.steps < LOOKUP_INTERVAL && !self.has_keys() {
             return None;
         }
         self.include(key, &[key, &[0]]);
@@ -182,7 +188,7 @@ impl Streak {
     /// Extends the streak's key range to cover `start..end`. The key `end` is given in parts, to be
     /// concatenated.
     fn include(&mut self, start: &[u8], end: &[&[u8]]) {
-        if self.keys.is_empty() || start < self.keys.start.as_slice() {
+        if !self.has_keys() || start < self.keys.start.as_slice() {
             start.clone_into(&mut self.keys.start);
         }
         if end[0] >= self.keys.end.as_slice() {
