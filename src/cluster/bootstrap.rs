@@ -70,7 +70,8 @@ impl NodeOptions {
             start,
             tls: None,
             log_size: 1 << 30,
-            log_options: Options::new().old_logs_size(0),
+            // A member that catches up reads its log in order, which would only fill a large cache.
+            log_options: Options::new().old_logs_size(0).cache_size(2 << 20),
         }
     }
 
@@ -246,9 +247,7 @@ pub(super) fn open_raft_log(
 ) -> Result<(RaftLog, NodeIdentity)> {
     let log_path = log_dir(dir);
     let open = |create| {
-        // A member that catches up reads through its log in order, which would only fill a large cache.
-        let log_options = options.log_options.clone().cache_size(2 << 20);
-        RaftLog::open(&log_path, log_options.create(create).permissions_of(dir))
+        RaftLog::open(&log_path, options.log_options.clone().create(create).permissions_of(dir))
     };
     let log = existing_log(open(false), dir, options)?;
     let mut known = None;
