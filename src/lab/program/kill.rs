@@ -74,7 +74,7 @@ pub(crate) enum Round {
     LastStart,
 }
 
-/// What is needed to describe an execution, and to repeat it.
+/// The facts that a report needs to describe an execution, and to repeat it.
 #[derive(Clone, Debug)]
 pub(crate) struct PastKill {
     pub(crate) round: Round,

@@ -110,7 +110,8 @@ impl<F: FnMut(CallEvent) -> Reply> Observer for KillPoints<F> {
     }
 
     fn on_exit(&mut self, thread: Tracee, result: i64) -> bool {
-        let change = self.changes.remove(&thread).filter(|_| result >= 0);
+        let attempted = self.changes.remove(&thread);
+        let change = if result >= 0 { attempted } else { None };
         let reply = (self.on_event)(CallEvent::Exit(change));
         matches!(reply, Reply::Continue) && self.tearing != Some(thread)
     }
