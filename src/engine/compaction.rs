@@ -15,12 +15,13 @@
 
 pub(crate) mod garbage;
 pub(crate) mod neighbours;
+pub(crate) mod output_splitter;
 pub(crate) mod picker;
 pub mod run;
+pub(crate) mod series;
 pub(crate) mod state;
 
 mod merge;
-mod output_splitter;
 mod retention;
 
 use std::fmt;
@@ -61,6 +62,11 @@ impl Strategy {
         matches!(self, Strategy::Fifo { .. })
     }
 
+    /// Whether the strategy moves an SSTable that overlaps nothing to the bottom level.
+    pub(crate) fn moves_tables(self) -> bool {
+        matches!(self, Strategy::Hybrid | Strategy::Leveled)
+    }
+
     /// Whether the strategy rewrites SSTables only to save space.
     pub(crate) fn reclaims_space(self) -> bool {
         matches!(self, Strategy::Hybrid | Strategy::Leveled)
@@ -74,6 +80,8 @@ pub(crate) struct TreeShape<'a> {
     pub(crate) levels: [Vec<&'a TableMeta>; Level::COUNT],
     /// The range tombstones that still delete something.
     pub(crate) ranges: Option<&'a RangeTombstones>,
+    /// The keys at which [`series`] grow, in ascending order. No new SSTable below L0 spans one.
+    pub(crate) growing_ends: &'a [Vec<u8>],
 }
 
 /// The settings and state that the picker considers besides the shape of the tree.

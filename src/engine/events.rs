@@ -66,6 +66,14 @@ pub enum Event {
         /// Number of entries in the memtable.
         entries: u64,
     },
+    /// A flush has written several SSTables, to separate keys that arrive in ascending order.
+    /// [`Event::FlushEnded`] follows, and names only the largest of them.
+    FlushSplit {
+        /// The job's id.
+        job: u64,
+        /// The SSTables, in key order.
+        tables: Vec<FileNumber>,
+    },
     /// A flush has finished, and its SSTable is in the tree.
     FlushEnded {
         /// The job's id.

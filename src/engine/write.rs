@@ -10,6 +10,7 @@ pub(super) mod full_disk;
 pub(crate) mod future;
 pub(super) mod ingest;
 pub(super) mod manifest;
+pub(crate) mod memtable_output;
 pub(super) mod notifier;
 mod purge;
 mod queue;

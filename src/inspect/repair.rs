@@ -418,7 +418,7 @@ impl RepairPlan {
             let why = if inventory.history.removed.contains(&table.meta.number) {
                 self.build_plan.in_tables = self.build_plan.in_tables.max(table.meta.max_seqno);
                 "a manifest edit removed it"
-            } else if table.ingest.is_some_and(|ingest| inventory.unfinished.contains(&ingest)) {
+            } else if table.group.is_some_and(|group| inventory.unfinished.contains(&group)) {
                 "it was not committed"
             } else {
                 tables.push(Some(table));

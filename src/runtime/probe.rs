@@ -53,6 +53,10 @@ pub(crate) enum Probe {
     CheckedSpace,
     /// A store was opened with saved settings.
     UsedSavedSettings,
+    /// A flush wrote a series to its own SSTable.
+    SplitFlush,
+    /// A compaction ended an output SSTable at the growing end of a series.
+    SplitAtGrowingEnd,
 }
 
 thread_local! {

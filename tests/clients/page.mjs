@@ -32,6 +32,7 @@ async function checkPicture() {
       'a beginning during a merge is drawn': layout(play(hello), view).items.length > 3,
       'a thousand tables are one shape': layout(play({t: 'changed', gone: [], levels: none.with(6, many)}), view).paths.some((path) => path.raw.includes('depth')),
       'a table that moves stays': moved.levels[5].length === 1 && tables(moved).length === 1,
+      'a split flush adds all its SSTables': tables(play(hello, {t: 'flush_split', job: 8, tables: [table(8), table(9)]})).length === 3,
       'a table that the beginning told of is there once': tables(play(hello, {t: 'flush_ended', job: 2, table: one, us: 1})).length === 1,
       'keys that are deleted or the store\'s own are not counted': contents(ranged).keys === 0 && contents(play(hello, {t: 'write', keyspace: '#1', key: 'k', value: '2', seq: 2}, {t: 'synced', seq: 2, us: 1})).keys === 1,
       'a range delete hides what it deletes': newest(ranged).get('b') === 2,

@@ -1,10 +1,33 @@
-//! Decides where a compaction ends one output SSTable and starts the next.
+//! Decides where a job ends one output SSTable and starts the next.
 
 use crate::format::table::TableMeta;
+use crate::runtime::probe::Probe;
 
 /// Limits how many bytes of the level below an output SSTable may overlap, as a multiple of the
 /// target SSTable size. This bounds the cost of compacting that SSTable later.
 pub(super) const OVERLAP_MAX: u64 = 10;
+
+/// The keys that no output may span, in ascending order.
+#[derive(Debug)]
+pub(crate) struct SplitKeys<'a>(pub(crate) &'a [Vec<u8>]);
+
+impl SplitKeys<'_> {
+    /// Returns whether `user` is at or after the next split key.
+    #[inline]
+    fn is_reached_by(&self, user: &[u8]) -> bool {
+        self.0.first().is_some_and(|key| key.as_slice() <= user)
+    }
+
+    /// Removes the split keys up to `user`, and returns whether there were any.
+    #[inline]
+    pub(crate) fn advance_to(&mut self, user: &[u8]) -> bool {
+        let count = self.0.len();
+        while self.is_reached_by(user) {
+            self.0 = &self.0[1..];
+        }
+        self.0.len() < count
+    }
+}
 
 /// Decides at which user keys the output SSTables end.
 ///
@@ -20,11 +43,16 @@ pub(super) struct OutputSplitter<'a> {
     overlap: u64,
     /// Target size of an output SSTable, in bytes.
     table_size: u64,
+    growing_ends: SplitKeys<'a>,
 }
 
 impl<'a> OutputSplitter<'a> {
-    pub(super) fn new(below: &'a [&'a TableMeta], table_size: u64) -> OutputSplitter<'a> {
-        OutputSplitter { below, overlap: 0, table_size }
+    pub(super) fn new(
+        below: &'a [&'a TableMeta],
+        growing_ends: &'a [Vec<u8>],
+        table_size: u64,
+    ) -> OutputSplitter<'a> {
+        OutputSplitter { below, overlap: 0, table_size, growing_ends: SplitKeys(growing_ends) }
     }
 
     /// Returns whether the current output, which has `written` bytes, should end before this key.
@@ -39,7 +67,12 @@ impl<'a> OutputSplitter<'a> {
             self.below = rest;
             boundary = true;
         }
-        let end = written > 0 && self.is_due(boundary, written);
+        let ends_series = self.growing_ends.advance_to(user);
+        if ends_series && written > 0 {
+            Probe::SplitAtGrowingEnd.hit();
+        }
+
+        let end = written > 0 && (ends_series || self.is_due(boundary, written));
         if end || written == 0 {
             self.overlap = 0;
         }
@@ -49,7 +82,7 @@ impl<'a> OutputSplitter<'a> {
     /// Returns whether there may be a good split point between the last key checked and `user`.
     pub(super) fn may_split_up_to(&self, user: &[u8], written: u64) -> bool {
         let boundary = self.below.first().is_some_and(|table| table.largest.user.as_slice() < user);
-        boundary && written >= self.table_size / 2
+        (boundary && written >= self.table_size / 2) || self.growing_ends.is_reached_by(user)
     }
 
     fn is_due(&self, boundary: bool, written: u64) -> bool {
@@ -77,7 +110,7 @@ mod tests {
             .map(|&(end, size)| TableMeta { size, ..table(&key(end), &key(end)) })
             .collect();
         let tables: Vec<&TableMeta> = tables.iter().collect();
-        let mut splitter = OutputSplitter::new(&tables, table_size);
+        let mut splitter = OutputSplitter::new(&tables, &[], table_size);
 
         let mut written = 0;
         let mut ends = Vec::new();
@@ -120,7 +153,7 @@ mod tests {
     fn an_upcoming_split_point_is_detected() {
         let table = table("m", "m");
         let tables = [&table];
-        let splitter = OutputSplitter::new(&tables, 100);
+        let splitter = OutputSplitter::new(&tables, &[], 100);
         assert!(splitter.may_split_up_to(b"n", 50));
         assert!(!splitter.may_split_up_to(b"n", 49));
         assert!(!splitter.may_split_up_to(b"m", 50));

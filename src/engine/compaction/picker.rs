@@ -24,7 +24,7 @@ use crate::types::{FileNumber, Level};
 use bottom::KnownFacts;
 use manual::ManualTarget;
 use reclaim::SampleSize;
-use slice::KeySpan;
+pub(crate) use slice::KeySpan;
 
 /// Maximum number of SSTables whose properties one step of the worker reads.
 const STEP_TABLES_MAX: usize = 100;

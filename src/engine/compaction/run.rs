@@ -99,16 +99,17 @@ pub fn run(
     pause: &mut dyn FnMut(&Merged, &[u8]) -> Result<()>,
 ) -> Result<Merged> {
     let horizon = ReaderHorizon::new(Vec::new(), plan.now_ms);
-    run_in_store(plan, &horizon, None, create, pause)
+    run_in_store(plan, &horizon, None, &[], create, pause)
 }
 
 /// Like [`run`], with what only an open store knows. `horizon` replaces the plan's time, and has the
 /// plan's snapshots. With `neighbours`, the merge also drops the versions that newer SSTables hide,
-/// and every tombstone whose key is in no older SSTable.
+/// and every tombstone whose key is in no older SSTable. No output spans one of `growing_ends`.
 pub(crate) fn run_in_store<'a>(
     plan: MergePlan<'a>,
     horizon: &'a ReaderHorizon,
     neighbours: Option<Neighbours<'a>>,
+    growing_ends: &'a [Vec<u8>],
     create: &'a mut dyn FnMut() -> Result<TableWriter>,
     pause: &'a mut dyn FnMut(&Merged, &[u8]) -> Result<()>,
 ) -> Result<Merged> {
@@ -122,7 +123,7 @@ pub(crate) fn run_in_store<'a>(
         is_needed: plan.is_needed,
         applied_upto: plan.applied_upto,
         older: plan.older,
-        splitter: OutputSplitter::new(plan.below, plan.table_size),
+        splitter: OutputSplitter::new(plan.below, growing_ends, plan.table_size),
         user: Vec::new(),
         trailer: Trailer::FIRST,
         writer: None,

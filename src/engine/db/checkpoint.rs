@@ -28,6 +28,7 @@ use crate::engine::tree::files::{FileManager, WriteFailure, or_current_dir};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
 use crate::engine::write::manifest::Manifest;
+use crate::engine::write::memtable_output::MemtableOutput;
 use crate::engine::write::wal::Wal;
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
@@ -258,7 +259,16 @@ impl CheckpointBuilder<'_> {
         // The SSTable belongs to no job, and replaces no WAL.
         let job = 0;
         let compression = self.reader.options.compression;
-        self.files.write_memtable(memtable, &[seqno], job, &[], compression, /* filter */ None)
+        let output = MemtableOutput {
+            memtable,
+            readers: &[seqno],
+            job,
+            logs: &[],
+            compression,
+            filter: None,
+            split_keys: &[],
+        };
+        Ok(output.write(&self.files)?.pop())
     }
 
     /// Writes a batch to an SSTable of its own, with the sequence numbers that follow `seqno`.

@@ -65,7 +65,7 @@ pub(super) fn remove_orphans(
     Ok(())
 }
 
-/// Gives the orphan SSTables of an interrupted job their obsolete file names. These SSTables are
+/// Takes their final names from the orphan SSTables of an interrupted job. These SSTables are
 /// compaction inputs or uncommitted outputs. Returns whether there were any.
 fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Result<bool> {
     let mut tables = Vec::new();
@@ -80,11 +80,22 @@ fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Re
         }
     }
 
-    tables.sort_by_key(|table| table.max_seqno);
-    rename_obsolete(&*files.vfs, &files.dir, &tables.iter().collect::<Vec<_>>());
     if tables.is_empty() {
         return Ok(false);
     }
+
+    // A temporary name shows a repair that the other SSTables of the same flush or ingest are not
+    // committed either, in case a crash interrupts these renames.
+    tables.sort_by_key(|table| table.max_seqno);
+    let (uncommitted, obsolete): (Vec<_>, Vec<_>) =
+        tables.iter().partition(|table| table.max_seqno > state.last_seqno);
+    rename_obsolete(&*files.vfs, &files.dir, &obsolete);
+    for table in uncommitted {
+        let temporary = files.path(filename::table_temp(table.number));
+        // On a full disk, the rename may fail. The file is then removed under its final name.
+        let _ = files.vfs.rename(&files.table_path(table.number), &temporary);
+    }
+
     // Make the renames durable now, because new writes will reuse the sequence numbers of the
     // uncommitted entries in these files.
     files.sync_dir()?;

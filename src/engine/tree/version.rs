@@ -35,6 +35,8 @@ pub(crate) struct Version {
     pub(crate) generation: u64,
     /// The last sequence number that was flushed or ingested.
     pub(crate) last_seqno: SeqNo,
+    /// The keys at which series grow, from the last flush that found any. They are not saved.
+    pub(crate) growing_ends: Arc<[Vec<u8>]>,
     /// The SSTables grouped into sorted runs. Computed on first use; the levels never change after
     /// that.
     runs: OnceLock<Runs>,
@@ -140,6 +142,7 @@ impl Version {
             bottom_compression: self.bottom_compression,
             generation: next_generation(),
             last_seqno: edit.last_seqno.unwrap_or(self.last_seqno),
+            growing_ends: Arc::clone(&self.growing_ends),
             ..Version::default()
         };
 
@@ -175,6 +178,7 @@ impl Version {
                 .each_ref()
                 .map(|tables| tables.iter().map(|it| &*it.meta).collect()),
             ranges: self.ranges(),
+            growing_ends: &self.growing_ends,
         }
     }
 

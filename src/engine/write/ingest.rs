@@ -345,7 +345,7 @@ impl<'a> IngestWriter<'a> {
         store.reader.replace_superversion(|superversion| SuperVersion {
             memtable,
             immutables: superversion.immutables.clone(),
-            version,
+            version: Arc::new(version),
             frozen_at: None,
         });
         write_state.last_seqno = self.seqno;

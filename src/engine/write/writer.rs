@@ -152,6 +152,14 @@ pub(super) fn retry_us(failures: u32) -> u64 {
     (MIN << failures.min(20)).min(MAX)
 }
 
+/// The changes of a flush that its manifest edit does not describe.
+#[derive(Clone, Copy)]
+pub(super) struct Flushed<'a> {
+    pub(super) immutable: &'a Arc<Immutable>,
+    /// The keys at which the series of that memtable grow.
+    pub(super) growing_ends: &'a [Vec<u8>],
+}
+
 impl StoreWriter {
     pub(crate) fn new(
         reader: StoreReader,
@@ -231,13 +239,18 @@ impl StoreWriter {
         edit: Edit,
         applied_deletes: Option<edit::AppliedDeletes>,
         count: impl FnOnce(&mut edit::Counters),
-        flushed: Option<&Arc<Immutable>>,
+        flushed: Option<Flushed<'_>>,
         on_published: impl FnOnce(),
     ) -> Result<(), WriteFailure> {
         let installing = self.installing.lock();
         // Build the version before locking the manifest. With many range tombstones this is slow,
         // and a writer that grows the WAL needs the manifest.
-        let version = self.version_after(&edit)?;
+        let mut version = self.version_after(&edit)?;
+        if let Some(flushed) = flushed
+            && !flushed.growing_ends.is_empty()
+        {
+            version.growing_ends = flushed.growing_ends.into();
+        }
 
         let mut manifest = self.manifest.lock();
         let mut counters = manifest.state().counters;
@@ -254,10 +267,12 @@ impl StoreWriter {
         self.reader.replace_superversion(|superversion| SuperVersion {
             memtable: Arc::clone(&superversion.memtable),
             immutables: (superversion.immutables.iter())
-                .filter(|other| !flushed.is_some_and(|flushed| Arc::ptr_eq(other, flushed)))
+                .filter(|other| {
+                    !flushed.is_some_and(|flushed| Arc::ptr_eq(other, flushed.immutable))
+                })
                 .cloned()
                 .collect(),
-            version,
+            version: Arc::new(version),
             frozen_at: None,
         });
         drop(manifest);
@@ -271,12 +286,12 @@ impl StoreWriter {
     }
 
     /// Builds the version that results from an edit. The caller must hold `installing`.
-    pub(super) fn version_after(&self, edit: &Edit) -> Result<Arc<Version>, WriteFailure> {
+    pub(super) fn version_after(&self, edit: &Edit) -> Result<Version, WriteFailure> {
         let version = self.reader.superversion.load().version.apply(edit, &self.reader.tables);
         let version = version.map_err(WriteFailure::Poison)?;
         // Build the range tombstone index now, so that no reader has to wait for it.
         version.ranges();
-        Ok(Arc::new(version))
+        Ok(version)
     }
 
     /// Checks that a version has as many SSTables as the manifest's current state.

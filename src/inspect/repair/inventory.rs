@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::history::EditHistory;
 use super::lenient::LenientVfs;
 use super::logs::LogPart;
-use super::survey::ingest_of;
+use super::survey::TableGroup;
 use super::{BuildPlan, Loss};
 use crate::error::{Error, Result};
 use crate::format::filename::{self, FileName};
@@ -19,7 +19,7 @@ use crate::inspect::live_files::{self, LiveFiles, WalEvidence, number_of};
 use crate::inspect::manifest::read_totals;
 use crate::inspect::view::{StoreTable, StoreView};
 use crate::record;
-use crate::types::{FileNumber, SeqNo, StoreId};
+use crate::types::{FileNumber, StoreId};
 use crate::vfs::{Access, File, Vfs};
 
 /// The files to build a store from.
@@ -32,9 +32,8 @@ pub(super) struct RepairInventory {
     pub(super) logs: Vec<LogPart>,
     /// Files of the store that are not used.
     pub(super) strays: Vec<PathBuf>,
-    /// The unfinished ingests, as (job, sequence number). An ingest is unfinished if one of its
-    /// SSTables still has a temporary name.
-    pub(super) unfinished: BTreeSet<(u64, SeqNo)>,
+    /// The ingests and flushes of which an SSTable still has a temporary name.
+    pub(super) unfinished: BTreeSet<TableGroup>,
     pub(super) history: EditHistory,
     /// The new store's metadata from the edits. Its SSTables and WALs are filled in later.
     pub(super) build_plan: BuildPlan,
@@ -106,13 +105,13 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     let others = view.others();
     let mut unfinished = BTreeSet::new();
     for (name, path) in &others {
-        // The SSTables of an ingest are renamed together, right before its edit. So a temporary
-        // name means that the ingest was not committed.
+        // The SSTables of an ingest or flush are renamed together, right before its edit. So a
+        // temporary name means that none of them was committed.
         if let FileName::TableAside(number) = name
             && path.ends_with(filename::table_temp(*number))
         {
             let properties = properties(vfs.open(path, Access::Read)?)?;
-            unfinished.extend(properties.as_ref().and_then(ingest_of));
+            unfinished.extend(properties.as_ref().and_then(TableGroup::of));
         }
     }
 

@@ -13,7 +13,7 @@ use crate::inspect::finding::Finding;
 use crate::inspect::table::TableWalk;
 use crate::inspect::table::doctor::{changes, doctor};
 use crate::inspect::view::StoreTable;
-use crate::types::SeqNo;
+use crate::types::{FileNumber, SeqNo};
 
 /// An SSTable that is at least partly readable.
 #[derive(Debug)]
@@ -28,8 +28,7 @@ pub(super) struct SurveyedTable {
     pub(super) is_patched: bool,
     /// The number of readable entries.
     pub(super) entries: u64,
-    /// The job and sequence number of the ingest it belongs to.
-    pub(super) ingest: Option<(u64, SeqNo)>,
+    pub(super) group: Option<TableGroup>,
 }
 
 #[derive(Debug, Default)]
@@ -111,16 +110,31 @@ fn read(table: &StoreTable) -> Result<Survey> {
         described => survey.count(&table, described)?,
     };
 
-    let ingest = properties.as_ref().and_then(ingest_of);
+    let group = properties.as_ref().and_then(TableGroup::of);
     let entries = survey.entries;
-    let found = |meta| SurveyedTable { table, meta, is_intact, is_patched: false, entries, ingest };
+    let found = |meta| SurveyedTable { table, meta, is_intact, is_patched: false, entries, group };
     survey.found = meta.map(found);
     Ok(survey)
 }
 
-/// Returns the job and sequence number of the ingest that an SSTable belongs to.
-pub(super) fn ingest_of(properties: &Properties) -> Option<(u64, SeqNo)> {
-    (properties.origin == Origin::Ingest).then_some((properties.job, properties.max_seqno))
+/// Identifies the SSTables of one ingest or flush. They are valid only together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum TableGroup {
+    Ingest { job: u64, seqno: SeqNo },
+    Flush { job: u64, first_wal: FileNumber },
+}
+
+impl TableGroup {
+    pub(super) fn of(properties: &Properties) -> Option<TableGroup> {
+        let job = properties.job;
+        match properties.origin {
+            Origin::Ingest => Some(TableGroup::Ingest { job, seqno: properties.max_seqno }),
+            Origin::Flush => {
+                Some(TableGroup::Flush { job, first_wal: *properties.inputs.first()? })
+            }
+            _ => None,
+        }
+    }
 }
 
 /// Returns the loss of a whole SSTable.

@@ -155,7 +155,7 @@ impl<'a> GapSearch<'a> {
             self.flushed = set.shared_upto;
         }
         for table in &set.from_memory {
-            self.flush(table, set.upto);
+            self.flush(&[table], set.upto);
         }
         Ok(())
     }
@@ -169,11 +169,7 @@ impl<'a> GapSearch<'a> {
         match edit.edit.reason {
             _ if is_first => self.unrecorded(edit),
             Reason::Move => {}
-            Reason::Flush => {
-                for table in &added {
-                    self.flush(table, upto);
-                }
-            }
+            Reason::Flush => self.flush(&added, upto),
             Reason::Ingest => {
                 for table in &added {
                     self.record_write(table, upto, upto);
@@ -244,17 +240,21 @@ impl<'a> GapSearch<'a> {
     }
 
     /// Records a flush, which wrote the operations after the previous flush up to `last`.
-    fn flush(&mut self, table: &TableMeta, last: SeqNo) {
+    fn flush(&mut self, tables: &[&TableMeta], last: SeqNo) {
         let first = self.flushed.plus(1);
-        self.record_write(table, first, last);
-        // One entry for each sequence number proves that the flush dropped nothing, unless the
-        // SSTable has range tombstones: they are split and merged, which changes the count.
+        let missing = self.missing(first, last);
+        // One entry for each sequence number proves that the flush dropped nothing, unless it wrote
+        // range tombstones: they are split and merged, which changes the count.
         let count = last.0.saturating_sub(self.flushed.0);
-        let is_whole = table.ranges.tombstones.is_empty() && table.entries == count;
-        if last > self.at && !is_whole {
-            let missing = self.missing(first, last);
-            self.gaps.shadowed.raise_table(table, missing);
-            self.shadow(table, missing);
+        let has_ranges = tables.iter().any(|table| !table.ranges.tombstones.is_empty());
+        let is_whole = !has_ranges && entry_count(tables.iter().copied()) == u128::from(count);
+
+        for table in tables {
+            self.record_write(table, first, last);
+            if last > self.at && !is_whole {
+                self.gaps.shadowed.raise_table(table, missing);
+                self.shadow(table, missing);
+            }
         }
     }
 

@@ -5,8 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::dense;
 use super::rng::SeededRng;
+use super::{dense, series};
 use crate::{BottomCompression, Clock, Compression, Keyspace, Options, Settings, Strategy};
 
 /// One test case: the store's thresholds, and the steps to perform on the store.
@@ -344,9 +344,13 @@ impl TestCase {
     }
 
     /// Generates a general-purpose history of 6 to 25 steps: writes, syncs, background work,
-    /// snapshots, checkpoints and restarts.
+    /// snapshots, checkpoints and restarts. A few seeds write series of ascending keys instead.
     #[must_use]
     pub fn seeded(seed: u64) -> TestCase {
+        if let Some(case) = series::history_for_seed(seed, 8) {
+            return case;
+        }
+
         let mut rng = SeededRng::new(seed, 0x1157);
         let shape = Thresholds::random(
             &mut rng,
@@ -370,9 +374,14 @@ impl TestCase {
     }
 
     /// A seeded history of 10 to 39 steps in which keys are deleted, rewritten, compacted and
-    /// ingested, while snapshots and iterators hold on to obsolete versions.
+    /// ingested, while snapshots and iterators hold on to obsolete versions. A few seeds write series
+    /// of ascending keys instead.
     #[must_use]
     pub fn churning(seed: u64) -> TestCase {
+        if let Some(case) = series::history_for_seed(seed, 20) {
+            return case;
+        }
+
         let mut rng = SeededRng::new(seed, 0xc4a2);
         let shape =
             Thresholds::random(&mut rng, &[700, 1500, LARGE], &[1, 200, 600], &[500, 2000, LARGE]);
@@ -383,9 +392,15 @@ impl TestCase {
     /// Generates a history of about 30 to 90 steps that mixes all store operations with the inspection
     /// tools. With an odd seed, some steps run on several threads. With an even seed, the run is
     /// deterministic. A quarter of the histories have hundreds of keys instead of a few, and an
-    /// eighth use FIFO compaction. Both of these kinds are always deterministic.
+    /// eighth use FIFO compaction. A few write series of ascending keys. These kinds are always
+    /// deterministic.
     #[must_use]
     pub fn mixed(seed: u64) -> TestCase {
+        if let Some(mut case) = series::history_for_seed(seed, 80) {
+            case.steps.extend([HistoryStep::Inspect, HistoryStep::Settle { held: false }]);
+            return case;
+        }
+
         let kind = SeededRng::new(seed, 0xde75).below(8);
         let mut rng = SeededRng::new(seed, 0x313d);
         let mut shape = match kind {

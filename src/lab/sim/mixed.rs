@@ -135,6 +135,13 @@ mod tests {
     use super::*;
     use crate::support::by_tier;
 
+    #[test]
+    fn a_history_with_series_splits_flushes_and_compactions() {
+        let counts = ProbedCounts::run(&TestCase::mixed(24)).expect("the store matches the model");
+        assert!(counts.uses[Probe::SplitFlush as usize] > 0);
+        assert!(counts.uses[Probe::SplitAtGrowingEnd as usize] > 0);
+    }
+
     /// Single-threaded and multi-threaded histories both match the model.
     #[test]
     fn mixed_histories_match_the_model() {

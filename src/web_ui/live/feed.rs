@@ -173,8 +173,10 @@ impl Listener for EventFeed {
         }
 
         let mut tables = Vec::new();
-        if matches!(event, Event::FlushEnded { .. } | Event::CompactionEnded { .. })
-            && let Some(files) = &*self.files.lock()
+        if matches!(
+            event,
+            Event::FlushSplit { .. } | Event::FlushEnded { .. } | Event::CompactionEnded { .. }
+        ) && let Some(files) = &*self.files.lock()
         {
             tables = new_tables::list(files, event);
         }

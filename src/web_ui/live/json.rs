@@ -315,6 +315,13 @@ impl ObserverState {
                 let tombstones = dropped_tombstones;
                 vec![object(&fields!("merged", job, ..key, p, older, tombstones))]
             }
+            Event::FlushSplit { job, tables } => {
+                let metas = metas(db, listed, tables);
+                let from = format!("flush, job {job}");
+                let new: Vec<_> =
+                    metas.iter().map(|it| self.new_table(it, listed, &from)).collect();
+                vec![object(&fields!("flush_split", job, tables: new))]
+            }
             Event::FlushEnded { job, table, us } => {
                 let numbers: Vec<_> = table.iter().map(|(number, _)| *number).collect();
                 let metas = metas(db, listed, &numbers);
@@ -580,6 +587,7 @@ fn ended_job(event: &Event) -> Option<impl Serialize> {
 fn job_of(event: &Event) -> Option<u64> {
     match event {
         Event::FlushBegun { job, .. }
+        | Event::FlushSplit { job, .. }
         | Event::FlushEnded { job, .. }
         | Event::CompactionBegun { job, .. }
         | Event::CompactionEnded { job, .. } => Some(*job),

@@ -24,7 +24,11 @@ pub(crate) struct ListedTable {
 pub(super) fn list(files: &ShownFiles, event: &Event) -> Vec<ListedTable> {
     let numbers = match event {
         Event::FlushEnded { table: Some((number, _)), .. } => std::slice::from_ref(number),
-        Event::CompactionEnded { tables, .. } if tables.len() <= TABLES_MAX => tables,
+        Event::FlushSplit { tables, .. } | Event::CompactionEnded { tables, .. }
+            if tables.len() <= TABLES_MAX =>
+        {
+            tables
+        }
         _ => &[],
     };
     numbers.iter().filter_map(|number| list_table(files, *number)).collect()

@@ -11,7 +11,7 @@ const BEATS = {write: 900, synced: 900, rotated: 1300, flush_begun: 1500, flush_
 export const beatOf = (event, state) => (isListed(state) || event.t === 'changed' || event.t === 'killed' ? BEATS[event.t] ?? 0 : 0);
 
 /** Background jobs, which run beside the writes. */
-const JOBS = new Set(['flush_begun', 'flush_ended', 'compaction_begun', 'merged', 'compaction_ended']);
+const JOBS = new Set(['flush_begun', 'flush_split', 'flush_ended', 'compaction_begun', 'merged', 'compaction_ended']);
 
 /** Events about the whole store, which are played only after everything that happened before them. */
 const WHOLE = new Set(['hello', 'opened', 'get', 'killed', 'replayed', 'silent']);

@@ -48,7 +48,7 @@ export function read(e) {
   case 'tick': return {...e, memtables: e.memtables.map(outline)};
   case 'write': return {...e, ...entry(e)};
   case 'flush_ended': return {...e, table: e.table && table(e.table)};
-  case 'compaction_ended': return {...e, tables: e.tables.map(table)};
+  case 'flush_split': case 'compaction_ended': return {...e, tables: e.tables.map(table)};
   case 'changed': return {...e, levels: e.levels.map((level) => level.map(table))};
   case 'get': case 'merged': return {...e, key: keyIn(e)};
   default: return e;
@@ -143,6 +143,10 @@ const changes = {
   flush_begun: (s, e) => ({
     jobs: [...s.jobs, {...e, kind: 'flush'}], say: `${e.entries === undefined ? 'The memtable becomes' : `${count(e.entries, 'entry becomes', 'entries become')}`} an SSTable in L0, written in one go.`,
   }),
+
+  flush_split(s, e) {
+    return {levels: exchanged(s.levels, {gone: [], tables: e.tables, output: 0})};
+  },
 
   flush_ended(s, e) {
     const waiting = s.waiting.slice(1), logs = s.logs.slice(-1 - waiting.length), gone = s.logs.filter((log) => !logs.includes(log)).map((log) => log.n);

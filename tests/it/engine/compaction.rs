@@ -3,6 +3,7 @@
 
 mod corruption;
 mod garbage;
+mod series;
 mod small_tables;
 mod space;
 mod tombstones;

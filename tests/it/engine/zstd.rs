@@ -187,7 +187,8 @@ fn the_last_zstandard_block_carries_the_dictionary_whatever_follows_it() {
     ];
     for (case, extras) in cases.into_iter().enumerate() {
         let vfs = SimVfs::new();
-        let large_tables = options(&vfs).table_size(64 << 20);
+        // In such a large memtable, the orders are too small a series for their own SSTable.
+        let large_tables = options(&vfs).table_size(64 << 20).memtable_size(1 << 30);
         let db = large_tables.bottom_compression(BottomCompression::Zstd).open(DIR).expect("open");
         put_orders(&db, 0..ORDERS);
         // A huge value ends the sample early, so the dictionary is too small for `repetitive`.

@@ -86,6 +86,10 @@ impl EventStream {
                 });
                 self.tables = tables.collect();
             }
+            "flush_split" => {
+                let new = event["tables"].as_array().expect("tables");
+                self.tables.extend(new.iter().map(|table| (number(table), 0)));
+            }
             "flush_ended" => {
                 self.tables.extend(event.get("table").map(|table| (number(table), 0)));
             }
@@ -140,6 +144,26 @@ fn each_step_of_a_write_emits_an_event() {
     // A new observer starts with the same SSTables.
     let again = EventStream::open(&server);
     assert_eq!(again.tables, events.tables);
+}
+
+#[test]
+fn a_split_flush_reports_all_its_sstables() {
+    let (_home, server) = served(HTTP);
+    let mut redis = server.connect();
+    let value = "v".repeat(100_000);
+    for number in 0..40 {
+        redis.call(&["SET", &format!("{}:{number:02}", number % 2), &value]);
+    }
+    let mut events = EventStream::open(&server);
+    events.until("tick");
+
+    redis.call(&["SELECT", "5"]);
+    redis.call(&["FLUSHDB"]);
+    // A new `hello` may replace the flush's own events.
+    while events.tables.is_empty() {
+        events.next().expect("more events");
+    }
+    assert!(events.tables.len() >= 2, "{:?}", events.kinds);
 }
 
 /// After flushes and compactions, the tree rebuilt from the events matches the store's statistics.

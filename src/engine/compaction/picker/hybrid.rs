@@ -4,7 +4,7 @@
 //! The bottom level (L6) holds one copy of nearly all data. The levels above it (L5, L4, …) are
 //! *slots* that hold one sorted run each and are filled from the bottom up.
 //!
-//! - When L0 has [`RUNS`] SSTables, they are merged into one run in the next free slot. Deeper
+//! - When L0 has [`RUNS`] runs, they are merged into one run in the next free slot. Deeper
 //!   levels are not touched.
 //! - When more slots are in use than the data needs, one is merged into a deeper slot, one slice of
 //!   keys at a time.
@@ -27,7 +27,7 @@ use super::slice::{BOTTOM, Slice};
 use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
-/// Maximum number of L0 SSTables in one job. If there are more, the job takes the oldest.
+/// Maximum number of L0 runs in one job. If there are more, the job takes the oldest.
 const RUNS_MAX: usize = 2 * RUNS;
 
 /// The number of slots (levels between L0 and the bottom level) that even the smallest store may
@@ -90,20 +90,21 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let tables = &shape.levels[0];
     let lags = limits.idle && exceeds_space_target(shape, limits) && slot_bytes(shape) == 0;
-    let is_due = tables.len() >= RUNS || lags;
+    let is_due = shape.l0_run_count() >= RUNS || lags;
     if tables.is_empty() || !is_due {
         return None;
     }
     // Take the oldest SSTables, so that nothing older remains in L0.
-    let oldest = tables.len().saturating_sub(RUNS_MAX)..tables.len();
+    let fits = |first: &usize| shape.run_count(&tables[*first..]) <= RUNS_MAX;
+    let oldest = (0..tables.len()).rev().take_while(fits).last()?..tables.len();
     Some(l0_slice(shape, limits, oldest.collect()).job(Cause::Runs))
 }
 
 /// Merges slots (the levels between L0 and the bottom level) when none is left empty for L0's
-/// output. While L0 has fewer than [`RUNS_MAX`] SSTables, this takes priority over compacting L0,
+/// output. While L0 has fewer than [`RUNS_MAX`] runs, this takes priority over compacting L0,
 /// which would have to rewrite the overlapping part of L1.
 fn free_a_slot(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    let waits = shape.first_run() == Some(1) && shape.levels[0].len() < RUNS_MAX;
+    let waits = shape.first_run() == Some(1) && shape.l0_run_count() < RUNS_MAX;
     if waits { merge_slots(shape, limits) } else { None }
 }
 
@@ -211,5 +212,5 @@ pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let excess = (top + slots).saturating_sub(share);
     // Merging one byte into the bottom level rewrites about 2.5 bytes there.
     let space = Debt { bytes: excess.saturating_mul(7) / 2, limit: share.saturating_mul(7) / 2 };
-    combine_debts(runs_debt(shape.levels[0].len(), top), space)
+    combine_debts(runs_debt(shape.l0_run_count(), top), space)
 }

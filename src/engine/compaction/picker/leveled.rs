@@ -42,13 +42,12 @@ fn targets(shape: &TreeShape<'_>, limits: &PickerInputs) -> Targets {
 
 /// Merges all of L0 into the shallowest level in use.
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    let count = shape.levels[0].len();
-    if count < RUNS {
+    if shape.l0_run_count() < RUNS {
         return None;
     }
     let base = targets(shape, limits).base_level;
     let output = shape.first_run().map_or(base, |first| first.min(base));
-    let slice = Slice::of_l0(shape, (0..count).collect(), output);
+    let slice = Slice::of_l0(shape, (0..shape.levels[0].len()).collect(), output);
     Some(slice.job(Cause::Runs))
 }
 
@@ -83,5 +82,5 @@ pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let over: u64 = (1..BOTTOM).map(over).sum();
     let share = (shape.bytes(BOTTOM) / 4).max(limits.memtable_size.saturating_mul(8));
     let space = Debt { bytes: over.saturating_mul(RATIO), limit: share.saturating_mul(RATIO) };
-    combine_debts(runs_debt(shape.levels[0].len(), shape.bytes(0)), space)
+    combine_debts(runs_debt(shape.l0_run_count(), shape.bytes(0)), space)
 }

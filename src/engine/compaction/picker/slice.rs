@@ -66,8 +66,35 @@ impl<'a> TreeShape<'a> {
     }
 
     /// Returns whether no SSTable of these levels overlaps the span.
-    pub(super) fn is_clear(&self, levels: Range<usize>, span: &KeySpan<'_>) -> bool {
+    pub(crate) fn is_clear(&self, levels: Range<usize>, span: &KeySpan<'_>) -> bool {
         levels.into_iter().all(|level| self.overlapping(level, span).is_empty())
+    }
+
+    /// The growing ends divide the keys into sections. Returns the indices of those in a span.
+    fn sections(&self, span: &KeySpan<'_>) -> Range<usize> {
+        let section = |key: &[u8]| self.growing_ends.partition_point(|end| end.as_slice() <= key);
+        section(span.from)..section(span.to) + 1
+    }
+
+    /// Returns whether an SSTable with this span would overlap the future keys of a series.
+    pub(super) fn spans_growing_end(&self, span: &KeySpan<'_>) -> bool {
+        self.sections(span).len() > 1
+    }
+
+    /// Returns how many runs these L0 SSTables count as. A flush may leave an SSTable on each side of
+    /// a growing end, so this is their highest number in any section.
+    pub(super) fn run_count(&self, tables: &[&TableMeta]) -> usize {
+        let mut counts = vec![0; self.growing_ends.len() + 1];
+        for table in tables {
+            for section in self.sections(&KeySpan::of(table)) {
+                counts[section] += 1;
+            }
+        }
+        counts.into_iter().max().unwrap_or(0)
+    }
+
+    pub(super) fn l0_run_count(&self) -> usize {
+        self.run_count(&self.levels[0])
     }
 
     /// Returns the level and index of each SSTable, from L0 down.

@@ -70,10 +70,13 @@ fn count(
 }
 
 /// Returns whether one SSTable with the key span of `tables` could later be compacted into the
-/// lower levels at a bounded cost.
+/// lower levels at a bounded cost, and would not be in the way of a series.
 fn fits(shape: &TreeShape<'_>, limits: &PickerInputs, level: usize, tables: &[&TableMeta]) -> bool {
     let ends = tables.first().into_iter().chain(tables.last()).copied();
     let Some(span) = KeySpan::around(ends) else { return true };
+    if shape.spans_growing_end(&span) {
+        return false;
+    }
     let overlap = |below: usize| bytes(&shape.levels[below][shape.overlapping(below, &span)]);
     let most = limits.table_size.saturating_mul(OVERLAP_MAX);
     (level + 1..=BOTTOM).all(|below| overlap(below) <= most)

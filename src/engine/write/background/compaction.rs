@@ -346,7 +346,8 @@ impl StoreWriter {
         };
         let neighbours =
             job.is_reclaiming().then(|| Neighbours::of(version, job.output, inputs[0], unflushed));
-        run::run_in_store(plan, &horizon, neighbours, &mut create, &mut on_progress)
+        let growing_ends = if is_single_output { &[] } else { &version.growing_ends[..] };
+        run::run_in_store(plan, &horizon, neighbours, growing_ends, &mut create, &mut on_progress)
     }
 
     /// Compacts the key range into one sorted run, and drops unneeded tombstones and versions. This

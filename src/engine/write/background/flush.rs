@@ -1,4 +1,5 @@
-//! Flushing: writes the oldest immutable memtable to an L0 SSTable.
+//! Flushing: writes the oldest immutable memtable to L0. The result is one SSTable, unless the
+//! memtable holds [`series`].
 //!
 //! The steps, each durable before the next, are: write the SSTable, sync the directory, append the
 //! manifest edit, publish the new superversion. The memtable's WALs then become retained WALs. A
@@ -10,21 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::engine::compaction::picker;
+use crate::engine::compaction::series::{self, SeriesPlan};
 use crate::engine::events::Event;
-use crate::engine::memtable::Memtable;
-use crate::engine::tree::files::{FileManager, WriteFailure};
+use crate::engine::tree::files::WriteFailure;
 use crate::engine::tree::superversion::Immutable;
 use crate::engine::write::full_disk::FullDiskFilter;
-use crate::engine::write::writer::{PoisonOnPanic, StoreWriter, WriteState, retry_us};
+use crate::engine::write::memtable_output::MemtableOutput;
+use crate::engine::write::writer::{Flushed, PoisonOnPanic, StoreWriter, WriteState, retry_us};
 use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;
 use crate::format::edit::{Counters, Edit, Reason};
-use crate::format::key::{self, Trailer};
-use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
-use crate::format::table::{Origin, TableMeta};
+use crate::format::table::TableMeta;
 use crate::runtime::Step;
-use crate::table::{Compression, TableWriter, WriterOptions};
-use crate::types::{FileNumber, Level, SeqNo, ValueKind};
+use crate::table::Compression;
+use crate::types::Level;
 use crate::vfs;
 
 /// Maximum number of immutable memtables.
@@ -115,12 +115,14 @@ impl StoreWriter {
         let is_short_of_space =
             self.full_disk.was_full() || self.failed_flushes.load(Ordering::Relaxed) > 0;
         let filter = is_short_of_space.then(|| self.full_disk_filter());
-        let mut table = None;
+        let series = self.plan_series(immutable);
+        let mut tables = Vec::new();
         if entries > 0 {
             // Replace a broken manifest before creating a file that an edit will refer to.
             self.manifest.lock().roll_over_after_failure()?;
-            table =
-                self.write_table(job, immutable, filter.as_ref()).map_err(WriteFailure::Refused)?;
+            tables = self
+                .write_tables(job, immutable, &series, filter.as_ref())
+                .map_err(WriteFailure::Refused)?;
         }
 
         let mut timeline = immutable.memtable.timeline(immutable.last_seqno);
@@ -132,73 +134,91 @@ impl StoreWriter {
             // Rule 6: sequence numbers are never reused, so the manifest records the last one.
             last_seqno: Some(immutable.last_seqno),
             logs_dropped: immutable.logs.clone(),
-            tables_added: table.iter().map(|table| (Level(0), table.clone())).collect(),
+            tables_added: tables.iter().map(|table| (Level(0), table.clone())).collect(),
             ..Edit::default()
         };
-        let count = |counters: &mut Counters| count_flush(counters, table.as_ref());
+        let count = |counters: &mut Counters| count_flush(counters, &tables);
         let applied_deletes = filter.and_then(|filter| filter.deletes.hint());
 
         // A listener may read the new SSTable, so report it before a compaction can remove it.
         let report = || {
+            if tables.len() > 1 {
+                let tables = tables.iter().map(|table| table.number).collect();
+                self.reader.report(&Event::FlushSplit { job, tables });
+            }
+            let largest = tables.iter().max_by_key(|table| table.size);
             self.reader.report(&Event::FlushEnded {
                 job,
-                table: table.as_ref().map(|table| (table.number, table.size)),
+                table: largest.map(|table| (table.number, table.size)),
                 us: self.reader.files.runtime.monotonic_us().saturating_sub(started),
             });
         };
 
         self.compactions.state.lock().idle_from_us = started + IDLE_AFTER_US;
+        let flushed = Flushed { immutable, growing_ends: &series.growing_ends };
         let rename_guard = self.retained_wals.rename_lock.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
-        self.install(edit, applied_deletes, count, Some(immutable), report)?;
+        self.install(edit, applied_deletes, count, Some(flushed), report)?;
         self.reader.clock.flushed(&immutable.memtable);
         self.retained_wals.keep(&self.reader.files, &immutable.logs, self.queue.is_closed());
         drop(rename_guard);
 
         self.notifier.notify_all();
-        if let Some(table) = &table {
+        for table in &tables {
             self.queue_warm_up(&[table.number]);
         }
         self.after_flush()
     }
 
-    /// Writes the SSTable, and makes the file and its name durable.
-    fn write_table(
+    fn plan_series(&self, immutable: &Immutable) -> SeriesPlan {
+        let options = &self.reader.options;
+        if !options.strategy.moves_tables() {
+            return SeriesPlan::default();
+        }
+        let version = Arc::clone(&self.reader.superversion.load().version);
+        series::plan(&immutable.memtable, &version.shape(), options.memtable_size)
+    }
+
+    /// Writes the SSTables, and makes the files and their names durable.
+    fn write_tables(
         &self,
         job: u64,
         immutable: &Immutable,
+        series: &SeriesPlan,
         filter: Option<&FullDiskFilter>,
-    ) -> Result<Option<TableMeta>> {
-        let compression = self.flush_compression(immutable);
+    ) -> Result<Vec<TableMeta>> {
         // Rule 13: versions that a snapshot sees are kept. Later snapshots see everything in the memtable.
         let mut snapshot_seqnos = self.reader.snapshots.seqnos();
         snapshot_seqnos.retain(|seqno| *seqno < immutable.last_seqno);
         snapshot_seqnos.push(immutable.last_seqno);
 
         let memtable = &immutable.memtable;
-        let table = self.reader.files.write_memtable(
+        let output = MemtableOutput {
             memtable,
-            &snapshot_seqnos,
+            readers: &snapshot_seqnos,
             job,
-            &immutable.logs,
-            compression,
+            logs: &immutable.logs,
+            compression: self.flush_compression(immutable, series),
             filter,
-        )?;
-        let kept_entries = table.as_ref().map_or(0, |table| table.entries);
+            split_keys: &series.split_keys,
+        };
+        let tables = output.write(&self.reader.files)?;
+        let kept_entries = tables.iter().map(|table| table.entries).sum();
         self.reader.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept_entries));
 
         // Rule 8: an SSTable has its final name before an edit refers to it.
         self.reader.files.sync_dir()?;
-        Ok(table)
+        Ok(tables)
     }
 
     /// Chooses the compression for a flush. An L0 SSTable is compacted soon, so it is usually not
     /// worth compressing. There are two exceptions. An SSTable that overlaps nothing moves down
-    /// without a rewrite. An SSTable with large values has its blocks copied unchanged by
-    /// compactions.
-    fn flush_compression(&self, immutable: &Immutable) -> Compression {
+    /// without a rewrite. An SSTable with large values or with series has its blocks copied
+    /// unchanged by compactions.
+    fn flush_compression(&self, immutable: &Immutable, series: &SeriesPlan) -> Compression {
         let memtable = &immutable.memtable;
-        if memtable.raw_value_bytes() >= memtable.entries() * LARGE_VALUE_SIZE {
+        let has_large_values = memtable.raw_value_bytes() >= memtable.entries() * LARGE_VALUE_SIZE;
+        if has_large_values || series.should_compress {
             return self.reader.options.compression;
         }
 
@@ -371,9 +391,9 @@ impl StoreWriter {
     }
 }
 
-fn count_flush(counters: &mut Counters, table: Option<&TableMeta>) {
+fn count_flush(counters: &mut Counters, tables: &[TableMeta]) {
     counters.flushes = counters.flushes.saturating_add(1);
-    if let Some(table) = table {
+    for table in tables {
         count_new_table(counters, table);
     }
 }
@@ -383,174 +403,6 @@ pub(crate) fn count_new_table(counters: &mut Counters, table: &TableMeta) {
     // Saturating, since a corrupt manifest may contain any numbers.
     counters.flushed_bytes = counters.flushed_bytes.saturating_add(table.size);
     counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);
-}
-
-impl FileManager {
-    /// Writes a memtable to an L0 SSTable and gives the file its final name. Returns `None` if the
-    /// memtable is empty.
-    ///
-    /// `readers` holds the sequence numbers of the readers, in ascending order. An entry that is
-    /// overwritten, or deleted by one of the memtable's range tombstones, is written only if a
-    /// reader still sees it. Entries newer than the last reader are left out.
-    pub(crate) fn write_memtable(
-        &self,
-        memtable: &Arc<Memtable>,
-        readers: &[SeqNo],
-        job: u64,
-        logs: &[FileNumber],
-        compression: Compression,
-        filter: Option<&FullDiskFilter>,
-    ) -> Result<Option<TableMeta>> {
-        let mut flush = MemtableFlush {
-            files: self,
-            memtable,
-            readers,
-            upto: readers.last().copied().unwrap_or(SeqNo::MAX),
-            job,
-            logs,
-            compression,
-            filter,
-            has_ranges: false,
-            number: None,
-            writer: None,
-        };
-        let written = flush.add_entries().and_then(|()| flush.finish());
-
-        // Close the file before a failed SSTable is removed.
-        let number = flush.number;
-        drop(flush);
-        if written.is_err()
-            && let Some(number) = number
-        {
-            self.remove_table(number);
-        }
-        written
-    }
-}
-
-/// The state of [`FileManager::write_memtable`].
-struct MemtableFlush<'a> {
-    files: &'a FileManager,
-    memtable: &'a Arc<Memtable>,
-    readers: &'a [SeqNo],
-    /// The sequence number of the last reader. Newer entries are left out.
-    upto: SeqNo,
-    job: u64,
-    logs: &'a [FileNumber],
-    compression: Compression,
-    filter: Option<&'a FullDiskFilter>,
-    /// Whether the memtable had range tombstones when the flush began.
-    has_ranges: bool,
-    /// The SSTable's file number. The file is created for the first entry that is kept.
-    number: Option<FileNumber>,
-    writer: Option<TableWriter>,
-}
-
-impl MemtableFlush<'_> {
-    /// Merges the memtable's entries and range tombstones in key order, and adds those that a
-    /// reader still needs.
-    fn add_entries(&mut self) -> Result<()> {
-        // Clone the `Arc` so that the lock is released at once. Holding the lock would block the
-        // next range delete.
-        let ranges = self.memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
-        self.has_ranges = ranges.is_some();
-        let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
-        let mut entries = self.memtable.iter();
-        entries.first();
-
-        // The key and sequence number of the previous entry. If the current entry has the same
-        // key, the previous entry is a newer version of it.
-        let mut previous_key = Vec::new();
-        let mut previous_seqno = None;
-        loop {
-            let entry = entries.valid().then(|| entries.key());
-            let comes_first = |tombstone: &RangeTombstone| {
-                let start = (&*tombstone.from, tombstone.trailer());
-                entry.is_none_or(|entry| key::compare(start, entry).is_lt())
-            };
-            if let Some(tombstone) = tombstones.next_if(comes_first) {
-                self.add(&tombstone.from, tombstone.trailer(), &tombstone.to)?;
-                continue;
-            }
-            let Some((user_key, trailer)) = entry else { return Ok(()) };
-
-            // Rule 13: a version is kept if it is the newest version that some reader sees.
-            let seqno = trailer.seqno();
-            let is_same_key = previous_key == user_key;
-            let is_hidden =
-                is_same_key && previous_seqno.is_some_and(|newer| self.is_hidden_by(seqno, newer));
-            let is_deleted =
-                |ranges: &RangeTombstones| ranges.hide_version(user_key, seqno, self.readers);
-            if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
-                self.add_version(user_key, trailer, entries.value())?;
-            }
-
-            if !is_same_key {
-                previous_key.clear();
-                previous_key.extend_from_slice(user_key);
-            }
-            previous_seqno = Some(seqno);
-            entries.next();
-        }
-    }
-
-    /// Whether the version `newer` of a key hides its version `seqno` from every reader.
-    fn is_hidden_by(&self, seqno: SeqNo, newer: SeqNo) -> bool {
-        if newer > self.upto {
-            return false;
-        }
-        let first = self.readers.partition_point(|reader| *reader < seqno);
-        self.readers.get(first).is_none_or(|reader| *reader >= newer)
-    }
-
-    /// Adds a version of a key. On a full disk, leaves out a deleted version, and replaces an expired
-    /// value by a tombstone.
-    #[inline]
-    fn add_version(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
-        match self.filter {
-            Some(filter) if filter.is_deleted(user_key, trailer) => Ok(()),
-            Some(filter) if filter.horizon.is_expired(trailer, value) => {
-                self.add(user_key, Trailer::new(trailer.seqno(), ValueKind::Delete), &[])
-            }
-            _ => self.add(user_key, trailer, value),
-        }
-    }
-
-    /// Adds an entry to the SSTable, unless it is newer than every reader.
-    fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
-        if trailer.seqno() > self.upto {
-            return Ok(());
-        }
-        let writer = match &mut self.writer {
-            Some(writer) => writer,
-            None => self.create_table()?,
-        };
-        writer.add(user_key, trailer, value)
-    }
-
-    fn create_table(&mut self) -> Result<&mut TableWriter> {
-        let options = WriterOptions { compression: self.compression, ..WriterOptions::default() };
-        let origin = (Origin::Flush, self.job);
-        let (number, mut writer) = self.files.create_table(origin, Level(0), self.logs, options)?;
-        self.number = Some(number);
-
-        writer.timeline = Arc::new(self.memtable.timeline(self.upto));
-        if self.has_ranges {
-            // Record the sequence number up to which range tombstones have been applied to this
-            // SSTable. The tombstones of later memtables have not been applied.
-            let oldest = self.readers.first().copied().unwrap_or_default();
-            writer.applied_upto = oldest.min(self.memtable.max_seqno());
-        }
-        Ok(self.writer.insert(writer))
-    }
-
-    /// Finishes the SSTable and gives it its final name. Returns `None` if no entry was added.
-    fn finish(&mut self) -> Result<Option<TableMeta>> {
-        let Some(writer) = self.writer.take() else { return Ok(None) };
-        let table = writer.finish()?;
-        self.files.name_table(table.number)?;
-        Ok(Some(table))
-    }
 }
 
 #[cfg(test)]

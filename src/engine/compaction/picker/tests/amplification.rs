@@ -1,6 +1,6 @@
 //! Simulates the cost of the compaction strategies. Run with `--nocapture` to see the results.
 
-use super::simulator::{CauseMetrics, Class, Load, Simulator};
+use super::simulator::{CauseMetrics, Class, Load, SeriesLoad, Simulator};
 use crate::engine::compaction::Strategy;
 
 const M: f64 = 1e6;
@@ -107,4 +107,29 @@ fn simulated_workloads_follow_the_rules_and_terminate() {
             simulate(row);
         }
     }
+}
+
+/// Compares the bytes written for 16 series, with and without the splits at their growing ends.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn splits_save_most_writes_for_series() {
+    let written = |name, splits_flushes, splits_compactions| {
+        let series = Some(SeriesLoad { count: 16, splits_flushes, splits_compactions });
+        let load = Load { series, ..Load::uniform(50.8 * M, 250e3) };
+        let row = Row {
+            name,
+            strategy: Strategy::Hybrid,
+            load,
+            filled: false,
+            bytes: 4.6 * GB,
+            idle: false,
+        };
+        simulate(&row).0.metrics.amplification()
+    };
+
+    let unsplit = written("no splits", false, false);
+    let compactions = written("split compactions", false, true);
+    let flushes = written("split flushes", true, false);
+    let both = written("split flushes and compactions", true, true);
+    assert!(both < 0.5 * unsplit && both <= compactions && both <= flushes);
 }

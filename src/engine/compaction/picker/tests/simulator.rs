@@ -43,13 +43,29 @@ pub(super) struct Load {
     pub(super) classes: Vec<Class>,
     /// Whether each key is written once, in ascending order.
     pub(super) sequential: bool,
+    /// Replaces the random keys with series, beside one key that is rewritten all the time.
+    pub(super) series: Option<SeriesLoad>,
     /// Pairs written per second without throttling.
     pub(super) speed: f64,
 }
 
+/// Series of equal speed, and the jobs that end their SSTables where those series grow.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SeriesLoad {
+    pub(super) count: usize,
+    pub(super) splits_flushes: bool,
+    pub(super) splits_compactions: bool,
+}
+
 impl Load {
     pub(super) fn uniform(keys: f64, speed: f64) -> Load {
-        Load { keys, classes: vec![Class { keys: 1.0, writes: 1.0 }], sequential: false, speed }
+        Load {
+            keys,
+            classes: vec![Class { keys: 1.0, writes: 1.0 }],
+            sequential: false,
+            series: None,
+            speed,
+        }
     }
 }
 
@@ -110,6 +126,8 @@ pub(super) struct Simulator {
     seqno: u64,
     number: u64,
     place: usize,
+    /// The first unwritten cell of each series.
+    growing_ends: Vec<usize>,
     now: f64,
     pub(super) metrics: Metrics,
 }
@@ -131,6 +149,7 @@ impl Simulator {
             seqno: 0,
             number: 0,
             place: 0,
+            growing_ends: Vec::new(),
             now: 0.0,
             metrics: Metrics::default(),
         }
@@ -178,7 +197,9 @@ impl Simulator {
     }
 
     fn with_shape<T>(&self, read: impl FnOnce(&TreeShape<'_>) -> T) -> T {
-        let mut shape = TreeShape::default();
+        let key = |cell: &usize| (*cell as u32).to_be_bytes().to_vec();
+        let growing_ends: Vec<_> = self.growing_ends.iter().map(key).collect();
+        let mut shape = TreeShape { growing_ends: &growing_ends, ..TreeShape::default() };
         for (level, runs) in self.levels.iter().enumerate() {
             shape.levels[level] = runs.iter().map(|run| &run.meta).collect();
         }
@@ -339,11 +360,14 @@ impl Simulator {
             } else {
                 had >= size
             };
-            if (full && output > 0) || at + 1 == shares[0].len() {
-                let part: Vec<Vec<f32>> =
-                    shares.iter().map(|all| all[start..=at].to_vec()).collect();
-                if self.bytes(&part, 0..part[0].len()) > 0.0 {
-                    out.push(self.run(first + start, part, seqnos));
+            let ends_series = self.growing_ends.contains(&(first + at + 1));
+            if ((full || ends_series) && output > 0) || at + 1 == shares[0].len() {
+                let is_used = |cell: &usize| self.bytes(shares, *cell..*cell + 1) > 0.0;
+                if let Some(from) = (start..=at).find(is_used)
+                    && let Some(to) = (start..=at).rfind(is_used)
+                {
+                    let part = shares.iter().map(|all| all[from..=to].to_vec()).collect();
+                    out.push(self.run(first + from, part, seqnos));
                 }
                 start = at + 1;
                 had = 0.0;
@@ -403,6 +427,10 @@ impl Simulator {
     fn flush(&mut self) {
         let seqnos = SeqNo(self.seqno + 1)..=SeqNo(self.seqno + FLUSH as u64);
         self.seqno = seqnos.end().0;
+        if let Some(series) = self.load.series {
+            return self.flush_series(series, &seqnos);
+        }
+
         let mut run = if self.load.sequential {
             let cells = (FLUSH / self.load.keys * CELLS as f64).round() as usize;
             let first = self.place;
@@ -432,6 +460,30 @@ impl Simulator {
         self.metrics.user += FLUSH * PAIR;
         self.metrics.written += run.meta.size as f64;
         self.levels[0].insert(0, run);
+    }
+
+    /// Flushes the next cells of each series, and the rewritten key in the first cell.
+    fn flush_series(&mut self, series: SeriesLoad, seqnos: &RangeInclusive<SeqNo>) {
+        let cells = (FLUSH / self.load.keys * CELLS as f64).round() as usize / series.count;
+        let mut runs = vec![self.run(0, vec![vec![0.001]], seqnos)];
+        self.growing_ends.clear();
+        for index in 0..series.count {
+            let first = 1 + index * CELLS / series.count + self.place;
+            runs.push(self.run(first, vec![vec![1.0; cells]], seqnos));
+            if series.splits_compactions {
+                self.growing_ends.push(first + cells);
+            }
+        }
+        self.place += cells;
+        if !series.splits_flushes {
+            runs = self.merge(&runs, 0);
+        }
+
+        self.metrics.user += FLUSH * PAIR;
+        for run in runs {
+            self.metrics.written += run.meta.size as f64;
+            self.levels[0].insert(0, run);
+        }
     }
 
     /// Number of sorted runs that a read may have to search.
