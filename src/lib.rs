@@ -5,7 +5,7 @@
 //!
 //! ```toml
 //! [dependencies]
-//! beachdb = { path = "../beachdb", default-features = false }
+//! beachdb = { version = "0.1", default-features = false }
 //! ```
 //!
 //! ```

@@ -69,6 +69,7 @@ non_exhaustive! { Event {
     Synced { log: FileNumber, upto: u64, seqno: SeqNo, us: u64 },
     Rotated { log: FileNumber, memtable_bytes: u64 },
     FlushBegun { job: u64, entries: u64 },
+    FlushSplit { job: u64, tables: Vec<FileNumber> },
     FlushEnded { job: u64, table: Option<(FileNumber, u64)>, us: u64 },
     CompactionBegun {
         job: u64, cause: Cause, action: Action, inputs: Vec<FileNumber>, bytes: u64, output: Level

@@ -23,9 +23,9 @@ use beachdb::{
     Action, Attributes, Cause, Change, ChangePosition, Changes, Checkpoint, Clock, Compression,
     Corruption, Cursor, Db, DroppedTail, Durability, Error, Event, FileId, FileNumber,
     IngestWriter, Iter, Key, KeyRef, Keyspace, Level, LevelStats, MemoryStats, NextWrite, Op,
-    Options, ReadStats, Recovery, SeqNo, Snapshot, StallStats, Stats, StoreId, StoredKey, Strategy,
-    SyncTimes, TableBuilder, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, Transaction,
-    UndoMark, Value, ValueKind, WriteBatch,
+    Options, ReadStats, Recovery, SeqNo, Settings, Snapshot, StallStats, Stats, StoreId, StoredKey,
+    Strategy, SyncTimes, TableBuilder, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep,
+    Transaction, UndoMark, Value, ValueKind, WriteBatch,
 };
 use serde::Serialize;
 
@@ -83,6 +83,7 @@ implements! {
     type ReadStats: [AutoTraits + Copy + Debug + Default + Eq + Serialize];
     type Recovery: [AutoTraits + Clone + Debug + Default];
     type SeqNo: [AutoTraits + Copy + Debug + Default + Display + Hash + Ord + Serialize];
+    type Settings: [AutoTraits + Copy + Debug + Default + Eq];
     type Snapshot: [Send + Sync + Unpin + Debug];
     type StallStats: [AutoTraits + Copy + Debug + Default + Eq + Serialize];
     type Stats: [AutoTraits + Clone + Debug + Default + Serialize];

@@ -100,6 +100,8 @@ signatures! { Db:
     fn increment(this: &Db, key: impl Key, by: i64) -> Result<i64>;
     fn increment_with(this: &Db, key: impl Key, by: i64, attributes: Attributes) -> Result<i64>;
     fn ingest[P: AsRef<Path>](this: &Db, files: impl IntoIterator<Item = P>) -> Result<SeqNo>;
+    fn save_settings(this: &Db, change: impl FnOnce(&mut beachdb::Settings)) -> Result<()>;
+    fn settings(this: &Db) -> Result<beachdb::Settings>;
     fn ingest_writer(this: &Db) -> Result<IngestWriter<'_>>;
     fn iter(this: &Db) -> Iter;
     fn keyspace(this: &Db, name: &str) -> Result<Keyspace>;

@@ -11,9 +11,10 @@ use beachdb::format::table::{
 };
 use beachdb::format::timeline::Period;
 use beachdb::{
-    Attributes, Change, ChangePosition, Checkpoint, Corruption, DroppedTail, FileId, FileNumber,
-    Level, LevelStats, MemoryStats, ReadStats, Recovery, SeqNo, StallStats, Stats, StoreId,
-    SyncTimes, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, WriteBatch,
+    Attributes, BottomCompression, Change, ChangePosition, Checkpoint, Corruption, DroppedTail,
+    FileId, FileNumber, Level, LevelStats, MemoryStats, ReadStats, Recovery, SeqNo, Settings,
+    StallStats, Stats, StoreId, Strategy, SyncTimes, Trace, TraceBlock, TraceOutcome, TracePlace,
+    TraceStep, WriteBatch,
 };
 
 // Users can construct these structs, so they must not gain fields.
@@ -109,4 +110,10 @@ readable! { TraceBlock { position: usize, offset: u64, size: u64, cached: bool }
 readable! { TraceStep {
     place: TracePlace, outcome: TraceOutcome, block: Option<TraceBlock>, bytes_read: u64,
     was_opened: bool, ns: u64
+} }
+
+readable! { Settings {
+    strategy: Option<Strategy>, memtable_size: Option<u64>, table_size: Option<u64>,
+    bloom_bits: Option<u32>, bottom_compression: Option<BottomCompression>,
+    old_logs_size: Option<u64>
 } }

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{
-    Attributes, BottomCompression, Db, Durability, Error, Keyspace, Options, Strategy, WriteBatch,
+    Attributes, BottomCompression, Db, Durability, Error, Keyspace, Options, Settings, Strategy,
+    WriteBatch,
 };
 
 use crate::engine::history::DIR;
@@ -21,12 +22,14 @@ use crate::support::by_tier;
 use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
 
-/// The names of the fixture stores for each format version.
-const FIXTURE_STORES: [(&str, &[&str]); 4] = [
+/// The names of the fixture stores for each format version. A later addition has its own row, so
+/// that no checksum ever changes.
+const FIXTURE_STORES: [(&str, &[&str]); 5] = [
     ("v1", &["fresh", "levels", "crashed", "checkpoint", "reserved", "keyspaces"]),
     ("v2", &["fresh", "levels", "crashed", "checkpoint", "keyspaces"]),
     ("v3", &["fresh", "crashed", "checkpoint"]),
     ("v4", &["zstd"]),
+    ("v3", &["settings"]),
 ];
 
 fn stores() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -59,6 +62,18 @@ fn make(name: &str) -> SimVfs {
             crate::engine::zstd::put_orders(&db, numbers);
             db.compact_all().expect("compact");
         }
+        db.put("tide", "low").expect("put");
+        db.close().expect("close");
+        return vfs;
+    }
+    if name == "settings" {
+        let db = options.memtable_size(64 << 10).open(DIR).expect("open");
+        db.save_settings(|settings| *settings = saved_settings()).expect("the settings");
+        // These two series make the flush write two SSTables.
+        for n in 0..40 {
+            db.put(format!("gauge{}:{n:02}", n % 2), "high tide ".repeat(9)).expect("put");
+        }
+        db.flush().expect("flush");
         db.put("tide", "low").expect("put");
         db.close().expect("close");
         return vfs;
@@ -138,6 +153,16 @@ fn make(name: &str) -> SimVfs {
     vfs
 }
 
+fn saved_settings() -> Settings {
+    let mut settings = Settings::default();
+    settings.strategy = Some(Strategy::Leveled);
+    settings.memtable_size = Some(64 << 10);
+    settings.table_size = Some(32 << 10);
+    settings.bloom_bits = Some(14);
+    settings.old_logs_size = Some(1 << 20);
+    settings
+}
+
 /// Writes every kind of entry, in keyspaces with one-byte and four-byte numbers.
 fn fill_keyspaces(db: &Db, place: &str) -> beachdb::Result<()> {
     for n in 0..130 {
@@ -200,8 +225,13 @@ fn dump(dir: &Path) -> Vec<u8> {
 /// and the other tests here would prove nothing.
 #[test]
 fn the_fixture_stores_are_never_changed() {
-    let expected: [_; FIXTURE_STORES.len()] =
-        [(37, 774_373_876), (33, 2_244_391_265), (20, 174_863_812), (5, 2_804_272_996)];
+    let expected: [_; FIXTURE_STORES.len()] = [
+        (37, 774_373_876),
+        (33, 2_244_391_265),
+        (20, 174_863_812),
+        (5, 2_804_272_996),
+        (7, 3_387_795_551),
+    ];
     for ((version, names), expected) in FIXTURE_STORES.into_iter().zip(expected) {
         let mut files: Vec<PathBuf> = names
             .iter()
@@ -272,6 +302,14 @@ fn stores_of_all_formats_can_be_read_and_written() {
         let dumped = String::from_utf8_lossy(&expected).matches("\n{\"t\":\"entry\"").count();
         assert_eq!(pairs, dumped + 1, "{name}: what was there, and one more pair");
     }
+}
+
+#[test]
+fn the_saved_settings_of_a_fixture_are_read() -> beachdb::Result<()> {
+    let db = Db::open_read_only(fixtures("v3").join("settings"))?;
+    assert_eq!(db.settings()?, saved_settings());
+    assert_eq!((db.stats().lifetime.flushes, db.tables().len()), (1, 2));
+    Ok(())
 }
 
 /// The fixtures contain everything that a format can express, since an empty fixture would prove

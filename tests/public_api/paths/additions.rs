@@ -5,6 +5,7 @@ mod always {
     use beachdb::BottomCompression::{Inherit as _, Zstd as _};
     use beachdb::Cause::Recompression as _;
     use beachdb::Error::Codec as _;
+    use beachdb::Event::FlushSplit as _;
     use beachdb::Settings as _;
     use beachdb::engine::Cause::Recompression as _;
     use beachdb::engine::compaction::Cause::Recompression as _;
