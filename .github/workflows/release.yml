@@ -3,6 +3,8 @@ name: Release
 on:
   push:
     tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+  # A manual run is a rehearsal: it builds and tries the files, but makes no release.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -29,6 +31,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - name: Check that the tag names the version of the crate
+        if: github.ref_type == 'tag'
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid | sed 's/.*[#@]//')"
       - run: cargo install --locked --features cli cargo-about@0.9.3
       - run: .ci/release
@@ -45,7 +48,7 @@ jobs:
           cd beachdb-*/bin
           ./beach tour
           ./beach-crash run --dir killed --cycles 30
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}
           path: target/dist/*
@@ -54,11 +57,12 @@ jobs:
   draft:
     name: Make a draft of the release
     needs: build
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           path: dist
           merge-multiple: true

@@ -6,6 +6,7 @@ use super::*;
 use crate::support::child;
 use crate::support::process::Command;
 use crate::support::skips::{Need, is_linux, require, skip};
+#[cfg(target_os = "linux")]
 use crate::vfs::Advice;
 use crate::vfs::read_all;
 

@@ -4,6 +4,7 @@
 #![expect(unsafe_code, reason = "fork and _exit, as a daemon calls them")]
 
 use std::fs;
+#[cfg(target_os = "linux")]
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +15,9 @@ use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 use tempfile::TempDir;
 
 use crate::support::child;
+#[cfg(target_os = "linux")]
 use crate::support::process::Command;
+#[cfg(target_os = "linux")]
 use crate::support::skips::{Need, require};
 
 fn scratch() -> TempDir {

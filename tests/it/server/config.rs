@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::chown;
 use std::path::Path;
 use std::process::Output;
+#[cfg(target_os = "linux")]
 use std::time::Duration;
 
 use rustix::process::Signal;
