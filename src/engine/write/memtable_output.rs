@@ -41,16 +41,14 @@ impl MemtableOutput<'_> {
             upto: self.readers.last().copied().unwrap_or(SeqNo::MAX),
             split_keys: SplitKeys(self.split_keys),
             has_ranges: false,
-            removable: Vec::new(),
+            created: Vec::new(),
+            named_count: 0,
             writer: None,
             finished: Vec::new(),
         };
         if let Err(error) = output.write() {
-            // Close the file before it is removed.
-            drop(output.writer);
-            for number in output.removable {
-                files.remove_table(number);
-            }
+            // If this fails too, the next open removes the files.
+            let _ = output.remove_files();
             return Err(error);
         }
         Ok(output.finished)
@@ -66,8 +64,9 @@ struct OutputWriter<'a> {
     split_keys: SplitKeys<'a>,
     /// Whether the memtable had range tombstones when the flush began.
     has_ranges: bool,
-    /// The files to remove after a failure.
-    removable: Vec<FileNumber>,
+    created: Vec<FileNumber>,
+    /// The number of created files that have their final names.
+    named_count: usize,
     /// The current SSTable. Its file is created for the first entry that is kept.
     writer: Option<TableWriter>,
     finished: Vec<TableMeta>,
@@ -79,14 +78,33 @@ impl OutputWriter<'_> {
         self.finish_table()?;
 
         // A repair without the manifest recognises an incomplete flush by its temporary files. They
-        // must be durable before the first rename, and after it only the next open may remove them.
+        // must be durable before the first rename.
         if self.finished.len() > 1 {
             Probe::SplitFlush.hit();
             self.files.sync_dir()?;
-            self.removable.clear();
         }
         for table in &self.finished {
             self.files.name_table(table.number)?;
+            self.named_count += 1;
+        }
+        Ok(())
+    }
+
+    /// Removes the files after a failure. The temporary ones go last, because they mark the others
+    /// as incomplete.
+    fn remove_files(self) -> Result<()> {
+        // Close the file before it is removed.
+        drop(self.writer);
+
+        let (named, temporary) = self.created.split_at(self.named_count);
+        for number in named {
+            self.files.vfs.remove(&self.files.table_path(*number))?;
+        }
+        if !named.is_empty() {
+            self.files.sync_dir()?;
+        }
+        for number in temporary {
+            self.files.remove_table(*number);
         }
         Ok(())
     }
@@ -181,7 +199,7 @@ impl OutputWriter<'_> {
         let origin = (Origin::Flush, self.plan.job);
         let (number, mut writer) =
             self.files.create_table(origin, Level(0), self.plan.logs, options)?;
-        self.removable.push(number);
+        self.created.push(number);
 
         writer.timeline = Arc::new(self.plan.memtable.timeline(self.upto));
         if self.has_ranges {

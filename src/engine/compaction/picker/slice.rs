@@ -51,6 +51,25 @@ pub(crate) fn bytes(tables: &[&TableMeta]) -> u64 {
     tables.iter().map(|table| table.size).sum()
 }
 
+/// Groups L0 SSTables into runs, newest first. A run is one SSTable, or the parts of a split flush,
+/// whose sequence numbers are interleaved.
+pub(super) fn l0_runs<'s, 'a>(mut tables: &'s [&'a TableMeta]) -> Vec<&'s [&'a TableMeta]> {
+    let mut runs = Vec::new();
+    while let Some(first) = tables.first() {
+        let mut oldest = first.min_seqno;
+        let mut count = 1;
+        while let Some(next) = tables.get(count)
+            && next.max_seqno > oldest
+        {
+            oldest = oldest.min(next.min_seqno);
+            count += 1;
+        }
+        runs.push(&tables[..count]);
+        tables = &tables[count..];
+    }
+    runs
+}
+
 impl<'a> TreeShape<'a> {
     pub(crate) fn bytes(&self, level: usize) -> u64 {
         bytes(&self.levels[level])
@@ -81,12 +100,12 @@ impl<'a> TreeShape<'a> {
         self.sections(span).len() > 1
     }
 
-    /// Returns how many runs these L0 SSTables count as. A flush may leave an SSTable on each side of
-    /// a growing end, so this is their highest number in any section.
+    /// Returns the highest number of runs that these L0 SSTables have in any section. The few keys
+    /// between two series can look like a run of their own, but they lie in only one section.
     pub(super) fn run_count(&self, tables: &[&TableMeta]) -> usize {
         let mut counts = vec![0; self.growing_ends.len() + 1];
-        for table in tables {
-            for section in self.sections(&KeySpan::of(table)) {
+        for span in l0_runs(tables).iter().filter_map(|run| KeySpan::around(run.iter().copied())) {
+            for section in self.sections(&span) {
                 counts[section] += 1;
             }
         }

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use beachdb::inspect::repair;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
+use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Durability, Level, Options, Strategy, WriteBatch};
 use parking_lot::Mutex;
 
 use super::{Store, compact_all};
-use crate::engine::history::{DIR, content_of};
+use crate::engine::history::{DIR, content_of, table_files};
+use crate::support::by_tier;
 
 /// Each flush has this many readings. They fill about half of the memtable.
 const READINGS: u64 = 400;
@@ -128,12 +130,43 @@ fn many_series_do_not_multiply_the_sstables() {
 
 /// The SSTables of one flush do not overlap, so they must not count as a backlog.
 #[test]
-fn a_split_flush_does_not_delay_writers() -> beachdb::Result<()> {
-    let Store { db, .. } = store(Strategy::Hybrid);
+fn a_split_flush_is_one_run_also_after_a_change_of_strategy() -> beachdb::Result<()> {
+    let Store { sim, db, .. } = store(Strategy::Hybrid);
     write_readings(&db, 16, 0);
     db.flush()?;
     assert!(db.tables().iter().filter(|(level, _)| *level == Level(0)).count() >= 16);
     assert_eq!(db.stats().debt_bytes, 0);
+
+    let reopen =
+        |strategy| options(&sim.kill(), &InlineRuntime::new(2)).strategy(strategy).open(DIR);
+    assert_eq!(reopen(Strategy::Hybrid)?.stats().debt_bytes, 0);
+
+    // Three more runs of a similar size are merged with all the parts.
+    let tiered = reopen(Strategy::SizeTiered)?;
+    assert_eq!(tiered.stats().debt_bytes, 0);
+    copies_written(&tiered, 1..4, |round| write_readings(&tiered, 16, round));
+    assert_eq!(tiered.tables().len(), 1);
+    Ok(())
+}
+
+/// Otherwise each retry would use up more of a nearly full disk.
+#[test]
+fn a_split_flush_that_fails_between_its_renames_leaves_no_file() -> beachdb::Result<()> {
+    let sim = SimVfs::new();
+    let faulty = FaultVfs::over_sim(sim.clone());
+    let db = options(&sim, &InlineRuntime::new(1)).vfs(Arc::new(faulty.clone())).open(DIR)?;
+    write_readings(&db, 4, 0);
+    faulty.add(Fault {
+        op: OpKind::Rename,
+        path_contains: ".sst".to_owned(),
+        after: 2,
+        times: Times::Always,
+        error: FaultError::Eio,
+    });
+
+    assert!(db.flush().is_err());
+    let names = sim.list(Path::new(DIR))?;
+    assert!(!names.iter().any(|name| name.contains(".sst")), "{names:?}");
     Ok(())
 }
 
@@ -164,10 +197,10 @@ fn a_repair_without_the_manifest_ignores_a_part_of_a_flush() -> beachdb::Result<
     let Store { sim, db, .. } = store(Strategy::Hybrid);
     write_readings(&db, 2, 0);
     let expected = content_of(&db);
-    let plan_count = crate::support::by_tier(0, usize::MAX);
+    let plan_count = by_tier(0, usize::MAX);
     let mut images = crashes_during(&sim, plan_count, || db.flush().expect("a flush"));
 
-    let table_count = |disk: &SimVfs| crate::engine::history::table_files(disk).len();
+    let table_count = |disk: &SimVfs| table_files(disk).len();
     let is_named = |disk: &&SimVfs| {
         let names = disk.list(Path::new(DIR)).expect("the files");
         names.iter().filter(|name| name.ends_with(".sst")).count() == table_count(&sim)
