@@ -387,7 +387,7 @@ const TOOLS: [DumpTool; 3] = [
     DumpTool {
         program: "beach-manifest",
         command: "manifest",
-        introduction: "The manifest has a row for each change to the files; the tree follows:",
+        introduction: "The manifest lists each file that was added, grown or removed, then the tree:",
         head_lines: 20,
         tail_lines: 12,
     },
