@@ -353,3 +353,19 @@ fn a_size_tiered_backlog_is_merged_from_its_oldest_end() -> beachdb::Result<()> 
     assert_eq!(newest_first, [1, 4]);
     Ok(())
 }
+
+/// Nearly every SSTable here is garbage. A job for each of them could not keep up with the flushes.
+#[test]
+fn a_backlog_in_l0_is_merged_before_its_garbage_is_reclaimed() {
+    let sizes = |options: Options| options.memtable_size(1 << 20).table_size(64 << 10);
+    let Store { db, .. } = Store::with(TINY, |options| sizes(options).strategy(Strategy::Hybrid));
+    for round in 0..200 {
+        write(&db, 0..30, Some(&format!("{round:0100}")));
+        db.flush().expect("flush");
+    }
+    assert_eq!(db.tables().len(), 200);
+
+    db.wait_for_compactions().expect("wait");
+    let jobs = db.stats().lifetime.compactions;
+    assert!(jobs < 60, "{jobs} jobs");
+}

@@ -299,6 +299,11 @@ fn a_concurrent_writer_does_not_disturb_the_tools() {
                 let mut batch = WriteBatch::new();
                 batch.put(format!("key{:03}", n * 7 % 500), "sand".repeat(20)).put("anchor", "1");
                 db.write(batch, Durability::Buffered).expect("write");
+                // Such tiny memtables are flushed faster than they are compacted. Without this wait,
+                // the tools would face ever more SSTables.
+                if n % 500 == 0 {
+                    db.wait_for_compactions().expect("the compactions");
+                }
                 if is_done.load(Ordering::Relaxed) {
                     break;
                 }

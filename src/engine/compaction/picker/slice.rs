@@ -112,7 +112,7 @@ impl<'a> TreeShape<'a> {
         counts.into_iter().max().unwrap_or(0)
     }
 
-    pub(super) fn l0_run_count(&self) -> usize {
+    pub(crate) fn l0_run_count(&self) -> usize {
         self.run_count(&self.levels[0])
     }
 

@@ -33,6 +33,10 @@ const EXPIRY_WAIT_MAX_US: u64 = 60_000_000;
 /// two thirds of them are garbage, so the reclaiming can outrun any writer.
 const RECLAIM_CREDIT_PER_BYTE: u64 = 2;
 
+/// The reclaiming gets no turn while L0 has this many runs. It would spend a whole job on each SSTable
+/// there, whereas a merge removes several, so L0 could grow without bound.
+const L0_BACKLOG_RUNS: usize = 32;
+
 /// The next action of the compaction worker.
 pub(super) enum NextWork {
     Run(Work),
@@ -178,7 +182,8 @@ impl StoreWriter {
         situation: Situation<'_>,
     ) -> Option<Pick> {
         let mut next = None;
-        if state.reclaim_credit > 0 && self.reclaims_space(situation.shape) {
+        let has_backlog = situation.shape.l0_run_count() >= L0_BACKLOG_RUNS;
+        if state.reclaim_credit > 0 && !has_backlog && self.reclaims_space(situation.shape) {
             let limits = PickerInputs { idle: false, ..*situation.limits };
             let reclaimer = Reclaimer { limits: &limits, ..situation.reclaimer(state) };
             next = reclaimer.pick(u64::MAX).map(Pick::Job);
