@@ -292,41 +292,40 @@ fn a_concurrent_writer_does_not_disturb_the_tools() {
     let options = Options::new().memtable_size(8 << 10).log_size(4 << 10).table_size(4 << 10);
     let db = options.open(beach.store()).expect("open");
     db.put("anchor", "0").expect("put");
-    let is_done = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            for n in 0_u64.. {
-                let mut batch = WriteBatch::new();
-                batch.put(format!("key{:03}", n * 7 % 500), "sand".repeat(20)).put("anchor", "1");
-                db.write(batch, Durability::Buffered).expect("write");
-                // Such tiny memtables are flushed faster than they are compacted. Without this wait,
-                // the tools would face ever more SSTables.
-                if n % 500 == 0 {
-                    db.wait_for_compactions().expect("the compactions");
-                }
-                if is_done.load(Ordering::Relaxed) {
-                    break;
-                }
-            }
-        });
-        for _ in 0..8 {
-            for (words, codes) in [
-                (&["find", "anchor"][..], &[0][..]),
-                (&["find", "--prefix", "key"], &[0]),
-                (&["du"], &[0]),
-                (&["explain", "get", "anchor"], &[0]),
-                (&["diff", "sand", "sand"], &[0, 1]),
-            ] {
-                let ran = beach.run(BEACH, &[&["--db", "sand", "--json"], words].concat());
-                assert!(codes.contains(&ran.code), "{words:?} {}: {}", ran.code, ran.err);
-                assert_eq!(ran.of_kind("summary").len(), 1);
-                let damage =
-                    ran.of_kind("finding").into_iter().find(|it| it["severity"] == "damage");
-                assert_eq!(damage, None, "{words:?}");
-            }
+
+    // The writer's work beside each command is limited. A slow command would otherwise give the next
+    // one more files and a longer history to read, and so on.
+    let write_until = |is_done: &AtomicBool| {
+        for n in (0..1000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+            let mut batch = WriteBatch::new();
+            batch.put(format!("key{:03}", n * 7 % 500), "sand".repeat(20)).put("anchor", "1");
+            db.write(batch, Durability::Buffered).expect("write");
         }
-        is_done.store(true, Ordering::Relaxed);
-    });
+        db.wait_for_compactions().expect("the compactions");
+    };
+    write_until(&AtomicBool::new(false));
+
+    for _ in 0..8 {
+        for (words, codes) in [
+            (&["find", "anchor"][..], &[0][..]),
+            (&["find", "--prefix", "key"], &[0]),
+            (&["du"], &[0]),
+            (&["explain", "get", "anchor"], &[0]),
+            (&["diff", "sand", "sand"], &[0, 1]),
+        ] {
+            let is_done = AtomicBool::new(false);
+            let ran = std::thread::scope(|scope| {
+                scope.spawn(|| write_until(&is_done));
+                let ran = beach.run(BEACH, &[&["--db", "sand", "--json"], words].concat());
+                is_done.store(true, Ordering::Relaxed);
+                ran
+            });
+            assert!(codes.contains(&ran.code), "{words:?} {}: {}", ran.code, ran.err);
+            assert_eq!(ran.of_kind("summary").len(), 1);
+            let damage = ran.of_kind("finding").into_iter().find(|it| it["severity"] == "damage");
+            assert_eq!(damage, None, "{words:?}");
+        }
+    }
 }
 
 /// For an unknown keyspace, `find` prints an error with the nearest existing name. The store's
