@@ -80,7 +80,7 @@ pub(crate) struct TreeShape<'a> {
     pub(crate) levels: [Vec<&'a TableMeta>; Level::COUNT],
     /// The range tombstones that still delete something.
     pub(crate) ranges: Option<&'a RangeTombstones>,
-    /// The keys at which [`series`] grow, in ascending order. No new SSTable below L0 spans one.
+    /// The keys at which [`series`] grow, in ascending order. Merges end their outputs there.
     pub(crate) growing_ends: &'a [Vec<u8>],
 }
 

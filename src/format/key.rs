@@ -89,6 +89,11 @@ pub fn compare(a: (&[u8], Trailer), b: (&[u8], Trailer)) -> Ordering {
     a_user_key.cmp(b_user_key).then(b_trailer.cmp(&a_trailer))
 }
 
+/// Returns the smallest user key that is greater than `key`.
+pub(crate) fn key_successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
 /// Returns the shortest user key that is greater than `last` and less than `next`. Returns `None`
 /// if no such key is shorter than `last`.
 #[must_use]

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::key::{KEY_SIZE_MAX, Trailer};
+use super::key::{KEY_SIZE_MAX, Trailer, key_successor};
 use super::keyspace::KeyBounds;
 use crate::types::{SeqNo, ValueKind};
 
@@ -46,11 +46,11 @@ impl RangeTombstone {
 pub fn ends(range: &KeyBounds) -> Option<(Vec<u8>, Vec<u8>)> {
     let from = match range.from() {
         Some((key, true)) => key.to_vec(),
-        Some((key, false)) => [key, &[0]].concat(),
+        Some((key, false)) => key_successor(key),
         None => Vec::new(),
     };
     let mut to = match range.to() {
-        Some((key, true)) => [key, &[0]].concat(),
+        Some((key, true)) => key_successor(key),
         Some((&[], false)) => return None,
         Some((key, false)) => key.to_vec(),
         None => Vec::new(),

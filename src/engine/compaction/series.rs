@@ -13,6 +13,7 @@ use std::sync::Arc;
 use super::TreeShape;
 use super::picker::KeySpan;
 use crate::engine::memtable::Memtable;
+use crate::format::key::key_successor;
 use crate::format::keyspace::Keyspace;
 use crate::types::Level;
 
@@ -63,7 +64,7 @@ pub(crate) fn plan(
     }
 
     for series in found {
-        let end = [&series.last[..], &[0]].concat();
+        let end = key_successor(&series.last);
         // If an SSTable spans the series, a compaction must first split it at the growing end.
         if shape.is_clear(1..Level::COUNT, &KeySpan { from: &series.first, to: &series.last }) {
             plan.split_keys.push(series.first);

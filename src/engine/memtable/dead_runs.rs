@@ -21,7 +21,7 @@ use parking_lot::RwLock;
 
 use super::Memtable;
 use crate::format::attributes::Attributes;
-use crate::format::key::Trailer;
+use crate::format::key::{Trailer, key_successor};
 use crate::runtime::probe::Probe;
 use crate::types::SeqNo;
 
@@ -172,7 +172,7 @@ impl Runs {
         let Some(run) = self.by_start.remove(&start) else { return };
         self.size -= run.size(&start);
         self.insert(start, RunEnd { end: key.to_vec(), since: run.since });
-        self.insert([key, &[0]].concat(), run);
+        self.insert(key_successor(key), run);
     }
 
     fn insert(&mut self, start: Vec<u8>, run: RunEnd) {

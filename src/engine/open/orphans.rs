@@ -65,8 +65,8 @@ pub(super) fn remove_orphans(
     Ok(())
 }
 
-/// Takes their final names from the orphan SSTables of an interrupted job. These SSTables are
-/// compaction inputs or uncommitted outputs. Returns whether there were any.
+/// Renames the orphan SSTables of an interrupted job, so that a repair cannot mistake them for live
+/// ones. They are compaction inputs or uncommitted outputs. Returns whether there were any.
 fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Result<bool> {
     let mut tables = Vec::new();
     for name in names {

@@ -16,7 +16,7 @@ use super::value::{Value, known_kind};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::Result;
 use crate::format::attributes::{ATTRIBUTES_SIZE, Attributes};
-use crate::format::key::Trailer;
+use crate::format::key::{Trailer, key_successor};
 use crate::format::keyspace::KeyBounds;
 use crate::format::range_tombstone::{Covered, RangeTombstone};
 use crate::runtime::probe::Probe;
@@ -254,7 +254,7 @@ impl Cursor {
         self.state = CursorState::Unpositioned;
         match self.bounds.to() {
             Some((to, false)) => self.merge.seek_before(to, Trailer::FIRST)?,
-            Some((to, true)) => self.merge.seek_before(&successor(to), Trailer::FIRST)?,
+            Some((to, true)) => self.merge.seek_before(&key_successor(to), Trailer::FIRST)?,
             None => self.merge.last()?,
         }
         self.skip_back_to_visible()
@@ -286,7 +286,7 @@ impl Cursor {
         }
         self.reader.check_bounds(&self.bounds)?;
         self.state = CursorState::Unpositioned;
-        self.merge.seek_before(&successor(&key), Trailer::FIRST)?;
+        self.merge.seek_before(&key_successor(&key), Trailer::FIRST)?;
         self.skip_back_to_visible()
     }
 
@@ -592,11 +592,6 @@ impl Cursor {
             value => Ok(value.is_some()),
         }
     }
-}
-
-/// The smallest key greater than `key`.
-fn successor(key: &[u8]) -> Vec<u8> {
-    [key, &[0]].concat()
 }
 
 impl fmt::Debug for Cursor {

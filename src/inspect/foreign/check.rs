@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use super::versions::ForeignVersions;
 use super::{ForeignNotes, ForeignStore, PlacedTable, finding};
 use crate::error::Result;
+use crate::format::key::key_successor;
 use crate::format::keyspace::Keyspace;
 use crate::format::table::TableMeta;
 use crate::inspect::bytes::ByteUse;
@@ -124,7 +125,7 @@ impl ForeignStore {
         tables.sort_by_key(|it| (it.table.file.level, &it.span.from, &it.span.to));
 
         let overlap = |[a, b]: &[&PlacedTable; 2]| {
-            let second = [b.span.from.as_deref()?, &[0]].concat();
+            let second = key_successor(b.span.from.as_deref()?);
             let what = format!("its keys overlap those of {}", a.table.file.path().display());
             let is_inside = a.table.file.level == b.table.file.level && !a.span.is_passed(&second);
             is_inside.then(|| b.table.finding(Code::TablesOverlap, what))

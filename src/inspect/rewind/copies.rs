@@ -7,11 +7,11 @@
 
 use super::gaps::{TreeHistory, fingerprint};
 use super::logs::TrustedLogs;
-use super::marks::key_successor;
 use super::proof::TableSet;
 use super::reader::{KeyReader, SeenVersion};
 use super::{RewindItem, RewindVisitor};
 use crate::error::{Error, Result};
+use crate::format::key::key_successor;
 use crate::format::timeline::Timeline;
 use crate::inspect::versions::{KeyRange, Versions};
 use crate::inspect::view::{StoreTable, StoreView};

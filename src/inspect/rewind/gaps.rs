@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::logs::{TrustedLogs, touches};
-use super::marks::{KeyMarks, key_successor};
+use super::marks::KeyMarks;
 use super::proof::TableSet;
 use crate::error::{Error, Result};
 use crate::format::edit::{PastTree, Reason};
+use crate::format::key::key_successor;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::table::TableMeta;
 use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, ManifestHistory};

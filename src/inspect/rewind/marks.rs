@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use crate::format::key::key_successor;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::types::SeqNo;
@@ -68,9 +69,4 @@ impl KeyMarks {
     pub(super) fn raise_table(&mut self, table: &TableMeta, seqno: SeqNo) {
         self.raise(&table.smallest.user, &key_successor(&table.largest.user), seqno);
     }
-}
-
-/// Returns the smallest key that is greater than `key`.
-pub(super) fn key_successor(key: &[u8]) -> Vec<u8> {
-    [key, &[0]].concat()
 }

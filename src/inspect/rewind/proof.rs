@@ -11,10 +11,11 @@
 
 use super::gaps::{GapSearch, Gaps};
 use super::logs::TrustedLogs;
-use super::marks::{KeyMarks, key_successor};
+use super::marks::KeyMarks;
 use super::reader::SeenVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
+use crate::format::key::key_successor;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::format::attributes::Attributes;
+use crate::format::key::key_successor;
 use crate::format::range_tombstone;
 use crate::inspect::view::StoreTable;
 use crate::types::{Level, SeqNo, ValueKind};
@@ -23,7 +24,7 @@ impl KeyRange {
     /// A single key.
     #[must_use]
     pub fn key(key: &[u8]) -> KeyRange {
-        KeyRange { from: Some(key.to_vec()), to: Some([key, &[0]].concat()) }
+        KeyRange { from: Some(key.to_vec()), to: Some(key_successor(key)) }
     }
 
     /// All keys with this prefix.

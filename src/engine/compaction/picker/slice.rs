@@ -52,7 +52,8 @@ pub(crate) fn bytes(tables: &[&TableMeta]) -> u64 {
 }
 
 /// Groups L0 SSTables into runs, newest first. A run is one SSTable, or the parts of a split flush,
-/// whose sequence numbers are interleaved.
+/// whose sequence numbers are interleaved. Reads may search fewer runs, because `Version::runs` also
+/// joins those that do not overlap.
 pub(super) fn l0_runs<'s, 'a>(mut tables: &'s [&'a TableMeta]) -> Vec<&'s [&'a TableMeta]> {
     let mut runs = Vec::new();
     while let Some(first) = tables.first() {
