@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -259,34 +259,23 @@ impl PeerConnection {
 
     /// Receives the next message, and the bytes after it.
     pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<(T, Vec<u8>)> {
-        self.receive_limited(MESSAGE_SIZE_MAX).await
+        let frame = read_frame(&mut self.stream, MESSAGE_SIZE_MAX).await?;
+        self.deliver(frame).await
     }
 
-    /// Receives a message from a peer that has not been identified yet, with a small size limit.
+    /// Receives a connection's first message, with a small size limit.
+    ///
+    /// This bypasses the read buffer, whose contents `into_stream` would lose. A leader that hands a
+    /// client back at once sends its marker right behind its answer to the handshake.
     pub(super) async fn receive_handshake<T: DeserializeOwned>(
         &mut self,
     ) -> io::Result<(T, Vec<u8>)> {
-        self.receive_limited(HANDSHAKE_SIZE_MAX).await
+        let frame = read_frame(self.stream.get_mut(), HANDSHAKE_SIZE_MAX).await?;
+        self.deliver(frame).await
     }
 
-    async fn receive_limited<T: DeserializeOwned>(
-        &mut self,
-        size_max: u32,
-    ) -> io::Result<(T, Vec<u8>)> {
-        let size = self.stream.read_u32_le().await?;
-        if size > size_max {
-            return Err(io::Error::new(
-                ErrorKind::InvalidData,
-                "the peer does not use the cluster protocol; if it requires TLS, give --tls-cert, --tls-key and --peer-ca",
-            ));
-        }
-
-        // Grow the buffer as bytes arrive, instead of trusting the announced size.
-        let mut frame = Vec::new();
-        (&mut self.stream).take(size.into()).read_to_end(&mut frame).await?;
-        if frame.len() < size as usize {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
+    /// Decodes a frame, as soon as no simulated partition holds it back.
+    async fn deliver<T: DeserializeOwned>(&self, mut frame: Vec<u8>) -> io::Result<(T, Vec<u8>)> {
         self.transport.wait_for_partition_state(false).await;
 
         let end = frame.iter().position(|byte| *byte == b'\n').unwrap_or(frame.len());
@@ -302,9 +291,57 @@ impl PeerConnection {
     }
 }
 
+/// Reads a length prefix, and then exactly that many bytes.
+async fn read_frame(stream: &mut (impl AsyncRead + Unpin), size_max: u32) -> io::Result<Vec<u8>> {
+    let size = stream.read_u32_le().await?;
+    if size > size_max {
+        return Err(io::Error::new(
+            ErrorKind::InvalidData,
+            "the peer does not use the cluster protocol; if it requires TLS, give --tls-cert, --tls-key and --peer-ca",
+        ));
+    }
+
+    // Grow the buffer as bytes arrive, instead of trusting the announced size.
+    let mut frame = Vec::new();
+    stream.take(size.into()).read_to_end(&mut frame).await?;
+    if frame.len() < size as usize {
+        return Err(ErrorKind::UnexpectedEof.into());
+    }
+    Ok(frame)
+}
+
 #[cfg(test)]
 mod tests {
+    use tokio::net::TcpListener;
+
     use super::*;
+    use crate::cluster::ELECTION_TIMEOUT;
+
+    /// If a proxy missed the marker of a handback, its client would get its own requests as replies.
+    #[tokio::test]
+    async fn bytes_right_behind_the_handshake_stay_in_the_stream() -> io::Result<()> {
+        let timing = Timing { election: ELECTION_TIMEOUT * 20 };
+        let transport = Arc::new(PeerTransport::new(None, /* requires_auth */ false, timing));
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?.to_string();
+
+        let leader = async {
+            let (stream, _) = listener.accept().await?;
+            let mut connection = PeerConnection::accept(stream, &transport).await?;
+            connection.receive_handshake::<Handshake>().await?;
+            // One write has both the answer and the bytes behind it.
+            connection.into_stream().write_all(b"\x0b\0\0\0{\"Ok\":\"c\"}\nmarker").await
+        };
+        let handshake = transport.handshake("c", 1, None, ConnectionPurpose::Client(String::new()));
+        let proxy = PeerConnection::connect(&address, &transport, &handshake);
+        let ((), answer) = tokio::try_join!(leader, proxy)?;
+
+        let (connection, _) = answer.expect("an accepted handshake");
+        let mut rest = String::new();
+        connection.into_stream().read_to_string(&mut rest).await?;
+        assert_eq!(rest, "marker");
+        Ok(())
+    }
 
     /// These bytes are those that servers of format version 4 send.
     #[test]

@@ -91,6 +91,17 @@ pub(super) fn number(reply: &RespValue) -> Option<i64> {
     }
 }
 
+/// Whether a reply has the type that the request for this action must get.
+fn is_possible_reply(action: KeyAction, reply: &RespValue) -> bool {
+    let is_ok = matches!(reply, RespValue::Word(word) if word == "OK");
+    match action {
+        KeyAction::Read(_) => matches!(reply, RespValue::Bytes(_)),
+        KeyAction::Write(Some(_)) => is_ok,
+        KeyAction::WriteNew(..) => is_ok || *reply == RespValue::Bytes(None),
+        KeyAction::Write(None) | KeyAction::Increment(_) => matches!(reply, RespValue::Number(_)),
+    }
+}
+
 impl ClientWorkload {
     pub(super) fn new(addresses: Vec<SocketAddr>) -> ClientWorkload {
         ClientWorkload {
@@ -271,8 +282,10 @@ impl ClientWorkload {
             }
             (_, action) => action,
         };
-        if let Replied(RespValue::Refusal(why)) = &outcome {
-            self.report_violation(format!("the server rejected {words:?}: {why}"));
+        if let Replied(reply) = &outcome
+            && !is_possible_reply(action, reply)
+        {
+            self.report_violation(format!("the server answered {words:?} with {reply:?}"));
         }
 
         let ended = matches!(outcome, Replied(_)).then_some(ended);
