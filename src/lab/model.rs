@@ -15,7 +15,7 @@ mod read_routes;
 pub(super) mod rng;
 pub mod runner;
 mod saved_settings;
-mod series;
+pub(crate) mod series;
 mod space;
 pub(super) mod tool_checks;
 mod write_routes;

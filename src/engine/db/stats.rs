@@ -44,6 +44,13 @@ impl Db {
         stats
     }
 
+    /// Whether a flush or a compaction has failed. Unlike [`Stats::background_errors`], this ignores
+    /// failed warm-ups of the block cache, which change no file.
+    #[cfg(feature = "lab")]
+    pub(crate) fn has_failed_job(&self) -> bool {
+        self.reader.counters.background_errors.get() > 0
+    }
+
     /// Returns the approximate size in bytes of the keys in `range` in the SSTables; `..` is the
     /// whole store. Counts whole blocks, including old versions and tombstones, but not the
     /// memtables.

@@ -15,9 +15,14 @@ const APPENDED_KEYS: u64 = 17;
 /// The campaigns use such a history for one in this many seeds.
 const SEED_INTERVAL: u64 = 25;
 
+/// Whether the campaigns use a history with series for this seed.
+pub(crate) fn is_used_for(seed: u64) -> bool {
+    seed % SEED_INTERVAL == SEED_INTERVAL - 1
+}
+
 /// Returns a history with series if a campaign should use one for this seed.
 pub(super) fn history_for_seed(seed: u64, step_count: u64) -> Option<TestCase> {
-    (seed % SEED_INTERVAL == SEED_INTERVAL - 1).then(|| history(seed, step_count))
+    is_used_for(seed).then(|| history(seed, step_count))
 }
 
 fn history(seed: u64, step_count: u64) -> TestCase {

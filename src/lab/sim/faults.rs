@@ -340,7 +340,7 @@ impl<'s> FaultyRun<'s> {
 
     /// Whether a background job has failed. That also makes the next open run a full recovery.
     fn has_failed_job(&self) -> Result<bool, Violation> {
-        Ok(self.db()?.stats().background_errors > 0)
+        Ok(self.db()?.has_failed_job())
     }
 
     fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Violation> {
@@ -456,6 +456,14 @@ impl<'s> FaultyRun<'s> {
 mod tests {
     use super::*;
     use crate::support::by_tier;
+
+    /// In this history, one of the failed opens belongs to a warm-up of the block cache.
+    #[test]
+    fn a_failed_warm_up_needs_no_recovery() {
+        if let Err(violation) = sweep(&TestCase::seeded(72), (OpKind::Open, ""), WAYS[0]) {
+            panic!("{violation:#?}");
+        }
+    }
 
     /// Injects every kind of fault at every location in a few histories. Errors, poisoned handles
     /// and unknown outcomes must all occur.

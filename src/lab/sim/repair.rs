@@ -31,7 +31,7 @@ use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::{Oracle, Pairs, Violation, content_of, ensure, expect_ok};
 use crate::lab::model::rng::SeededRng;
 use crate::lab::model::runner::{DIR, HistoryRunner, StoreFiles, store_files};
-use crate::lab::model::tool_checks;
+use crate::lab::model::{series, tool_checks};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 
@@ -44,8 +44,9 @@ const CRASH_POINTS: usize = 6;
 /// The number of corruption cases for each disk image.
 const CASES_PER_IMAGE: u64 = 12;
 
-/// The maximum size of a WAL frame in these histories.
+/// The maximum size of a WAL frame in most histories, and in those with series.
 const FRAME_SIZE_MAX: usize = 1024;
+const SERIES_FRAME_SIZE_MAX: usize = 3072;
 
 counts! {
     /// The totals of a campaign.
@@ -260,8 +261,10 @@ fn run_case(
     }
 
     counts.repairs.rounds += 1;
+    let frame_size =
+        if series::is_used_for(setup.seed) { SERIES_FRAME_SIZE_MAX } else { FRAME_SIZE_MAX };
     let floors =
-        cases.iter().map(|case| damage::min_batches(case, FRAME_SIZE_MAX, &files, &image.oracle));
+        cases.iter().map(|case| damage::min_batches(case, frame_size, &files, &image.oracle));
     let floor = floors.min().unwrap_or_default();
     let only_metadata = cases.iter().all(|case| is_metadata(&case.path));
     let name_cases = |broken: Violation| {
@@ -381,6 +384,12 @@ mod tests {
     #[test]
     fn a_replaced_table_may_have_old_values_if_a_wal_is_reported_as_lost() {
         assert_eq!(run(&TestCase::churning(706), 4), Ok(()));
+    }
+
+    /// In this case, the corruption lies early in a WAL's last frame, which holds a large batch.
+    #[test]
+    fn a_corrupt_last_frame_of_a_series_counts_as_a_torn_tail() {
+        assert_eq!(run(&TestCase::churning(374), 59), Ok(()));
     }
 
     /// For several histories, no repair hides a loss or restores deleted data, and every kind of
