@@ -41,7 +41,9 @@ pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) 
     let mut unsynced: Vec<&TableMeta> = Vec::new();
     // Rule 14: a tombstone is removed only after the data that it deletes.
     for (index, table) in tables.iter().enumerate() {
-        let deletes_from = |older: &&TableMeta| table.tombstones > 0 && older.overlaps(table);
+        // An expired value hides the older versions of its key, as a tombstone does.
+        let may_delete = table.tombstones > 0 || table.has_ttls();
+        let deletes_from = |older: &&TableMeta| may_delete && older.overlaps(table);
         if unsynced.iter().any(deletes_from) {
             if vfs.sync_dir(dir).is_err() {
                 return index;

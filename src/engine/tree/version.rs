@@ -167,7 +167,7 @@ impl Version {
     /// Whether the SSTables have enough tombstones or values with a TTL to slow scans down.
     pub(crate) fn may_have_dead_runs(&self) -> bool {
         self.tables().map(|table| table.meta.tombstones).sum::<u64>() >= DEAD_RUNS_FROM
-            || self.tables().any(|table| table.meta.expiry.first_ms < u64::MAX)
+            || self.tables().any(|table| table.meta.has_ttls())
     }
 
     /// Returns the metadata of the SSTables in each level, as input for the compaction picker.

@@ -58,6 +58,11 @@ impl TableMeta {
         self.smallest.user <= other.largest.user && other.smallest.user <= self.largest.user
     }
 
+    /// Whether any value in the SSTable has an expiry time.
+    pub(crate) fn has_ttls(&self) -> bool {
+        self.expiry.first_ms < u64::MAX
+    }
+
     /// Builds the metadata of an SSTable from its properties, footer and file size.
     #[must_use]
     pub fn of(properties: &Properties, footer: &Footer, size: u64) -> TableMeta {

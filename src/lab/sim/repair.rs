@@ -392,6 +392,13 @@ mod tests {
         assert_eq!(run(&TestCase::churning(374), 59), Ok(()));
     }
 
+    /// In this case, the power fails while a compaction renames its inputs. The newer input has no
+    /// tombstone, but its expired value hides a value of the older input.
+    #[test]
+    fn an_old_value_does_not_outlive_the_expired_value_that_hid_it() {
+        assert_eq!(run(&TestCase::churning(479), 53), Ok(()));
+    }
+
     /// For several histories, no repair hides a loss or restores deleted data, and every kind of
     /// result occurs.
     #[test]

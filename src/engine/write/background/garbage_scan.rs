@@ -144,7 +144,7 @@ fn may_have_garbage(shape: &TreeShape<'_>, level: Level, file: &TableFile) -> Re
     let mut searched_before = shape.levels[..usize::from(level.0).max(1)].iter().flatten();
     let may_be_hidden = searched_before.any(|it| it.number != table.number && is_newer_overlap(it))
         || shape.ranges.is_some_and(|it| it.touch(&table.smallest.user, &table.largest.user));
-    if may_be_hidden || table.tombstones > 0 || table.expiry.first_ms < u64::MAX {
+    if may_be_hidden || table.tombstones > 0 || table.has_ttls() {
         return Ok(true);
     }
 

@@ -284,7 +284,7 @@ impl StoreWriter {
         let tables = || shape.levels.iter().flatten();
         let size: u64 = tables().map(|table| table.size).sum();
         let is_small = size <= reclaim::small_store_size(options.table_size);
-        let has_ttls = tables().any(|table| table.expiry.first_ms < u64::MAX);
+        let has_ttls = tables().any(|table| table.has_ttls());
         options.reclaims_space() && (!is_small || has_ttls)
     }
 
