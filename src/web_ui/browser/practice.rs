@@ -10,7 +10,6 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::broadcast::Receiver;
 
 use super::power_loss::{PowerLoss, SyncPoint, SyncPoints};
-use crate::format::key::key_successor;
 use crate::runtime::Runtime;
 use crate::runtime::host::{HostRuntime, HostStream};
 use crate::text::json::{ByteString, fields, line, object};
@@ -88,7 +87,7 @@ fn list_keys(db: &Db, address: &str) -> Result<Vec<u8>> {
     let bytes =
         |name| parameter(address, name).map(|it| percent_decode_str(it).collect::<Vec<u8>>());
     let prefix = bytes("prefix").unwrap_or_default();
-    let after = bytes("after").map(|key| key_successor(&key)).unwrap_or_default();
+    let after = bytes("after").map(|key| [&key[..], &[0]].concat()).unwrap_or_default();
     let limit = parameter(address, "limit").and_then(|it| it.parse().ok()).unwrap_or(LISTED_MAX);
     let from = keyspace_to_read(db, address)?.key(after.max(prefix.clone()));
     let mut lines = Vec::new();
