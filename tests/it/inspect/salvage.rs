@@ -119,6 +119,8 @@ fn a_torn_tail_is_dropped_and_no_loss() {
     // Without the sync promises of a close frame, a partial last record is a torn tail.
     beach.damage(&name, |bytes| {
         bytes[offset + 20..].fill(0);
+        // This byte belongs to a random checksum. If it were zero, it would count as unused space.
+        bytes[offset + 19] |= 1;
     });
     let (ran, dump) = run_salvage(&beach);
     let summary = ran.of_kind("summary").remove(0);
