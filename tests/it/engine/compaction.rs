@@ -3,6 +3,7 @@
 
 mod corruption;
 mod garbage;
+mod lost_manifest;
 mod series;
 mod small_tables;
 mod space;

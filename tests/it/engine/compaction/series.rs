@@ -3,14 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use beachdb::inspect::repair;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
-use beachdb::vfs::sim::{CrashPlan, SimVfs};
+use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Level, Options, Strategy, WriteBatch};
-use parking_lot::Mutex;
 
+use super::lost_manifest::{crashes_during, repair_without_manifests};
 use super::{Store, compact_all};
 use crate::engine::history::{DIR, content_of, table_files};
 use crate::support::by_tier;
@@ -170,25 +169,6 @@ fn a_split_flush_that_fails_between_its_renames_leaves_no_file() -> beachdb::Res
     Ok(())
 }
 
-/// Returns the disk after a kill and after some power losses, at each disk operation of `work`.
-fn crashes_during(disk: &SimVfs, plan_count: usize, work: impl FnOnce()) -> Vec<SimVfs> {
-    let images = Arc::new(Mutex::new(Vec::new()));
-    let collected = Arc::clone(&images);
-    disk.set_observer(Box::new(move |_, disk| {
-        let mut images = collected.lock();
-        let plans: Vec<_> = CrashPlan::all(images.len() as u64).take(plan_count).collect();
-        images.push(disk.kill());
-        images.extend(plans.iter().map(|plan| disk.crash(plan)));
-    }));
-    work();
-    disk.clear_observer();
-
-    let mut images = std::mem::take(&mut *images.lock());
-    let mut seen = std::collections::HashSet::new();
-    images.retain(|image| seen.insert(image.image_hash()));
-    images
-}
-
 /// One SSTable of a split flush has high sequence numbers, but not all the writes before them. A
 /// repair must not take it as proof that the WAL is obsolete. The second crash interrupts the open
 /// that removes such SSTables.
@@ -213,14 +193,7 @@ fn a_repair_without_the_manifest_ignores_a_part_of_a_flush() -> beachdb::Result<
     }));
 
     for disk in images {
-        for name in disk.list(Path::new(DIR))? {
-            if name.starts_with("MANIFEST") {
-                disk.remove(&Path::new(DIR).join(name))?;
-            }
-        }
-        let plan = repair::plan(&disk, Path::new(DIR), &mut |_| {})?;
-        plan.apply(&disk, Path::new("/repaired"), &InlineRuntime::new(3))?;
-        let repaired = options(&disk, &InlineRuntime::new(4)).open("/repaired")?;
+        let repaired = repair_without_manifests(&disk)?;
         assert!(content_of(&repaired) == expected, "{:?}", disk.list(Path::new(DIR)));
     }
     Ok(())
