@@ -150,10 +150,11 @@ const changes = {
 
   flush_ended(s, e) {
     const waiting = s.waiting.slice(1), logs = s.logs.slice(-1 - waiting.length), gone = s.logs.filter((log) => !logs.includes(log)).map((log) => log.n);
+    const subject = gone.length === 1 ? `WAL ${gone[0]} is` : `WALs ${gone.join(' and ')} are`;
     return {
       waiting, logs, trace: null, jobs: s.jobs.filter((j) => j.job !== e.job), levels: e.table ? exchanged(s.levels, {gone: [], tables: [e.table], output: 0}) : s.levels,
       edits: edit(s, {job: e.job, text: e.n ? `flush to SSTable ${e.n}` : 'flush'}),
-      say: e.n ? `SSTable ${e.n} is safe on disk${gone.length ? `, so WAL ${gone.join(' and ')} is no longer needed` : ''}.` : 'Nothing in the memtable was still needed.',
+      say: e.n ? `SSTable ${e.n} is safe on disk${gone.length ? `, so ${subject} no longer needed` : ''}.` : 'Nothing in the memtable was still needed.',
     };
   },
 
