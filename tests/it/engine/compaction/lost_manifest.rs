@@ -64,6 +64,7 @@ fn assert_stays_deleted(delete: impl FnOnce(&Store)) {
     delete(&store);
     assert_eq!(db.get("order").expect("a get"), None);
 
+    // A range tombstone outlives the compaction that applies it, so a second compaction follows.
     let images = crashes_during(&store.sim, usize::MAX, || {
         compact_all(db);
         compact_all(db);
@@ -106,7 +107,8 @@ fn a_value_does_not_outlive_the_expired_value_that_replaced_it() {
         store.db.flush().expect("a flush");
         store.runtime.sleep_us(2_000_000);
 
-        // The repaired store has an earlier clock, so this read and this write save the time.
+        // The repaired store opens with an earlier system clock. This read finds the key expired,
+        // so the next write saves the store's time, and the key stays expired (S67).
         assert_eq!(store.db.get("order").expect("a get"), None);
         store.db.put("user", "away").expect("a put");
     });
