@@ -54,7 +54,10 @@ fn a_signal_ends_a_blocked_command() {
     place.feed(&["apply", "--batch", "0"], lines).expect(0);
     for (signal, _) in ALL {
         let held = place.hold_lock();
-        let waiting = place.start(&["put", "--wait", "60", "k", "v"]);
+        // A waiter that a signal ends leaves its ticket in the temporary directory.
+        let mut put = place.beach();
+        put.args(["put", "--wait", "60", "k", "v"]).env("TMPDIR", place.0.path());
+        let waiting = RunningProcess::start(&mut put);
         let mut scanning = place.start(&["scan"]);
         scanning.read_line();
         std::thread::sleep(Duration::from_millis(150));
