@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::SeededRng;
 use super::error::{Interrupt, TestError, TestResult};
-use crate::runtime::processes::ChildProcess;
+use crate::runtime::processes::{ChildProcess, own_executable};
 use crate::runtime::waiting;
 use crate::server::{RespClient, RespValue};
 
@@ -228,7 +228,7 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
 
 /// Starts a server in its own process, and returns the process and its address.
 fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
-    let mut command = Command::new(std::env::current_exe()?);
+    let mut command = Command::new(own_executable()?);
     let mut process = ChildProcess::start(command.args(["serve", "--dir"]).arg(dir))?;
     let address = process.line()?.parse().map_err(io::Error::other)?;
     Ok((process, address))

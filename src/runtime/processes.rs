@@ -51,6 +51,20 @@ pub(crate) fn exit_code(status: ExitStatus) -> i32 {
     status.code().unwrap_or(1)
 }
 
+/// Returns the path with which this program starts another process of itself.
+///
+/// If a build or an upgrade has replaced the executable, this is the path of the new one. Linux then
+/// appends " (deleted)" to the name that it reports, and no file has that name.
+#[cfg(feature = "cli")]
+pub(crate) fn own_executable() -> io::Result<std::path::PathBuf> {
+    let reported = std::env::current_exe()?;
+    let name = reported.file_name().and_then(std::ffi::OsStr::to_str).unwrap_or_default();
+    if let Some(original_name) = name.strip_suffix(" (deleted)") {
+        return Ok(reported.with_file_name(original_name));
+    }
+    Ok(reported)
+}
+
 /// A child process whose standard input and output are piped to this process. The child is killed
 /// on drop.
 #[derive(Debug)]

@@ -27,6 +27,7 @@ use crate::cli::args::{definition, help};
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
 use crate::cli::{input, range, store};
 use crate::inspect::versions::KeyRange;
+use crate::runtime::processes::own_executable;
 use crate::text::charset;
 use session::Session;
 
@@ -236,7 +237,7 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
     }
 
     out.hint("`help` lists the commands, Tab completes commands and keys, Ctrl-D exits");
-    let program = env::current_exe().map_err(CommandError::trying("find this program"))?;
+    let program = own_executable().map_err(CommandError::trying("find this program"))?;
     let name = dir.file_name().unwrap_or(dir.as_os_str()).to_string_lossy();
     let mut session = Session::new(args);
     loop {

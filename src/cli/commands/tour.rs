@@ -19,6 +19,7 @@ use super::admin;
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::store;
 use crate::cli::{CliResult, CommandError, Encoding, Output, ShutdownGuard, Status, fields, size};
+use crate::runtime::processes::own_executable;
 use crate::runtime::streams::{is_ready, unbuffered_stdin};
 use crate::shell_command::ShellCommand;
 use crate::{Db, Durability, Error, WriteBatch};
@@ -467,7 +468,7 @@ fn display_dir(place: &TourDir) -> String {
 
 /// Returns the tool's terminal view of the store, or `None` if the tool fails.
 fn dump(tool: &DumpTool, place: &TourDir, width: usize) -> Option<String> {
-    let mut command = Command::new(std::env::current_exe().ok()?);
+    let mut command = Command::new(own_executable().ok()?);
     command.args([tool.command, "--pretty", "--color=never", "--"]);
     if place.keep {
         command.arg(&place.store);

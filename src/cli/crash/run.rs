@@ -14,6 +14,7 @@ use crate::cli::{
 };
 use crate::lab::{self, Config, EarlyEnd, FAILPOINTS, Report, StreamKind, WorkerConfig};
 use crate::runtime::Runtime;
+use crate::runtime::processes::own_executable;
 use crate::runtime::threads::ThreadRuntime;
 
 /// The number of threads that continuously check the bank's total.
@@ -198,7 +199,7 @@ fn kill_and_verify(
 
 /// The command line that runs this program as the worker.
 fn worker_command(dir: &Path, kind: StreamKind) -> CliResult<Vec<OsString>> {
-    let program = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
+    let program = own_executable().map_err(CommandError::trying("find this program"))?;
     let mut words = vec![program.into(), "worker".into(), "--dir".into(), dir.into()];
     if kind == StreamKind::Bank {
         words.push("--bank".into());

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::cluster::DetailedStatus;
-use crate::runtime::processes::{ChildProcess, ProcessSignal};
+use crate::runtime::processes::{ChildProcess, ProcessSignal, own_executable};
 use crate::runtime::waiting;
 use crate::server::RespClient;
 use crate::server::cluster_client::query_status;
@@ -109,7 +109,7 @@ impl LocalCluster {
         }
 
         *member.condition.lock() = ServerCondition::Starting;
-        let mut command = (self.command)(number, &std::env::current_exe()?, &member.dir);
+        let mut command = (self.command)(number, &own_executable()?, &member.dir);
         command.arg("--node").arg(member.node.load(Ordering::Acquire).to_string());
         command.arg("--listen").arg(member.listen.to_string());
         command.arg("--peer-listen").arg(member.peer_listen.to_string()).args(words);

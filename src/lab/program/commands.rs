@@ -10,7 +10,7 @@ use super::pipes::{CommandPipes, append_to_tail};
 use super::server::{ServerCommands, TestServer};
 use crate::lab::error::{Interrupt, TestError, TestResult};
 use crate::lab::tracer::Supervisor;
-use crate::runtime::processes::shell_command;
+use crate::runtime::processes::{own_executable, shell_command};
 use crate::runtime::waiting;
 
 /// The pause after a wait that brought no output. It prevents a busy loop on a closed pipe.
@@ -69,7 +69,7 @@ impl CommandRunner {
         wait: Duration,
         interrupt: Interrupt,
     ) -> TestResult<CommandRunner> {
-        let this = std::env::current_exe().map_err(TestError::trying("find this program"))?;
+        let this = own_executable().map_err(TestError::trying("find this program"))?;
         let mut probe = Command::new(this);
         probe.arg("--version").stdout(Stdio::piped());
         let supervisor = Supervisor::new(wants_tracing.then_some(probe));

@@ -13,7 +13,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use crate::lab::error::{TestError, TestResult};
-use crate::runtime::processes::shell_command;
+use crate::runtime::processes::{own_executable, shell_command};
 use crate::runtime::scratch::ScratchDir;
 use crate::runtime::waiting;
 
@@ -62,7 +62,7 @@ impl TestServer {
             File::create(&path).map_err(TestError::file("create", &path))?;
         }
 
-        let this = std::env::current_exe().map_err(TestError::trying("find this program"))?;
+        let this = own_executable().map_err(TestError::trying("find this program"))?;
         let mut command = Command::new(this);
         command.args([
             "with-server",

@@ -10,6 +10,7 @@ use beachdb::{Db, Options, WriteBatch};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use super::http::http_call_port;
 use super::service::beach;
 use super::{ServerProcess, request, served};
 use crate::support::process::{Child, Command};
@@ -48,7 +49,11 @@ pub(super) struct WebUiProcess {
 impl WebUiProcess {
     /// Starts the process, with `home` as its temporary directory.
     pub(super) fn start(words: &[&str], home: &Path) -> WebUiProcess {
-        let mut command = Command::new("beach");
+        WebUiProcess::start_from(Path::new("beach"), words, home)
+    }
+
+    fn start_from(executable: &Path, words: &[&str], home: &Path) -> WebUiProcess {
+        let mut command = Command::new(executable);
         command.args(words).args(["--no-browser", "--http", "127.0.0.1:0"]).env("TMPDIR", home);
         let mut process = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let mut line = String::new();
@@ -162,6 +167,28 @@ fn a_put_creates_a_keyspace_in_a_practice_store() {
     let home = tempfile::tempdir().expect("a directory");
     let play = WebUiProcess::start(&["play"], home.path());
     visit("newKeyspace", &play.address, home.path());
+    play.stop(home.path());
+}
+
+/// `cargo test` replaces the executable of a running `cargo run -- play`, which starts a new process
+/// for each lesson.
+#[test]
+fn a_lesson_starts_after_the_executable_was_replaced() {
+    let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let executable = home.path().join("beach");
+    let install = || std::fs::hard_link(env!("CARGO_BIN_EXE_beach"), &executable).expect("a link");
+    install();
+    let play = WebUiProcess::start_from(&executable, &["play"], home.path());
+    let (_, port) = play.address.trim_end_matches('/').rsplit_once(':').expect("an address");
+    let port: u16 = port.parse().expect("a port");
+
+    std::fs::remove_file(&executable).expect("the old executable is removed");
+    install();
+
+    for head in ["POST /practice/begin", "POST /practice/kill"] {
+        let response = http_call_port(port, head, "").expect("a response");
+        assert_eq!(response.status, 200, "{head}: {}", response.body);
+    }
     play.stop(home.path());
 }
 

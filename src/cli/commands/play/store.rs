@@ -11,7 +11,7 @@ use crate::Options;
 use crate::cli::commands::serve::stop_on_stdin_eof;
 use crate::cli::scratch::is_non_empty;
 use crate::cli::{CliResult, CommandError, Output, Status, fields};
-use crate::runtime::processes::ChildProcess;
+use crate::runtime::processes::{ChildProcess, own_executable};
 use crate::server::{Server, ServerOptions};
 use crate::web_ui::live::practice::{ENTRIES, InitialContent, practice_options};
 
@@ -55,7 +55,7 @@ impl StoreProcess {
         }
 
         let failed = CommandError::trying("start a second process");
-        let program = std::env::current_exe().map_err(&failed)?;
+        let program = own_executable().map_err(&failed)?;
         let mut command = Command::new(program);
         let mut child =
             ChildProcess::start(command.args(["play", "--store"]).arg(dir)).map_err(&failed)?;

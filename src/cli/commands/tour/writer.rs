@@ -5,13 +5,13 @@ use std::process::Command;
 
 use crate::Db;
 use crate::cli::{CliResult, CommandError, ShutdownGuard};
-use crate::runtime::processes::ChildProcess;
+use crate::runtime::processes::{ChildProcess, own_executable};
 
 /// Sends writes to a second process one at a time, and kills the process once it has acknowledged
 /// `count` writes.
 pub(super) fn write_and_kill(dir: &Path, count: u64, shutdown: &ShutdownGuard) -> CliResult<u64> {
     let failed = CommandError::trying("write through a second process");
-    let mut command = Command::new(std::env::current_exe().map_err(&failed)?);
+    let mut command = Command::new(own_executable().map_err(&failed)?);
     command.arg("--db").arg(dir).args(["--quiet", "apply", "--ack", "-"]);
     let mut child = ChildProcess::start(&mut command).map_err(&failed)?;
     let put = |key: &str, value: &str| {
