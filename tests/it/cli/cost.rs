@@ -155,26 +155,58 @@ fn a_producer_that_pauses_often_does_not_reopen_the_store_each_time() {
     applying.wait().expect(0);
 }
 
+fn noise(number: u64) -> String {
+    format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+}
+
+/// Returns a value of 1 KiB that LZ4 cannot compress.
+fn noisy_value(number: u64) -> String {
+    (0..64).map(|part| noise(number * 64 + part)).collect()
+}
+
+fn noisy_lines(numbers: std::ops::Range<u64>) -> String {
+    numbers.map(|number| format!("{}\t{}\n", noise(number), noisy_value(number))).collect()
+}
+
+/// Each pause closes the store, which adds an SSTable and interrupts the compactions.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_large_load_finishes_its_compactions_although_its_input_paused() -> beachdb::Result<()> {
+    let place = TestDir::new();
+    let mut loading = place.start(&["load", "--format", "tsv", "--wait", "60", "-"]);
+    for part in 0..12 {
+        loading.write(&noisy_lines(part * 6000..(part + 1) * 6000));
+        // This command gets the lock only after the load has closed the store.
+        place.run(["incr", "pauses", "--wait", "60"]).expect(0);
+    }
+    loading.wait().expect(0);
+
+    let stats = beachdb::Db::open_read_only(place.db())?.stats();
+    assert_eq!(stats.debt_bytes, 0, "{stats:?}");
+    Ok(())
+}
+
 /// The store starts with more compaction debt than closing works off.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_large_load_leaves_few_sstables_for_a_read_to_search() -> beachdb::Result<()> {
     let place = TestDir::new();
-    let noise = |number: u64| format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-    let value = |number: u64| (0..64).map(|part| noise(number * 64 + part)).collect::<String>();
     let never_compacts = beachdb::Strategy::Fifo { size_max: u64::MAX };
     let db = beachdb::Options::new().strategy(never_compacts).open(place.db())?;
     for table in 0..8 {
         let mut batch = beachdb::WriteBatch::new();
         for number in (0..6000).map(|it| it * 8 + table) {
-            batch.put(noise(number), value(number));
+            batch.put(noise(number), noisy_value(number));
         }
         db.write(batch, beachdb::Durability::Buffered)?;
         db.flush()?;
     }
     db.close()?;
-    let lines: String = (0..24_000).map(|it| format!("{}\t{}\n", noise(it), value(it))).collect();
-    place.feed(&["load"], lines).expect(0);
+
+    // Unlike a pipe, a file never pauses, so the number of SSTables does not depend on the scheduler.
+    let input = place.path("input.tsv");
+    std::fs::write(&input, noisy_lines(0..24_000)).expect("the input is written");
+    place.run(["load", "--format", "tsv", input.to_str().expect("a path")]).expect(0);
     let stats = beachdb::Db::open_read_only(place.db())?.stats();
     assert!(stats.debt_bytes == 0 && stats.read_amplification <= 3, "{stats:?}");
     Ok(())

@@ -101,19 +101,18 @@ fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliRes
 pub(in crate::cli::commands) fn finish_after_load(
     db: &Db,
     dir: &Path,
+    loaded_bytes: u64,
     shutdown: &ShutdownGuard,
     out: &Output,
 ) -> CliResult<()> {
-    const LOADED_MIN: u64 = 4 << 20;
     const RUNS_MAX: u64 = 3;
 
     let stats = db.stats();
-    let loaded = stats.flushes * stats.memory.memtable_size + stats.memtable_bytes;
     let work = stats.debt_bytes + stats.memtable_bytes;
     // The wait stays in proportion to the load, and a lack of space must not fail a complete load.
-    let is_affordable =
-        work <= 4 * loaded && OsVfs.space(dir).is_none_or(|(free, _)| free >= 4 * work);
-    if loaded < LOADED_MIN || stats.read_amplification <= RUNS_MAX || !is_affordable {
+    let is_in_proportion = stats.debt_bytes <= 4 * loaded_bytes;
+    let has_space = OsVfs.space(dir).is_none_or(|(free, _)| free >= 4 * work);
+    if stats.read_amplification <= RUNS_MAX || !is_in_proportion || !has_space {
         return Ok(());
     }
 
