@@ -80,7 +80,8 @@ pub(super) fn stats(
         return foreign_stats(&opened.store, out);
     }
 
-    let db = store::open_reader(args, out)?;
+    // The compaction debt depends on the memtable size, so the store needs a writer's default options.
+    let db = store::read(args, out, Ok)?;
     let figures = stats_fields(&db);
     let stats = db.stats();
     let mut table = table_of(&figures);

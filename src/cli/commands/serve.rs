@@ -307,7 +307,7 @@ fn node_options(
 fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
     options.check()?;
     let dir = args.store.dir()?;
-    let db = match store::open_reader(args, out) {
+    let db = match store::read(args, out, Ok) {
         Err(CommandError::Engine(Error::NoStore { .. })) if is_vacant(dir) => None,
         opened => Some(opened?),
     };

@@ -21,12 +21,6 @@ pub(crate) fn single_pass_options() -> Options {
     Options::with_memory(16 << 20).cache_size(2 << 20).filters(false)
 }
 
-/// Opens the store read-only for iteration. Retries if a writer removes files meanwhile. Never
-/// creates anything.
-pub(crate) fn open_reader(args: &Args, out: &mut Output) -> CliResult<Rc<Db>> {
-    read_with(args, out, &single_pass_options(), Ok)
-}
-
 /// Opens the store read-only and calls `read`. Retries both if a writer removes files meanwhile.
 pub(crate) fn read<T>(
     args: &Args,

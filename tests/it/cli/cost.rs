@@ -186,10 +186,8 @@ fn a_large_load_finishes_its_compactions_although_its_input_paused() -> beachdb:
     Ok(())
 }
 
-/// The store starts with more compaction debt than closing works off.
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_large_load_leaves_few_sstables_for_a_read_to_search() -> beachdb::Result<()> {
+/// Creates a store with more compaction debt than closing works off.
+fn store_in_debt() -> beachdb::Result<TestDir> {
     let place = TestDir::new();
     let never_compacts = beachdb::Strategy::Fifo { size_max: u64::MAX };
     let db = beachdb::Options::new().strategy(never_compacts).open(place.db())?;
@@ -202,7 +200,27 @@ fn a_large_load_leaves_few_sstables_for_a_read_to_search() -> beachdb::Result<()
         db.flush()?;
     }
     db.close()?;
+    Ok(place)
+}
 
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn stats_and_lsm_report_the_compaction_debt_of_the_library() -> beachdb::Result<()> {
+    let place = store_in_debt()?;
+    let debt = beachdb::Db::open_read_only(place.db())?.stats().debt_bytes;
+    assert!(debt > 0);
+
+    for command in ["stats", "lsm"] {
+        let summary = place.run([command, "--json"]).expect(0).objects().pop().expect("a summary");
+        assert_eq!(summary["debt_bytes"], debt, "{command}");
+    }
+    Ok(())
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_large_load_leaves_few_sstables_for_a_read_to_search() -> beachdb::Result<()> {
+    let place = store_in_debt()?;
     // Unlike a pipe, a file never pauses, so the number of SSTables does not depend on the scheduler.
     let input = place.path("input.tsv");
     std::fs::write(&input, noisy_lines(0..24_000)).expect("the input is written");
