@@ -12,6 +12,7 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use rustix::fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs};
 use tempfile::TempDir;
@@ -86,6 +87,20 @@ impl LoopDisk {
         succeeds(Command::new("mount").args(["-o", self.options]).args([self.image(), self.top()]))
     }
 
+    /// Retries for ten seconds. A child process of another test inherits this test's open files, and
+    /// keeps the file system busy until it has started its program.
+    fn unmount(&self) {
+        let deadline = Instant::now() + Duration::from_secs(10);
+        loop {
+            let output = Command::new("umount").arg(self.top()).output().unwrap();
+            if output.status.success() {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{}", String::from_utf8_lossy(&output.stderr));
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
     /// Replaces the mounted image with the recovery of a copy.
     fn cut_power(&self) {
         let copy = self.home.path().join("copy");
@@ -98,7 +113,7 @@ impl LoopDisk {
         };
         assert!((0..20).any(is_copied), "the image could not be copied");
 
-        assert!(succeeds(Command::new("umount").arg(self.top())));
+        self.unmount();
         fs::rename(copy, self.image()).unwrap();
         assert!(self.mount(), "the kernel could not recover the image");
     }
