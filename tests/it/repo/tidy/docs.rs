@@ -100,7 +100,7 @@ pub(super) fn commands_missing_from_the_readme(tree: &Tree) -> Vec<String> {
     };
     let on_page =
         |command: &str| page.lines().any(|line| line.trim().trim_start_matches("$ ") == command);
-    let taken = run.lines().filter_map(|line| line.strip_prefix("from_readme "));
+    let taken = run.lines().filter_map(|line| line.trim_start().strip_prefix("from_readme "));
     let lost = taken.filter(|command| !on_page(command));
     lost.map(|command| format!("README.md: no line `{command}`")).collect()
 }
