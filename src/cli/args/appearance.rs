@@ -20,7 +20,7 @@ pub(crate) struct ViewArgs {
     /// Print the terminal view, with headings, even into a pipe such as `less`
     #[arg(long, conflicts_with = "physical", hide = !HAS_TERMINAL_VIEW)]
     pub pretty: bool,
-    /// Print the physical view, with every record and offset, even on a terminal
+    /// Print the physical view, with the file offsets, even on a terminal
     #[arg(long)]
     pub physical: bool,
 }

@@ -18,6 +18,9 @@ use crate::inspect::table::PartName;
 /// --block and `at` work only on BeachDB's SSTables.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-sstDump", subcommand_negates_reqs = true)]
+// Clap's own usage line puts the paths before the command, which would be read as one more path.
+#[command(override_usage = "beach-sstDump [OPTIONS] [FILE|DIR]...
+       beach-sstDump [OPTIONS] <COMMAND>")]
 #[command(mut_arg("db", |arg| arg.global(true)))]
 #[command(mut_arg("pretty", |arg| arg.conflicts_with_all(["layout", "block", "json"])))]
 pub(crate) struct TableArgs {
