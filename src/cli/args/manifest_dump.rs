@@ -21,6 +21,9 @@ use crate::FileNumber;
 /// names. The only subcommand that accepts them is lsm.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-manifest", subcommand_precedence_over_arg = true)]
+// Clap's own usage line puts the paths before the command, which is an error.
+#[command(override_usage = "beach-manifest [OPTIONS] [DIR|FILE]...
+       beach-manifest <COMMAND>")]
 #[command(mut_arg("db", |arg| arg.global(true)))]
 pub(crate) struct ManifestArgs {
     /// Manifests or store directories. If a path has the name of a subcommand, write it like ./lsm

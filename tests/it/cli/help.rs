@@ -51,10 +51,10 @@ fn every_program_describes_itself_first_and_has_a_help_command() {
     assert!(help("beach help sst doctor").contains("Usage: beach sst doctor"));
 }
 
-/// These programs read every word after the first path as another path.
+/// The dump programs accept the paths of a command only after its name.
 #[test]
-fn the_usage_of_the_wal_and_sstable_dumps_has_no_path_before_the_command() {
-    for program in ["beach-walDump", "beach-sstDump"] {
+fn the_usage_of_a_dump_program_has_no_path_before_the_command() {
+    for program in ["beach-walDump", "beach-sstDump", "beach-manifest"] {
         let text = help(&format!("{program} --help"));
         let usage = text.lines().find(|line| line.contains("<COMMAND>")).expect("a usage line");
         assert!(!usage.contains("FILE"), "{usage}");
