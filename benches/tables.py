@@ -30,6 +30,8 @@ class Table(NamedTuple):
 
 TABLES = {
     "shell": Table("benches/shell.py 500000 3", peer="sqlite3"),
+    "lives": Table("benches/lives.py 1 10", peer="sqlite3"),
+    "slow-writers": Table("cargo bench -q --no-default-features --bench slow_writers"),
     "orders": Table("benches/peers.py orders"),
     "text": Table("benches/peers.py text --workloads fill --engines beachdb-zstd rocksdb rocksdb-dictionary"),
     "large": Table("benches/peers.py large"),

@@ -1,0 +1,179 @@
+#!/usr/bin/env python3
+"""Measures what whole lives of a store cost, beside `sqlite3`, with one process for each command.
+
+usage: benches/lives.py [LENGTH...] [LIFE...]     (length 1 and all lives by default)
+
+Needs Linux, `sqlite3` and `cargo build --release`. BEACH can name another program. Both programs have their default
+settings. The bytes read are those of all read calls, including the command's input and hits in the page cache. The bytes
+written are those that the kernel charges to the process, so TMPDIR must be on a disk. The sorted runs and the SSTables
+are the highest of about fifty readings.
+"""
+
+import contextlib
+import json
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+BEACH = str(Path(os.environ.get("BEACH", Path(__file__).parent.parent / "target/release/beach")).resolve())
+SQLITE = shutil.which("sqlite3") or sys.exit("sqlite3 is not installed")
+MIB = 1 << 20
+
+# One command writes these pairs. None deletes the key.
+Writes = dict[str, str | None]
+Life = Callable[[random.Random, int], Iterator[Writes]]
+
+
+def text(rng: random.Random, size: int) -> str:
+    """Returns text that LZ4 cannot compress."""
+    return rng.randbytes(size // 2).hex()
+
+
+def counters(rng: random.Random, count: int) -> Iterator[Writes]:
+    for number in range(count):
+        yield {f"count:{rng.randrange(100)}": str(number)}
+
+
+def cache(rng: random.Random, count: int) -> Iterator[Writes]:
+    for _ in range(count):
+        yield {f"page:{rng.randrange(400)}:html": text(rng, 100_000)}
+
+
+def queue(rng: random.Random, count: int) -> Iterator[Writes]:
+    backlog = 200
+    for number in range((count + backlog) // 2):
+        yield {f"job:{number:08}": text(rng, 50_000)}
+        if number >= backlog:
+            yield {f"job:{number - backlog:08}": None}
+
+
+def files(rng: random.Random, count: int) -> Iterator[Writes]:
+    for number in range(count):
+        if number % 10 == 0:
+            yield {f"file:{rng.randrange(20)}.pdf": text(rng, 5_000_000)}
+        else:
+            yield {"status": str(number)}
+
+
+def updates(rng: random.Random, count: int) -> Iterator[Writes]:
+    for _ in range(count):
+        yield {f"user:{number:06}": text(rng, 500) for number in rng.sample(range(60_000), 4000)}
+
+
+def inserts(rng: random.Random, count: int) -> Iterator[Writes]:
+    for _ in range(count):
+        yield {text(rng, 16): text(rng, 1000) for _ in range(6000)}
+
+
+# Each life, and its number of commands at length 1.
+LIVES: dict[Life, int] = {counters: 1000, cache: 1500, queue: 1500, files: 400, updates: 50, inserts: 30}
+
+
+@dataclass
+class Cost:
+    read: int = 0
+    written: int = 0
+    slowest: float = 0
+
+    def run(self, command: list[str], stdin: str) -> None:
+        """Runs a command, and adds its cost."""
+        Path("input").write_text(stdin)
+        with open("input") as file:
+            start = time.perf_counter()
+            process = subprocess.Popen(command, stdin=file, stdout=subprocess.DEVNULL)
+        # The counters of a process exist until it is reaped.
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+        self.slowest = max(self.slowest, time.perf_counter() - start)
+        counts = dict(line.split(": ") for line in Path(f"/proc/{process.pid}/io").read_text().splitlines())
+        self.read += int(counts["rchar"])
+        self.written += int(counts["write_bytes"])
+        if process.wait() != 0:
+            sys.exit(f"{command} failed")
+        os.remove("input")
+
+
+def run_beach(cost: Cost, writes: Writes) -> None:
+    beach = [BEACH, "-q", "--db", "store"]
+    key, value = next(iter(writes.items()))
+    if len(writes) > 1:
+        lines = [f'{{"op":"put","key":"{key}","value":"{value}"}}\n' for key, value in writes.items()]
+        cost.run([*beach, "apply", "--batch", str(len(writes))], "".join(lines))
+    elif value is None:
+        cost.run([*beach, "del", key], "")
+    else:
+        cost.run([*beach, "put", key, "-"], value)
+
+
+def run_sqlite(cost: Cost, writes: Writes) -> None:
+    statements = ["begin", "create table if not exists kv (k text primary key, v)"]
+    for key, value in writes.items():
+        if value is None:
+            statements.append(f"delete from kv where k = '{key}'")
+        else:
+            statements.append(f"replace into kv values ('{key}', '{value}')")
+    cost.run([SQLITE, "store.db"], ";\n".join([*statements, "commit;"]))
+
+
+def disk_size(paths: Iterator[Path]) -> int:
+    return sum(path.stat().st_blocks * 512 for path in paths)
+
+
+def measure(life: Life, count: int) -> list[str]:
+    ours = Cost()
+    theirs = Cost()
+    live: dict[str, int] = {}
+    put = runs = 0
+    space = 0.0
+    for number, writes in enumerate(life(random.Random(1), count)):
+        run_beach(ours, writes)
+        run_sqlite(theirs, writes)
+        for key, value in writes.items():
+            live[key] = 0 if value is None else len(key) + len(value)
+            put += live[key]
+
+        # An odd interval does not keep step with the merges.
+        if number % (count // 50 | 1) == 0:
+            stats = json.loads(subprocess.check_output([BEACH, "--json", "--db", "store", "stats"]).splitlines()[-1])
+            runs = max(runs, stats["read_amplification"])
+            space = max(space, stats["table_bytes"] / (2 * sum(live.values()) + 16 * MIB))
+
+    def pair(one: float, other: float, unit: float = MIB) -> str:
+        return f"{one / unit:,.0f} ({other / unit:,.0f})"
+
+    return [
+        life.__name__,
+        f"{count:,}",
+        f"{put / MIB:,.0f}",
+        pair(ours.read, theirs.read),
+        pair(ours.written, theirs.written),
+        pair(disk_size(Path("store").iterdir()), disk_size(Path().glob("store.db"))),
+        pair(ours.slowest, theirs.slowest, unit=0.001),
+        str(runs),
+        f"{ours.read / (8 * put + count * MIB):.2f}",
+        f"{space:.2f}",
+    ]
+
+
+def main() -> None:
+    lengths = [int(word) for word in sys.argv[1:] if word.isdigit()] or [1]
+    lives = [life for life in LIVES if life.__name__ in sys.argv] or list(LIVES)
+    print(
+        "| Life | Commands | MiB put | MiB read | MiB written | MiB on disk | Slowest command, ms | Sorted runs"
+        " | Reads, of target | SSTables, of target |"
+    )
+    print("|---" + "|---:" * 9 + "|")
+    for life in lives:
+        for length in lengths:
+            with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
+                print(f"| {' | '.join(measure(life, length * LIVES[life]))} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
