@@ -38,7 +38,7 @@ mod writer;
 
 pub use crate::format::block::Compression;
 pub use crate::format::table::TableMeta;
-pub(crate) use background_reads::VersionLookup;
+pub(crate) use background_reads::{ENTRY_OVERHEAD, SampledEntry, VersionLookup};
 pub use cache::{BlockCache, CacheCounts, Cached, CachedBlock};
 pub use entry::{BlockEntry, BlockValue};
 pub use index::Index;
@@ -53,6 +53,7 @@ pub use nonblocking::{
     without_larger_blocks,
 };
 pub use observer::{NoObserver, TableObserver};
+pub(crate) use parts::read_properties;
 pub use parts::{read_block, read_footer};
 pub use reader::Table;
 pub use scan::{RawBlock, TableScan};

@@ -21,6 +21,10 @@ impl Output {
 }
 
 impl NoBar {
+    pub(crate) fn of_bytes(_: &'static str, _: bool) -> NoBar {
+        NoBar
+    }
+
     pub(crate) fn reach(&mut self, _: u64, _: Option<u64>) {}
 
     pub(crate) fn set(&mut self, _: u64) {}

@@ -49,6 +49,11 @@ impl Output {
 }
 
 impl ProgressBar {
+    /// Starts a bar that counts bytes, for work that does not belong to one command's output.
+    pub(crate) fn of_bytes(label: &'static str, is_enabled: bool) -> ProgressBar {
+        ProgressBar::begin(label, BYTES, None, is_enabled)
+    }
+
     fn begin(
         label: &'static str,
         templates: Templates,

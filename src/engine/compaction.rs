@@ -1,7 +1,7 @@
 //! Compaction: merges SSTables, so that reads search fewer of them and space is reclaimed.
 //!
 //! The picker is a pure function: it takes the SSTable metadata of each level and returns one job.
-//! It also uses the estimates of garbage from `garbage`. The merge itself (`run`, `merge`,
+//! It also uses the surveys of `garbage`. The merge itself (`run`, `merge`,
 //! `retention`) reads and writes SSTables without depending on a store. The compaction worker runs
 //! one job of an open store and installs its result with a single manifest edit.
 //!
@@ -93,9 +93,9 @@ pub(crate) struct PickerInputs {
     pub(crate) table_size: u64,
     /// The oldest live snapshot; [`SeqNo::MAX`](crate::types::SeqNo::MAX) if there is none.
     pub(crate) oldest_snapshot: SeqNo,
-    /// Whether the store is idle, or a caller is waiting for compactions to finish. If so, optional
-    /// compactions also run, which costs some extra rewriting while the store is small.
-    pub(crate) idle: bool,
+    /// Whether a caller is in `wait_for_compactions`. `Hybrid` then merges more, so that reads search
+    /// fewer runs.
+    pub(crate) is_awaited: bool,
 }
 
 /// One compaction job.

@@ -15,6 +15,7 @@ mod settings;
 mod stats;
 mod writes;
 
+use std::ops::ControlFlow;
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::Arc;
@@ -306,6 +307,10 @@ impl Db {
     /// and marks the WAL as closed. The store stays locked until all its clones, iterators, cursors
     /// and snapshots are dropped.
     ///
+    /// A handle that has flushed also runs the merge that is due, and more merges while the store has
+    /// over eight sorted runs. It then reclaims space if the store has too much garbage. To skip that
+    /// work, call [`Db::stop_compactions`] first.
+    ///
     /// This closes the store for all clones. Writes that are already queued are committed first.
     /// Later writes fail with [`crate::Error::Closed`] and change nothing. Reads keep working, and
     /// see the store as it was when it was closed. Calling `close` on another clone returns the
@@ -314,6 +319,12 @@ impl Db {
     /// # Errors
     /// As [`Db::write`]. The store is closed even then, and the next open recovers it.
     pub fn close(self) -> Result<()> {
+        self.close_with_progress(&|_| ControlFlow::Continue(()))
+    }
+
+    /// Like [`Db::close`]. While it waits for compactions, it calls `report` with the bytes that they
+    /// have read. A `Break` cancels them.
+    pub(crate) fn close_with_progress(self, report: &dyn Fn(u64) -> ControlFlow<()>) -> Result<()> {
         let Some(writer) = &self.writer else { return Ok(()) };
         writer.reader.check_may_wait()?;
         if Arc::strong_count(&self.clones) > 1 {
@@ -328,8 +339,16 @@ impl Db {
         } else {
             closed.lock()
         };
+
+        let compacted = || writer.reader.counters.compacted_bytes_in.get();
+        let before = compacted();
+        let on_poll = || {
+            if report(compacted() - before + writer.compactions.progress()).is_break() {
+                writer.compactions.close();
+            }
+        };
         // Only the first call closes the store. Later calls return its result.
-        result.get_or_insert_with(|| writer.close()).clone()
+        result.get_or_insert_with(|| writer.close(&on_poll)).clone()
     }
 }
 

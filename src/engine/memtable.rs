@@ -19,6 +19,7 @@ mod dead_runs;
 mod entry;
 mod hash_index;
 mod node;
+mod range_deletes;
 mod tree;
 
 mod iter;
@@ -33,6 +34,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::format::batch;
 use crate::format::key::Trailer;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones, ReaderBefore};
+use crate::format::table::expiry;
 use crate::format::timeline::Timeline;
 use crate::runtime::probe::Probe;
 use crate::types::{SeqNo, ValueKind};
@@ -40,10 +42,12 @@ use crate::types::{SeqNo, ValueKind};
 use arena::Adopted;
 use entry::SearchKey;
 use hash_index::{HashIndex, HashLookup};
+use range_deletes::RangeDeletes;
 use tree::{BPlusTree, TreeWriter};
 
 pub(crate) use dead_runs::{DeadRun, DeadRuns, ReadHorizon};
 pub use iter::MemtableIter;
+pub(crate) use range_deletes::UNDO_POINTS_MAX;
 pub use value::MemValue;
 
 /// Entries in memory, sorted by internal key. This is the readers' side; see [`MemtableWriter`].
@@ -59,6 +63,7 @@ pub struct Memtable {
     dead_runs: OnceLock<DeadRuns>,
     /// The wall-clock times at which this memtable's entries were written, as recorded in its WALs.
     pub(crate) times: Mutex<Timeline>,
+    pub(crate) range_deletes: Mutex<RangeDeletes>,
 }
 
 /// The only way to insert into a [`Memtable`].
@@ -108,6 +113,7 @@ impl Memtable {
             ranges: OnceLock::new(),
             dead_runs: OnceLock::new(),
             times: Mutex::default(),
+            range_deletes: Mutex::default(),
         });
         memtable.counters.size.store(writer.used(), Ordering::Relaxed);
 
@@ -164,6 +170,43 @@ impl Memtable {
     #[inline]
     pub fn ranges(&self) -> Option<&RwLock<Arc<RangeTombstones>>> {
         self.ranges.get()
+    }
+
+    /// Returns the sequence number of the newest range tombstone up to `upto` that covers a key.
+    pub(crate) fn range_delete_of(&self, user_key: &[u8], upto: SeqNo) -> Option<SeqNo> {
+        self.ranges()?.read().over(user_key, upto).map(|covered| covered.seqno)
+    }
+
+    /// Calls `visit` with the size and the expiry time of each pair that a read at `now_ms` finds.
+    pub(crate) fn for_each_live(
+        self: &Arc<Self>,
+        now_ms: u64,
+        mut visit: impl FnMut(u64, Option<u64>),
+    ) {
+        let mut key = Vec::new();
+        let mut entries = self.iter();
+        entries.first();
+        while entries.valid() {
+            let (user_key, trailer) = entries.key();
+            let expires_ms = expiry(trailer, entries.value());
+            let is_deleted = trailer.is_tombstone()
+                || self.range_delete_of(user_key, SeqNo::MAX) > Some(trailer.seqno());
+            if !is_deleted && expires_ms.is_none_or(|at_ms| at_ms > now_ms) {
+                visit((user_key.len() + entries.value().len()) as u64, expires_ms);
+            }
+
+            user_key.clone_into(&mut key);
+            while entries.valid() && entries.key().0 == key {
+                entries.next();
+            }
+        }
+    }
+
+    /// Returns the size of the keys and values that a read at `now_ms` finds.
+    pub(crate) fn live_size(self: &Arc<Self>, now_ms: u64) -> u64 {
+        let mut total = 0;
+        self.for_each_live(now_ms, |size, _| total += size);
+        total
     }
 
     /// Returns the runs of deleted keys that scans can skip, if the memtable tracks them.
@@ -402,7 +445,10 @@ impl MemtableWriter {
             let op = op?;
             let trailer = Trailer::new(first.plus(count), op.kind());
             match op.kind() {
-                ValueKind::DeleteRange => self.insert_entry(op.key(), trailer, op.value()),
+                ValueKind::DeleteRange => {
+                    self.memtable.range_deletes.lock().add(SeqNo(first.0.saturating_sub(1)));
+                    self.insert_entry(op.key(), trailer, op.value());
+                }
                 _ => self.insert_from(op.key(), trailer, op.value(), adopted),
             }
             count += 1;

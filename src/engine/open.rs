@@ -289,6 +289,7 @@ fn resume(
         loaded.manifest_end,
         options.manifest_size,
     );
+    manifest.undo_hint = loaded.undo_hint.clone();
     if changes_format {
         // Older versions of BeachDB would accept the existing manifest, but cannot read the data
         // written from now on. Start a new manifest first, so that older versions refuse to open
@@ -320,6 +321,7 @@ fn resume(
     let access = WriteAccess { lock, is_wal_dirty: write_state.wal.is_dirty() };
     let reader = new_reader(options, files, counters, contents, Some(access))?;
     write_state.memtable.allow_dead_runs(reader.superversion.load().may_have_dead_runs());
+    reader.restore_undo_points(&manifest.undo_hint);
 
     let writer = StoreWriter::new(reader, manifest, write_state);
     if compression != remembered {
@@ -416,6 +418,7 @@ fn new_reader(
         visible,
         clock,
         snapshots: SnapshotList::default(),
+        undo: Mutex::default(),
         last_keyspace: AtomicU32::new(0),
         origin: Origin::unique(),
     };
@@ -457,17 +460,11 @@ fn start_workers(writer: &Arc<StoreWriter>) {
 
     // Even without new writes, the store may have garbage to reclaim or SSTables to recompress. A
     // short-lived process leaves the garbage to its `close`, and saves starting a thread.
-    writer.start_timers();
     let options = &writer.reader.options;
     let may_recompress = options.chosen.bottom_compression == Some(BottomCompression::Zstd);
-    let version = Arc::clone(&writer.reader.superversion.load().version);
-    let may_reclaim = !options.is_short_lived
-        && (version.ranges().is_some() || writer.reclaims_space(&version.shape()));
+    let may_reclaim = !options.is_short_lived && writer.may_have_garbage();
     if may_recompress || may_reclaim {
         writer.wake_compactor();
-    }
-    if writer.reader.superversion.load().memtable.ranges().is_some() {
-        writer.schedule_range_delete_check(false);
     }
 }
 

@@ -21,6 +21,12 @@ fn default_memtable_size(memory_size: u64) -> u64 {
     (memory_size / 4).clamp(1 << 20, 64 << 20)
 }
 
+/// Returns the target size of an SSTable for a memory budget, in bytes. A compaction holds a hash of
+/// each key of its current output, which for tiny entries is about as large as that output.
+fn default_table_size(memory_size: u64) -> u64 {
+    (memory_size / 8).clamp(2 << 20, 32 << 20)
+}
+
 /// How a store is opened. Each open may choose differently, and the store remembers only
 /// [`bottom_compression`](Options::bottom_compression).
 ///
@@ -44,6 +50,8 @@ pub struct Options {
     pub(crate) chosen: Settings,
     pub(crate) memtable_size: u64,
     pub(crate) memory_size: u64,
+    /// The limit that a chosen memory budget puts on a saved memtable size.
+    saved_memtable_max: u64,
     pub(crate) cache_size: Option<u64>,
     pub(crate) open_files_max: usize,
     pub(crate) compression: Compression,
@@ -83,11 +91,12 @@ impl Options {
             chosen: Settings::default(),
             memtable_size: default_memtable_size(memory_size),
             memory_size,
+            saved_memtable_max: u64::MAX,
             cache_size: None,
             open_files_max: 1000,
             compression: Compression::Lz4,
             strategy: Strategy::default(),
-            table_size: 32 << 20,
+            table_size: default_table_size(memory_size),
             bloom_bits: WriterOptions::default().filter_bits_per_key,
             filters: true,
             manifest_size: 1 << 20,
@@ -104,10 +113,11 @@ impl Options {
     }
 
     /// Adds a store's saved settings, except for those that the program has chosen itself.
-    pub(crate) fn with_saved(mut self, saved: Settings) -> Options {
+    pub(crate) fn with_saved(mut self, mut saved: Settings) -> Options {
         if saved != Settings::default() {
             Probe::UsedSavedSettings.hit();
         }
+        saved.memtable_size = saved.memtable_size.map(|size| size.min(self.saved_memtable_max));
         self.chosen = self.chosen.or(saved);
         self.strategy = self.chosen.strategy.unwrap_or(self.strategy);
         self.memtable_size = self.chosen.memtable_size.unwrap_or(self.memtable_size);
@@ -174,11 +184,16 @@ impl Options {
     ///
     /// The memtable gets a quarter of the budget, unless you set
     /// [`memtable_size`](Options::memtable_size). A larger memtable leaves little memory for reads.
+    /// A memtable size in the saved [`Settings`] is capped at that quarter.
     #[must_use]
     pub fn memory_size(mut self, bytes: u64) -> Options {
         self.memory_size = bytes;
+        self.saved_memtable_max = default_memtable_size(bytes).max(bytes / 4);
         if self.chosen.memtable_size.is_none() {
             self.memtable_size = default_memtable_size(bytes);
+        }
+        if self.chosen.table_size.is_none() {
+            self.table_size = default_table_size(bytes);
         }
         self
     }
@@ -237,7 +252,8 @@ impl Options {
         self
     }
 
-    /// Size, in bytes, at which a compaction starts its next output SSTable. Default 32 MiB.
+    /// Size, in bytes, at which a compaction starts its next output SSTable. Default: an eighth of
+    /// [`memory_size`](Options::memory_size), at least 2 MiB and at most 32 MiB.
     ///
     /// A larger size gives fewer files, but longer compactions.
     #[must_use]
@@ -334,6 +350,11 @@ impl Options {
     pub(crate) fn without_reclaiming(mut self) -> Options {
         self.may_reclaim_space = false;
         self
+    }
+
+    /// Returns the limit on retained WALs, in bytes.
+    pub(crate) fn retained_size(&self) -> u64 {
+        self.chosen.old_logs_size.unwrap_or(self.default_old_logs_size)
     }
 
     /// Whether the store rewrites SSTables only to save space.

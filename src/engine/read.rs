@@ -13,4 +13,5 @@ pub(super) mod staged;
 mod streak;
 pub(super) mod trace;
 pub(super) mod transaction_scope;
+pub(super) mod undo;
 pub(super) mod value;

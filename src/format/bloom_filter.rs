@@ -28,8 +28,7 @@ pub fn hash(user_key: &[u8]) -> u64 {
 /// keys pass.
 #[must_use]
 pub fn build(hashes: &[u64], bits_per_key: u32) -> Vec<u8> {
-    let bits = hashes.len() as u64 * u64::from(bits_per_key);
-    let count = bits.div_ceil(LINE_SIZE as u64 * 8).min(LINES_MAX) as u32;
+    let count = line_count(hashes.len() as u64, bits_per_key) as u32;
     // For a plain Bloom filter, the optimal number of probes is 0.69 times the bits per key.
     // Slightly fewer probes are better here, since keys share cache lines.
     let probes = if count == 0 { 0 } else { (bits_per_key * 6 / 10).clamp(1, 12) as u8 };
@@ -49,6 +48,15 @@ pub fn build(hashes: &[u64], bits_per_key: u32) -> Vec<u8> {
         out.extend_from_slice(&word.to_le_bytes());
     }
     out
+}
+
+fn line_count(keys: u64, bits_per_key: u32) -> u64 {
+    keys.saturating_mul(bits_per_key.into()).div_ceil(LINE_SIZE as u64 * 8).min(LINES_MAX)
+}
+
+/// Returns the size of the content that [`build`] makes for this many keys.
+pub(crate) fn content_size(keys: u64, bits_per_key: u32) -> u64 {
+    HEADER_SIZE as u64 + line_count(keys, bits_per_key) * LINE_SIZE as u64
 }
 
 /// Sets the bits of a key in the content of a filter block, whose header gives the number of probes.

@@ -12,7 +12,7 @@ use super::table::TableMeta;
 use super::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
-pub(crate) use hints::{AppliedDeletes, DroppedLog, IngestId, PastTree};
+pub(crate) use hints::{AppliedDeletes, DroppedLog, IngestId, PastTree, UndoHint, UndoPoint};
 
 /// Readers skip unknown fields with this tag or a higher one.
 pub const HINT_TAG_MIN: u8 = 128;

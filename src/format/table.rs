@@ -11,6 +11,7 @@ mod root;
 
 pub use expiry::TableExpiry;
 pub use footer::{FOOTER_SIZE, Footer, Handle, MAGIC};
+pub(crate) use index::is_large_block;
 pub use index::{BlockPlace, IndexBuilder, IndexForm, expiry, leaves, may_end_with};
 pub use meta::TableMeta;
 pub use properties::{COMPARATOR, Origin, Properties};

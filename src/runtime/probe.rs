@@ -49,6 +49,10 @@ pub(crate) enum Probe {
     WarmedBlock,
     /// A reclaiming job dropped a version that a newer SSTable hides.
     DroppedHiddenVersion,
+    /// A memtable was flushed early, because it hid much data.
+    FlushedForGarbage,
+    /// A flush or compaction kept the state before a range delete.
+    KeptUndoPoint,
     /// The model test compared the size of an idle store with its own count of the live bytes.
     CheckedSpace,
     /// A store was opened with saved settings.

@@ -1,19 +1,22 @@
 //! The reads with which the compaction worker finds garbage. They add no data block to the block
-//! cache, and count neither as cache misses nor as Bloom filter checks.
+//! cache, and count neither as cache misses nor as Bloom filter checks. They do not read a large
+//! value whose key is in the index.
 
 use std::sync::Arc;
-
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::cache::Cached;
 use super::leaf::Leaf;
 use super::observer::NoObserver;
-use super::reader::Table;
+use super::reader::{LeafRef, Table};
 use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::bloom_filter;
 use crate::format::key::Trailer;
+use crate::format::table::{Handle, expiry};
 use crate::types::{SeqNo, ValueKind};
+
+/// The bytes that an entry takes in a block besides its key and value, approximately.
+pub(crate) const ENTRY_OVERHEAD: usize = 8;
 
 /// Finds the versions of keys in one SSTable. The keys must be looked up in ascending order, so
 /// that each block is read only once.
@@ -50,6 +53,9 @@ impl VersionLookup {
             if !leaf.positions().contains(&position) {
                 leaf = self.table.leaf_of(position, /* fill_cache */ false)?.into();
             }
+            if leaf.large_value(position).is_some_and(|key| key.user != user_key) {
+                return Ok(());
+            }
         }
     }
 
@@ -82,7 +88,13 @@ impl VersionLookup {
     ) -> Result<()> {
         let block = match self.block.take() {
             Some((last_position, block)) if last_position == position => block,
-            _ => self.table.read_data_block(leaf, position)?,
+            _ => match leaf.large_value(position) {
+                Some(key) if key.user == user_key => {
+                    versions.push(key.trailer.seqno());
+                    return Ok(());
+                }
+                _ => self.table.read_data_block(leaf, position)?,
+            },
         };
 
         let first = self.table.find_in(&block, leaf, position, user_key, Trailer::FIRST)?;
@@ -100,48 +112,121 @@ impl VersionLookup {
     }
 }
 
-impl Table {
-    /// Reads about `count` data blocks that are spread evenly over the SSTable's bytes, in key
-    /// order. Calls `visit` with each block and the share of the SSTable that it stands for. Returns
-    /// the number of bytes read.
-    ///
-    /// A block is chosen with a probability that is proportional to its size, so a few large values
-    /// among many small ones are not overlooked.
-    pub(crate) fn sample_blocks(
-        &self,
-        count: u64,
-        mut visit: impl FnMut(&Block, f64) -> Result<()>,
-    ) -> Result<u64> {
-        // Divide the data into `count` equal parts, and choose one byte in each part at random.
-        let data_size = self.meta().filter.offset;
-        let part_size = data_size.div_ceil(count).max(1);
-        let chosen_offset = |part: u64| {
-            part * part_size + xxh3_64_with_seed(&part.to_le_bytes(), self.meta().id.0) % part_size
-        };
-        let mut offsets = (0..count).map(chosen_offset).peekable();
-        let reads_all = self.block_count() as u64 <= count;
+/// An entry of a sample.
+pub(crate) struct SampledEntry<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) trailer: Trailer,
+    /// This is empty for a large value, which was not read.
+    pub(crate) value: &'a [u8],
+    pub(crate) expires_ms: Option<u64>,
+    /// The bytes of the SSTable that the entry stands for.
+    pub(crate) bytes: f64,
+    /// The part of `bytes` that the value takes.
+    pub(crate) value_bytes: f64,
+}
 
-        let mut bytes_read = 0;
-        let mut next = 0;
-        while next < self.block_count() {
-            let leaf = self.leaf_of(next, /* fill_cache */ false)?;
+impl Table {
+    /// Returns the data block that may hold a key, according to the Bloom filter and the index.
+    pub(crate) fn block_of(&self, user_key: &[u8]) -> Result<Option<Handle>> {
+        if !self.passes_filter(bloom_filter::hash(user_key))? {
+            return Ok(None);
+        }
+        let found =
+            self.find(user_key, Trailer::FIRST, /* fill_cache */ true, &mut NoObserver)?;
+        let Some((leaf, position)) = found else { return Ok(None) };
+        let may_hold = leaf.large_value(position).is_none_or(|key| key.user == user_key);
+        Ok(may_hold.then_some(leaf.handle(position)))
+    }
+
+    /// Visits the entries of the data blocks at some ascending `offsets`, each of which stands for
+    /// `step` bytes. This assumes that the entries of a block compress equally well.
+    pub(crate) fn sample(
+        &self,
+        mut offsets: &[u64],
+        step: u64,
+        mut visit: impl FnMut(&SampledEntry<'_>) -> Result<()>,
+    ) -> Result<()> {
+        while let Some(offset) = offsets.first()
+            && let Some(leaf) = self.leaf_at(*offset)?
+        {
             for position in leaf.positions() {
                 let handle = leaf.handle(position);
                 let size = u64::from(handle.size);
-                let mut chosen = 0;
-                while offsets.next_if(|offset| *offset < handle.offset + size).is_some() {
-                    chosen += 1;
-                }
-
-                let weight = if reads_all { size } else { chosen * part_size };
-                if weight > 0 {
-                    let block = self.read_data_block(&leaf, position)?;
-                    visit(&block, weight as f64 / data_size as f64)?;
-                    bytes_read += size;
+                let count = offsets.partition_point(|offset| *offset < handle.offset + size);
+                offsets = &offsets[count..];
+                if count > 0 {
+                    // A block that no sample can miss stands only for itself.
+                    let bytes = if size >= 2 * step { size } else { count as u64 * step };
+                    self.sample_block(&leaf, position, bytes as f64, &mut visit)?;
                 }
             }
-            next = leaf.positions().end;
         }
-        Ok(bytes_read)
+        Ok(())
+    }
+
+    /// Finds the index leaf of the data block at `offset`, with an interpolation search.
+    fn leaf_at(&self, offset: u64) -> Result<Option<LeafRef<'_>>> {
+        let mut blocks = 0..self.block_count();
+        let mut bytes = 0..self.meta().filter.offset;
+        while !blocks.is_empty() && bytes.contains(&offset) {
+            let share = (offset - bytes.start) as f64 / (bytes.end - bytes.start) as f64;
+            let guess = blocks.start + (share * (blocks.len() - 1) as f64) as usize;
+            let leaf = self.leaf_of(guess, /* fill_cache */ false)?;
+
+            let positions = leaf.positions();
+            let start = leaf.handle(positions.start).offset;
+            let last = leaf.handle(positions.end - 1);
+            let end = last.offset + u64::from(last.size);
+            if offset < start {
+                blocks.end = positions.start;
+                bytes.end = start;
+            } else if offset >= end {
+                blocks.start = positions.end;
+                bytes.start = end;
+            } else {
+                return Ok(Some(leaf));
+            }
+        }
+        Ok(None)
+    }
+
+    fn sample_block(
+        &self,
+        leaf: &Leaf,
+        position: usize,
+        bytes: f64,
+        visit: &mut impl FnMut(&SampledEntry<'_>) -> Result<()>,
+    ) -> Result<()> {
+        if let Some(key) = leaf.large_value(position) {
+            return visit(&SampledEntry {
+                key: &key.user,
+                trailer: key.trailer,
+                value: &[],
+                expires_ms: leaf.expires_ms(position),
+                bytes,
+                value_bytes: bytes,
+            });
+        }
+
+        let block = self.read_data_block(leaf, position)?;
+        let size_of = |entry| ENTRY_OVERHEAD + block.suffix(entry).len() + block.value(entry).len();
+        let block_size: usize = (0..block.count()).map(size_of).sum();
+        let scale = bytes / block_size as f64;
+
+        let mut key = Vec::new();
+        for entry in 0..block.count() {
+            block.user_key_into(entry, &mut key);
+            let trailer = block.trailer(entry);
+            let value = block.value(entry);
+            visit(&SampledEntry {
+                key: &key,
+                trailer,
+                value,
+                expires_ms: expiry(trailer, value),
+                bytes: size_of(entry) as f64 * scale,
+                value_bytes: value.len() as f64 * scale,
+            })?;
+        }
+        Ok(())
     }
 }

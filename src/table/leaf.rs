@@ -9,7 +9,9 @@ use super::cache::{BlockCache, CacheItem, TableBlocks};
 use super::index::{Index, SearchableBlock};
 use crate::format::block::{Block, TRAILER_SIZE};
 use crate::format::key::{InternalKey, Trailer};
-use crate::format::table::{BlockPlace, Handle, LeafPlace, TableMeta, may_end_with};
+use crate::format::table::{
+    BlockPlace, Handle, LeafPlace, TableMeta, is_large_block, may_end_with,
+};
 
 /// One partition of the index: the locations of consecutive data blocks, and their block cache
 /// slots. A "position" is a data block's index in the whole SSTable, not in this leaf.
@@ -82,6 +84,14 @@ impl Leaf {
     #[must_use]
     pub fn user_key(&self, position: usize) -> Vec<u8> {
         self.index.block().user_key(self.slot(position))
+    }
+
+    /// Returns the key of the value that fills the data block at `position`, if that block is large
+    /// and the index has its whole key.
+    pub(super) fn large_value(&self, position: usize) -> Option<InternalKey> {
+        let key = self.index.block().key(self.slot(position));
+        let is_value = key.trailer != Trailer::LAST && !key.trailer.is_tombstone();
+        (is_value && is_large_block(self.handle(position), &key.user)).then_some(key)
     }
 
     /// Returns the latest expiry time in the data block at `position`, or `None` if any of its

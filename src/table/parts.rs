@@ -121,7 +121,7 @@ pub(super) fn read_partition(
 ///
 /// # Errors
 /// As [`read_block`]; [`Error::Unsupported`] for an unknown comparator.
-pub(super) fn read_properties(file: &dyn File, id: FileId, handle: Handle) -> Result<Properties> {
+pub(crate) fn read_properties(file: &dyn File, id: FileId, handle: Handle) -> Result<Properties> {
     let content = read_block(file, id, BlockKind::Properties, handle)?;
     let damaged = damaged(file, BlockKind::Properties, handle);
     let properties = Properties::decode(&content).map_err(&damaged)?;

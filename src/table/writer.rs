@@ -14,7 +14,7 @@ use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer, VALUE_SIZE_MA
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::{
     BlockPlace, COMPARATOR, FOOTER_SIZE, Footer, Handle, IndexBuilder, Origin, Properties, Root,
-    TableExpiry, TableMeta, TableRanges, expiry,
+    TableExpiry, TableMeta, TableRanges, expiry, is_large_block,
 };
 use crate::format::timeline::Timeline;
 use crate::runtime::Runtime;
@@ -377,6 +377,9 @@ impl TableWriter {
 
         let mut content = Vec::new();
         properties.encode(&mut content);
+        if self.index.names_large_blocks {
+            Properties::mark_named_blocks(&mut content);
+        }
         let properties_handle = self.put_block(BlockKind::Properties, &content)?;
 
         content.clear();
@@ -436,6 +439,7 @@ impl TableWriter {
             )));
         }
         let BlockBounds { first, last, expires_ms } = bounds;
+        self.index.names_large_blocks |= is_large_block(handle, &last.user);
         self.index.add(&first, last, BlockPlace { handle, expires_ms });
         self.properties.data_blocks += 1;
         self.write_if_full()

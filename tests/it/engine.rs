@@ -33,4 +33,5 @@ mod schedules;
 mod scripts;
 mod settings;
 mod transactions;
+mod waiting;
 pub(crate) mod zstd;

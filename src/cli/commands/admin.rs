@@ -20,7 +20,7 @@ use crate::inspect::foreign::ForeignStore;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Level, LevelStats, Stats};
 
-pub(super) use compact::{compact, finish_after_load};
+pub(super) use compact::compact;
 pub(super) use lsm::{lsm, print_levels, print_lsm};
 
 /// Flushes the data that is only in the WAL to an SSTable.

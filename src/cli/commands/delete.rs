@@ -4,18 +4,20 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 
 use super::kv::{self, end_conditional, key_to_write};
-use crate::SeqNo;
 use crate::cli::args::DelArgs;
 use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural, range,
+    size, store,
 };
 use crate::inspect::versions::KeyRange;
 use crate::operation::Operation;
 use crate::shell_command::ShellCommand;
 use crate::text::glob;
+use crate::vfs::os::OsVfs;
+use crate::{SeqNo, Settings};
 
 /// The longest undo command that is printed, in bytes. [`Output`] shortens longer messages, and a
 /// shortened command would select the wrong keys.
@@ -219,6 +221,11 @@ fn print_hint(
         out.hint(deleted);
         return Ok(());
     }
+    let retained = retained_size(args)?;
+    if retained == 0 {
+        out.hint(format_args!("{deleted}; old-logs is 0, so only a backup is sure to have them"));
+        return Ok(());
+    }
     let Some(seqno) = undo_point else {
         out.hint(format_args!(
             "{deleted}; this member lags behind its leader, so to restore them, use `rewind --to-time` on the leader"
@@ -226,6 +233,17 @@ fn print_hint(
         return Ok(());
     };
 
+    // The command stays the last line, where a script can find it.
+    if selection.pattern.is_some() {
+        out.hint("an undo works only until later writes cause a compaction");
+    } else {
+        let is_served = store::is_served(args.store.dir()?);
+        let note = if is_served { " (or the server's --old-logs)" } else { "" };
+        out.hint(format_args!(
+            "an undo works for 10 minutes, or until `compact`, a full disk, {}{note} of writes or 100 range deletes",
+            size(retained)
+        ));
+    }
     let command = undo_command(args, selection, seqno)?.to_string();
     if command.len() > COMMAND_SIZE_MAX {
         out.hint(format_args!("{deleted}; to restore them, rewind them with --to-seq {seqno}"));
@@ -234,6 +252,12 @@ fn print_hint(
         out.hint(format_args!("  {command}"));
     }
     Ok(())
+}
+
+/// Returns the store's limit on retained WALs, in bytes. It also limits the writes that an undo survives.
+fn retained_size(args: &Args) -> CliResult<u64> {
+    let saved = Settings::read(&OsVfs, args.store.dir()?)?;
+    Ok(args.store.options().with_saved(saved).retained_size())
 }
 
 fn undo_command(args: &Args, selection: &Selection, seqno: SeqNo) -> CliResult<ShellCommand> {

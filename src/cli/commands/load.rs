@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use super::admin;
 use crate::cli::args::LoadArgs;
 use crate::cli::bulk::{DumpReader, InputError, Operation, Record, check_sizes};
 use crate::cli::input;
@@ -26,9 +25,6 @@ const BATCH_SIZE: usize = 4 << 20;
 /// running.
 const SAFE_KEY_SIZE: usize = KEY_SIZE_MAX - 16;
 
-/// A load of at least this many bytes finishes the compactions that it has made necessary.
-const LARGE_LOAD_SIZE: u64 = 4 << 20;
-
 /// The number of bad lines to report one by one; the others are only counted.
 const REPORTED_MAX: u64 = 10;
 
@@ -44,7 +40,6 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         progress: out.bytes_bar("load", size),
         signals: ShutdownGuard::begin(),
         loaded: 0,
-        loaded_bytes: 0,
         skipped: Skipped::default(),
     };
 
@@ -62,13 +57,8 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         // Write without fsync: closing the store syncs all batches at once, even after an error.
         let mut writer = Executor::new(args, Durability::Buffered)?;
         let ended = loader.write_batches(&mut writer, out);
-        let compacted = if ended.is_ok() && !options.no_sync {
-            loader.finish_compactions(args, &mut writer, out)
-        } else {
-            Ok(())
-        };
         let closed = writer.close(ended.is_err(), options.no_sync, out);
-        (ended, compacted.and(closed))
+        (ended, closed)
     };
 
     let Loader { loaded: records, skipped, reader, progress, signals, .. } = loader;
@@ -133,8 +123,6 @@ struct Loader<'a> {
     /// Defers signals, so that an interrupted command can still report how much it has stored.
     signals: ShutdownGuard,
     loaded: u64,
-    /// The size of all committed batches. The store's own counters restart after a pause in the input.
-    loaded_bytes: u64,
     skipped: Skipped,
 }
 
@@ -207,22 +195,6 @@ impl Loader<'_> {
         Ok(status)
     }
 
-    /// Finishes the compactions of a large load, unless another process has the store open.
-    fn finish_compactions(
-        &self,
-        args: &Args,
-        writer: &mut Executor<'_>,
-        out: &mut Output,
-    ) -> CliResult<()> {
-        if self.loaded_bytes < LARGE_LOAD_SIZE {
-            return Ok(());
-        }
-        // A last pause in the input may have closed the store. All records are then durable, so a
-        // failure to open it again must not fail the load.
-        let Ok(Some(db)) = writer.local_store(out) else { return Ok(()) };
-        admin::finish_after_load(&db, args.store.dir()?, self.loaded_bytes, &self.signals, out)
-    }
-
     /// Adds a record to the batch, and commits the batch if it is full. Returns the input error if
     /// only this record is rejected.
     fn add(
@@ -267,12 +239,10 @@ impl Loader<'_> {
         out: &mut Output,
     ) -> CliResult<Option<(u64, String)>> {
         let count = batch.count();
-        let size = batch.size_bytes() as u64;
         if let BatchEnd::Refused(line, why) = writer.commit(batch.take(), out)? {
             return Ok(Some((line, why)));
         }
         self.loaded += count;
-        self.loaded_bytes += size;
         self.progress.set(self.reader.lines.position());
         Ok(None)
     }

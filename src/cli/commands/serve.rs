@@ -120,8 +120,11 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     // Open the store.
     let listener = Arc::clone(&options.feed) as Arc<dyn Listener>;
     let clock = if options.cluster.is_some() { Clock::Written } else { Clock::System };
-    let set = |store_options: Options| {
-        let store_options = store_options.memory_size(serve_args.memory);
+    let set = |mut store_options: Options| {
+        // Only a budget other than the default caps a saved memtable size.
+        if serve_args.memory != Options::default_memory_size() {
+            store_options = store_options.memory_size(serve_args.memory);
+        }
         serve_args.compression.apply(store_options.clock(clock)).listener(Arc::clone(&listener))
     };
     let db = store::open_writer_silently(args, /* create */ true, set)?;

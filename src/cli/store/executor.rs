@@ -194,14 +194,6 @@ impl<'a> Executor<'a> {
         Ok(false)
     }
 
-    /// Returns the store, which is opened if necessary, or `None` if a server has it open.
-    pub(crate) fn local_store(&mut self, out: &mut Output) -> CliResult<Option<Rc<Db>>> {
-        if self.is_served(out)? {
-            return Ok(None);
-        }
-        self.open(out).map(Some)
-    }
-
     /// Closes the store. If the command failed after creating the store and never wrote to it,
     /// removes the store.
     pub(crate) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> CliResult<()> {

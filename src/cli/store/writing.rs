@@ -1,14 +1,21 @@
 //! Opens a store for writing, and closes it.
 
+use std::cell::{Cell, RefCell};
 use std::io;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use super::creation::missing_parent;
 use super::script::{KEPT, STDIN_IS_SCRIPT, kept, release};
-use crate::cli::{Args, CliResult, CommandError, Output, waiting};
+use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, signals, waiting};
 use crate::{Db, Durability, Error, Options, Recovery};
+
+thread_local! {
+    /// Whether the command that opened the store has `--quiet`. The store may outlive that command.
+    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Opens the store for writing, and waits for its lock. In a script, the next command uses the same handle.
 pub(crate) fn open_writer(args: &Args, create: bool, out: &mut Output) -> CliResult<Rc<Db>> {
@@ -50,6 +57,7 @@ pub(crate) fn open_writer_with(
     out: &mut Output,
     set: impl Fn(Options) -> Options,
 ) -> CliResult<Db> {
+    IS_QUIET.set(out.is_quiet());
     let db = open_writer_silently(args, create, set)?;
     report_recovery(db.recovery(), args.store.dir()?, out);
     Ok(db)
@@ -154,9 +162,22 @@ const UNSYNCED_MAX: u64 = 1 << 20;
 pub(crate) fn close(db: Rc<Db>, no_sync: bool) -> CliResult<()> {
     match Rc::try_unwrap(db) {
         Ok(db) if no_sync && db.recovery().replayed_bytes < UNSYNCED_MAX => drop(db),
-        Ok(db) => db.close()?,
+        Ok(db) => close_with_progress(db)?,
         Err(kept) if !no_sync => kept.sync()?,
         Err(_) => {}
     }
     Ok(())
+}
+
+/// Closes the store, and shows a progress bar if its compactions take long. A signal cancels them.
+fn close_with_progress(db: Db) -> crate::Result<()> {
+    let bar = RefCell::new(None);
+    db.close_with_progress(&|bytes| {
+        let begin = || ProgressBar::of_bytes("compact", !IS_QUIET.get());
+        bar.borrow_mut().get_or_insert_with(begin).set(bytes);
+        match signals::caught() {
+            Some(_) => ControlFlow::Break(()),
+            None => ControlFlow::Continue(()),
+        }
+    })
 }

@@ -1,157 +1,165 @@
-//! Estimates the garbage in an SSTable: reads a sample of its blocks, and asks of each entry whether
-//! a reclaiming job would drop it.
+//! Surveys the garbage in a store: looks at blocks that are spread evenly over the bytes of all
+//! SSTables, and asks of each entry whether a reader still needs it.
 //!
-//! An entry counts as garbage only if the merge in `run` drops it too. Each reclaiming job therefore
+//! An entry counts as freeable only if the merge in `run` drops it too. Each reclaiming job therefore
 //! makes progress, and an idle store stops rewriting.
 
 use std::sync::Arc;
 
-use super::Cause;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::neighbours::{Neighbours, SortedRuns, UnflushedDeletes};
+use super::picker::delete_only::range_tombstones_kept_by;
+use super::picker::reclaim::{Expiring, Survey, TableSample};
+use super::{PickerInputs, TreeShape};
 use crate::engine::read::horizon::ReaderHorizon;
+use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
-use crate::engine::tree::version::Version;
 use crate::error::Result;
-use crate::format::attributes::Attributes;
-use crate::format::block::Block;
 use crate::format::range_tombstone::RangeTombstone;
+use crate::format::table::TableMeta;
+use crate::record::none_if_damaged;
+use crate::table::SampledEntry;
 use crate::types::{Level, SeqNo, ValueKind};
 
-/// The bytes that an entry takes in a block besides its key and value, approximately.
-pub(super) const ENTRY_OVERHEAD: usize = 8;
-
-/// A sample is repeated when this share of its SSTable has expired since.
-const EXPIRY_STEP: f64 = 1.0 / 16.0;
-
-/// The result of a sample. Each share is a fraction of the SSTable's size.
-#[derive(Debug, Default)]
-pub(crate) struct GarbageSample {
-    /// The share of overwritten and deleted versions.
-    hidden: f64,
-    /// The share of expired values.
-    expired: f64,
-    /// The share of tombstones that have nothing left to delete.
-    tombstones: f64,
-    /// Whether the sample has an entry that is not garbage.
-    has_live_entry: bool,
-    /// The expiry time and the share of each sampled value that has not expired yet.
-    expiring: Vec<(u64, f64)>,
-    /// Whether an entry would be garbage if no snapshot or running read needed it.
-    pub(crate) is_held: bool,
-    pub(crate) bytes_read: u64,
+/// The state of a store that a survey examines.
+pub(crate) struct Surveyor<'a> {
+    pub(crate) superversion: &'a SuperVersion,
+    pub(crate) horizon: &'a ReaderHorizon,
+    pub(crate) limits: &'a PickerInputs,
+    /// This is set on a full disk, where jobs apply these deletes too.
+    pub(crate) unflushed: Option<&'a UnflushedDeletes>,
 }
 
-impl GarbageSample {
-    /// Returns the share of the SSTable that is garbage.
-    pub(crate) fn share(&self) -> f64 {
-        let share = self.hidden + self.expired + self.tombstones;
-        if share > 0.0 && !self.has_live_entry { 1.0 } else { share.min(1.0) }
-    }
+impl Surveyor<'_> {
+    /// Looks at one random byte in every `step_of` bytes of each SSTable. A block is thus chosen in
+    /// proportion to its size, so a few large values among many small ones are not overlooked.
+    pub(crate) fn survey(&self, step_of: impl Fn(&TableMeta) -> u64) -> Result<Survey> {
+        let version = &self.superversion.version;
+        let shape = version.shape();
+        let mut survey = Survey { now_ms: self.horizon.now_ms(), ..Survey::default() };
+        for (level, files) in (0u8..).map(Level).zip(&version.levels) {
+            for file in files.iter() {
+                let step = step_of(&file.meta).max(1);
+                let offsets = random_offsets(&file.meta, step, survey.now_ms);
+                if offsets.is_empty() {
+                    continue;
+                }
 
-    /// Returns the kind of garbage that takes the most bytes.
-    pub(crate) fn cause(&self) -> Cause {
-        if self.hidden >= self.expired.max(self.tombstones) {
-            Cause::Deleted
-        } else if self.expired >= self.tombstones {
-            Cause::Expired
-        } else {
-            Cause::Tombstones
-        }
-    }
-
-    /// Returns the time at which expiry makes this sample out of date, or `u64::MAX` for never.
-    pub(crate) fn expires_ms(&mut self) -> u64 {
-        self.expiring.sort_unstable_by_key(|(expires_ms, _)| *expires_ms);
-        let mut expired = 0.0;
-        for (expires_ms, share) in &self.expiring {
-            expired += share;
-            if expired >= EXPIRY_STEP {
-                return *expires_ms;
+                // A corrupt SSTable counts as having no garbage, because compacting it would fail
+                // and stop all compactions. Reads of the corrupt data report the error.
+                let sample = self.sample(&shape, level, file, &offsets, step);
+                match none_if_damaged(sample)?.flatten() {
+                    Some(sample) => survey.tables.push(sample),
+                    None => survey.clean_bytes += (offsets.len() as u64 * step) as f64,
+                }
             }
         }
-        self.expiring.last().map_or(u64::MAX, |(expires_ms, _)| *expires_ms)
+        Ok(survey)
+    }
+
+    /// Adds the live entries of the memtables, at the size that they would have in an SSTable.
+    pub(crate) fn add_memtables(&self, survey: &mut Survey, step: u64) {
+        let tables = || self.superversion.version.tables().map(|file| &file.meta);
+        let stored: u64 = tables().map(|table| table.data_size()).sum();
+        let raw: u64 = tables().map(|table| table.raw_bytes).sum();
+        let scale = stored as f64 / raw.max(1) as f64;
+
+        let mut expiring = 0.0;
+        for memtable in self.superversion.memtables() {
+            memtable.for_each_live(survey.now_ms, |size, expires_ms| {
+                survey.unflushed_bytes += size as f64 * scale;
+                let Some(at_ms) = expires_ms else { return };
+                expiring += size as f64 * scale;
+                if expiring >= step as f64 {
+                    let bytes = std::mem::take(&mut expiring);
+                    survey.unflushed_expiring.push(Expiring { at_ms, bytes });
+                }
+            });
+        }
+    }
+
+    /// Returns `None` if the SSTable cannot have garbage, like most of a load in key order.
+    fn sample(
+        &self,
+        shape: &TreeShape<'_>,
+        level: Level,
+        file: &Arc<TableFile>,
+        offsets: &[u64],
+        step: u64,
+    ) -> Result<Option<TableSample>> {
+        let table = &*file.meta;
+        let is_newer =
+            |it: &&TableMeta| it.number != table.number && it.max_seqno > table.min_seqno;
+        let may_have_garbage = table.tombstones > 0
+            || table.has_ttls()
+            || shape.ranges.is_some()
+            || self.superversion.memtables().any(|memtable| !memtable.is_empty())
+            || shape.levels.iter().flatten().any(|it| is_newer(it) && it.overlaps(table))
+            || file.properties()?.distinct_keys < table.entries;
+        if !may_have_garbage {
+            return Ok(None);
+        }
+
+        let version = &self.superversion.version;
+        let mut sampler = Sampler {
+            surveyor: self,
+            snapshots: self.horizon.seqnos(),
+            own: SortedRuns::new(&[std::slice::from_ref(file)]),
+            neighbours: Neighbours::of(version, level, table.number, self.unflushed),
+            sample: TableSample {
+                number: table.number,
+                size: table.size,
+                kept_range_tombstones: range_tombstones_kept_by(shape, self.limits, table),
+                ..TableSample::default()
+            },
+        };
+        file.table()?.sample(offsets, step, |entry| sampler.add(entry))?;
+        Ok(Some(sampler.sample))
     }
 }
 
-/// Samples `blocks` data blocks of an SSTable in `level` of `version`.
-pub(crate) fn sample(
-    version: &Version,
-    level: Level,
-    file: &Arc<TableFile>,
-    blocks: u64,
-    horizon: &ReaderHorizon,
-    unflushed: Option<&UnflushedDeletes>,
-) -> Result<GarbageSample> {
-    let mut sampler = Sampler {
-        version,
-        horizon,
-        snapshots: horizon.seqnos(),
-        own: SortedRuns::new(&[std::slice::from_ref(file)]),
-        neighbours: Neighbours::of(version, level, file.meta.number, unflushed),
-        sample: GarbageSample::default(),
-    };
-    let table = file.table()?;
-    let bytes_read = table.sample_blocks(blocks, |block, share| sampler.add_block(block, share))?;
-    Ok(GarbageSample { bytes_read, ..sampler.sample })
+fn random_offsets(table: &TableMeta, step: u64, seed: u64) -> Vec<u64> {
+    let random = |part: u64| xxh3_64_with_seed(&part.to_le_bytes(), table.id.0 ^ seed);
+    let parts = 0..table.data_size().div_ceil(step);
+    let offsets = parts.map(|part| part * step + random(part) % step);
+    offsets.filter(|offset| *offset < table.data_size()).collect()
 }
 
+/// Sorts the sampled entries of one SSTable into the fields of a [`TableSample`].
 struct Sampler<'a> {
-    version: &'a Version,
-    horizon: &'a ReaderHorizon,
+    surveyor: &'a Surveyor<'a>,
     snapshots: Vec<SeqNo>,
     /// Finds the versions of a key in the sampled SSTable itself.
     own: SortedRuns<'a>,
     neighbours: Neighbours<'a>,
-    sample: GarbageSample,
+    sample: TableSample,
 }
 
 impl Sampler<'_> {
-    /// Adds a block that stands for `block_share` of the SSTable. This assumes that all its entries
-    /// compress equally well.
-    fn add_block(&mut self, block: &Block, block_share: f64) -> Result<()> {
-        let size_of = |entry| ENTRY_OVERHEAD + block.suffix(entry).len() + block.value(entry).len();
-        let block_size: usize = (0..block.count()).map(size_of).sum();
-        let share_per_byte = block_share / block_size as f64;
-
-        let mut key = Vec::new();
-        for entry in 0..block.count() {
-            block.user_key_into(entry, &mut key);
-            let trailer = block.trailer(entry);
-            let Some(kind) = trailer.kind() else { continue };
-            let value = block.value(entry);
-            let sampled = SampledEntry {
-                key: &key,
-                seqno: trailer.seqno(),
-                kind,
-                value,
-                share: size_of(entry) as f64 * share_per_byte,
-                value_share: value.len() as f64 * share_per_byte,
-            };
-            self.add_entry(&sampled)?;
-        }
-        Ok(())
-    }
-
-    fn add_entry(&mut self, entry: &SampledEntry<'_>) -> Result<()> {
-        if entry.kind == ValueKind::DeleteRange {
+    fn add(&mut self, entry: &SampledEntry<'_>) -> Result<()> {
+        let seqno = entry.trailer.seqno();
+        if entry.trailer.kind() == Some(ValueKind::DeleteRange) {
             self.add_range_tombstone(entry);
             return Ok(());
         }
-        if self.is_hidden(entry)? {
-            self.sample.hidden += entry.share;
+        if self.is_hidden(entry.key, seqno)? {
+            self.sample.hidden += entry.bytes;
             return Ok(());
         }
 
-        let is_expired = self.is_expired(entry);
-        if !is_expired && entry.kind != ValueKind::Delete {
-            self.sample.has_live_entry = true;
+        let expired_by = self.surveyor.horizon.expired_by(seqno);
+        let is_expired = entry.expires_ms.is_some_and(|at_ms| at_ms <= expired_by);
+        if !is_expired && !entry.trailer.is_tombstone() {
+            self.add_value(entry);
             return Ok(());
         }
 
         // A tombstone stays while it hides an older version. An expired value becomes a tombstone.
-        let stays = self.has_older_version(entry)?;
-        let freed = if stays { entry.value_share } else { entry.share };
-        self.sample.has_live_entry |= stays;
+        let stays = self.own.versions(entry.key)?.iter().any(|other| *other < seqno)
+            || self.neighbours.has_older(entry.key)?;
+        let freed = if stays { entry.value_bytes } else { entry.bytes };
+        self.sample.needed_tombstones += entry.bytes - freed;
         if is_expired {
             self.sample.expired += freed;
         } else {
@@ -160,68 +168,59 @@ impl Sampler<'_> {
         Ok(())
     }
 
+    fn add_value(&mut self, entry: &SampledEntry<'_>) {
+        let replaced_at = self.surveyor.superversion.memtables().find_map(|memtable| {
+            let point = memtable.get(entry.key, SeqNo::MAX).map(|(trailer, _)| trailer.seqno());
+            point.max(memtable.range_delete_of(entry.key, SeqNo::MAX))
+        });
+        if self.is_hidden_by(entry.trailer.seqno(), replaced_at) {
+            self.sample.hidden_by_memtables += entry.bytes;
+            return;
+        }
+
+        self.sample.live += entry.bytes;
+        if let Some(at_ms) = entry.expires_ms {
+            self.sample.expiring.push(Expiring { at_ms, bytes: entry.bytes });
+        }
+    }
+
     fn add_range_tombstone(&mut self, entry: &SampledEntry<'_>) {
-        let seqno = entry.seqno;
+        let seqno = entry.trailer.seqno();
         let tombstone =
             RangeTombstone { from: entry.key.to_vec(), to: entry.value.to_vec(), seqno };
         let has_older_snapshot = self.snapshots.first().is_some_and(|oldest| *oldest < seqno);
         self.sample.is_held |= has_older_snapshot;
-        if has_older_snapshot || self.version.is_needed(&tombstone) {
-            self.sample.has_live_entry = true;
+
+        // The SSTable's properties and the manifest each have another copy.
+        let bytes = 3.0 * entry.bytes;
+        if has_older_snapshot || self.surveyor.superversion.version.is_needed(&tombstone) {
+            self.sample.needed_tombstones += bytes;
         } else {
-            self.sample.tombstones += entry.share;
+            self.sample.tombstones += bytes;
         }
     }
 
-    /// Whether a newer version or a range tombstone hides the entry from every reader.
-    fn is_hidden(&mut self, entry: &SampledEntry<'_>) -> Result<bool> {
-        if let Some(ranges) = self.version.ranges() {
-            if ranges.hide_version(entry.key, entry.seqno, &self.snapshots) {
+    /// Whether a newer version or a range tombstone in an SSTable hides a version from every reader.
+    fn is_hidden(&mut self, key: &[u8], seqno: SeqNo) -> Result<bool> {
+        if let Some(ranges) = self.surveyor.superversion.version.ranges() {
+            if ranges.hide_version(key, seqno, &self.snapshots) {
                 return Ok(true);
             }
-            self.sample.is_held |= ranges.hide_version(entry.key, entry.seqno, &[]);
+            self.sample.is_held |= ranges.hide_version(key, seqno, &[]);
         }
 
-        let own_versions = self.own.versions(entry.key)?.iter().copied();
-        let newer = match own_versions.filter(|seqno| *seqno > entry.seqno).min() {
+        let own_versions = self.own.versions(key)?.iter().copied();
+        let newer = match own_versions.filter(|other| *other > seqno).min() {
             Some(newer) => Some(newer),
-            None => self.neighbours.next_newer(entry.key)?,
+            None => self.neighbours.next_newer(key)?,
         };
-        let Some(newer) = newer else { return Ok(false) };
-        let is_hidden = self.horizon.is_hidden_by(entry.seqno, newer);
+        Ok(self.is_hidden_by(seqno, newer))
+    }
+
+    fn is_hidden_by(&mut self, seqno: SeqNo, newer: Option<SeqNo>) -> bool {
+        let Some(newer) = newer else { return false };
+        let is_hidden = self.surveyor.horizon.is_hidden_by(seqno, newer);
         self.sample.is_held |= !is_hidden;
-        Ok(is_hidden)
+        is_hidden
     }
-
-    /// Whether the entry has expired for every reader. Records when it will, if it has not.
-    fn is_expired(&mut self, entry: &SampledEntry<'_>) -> bool {
-        let (attributes, _) = Attributes::of(entry.kind, entry.value);
-        let Some(expires_ms) = attributes.expires_ms else { return false };
-        if expires_ms <= self.horizon.expired_by(entry.seqno) {
-            return true;
-        }
-
-        if expires_ms <= self.horizon.now_ms() {
-            self.sample.is_held = true;
-        } else {
-            self.sample.expiring.push((expires_ms, entry.share));
-        }
-        false
-    }
-
-    fn has_older_version(&mut self, entry: &SampledEntry<'_>) -> Result<bool> {
-        let is_in_own_table = self.own.versions(entry.key)?.iter().any(|it| *it < entry.seqno);
-        Ok(is_in_own_table || self.neighbours.has_older(entry.key)?)
-    }
-}
-
-struct SampledEntry<'a> {
-    key: &'a [u8],
-    seqno: SeqNo,
-    kind: ValueKind,
-    value: &'a [u8],
-    /// The share of the SSTable that the entry stands for.
-    share: f64,
-    /// The part of `share` that the value takes.
-    value_share: f64,
 }

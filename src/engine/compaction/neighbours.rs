@@ -130,10 +130,7 @@ impl UnflushedDeletes {
                 Some((trailer, _)) if trailer.is_tombstone() => Some(trailer.seqno()),
                 _ => None,
             };
-            let range = memtable.ranges().and_then(|ranges| {
-                ranges.read().over(user_key, self.upto).map(|covered| covered.seqno)
-            });
-            point.max(range)
+            point.max(memtable.range_delete_of(user_key, self.upto))
         })
     }
 }

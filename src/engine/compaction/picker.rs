@@ -20,10 +20,10 @@ mod tiered;
 use std::collections::BTreeSet;
 
 use super::{Action, Debt, Job, PickerInputs, Strategy, TreeShape};
+use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level};
 use bottom::KnownFacts;
 use manual::ManualTarget;
-use reclaim::SampleSize;
 pub(crate) use slice::KeySpan;
 
 /// Maximum number of SSTables whose properties one step of the worker reads.
@@ -35,8 +35,8 @@ pub(crate) enum Pick {
     Job(Job),
     /// Read the properties of these SSTables.
     ReadProperties(BTreeSet<FileNumber>),
-    /// Estimate the garbage in the first few of these SSTables.
-    SampleGarbage(Vec<(FileNumber, SampleSize)>),
+    /// Find out whether the store has too much garbage.
+    CheckGarbage,
 }
 
 /// Returns the most urgent job, or `None` if no job is due.
@@ -51,22 +51,6 @@ pub(crate) fn pick(
         Strategy::SizeTiered => tiered::pick(shape, limits),
         Strategy::Fifo { size_max } => fifo::pick(shape, size_max),
     })
-}
-
-/// Picks a job that reads at most `size_max` bytes, for a handle that is closing. That is the most
-/// urgent job if it is small enough. Otherwise the job only keeps small SSTables from piling up.
-pub(crate) fn pick_within(
-    strategy: Strategy,
-    shape: &TreeShape<'_>,
-    limits: &PickerInputs,
-    size_max: u64,
-) -> Option<Job> {
-    let small_limits = PickerInputs { table_size: limits.table_size.min(size_max), ..*limits };
-    match pick(strategy, shape, limits) {
-        Some(job) if merged_bytes(shape, &job) <= size_max => Some(job),
-        Some(_) => tiered::pick_small(shape, size_max),
-        None => pick_join(strategy, shape, &small_limits),
-    }
 }
 
 /// Returns the size of the SSTables that a job merges. A move or a drop merges none.
@@ -84,11 +68,12 @@ pub(crate) fn pick_join(
     strategy: Strategy,
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
+    is_wanted: impl Fn(&TableMeta) -> bool,
 ) -> Option<Job> {
     if strategy.is_fifo() {
         return None;
     }
-    small_tables::pick(shape, limits, small_tables::GROWTH, |_| true)
+    small_tables::pick(shape, limits, small_tables::GROWTH, is_wanted)
 }
 
 /// Picks the next step towards giving the whole bottom level its wanted compression.
@@ -108,8 +93,8 @@ pub(crate) fn pick_range(
     facts: &KnownFacts,
     target: ManualTarget<'_>,
 ) -> Option<Pick> {
-    let job =
-        delete_only::pick(shape, limits).or_else(|| manual::pick(shape, limits, facts, target));
+    let job = delete_only::pick(shape, &target.without_later_deletes(limits))
+        .or_else(|| manual::pick(shape, limits, facts, target));
     let unknown = || bottom::tables_without_facts(shape, facts, |table| target.includes(table));
     job.map(Pick::Job).or_else(|| read_properties(unknown()))
 }

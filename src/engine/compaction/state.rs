@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::picker::bottom::KnownFacts;
 use super::picker::manual::ManualTarget;
-use super::picker::reclaim::GarbageEstimates;
+use super::picker::reclaim::TableSample;
 use crate::engine::read::horizon::ReaderHorizon;
 use crate::types::{Level, SeqNo};
 
@@ -18,18 +18,14 @@ pub(crate) struct Compactions {
     pub(crate) state: Mutex<CompactionState>,
     /// Set when the store is closing. A running job is then cancelled.
     closing: AtomicBool,
-    /// Set to cancel the running job because it would take too long.
-    cancelled: AtomicBool,
     /// Bytes read so far by the running job.
     pub(crate) progress: AtomicU64,
-    /// The number of threads that are waiting for all pending compactions to finish. While any
-    /// thread waits, optional compactions run too.
-    pub(crate) waiting: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct CompactionState {
     pub(crate) manual: VecDeque<Arc<ManualCompaction>>,
+    pub(crate) waits: VecDeque<Arc<CompactionWait>>,
     pub(crate) running: Option<JobRange>,
     /// The number of [`CompactionPause`] guards, which keep the next job from starting.
     pub(crate) pauses: u32,
@@ -41,14 +37,8 @@ pub(crate) struct CompactionState {
     pub(crate) retry_at_us: u64,
     /// Set when a job finds corruption. No job runs until the store is reopened.
     pub(crate) stopped: bool,
-    /// The limits on further jobs, which are set when the handle begins to close.
-    pub(crate) close_budget: Option<CloseBudget>,
-    /// The time from which the store counts as idle, unless another flush comes first.
-    pub(crate) idle_from_us: u64,
-    /// When the worker next checks whether the memtable hides much data.
-    pub(crate) memtable_check_us: u64,
-    /// The last sequence number that such a check has covered.
-    pub(crate) memtable_checked_upto: SeqNo,
+    /// This is set when the handle begins to close.
+    pub(crate) closing_work: Option<ClosingWork>,
     /// Whether the disk was full, and the worker has yet to free what it can.
     pub(crate) must_free_space: bool,
     /// The deletes that the current attempt to free space applies. Later deletes wait for the next
@@ -57,40 +47,56 @@ pub(crate) struct CompactionState {
     /// The worker does not try to free space again before this time.
     pub(crate) free_space_from_us: u64,
     pub(crate) facts: KnownFacts,
-    pub(crate) garbage_estimates: GarbageEstimates,
-    /// Reclaiming jobs with inputs of this many bytes may still run before the jobs that are due.
-    pub(crate) reclaim_credit: u64,
-    pub(crate) sample_pause: SamplePause,
+    pub(crate) garbage: GarbageState,
 }
 
-/// The pause after samples that found no job. It ends at a time, or when the SSTables have grown to a
-/// size, so that a fast writer cannot use a long pause to fill the disk.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct SamplePause {
-    pub(crate) until_us: u64,
-    pub(crate) until_size: u64,
+/// The result of the last check for garbage, and the conditions for the next one.
+#[derive(Debug, Default)]
+pub(crate) struct GarbageState {
+    /// The SSTables that are still to be rewritten, from the last to the first.
+    pub(crate) plan: Vec<TableSample>,
+    /// The plan of the current attempt to free a full disk.
+    pub(crate) full_disk_plan: Option<Vec<TableSample>>,
+    /// Whether the memtable must be flushed, so that the data that it hides can be freed.
+    pub(crate) needs_flush: bool,
+    /// The time of the next check, on the monotonic clock.
+    pub(crate) check_at_us: u64,
+    /// The last sequence number at the last check.
+    pub(crate) checked_upto: Option<SeqNo>,
+    /// The smallest size of the SSTables since the last check.
+    pub(crate) smallest_size: Option<u64>,
+    /// Whether they have doubled since, so that the check comes before the jobs that are due.
+    pub(crate) has_doubled: bool,
+    /// This is set if the last survey found the garbage within its limit.
+    pub(crate) headroom: Option<Headroom>,
 }
 
-/// The work that a closing handle may still start.
+/// Says how much may change before a store needs another survey.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CloseBudget {
-    /// The total size of the SSTables that ordinary jobs may still merge, in bytes.
-    pub(crate) merge_bytes: u64,
-    pub(crate) reclaim: ClosingReclaim,
+pub(crate) struct Headroom {
+    /// The generation of the surveyed version.
+    pub(crate) generation: u64,
+    /// The writes after `seqno` may hide this many bytes.
+    pub(crate) bytes: u64,
+    pub(crate) seqno: SeqNo,
+    /// The time by which too many values have expired.
+    pub(crate) until_ms: u64,
+    pub(crate) is_exact: bool,
 }
 
-/// The next step of a closing handle towards its one reclaiming job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ClosingReclaim {
-    /// Take one round of samples, for a job of at most `size_max` bytes.
-    Sample {
-        size_max: u64,
-    },
-    /// Run a job of at most `size_max` bytes, if the samples have found enough garbage.
-    Rewrite {
-        size_max: u64,
-    },
-    Done,
+/// The work that a closing handle has done.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClosingWork {
+    pub(crate) has_merged: bool,
+    /// The size of the inputs of its reclaiming jobs.
+    pub(crate) reclaimed_bytes: u64,
+}
+
+/// A queued request to run the jobs that the writes up to `upto` have made necessary.
+#[derive(Debug)]
+pub(crate) struct CompactionWait {
+    pub(crate) upto: SeqNo,
+    pub(crate) done: AtomicBool,
 }
 
 /// A queued request to compact a key range into one run.
@@ -136,11 +142,12 @@ impl Drop for CompactionPause<'_> {
 impl Compactions {
     /// Records that the tree has changed, so a compaction may be due.
     pub(crate) fn tree_changed(&self) {
-        self.state.lock().up_to_date = false;
-    }
-
-    pub(crate) fn is_up_to_date(&self) -> bool {
-        self.state.lock().up_to_date
+        let mut state = self.state.lock();
+        state.up_to_date = false;
+        if state.garbage.needs_flush {
+            // This may be the flush that the last check has asked for.
+            state.garbage.check_at_us = 0;
+        }
     }
 
     /// The range of the running job.
@@ -155,30 +162,17 @@ impl Compactions {
         CompactionPause(self)
     }
 
-    /// Cancels the running job, and from now on allows only merges that total at most `merge_bytes`.
-    pub(crate) fn limit(&self, merge_bytes: u64) {
+    /// From now on, allows only the jobs of a closing handle. A running job counts as its first merge.
+    pub(crate) fn begin_closing(&self) {
         let mut state = self.state.lock();
-        state.close_budget = Some(CloseBudget { merge_bytes, reclaim: ClosingReclaim::Done });
-        self.cancelled.store(state.running.is_some(), Ordering::Release);
+        let has_merged = state.running.is_some();
+        state.closing_work = Some(ClosingWork { has_merged, reclaimed_bytes: 0 });
     }
 
-    /// After [`Compactions::limit`], also allows one reclaiming job of at most `size_max` bytes.
-    pub(crate) fn allow_one_reclaiming_job(&self, size_max: u64) {
-        if let Some(budget) = &mut self.state.lock().close_budget {
-            budget.reclaim = ClosingReclaim::Sample { size_max };
-        }
-    }
-
-    /// Whether the running job should end early.
-    pub(crate) fn is_cancelled(&self) -> bool {
-        self.is_closing() || self.cancelled.load(Ordering::Acquire)
-    }
-
-    /// Marks the running job as ended. Returns whether it was cancelled in favour of smaller jobs.
-    pub(crate) fn end_job(&self) -> bool {
+    /// Marks the running job as ended.
+    pub(crate) fn end_job(&self) {
         self.state.lock().running = None;
         self.progress.store(0, Ordering::Relaxed);
-        self.cancelled.swap(false, Ordering::AcqRel)
     }
 
     /// Cancels a running job and keeps others from starting.
@@ -188,10 +182,6 @@ impl Compactions {
 
     pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn is_awaited(&self) -> bool {
-        self.waiting.load(Ordering::Acquire) > 0
     }
 
     /// Returns whether the store is closing, in which case no more jobs start.

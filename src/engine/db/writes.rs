@@ -460,7 +460,9 @@ impl Db {
         self.compact::<&str, _>(..)
     }
 
-    /// Waits until all pending flushes and compactions are done.
+    /// Waits for the flushes and compactions that the earlier writes have made necessary. Later writes
+    /// do not prolong the wait. Like [`Db::compact`], it frees the space of recent range deletes,
+    /// which can then no longer be undone.
     ///
     /// # Errors
     /// As [`Db::compact`].

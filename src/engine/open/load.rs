@@ -15,7 +15,7 @@ use crate::engine::stats::{DroppedTail, Recovery};
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
-use crate::format::edit::{Edit, LogMeta, StoreInfo};
+use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo, UndoHint};
 use crate::format::filename::{self, FileName};
 use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, Header};
@@ -38,6 +38,8 @@ use replay::Replay;
 pub(crate) struct LoadedStore {
     pub(super) store: StoreInfo,
     pub(super) state: State,
+    /// The hint of the last job.
+    pub(super) undo_hint: UndoHint,
     pub(super) manifest_header: Header,
     pub(super) manifest_file: Arc<dyn File>,
     /// Where the manifest's valid content ends.
@@ -299,6 +301,7 @@ fn load_state(
     Ok(LoadedStore {
         store: store.clone(),
         state: state.clone(),
+        undo_hint: manifest.undo_hint.clone(),
         manifest_header: manifest.header,
         manifest_file: Arc::clone(&manifest.file),
         manifest_end: manifest.scan.valid_end,
@@ -329,6 +332,7 @@ struct LoadedManifest {
     header: Header,
     scan: LogScan,
     state: State,
+    undo_hint: UndoHint,
     store: StoreInfo,
 }
 
@@ -365,19 +369,25 @@ fn read_manifest(
     }
 
     let mut state = State::default();
+    let mut undo_hint = UndoHint::default();
     let scan = record::scan_log(&*file, &header, None, &mut |offset, kind, payload| {
-        apply_edit(&mut state, kind, payload)
-            .map_err(|reason| Error::corruption(&path, offset, reason))
+        let reason = apply_edit(&mut state, kind, payload)
+            .map_err(|reason| Error::corruption(&path, offset, reason))?;
+        let has_hint = matches!(reason, Reason::Flush | Reason::Compaction | Reason::Rollover);
+        if has_hint && access == Access::ReadWrite {
+            undo_hint = UndoHint::decode(payload).unwrap_or_default();
+        }
+        Ok(())
     })?;
 
     // First check that the manifest reaches the synced offset recorded in its own frames. A
     // truncated manifest would list the wrong SSTables and WALs.
     validate::validate_manifest(&path, number, &scan, None)?;
     let store = check_store(&path, &header, &state)?;
-    Ok(LoadedManifest { path, file, header, scan, state, store })
+    Ok(LoadedManifest { path, file, header, scan, state, undo_hint, store })
 }
 
-fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<(), String> {
+fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<Reason, String> {
     if kind != FrameKind::Edit {
         return Err(format!("unexpected frame of kind {kind} in a manifest"));
     }
@@ -385,7 +395,8 @@ fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<(), 
     for (_, table) in &edit.tables_added {
         table.check()?;
     }
-    state.apply(&edit)
+    state.apply(&edit)?;
+    Ok(edit.reason)
 }
 
 /// Turns `NotOurs` into corruption: a file with the expected name but a foreign format is corrupt.

@@ -307,7 +307,7 @@ impl StoreReader {
 
     /// Returns the readers and the time that decide which versions a job may drop.
     pub(crate) fn horizon(&self) -> ReaderHorizon {
-        self.snapshots.horizon(|| match self.options.clock {
+        self.snapshots.horizon(&self.undo_seqnos(), || match self.options.clock {
             // Use only a time that is already in an SSTable, so that a power loss cannot undo it
             // after a compaction has dropped values.
             Clock::Written => self.clock.in_tables_ms.load(Ordering::Acquire),

@@ -69,11 +69,6 @@ impl ReaderHorizon {
         seqnos
     }
 
-    /// Whether no reader of an `earlier` horizon has finished since.
-    pub(crate) fn has_all_readers_of(&self, earlier: &ReaderHorizon) -> bool {
-        earlier.readers.iter().all(|reader| self.readers.binary_search(reader).is_ok())
-    }
-
     /// Returns the index of the first reader that is new enough to see the version at `seqno`.
     fn first_to_see(&self, seqno: SeqNo) -> usize {
         self.readers.partition_point(|reader| reader.seqno < seqno)

@@ -15,6 +15,7 @@ use parking_lot::{Condvar, Mutex};
 use super::clock::StoreClock;
 use super::snapshot::SnapshotList;
 use super::transaction_scope;
+use super::undo::UndoPoints;
 use crate::engine::compaction::{Debt, PickerInputs, picker};
 use crate::engine::counters::HandleCounters;
 use crate::engine::events::Event;
@@ -58,6 +59,7 @@ pub(crate) struct StoreReader {
     pub(crate) visible: Arc<AtomicU64>,
     pub(crate) clock: StoreClock,
     pub(crate) snapshots: SnapshotList,
+    pub(crate) undo: Mutex<UndoPoints>,
     /// The highest keyspace number so far; 0 until a transaction has read all names. See
     /// `keyspaces`.
     pub(crate) last_keyspace: AtomicU32,
@@ -232,18 +234,21 @@ impl StoreReader {
     /// The compaction debt of a version.
     pub(crate) fn debt(&self, version: &Version) -> Debt {
         // The debt can be cached, since it depends only on the tree's shape and the options.
-        let debt =
-            || picker::debt(self.options.strategy, &version.shape(), &self.picker_inputs(false));
+        let debt = || picker::debt(self.options.strategy, &version.shape(), &self.picker_inputs());
         *version.debt.get_or_init(debt)
     }
 
-    pub(crate) fn picker_inputs(&self, idle: bool) -> PickerInputs {
-        let (_, oldest_pinned) = self.snapshots.summary();
+    /// Returns the sequence numbers of the readers and the undo points, in ascending order.
+    pub(crate) fn kept_seqnos(&self) -> Vec<SeqNo> {
+        self.snapshots.horizon(&self.undo_seqnos(), || 0).seqnos()
+    }
+
+    pub(crate) fn picker_inputs(&self) -> PickerInputs {
         PickerInputs {
             memtable_size: self.options.level_unit.unwrap_or(self.options.memtable_size),
             table_size: self.options.table_size,
-            oldest_snapshot: oldest_pinned.unwrap_or(SeqNo::MAX),
-            idle,
+            oldest_snapshot: self.kept_seqnos().first().copied().unwrap_or(SeqNo::MAX),
+            is_awaited: false,
         }
     }
 

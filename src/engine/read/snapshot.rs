@@ -60,11 +60,14 @@ impl SnapshotList {
         self.pin_seqno(|| seqno);
     }
 
-    /// Returns the current readers. `now_ms` runs with the list locked, and returns the earliest
-    /// time that a later read can use.
-    pub(crate) fn horizon(&self, now_ms: impl FnOnce() -> u64) -> ReaderHorizon {
+    /// Returns the current readers, and one more for each undo point. `now_ms` runs with the list
+    /// locked, and returns the earliest time that a later read can use.
+    pub(crate) fn horizon(&self, undo: &[SeqNo], now_ms: impl FnOnce() -> u64) -> ReaderHorizon {
         let pinned = self.pinned.lock();
-        ReaderHorizon::new(pinned.keys().copied().collect(), now_ms())
+        let undo = undo.iter().map(|&seqno| ReadPoint { seqno, now_ms: NO_TIME_MS });
+        let mut readers: Vec<_> = pinned.keys().copied().chain(undo).collect();
+        readers.sort();
+        ReaderHorizon::new(readers, now_ms())
     }
 
     /// Undoes `pin_seqno` or `pin_again`.
@@ -80,13 +83,6 @@ impl SnapshotList {
                 pinned.remove(&at);
             }
         }
-    }
-
-    /// The pinned sequence numbers, ascending.
-    pub(crate) fn seqnos(&self) -> Vec<SeqNo> {
-        let mut seqnos: Vec<SeqNo> = self.pinned.lock().keys().map(|at| at.seqno).collect();
-        seqnos.dedup();
-        seqnos
     }
 
     /// Returns the highest pinned sequence number below `seqno`.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::files::FileManager;
+use super::files::{FileManager, TAIL_ROOM};
 use crate::error::{Error, Result};
 use crate::format::filename::{self, FileName};
 use crate::format::table::TableMeta;
@@ -50,6 +50,8 @@ pub(crate) struct RetainedWals {
     pub(crate) rename_lock: Mutex<()>,
     /// Removed WALs that still take disk space, oldest first.
     removed: Mutex<Vec<RemovedWal>>,
+    /// The newly retained WALs that still have their unused space, each with the bytes that it uses.
+    untrimmed: Mutex<Vec<(FileNumber, u64)>>,
 }
 
 /// A WAL that has no name any more, and is kept open so that its space can be freed in chunks.
@@ -62,7 +64,12 @@ struct RemovedWal {
 
 impl RetainedWals {
     pub(crate) fn new(size_max: u64) -> RetainedWals {
-        RetainedWals { size_max, rename_lock: Mutex::new(()), removed: Mutex::default() }
+        RetainedWals {
+            size_max,
+            rename_lock: Mutex::new(()),
+            removed: Mutex::default(),
+            untrimmed: Mutex::default(),
+        }
     }
 
     /// Retains `logs`, the WALs that an edit has just dropped, even if they exceed the size limit.
@@ -95,6 +102,26 @@ impl RetainedWals {
         // change feed consumer reaches an ingest only by reading the WALs before it.
         let newest_removed = all.get(count).map(|path| number_of(path)).unwrap_or_default();
         self.trim_ingested(files, 0, newest_removed);
+    }
+
+    /// Notes that a retained WAL has `size` bytes before its end frame. The writer may still have it
+    /// open, which would prevent its truncation.
+    pub(crate) fn trim_when_closed(&self, log: FileNumber, size: u64) {
+        if self.size_max > 0 {
+            self.untrimmed.lock().push((log, size + TAIL_ROOM));
+        }
+    }
+
+    /// Releases the unused space of the noted WALs. If a reader has one open, the next flush does that.
+    pub(crate) fn trim_closed(&self, files: &FileManager) {
+        let untrimmed = std::mem::take(&mut *self.untrimmed.lock());
+        for (log, used) in untrimmed {
+            if let Ok(file) = files.vfs.open(&files.path(filename::old_log(log)), Access::ReadWrite)
+                && file.size().is_ok_and(|size| size >= used + TRIM_SIZE)
+            {
+                file.trim_unshared(used);
+            }
+        }
     }
 
     /// Returns how many of the retained WALs in `paths`, newest first, fit into the limits. The
@@ -260,8 +287,9 @@ fn trim_zeros(file: &dyn File, size: u64) -> Result<()> {
     let mut chunk = vec![0; TRIM_SIZE as usize];
     let mut used = size;
     while used > TRIM_SIZE {
-        let read = file.read_at(&mut chunk, used - TRIM_SIZE)?;
-        if read < chunk.len() || chunk.iter().fold(0, |all, byte| all | byte) != 0 {
+        // Most WALs have been trimmed already, which the first few bytes of the chunk show.
+        let offset = used - TRIM_SIZE;
+        if !has_zeros(file, offset, &mut chunk[..64])? || !has_zeros(file, offset, &mut chunk)? {
             break;
         }
         used -= TRIM_SIZE;
@@ -271,6 +299,11 @@ fn trim_zeros(file: &dyn File, size: u64) -> Result<()> {
         file.trim_unshared(used);
     }
     Ok(())
+}
+
+fn has_zeros(file: &dyn File, offset: u64, buffer: &mut [u8]) -> Result<bool> {
+    let read = file.read_at(buffer, offset)?;
+    Ok(read == buffer.len() && buffer.iter().fold(0, |all, byte| all | byte) == 0)
 }
 
 fn is_old_log(name: &str) -> bool {

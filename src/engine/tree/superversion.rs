@@ -14,6 +14,8 @@ pub(crate) struct Immutable {
     pub(crate) memtable: Arc<Memtable>,
     /// The WALs that contain its writes. They are kept until the memtable is flushed.
     pub(crate) logs: Vec<FileNumber>,
+    /// The bytes that were written to the last of those WALs, without its end frame.
+    pub(crate) log_size: u64,
     /// The last sequence number in the memtable.
     pub(crate) last_seqno: SeqNo,
     /// Whether this memtable only lies below the uncommitted writes of a transaction. It may then
@@ -39,7 +41,8 @@ impl SuperVersion {
     /// after `last_seqno`. The previous memtable becomes the newest immutable memtable.
     pub(crate) fn with_memtable(&self, newer: Arc<Memtable>, last_seqno: SeqNo) -> SuperVersion {
         let memtable = Arc::clone(&self.memtable);
-        let own = Immutable { memtable, logs: Vec::new(), last_seqno, is_growing: true };
+        let own =
+            Immutable { memtable, logs: Vec::new(), log_size: 0, last_seqno, is_growing: true };
         let immutables = std::iter::once(Arc::new(own)).chain(self.immutables.iter().cloned());
         SuperVersion {
             memtable: newer,

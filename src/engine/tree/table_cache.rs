@@ -25,7 +25,7 @@ use super::memory_budget::MemoryBudget;
 use crate::engine::options::Options;
 use crate::error::{Error, Result};
 use crate::format::filename;
-use crate::format::table::TableMeta;
+use crate::format::table::{Properties, TableMeta};
 use crate::runtime::{Worker, limits};
 use crate::table::{self, Table, TablePart};
 use crate::types::FileNumber;
@@ -283,6 +283,11 @@ impl TableFile {
         // If the file was pinned while the store was being restored, it may be a different SSTable
         // with the same name. In that case, try the file that the path refers to now.
         disk.checked(Arc::clone(pinned)).or_else(|error| by_name().map_err(|_| error))
+    }
+
+    /// Reads the properties, without opening the SSTable for other reads.
+    pub(crate) fn properties(&self) -> Result<Properties> {
+        table::read_properties(&*self.open_file()?, self.meta.id, self.meta.properties)
     }
 
     pub(crate) fn path(&self) -> PathBuf {

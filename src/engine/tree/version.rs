@@ -164,6 +164,11 @@ impl Version {
         self.levels.iter().flat_map(|tables| tables.iter())
     }
 
+    /// Returns the size of all SSTables, in bytes.
+    pub(crate) fn size(&self) -> u64 {
+        self.tables().map(|file| file.meta.size).sum()
+    }
+
     /// Whether the SSTables have enough tombstones or values with a TTL to slow scans down.
     pub(crate) fn may_have_dead_runs(&self) -> bool {
         self.tables().map(|table| table.meta.tombstones).sum::<u64>() >= DEAD_RUNS_FROM

@@ -3,8 +3,8 @@
 pub(super) mod clock_sync;
 mod compaction;
 pub(super) mod flush;
-pub(super) mod garbage_flush;
-mod garbage_scan;
+mod garbage_check;
 mod next_job;
 mod own_records;
+mod table_facts;
 pub(super) mod warm_up;

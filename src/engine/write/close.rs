@@ -4,7 +4,7 @@
 use super::full_disk::SPARE_SPACE;
 use super::writer::StoreWriter;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::runtime::Step;
 
 /// The memtable is flushed at close if its WALs have more than this many bytes. Every later process
@@ -16,20 +16,10 @@ const LIVE_BYTES_MAX: u64 = 384 << 10;
 const REPLAYED_BYTES_MAX: u64 = 128 << 10;
 const REPLAYED_ENTRIES_MAX: u64 = 500;
 
-/// The compactions that a closing handle runs merge at most this many bytes in total.
-const CLOSING_COMPACTION_MAX: u64 = 16 << 20;
-
-/// A closing handle may also run one reclaiming job, whose inputs have at most this many bytes.
-const CLOSING_RECLAIM_MAX: u64 = 128 << 20;
-
-/// A series of short-lived processes looks for garbage each time that its writes may have replaced
-/// this many bytes, and at least once for this many writes.
-const RECLAIM_INTERVAL_BYTES: u64 = 8 << 20;
-const RECLAIM_INTERVAL_WRITES: u64 = 64;
-
 impl StoreWriter {
-    /// Flushes if the next open would have much to replay, syncs, and closes.
-    pub(crate) fn close(&self) -> Result<()> {
+    /// Flushes if the next open would have much to replay, syncs, and closes. Calls `on_poll` while it
+    /// waits for compactions.
+    pub(crate) fn close(&self, on_poll: &dyn Fn()) -> Result<()> {
         // Other handles may be writing. Commit the writes that are already queued, and reject later
         // writes.
         while !self.queue.close() {
@@ -38,7 +28,7 @@ impl StoreWriter {
             }
         }
 
-        let closed = self.poison.check().and_then(|()| self.flush_and_finish());
+        let closed = self.poison.check().and_then(|()| self.flush_and_finish(on_poll));
         if let Err(error) = &closed {
             // Dropping the handle must not mark the store as cleanly closed after an error.
             self.poison.set(error);
@@ -47,9 +37,9 @@ impl StoreWriter {
         closed
     }
 
-    fn flush_and_finish(&self) -> Result<()> {
+    fn flush_and_finish(&self, on_poll: &dyn Fn()) -> Result<()> {
         let was_healthy = self.reader.counters.background_errors.get() == 0;
-        let flushed = self.flush_before_close();
+        let flushed = self.flush_before_close(on_poll);
         // The WAL is still usable, so make buffered writes durable even if the flush or compaction
         // failed.
         self.sync()?;
@@ -69,15 +59,10 @@ impl StoreWriter {
 
     /// Flushes and compacts if needed. Without this, a series of short-lived processes would replay
     /// more and more WAL data, and leave more and more SSTables.
-    fn flush_before_close(&self) -> Result<()> {
-        // Set the limit before the flush, because the flush triggers the next compaction.
-        self.compactions.limit(CLOSING_COMPACTION_MAX);
-        let looks_for_garbage = self.is_time_to_look_for_garbage();
-        let flushes = (self.has_much_to_replay() && self.has_room_for_flush())
-            || self.should_flush_range_deletes()
-            || (looks_for_garbage && self.has_room_for_flush() && self.memtable_hides_much());
-
-        if flushes {
+    fn flush_before_close(&self, on_poll: &dyn Fn()) -> Result<()> {
+        // This comes before the flush, because the flush triggers the next compaction.
+        self.compactions.begin_closing();
+        if self.has_much_to_replay() && self.has_room_for_flush() {
             self.flush()?;
         } else if !self.reader.superversion.load().immutables.is_empty()
             && self.has_room_for_flush()
@@ -89,31 +74,19 @@ impl StoreWriter {
         // the next handle instead of waiting for the retry.
         let is_healthy =
             self.reader.counters.background_errors.get() == 0 && !self.compactions.is_closing();
-        let has_flushed = flushes || self.reader.counters.flushes.get() > 0;
-        if (has_flushed || looks_for_garbage) && is_healthy {
-            if self.reclaims_space(&self.reader.superversion.load().version.shape()) {
-                self.compactions.allow_one_reclaiming_job(CLOSING_RECLAIM_MAX);
-            }
-            // The flush worker may not have signalled the change yet.
-            self.compactions.tree_changed();
-            self.wake_compactor();
-            self.wait_for_compactor(|| self.compactions.is_up_to_date())?;
+        let has_new_tables = self.reader.counters.flushes.get() > 0
+            || self.reader.superversion.load().version.last_seqno > self.reader.recovery.last_seqno;
+        if !is_healthy || !(has_new_tables || self.suspects_garbage()?) {
+            return Ok(());
         }
-        Ok(())
-    }
 
-    /// Whether this handle's writes have completed one of the intervals at which a series of
-    /// short-lived processes looks for garbage. The sequence numbers count the writes of all of them.
-    fn is_time_to_look_for_garbage(&self) -> bool {
-        let superversion = self.reader.superversion.load();
-        let entry_sizes =
-            superversion.version.tables().map(|it| it.meta.size / it.meta.entries.max(1));
-        let entry_size = entry_sizes.max().unwrap_or(0).max(1);
-        let interval = (RECLAIM_INTERVAL_BYTES / entry_size).clamp(1, RECLAIM_INTERVAL_WRITES);
-
-        let at_open = self.reader.recovery.last_seqno.0;
-        let has_completed_interval = self.reader.visible_seqno().0 / interval > at_open / interval;
-        has_completed_interval && self.reclaims_space(&superversion.version.shape())
+        // The jobs may take long, and the buffered writes must not wait for them.
+        self.sync()?;
+        match self.run_due_jobs(on_poll) {
+            // `stop_compactions` has ended the wait.
+            Err(Error::Closed) => Ok(()),
+            waited => waited,
+        }
     }
 
     /// Closes without a sync: durable writes stay durable, and buffered ones stay buffered. On a full
@@ -151,6 +124,9 @@ impl StoreWriter {
         self.reader.tables.collect_garbage();
 
         let mut write_state = self.write_state.lock();
+        self.close_flushed_wals(&mut write_state);
+        self.retained_wals.trim_closed(&self.reader.files);
+
         // Rule 17: a store is never marked clean after an error.
         self.poison.check_failure()?;
         if let Some(error) = self.background_error.lock().clone() {
@@ -179,7 +155,7 @@ impl StoreWriter {
 
     /// Whether the disk has room for the SSTables of all memtables. A flush that runs out of space
     /// would delete the retained WALs.
-    fn has_room_for_flush(&self) -> bool {
+    pub(super) fn has_room_for_flush(&self) -> bool {
         let size: u64 = self.reader.superversion.load().memtables().map(|it| it.size_bytes()).sum();
         self.free_space() >= size + SPARE_SPACE
     }

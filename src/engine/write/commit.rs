@@ -7,7 +7,7 @@
 //!   delay.
 //! - The steps for each group are: append to the WAL, sync if any writer requested it, insert into
 //!   the memtable, advance the visible sequence number, deliver the results. If the leader fails,
-//!   the whole group fails.
+//!   the whole group fails. On a full disk, the queue then commits the deletes on their own.
 //! - A failure before the WAL is touched rejects the group and leaves the store writable. A failed
 //!   append or sync poisons the store.
 
@@ -149,8 +149,7 @@ impl StoreWriter {
         time_source: TimeSource,
     ) -> Result<SeqNo> {
         self.poison.check()?;
-        let prepared =
-            self.report_background_error().and_then(|()| self.rotate_if_full(&mut write_state));
+        let prepared = self.prepare(&mut write_state, group);
         // A full disk does not keep deletes out, but a transaction must run to show what it writes.
         let lack_of_space = match prepared {
             Ok(()) => None,
@@ -218,6 +217,20 @@ impl StoreWriter {
         Ok(first)
     }
 
+    /// Reports the error of a background job, which then retries, and rotates a full memtable.
+    #[inline]
+    fn prepare(&self, write_state: &mut WriteState, group: &[&mut Request]) -> Result<()> {
+        // Deletes on a full disk need neither step. Each of them would restart a flush that cannot fit.
+        if self.full_disk.was_full()
+            && self.background_error.lock().as_ref().is_some_and(is_retryable_with_space)
+            && group.iter().all(|request| request.evaluate.is_none() && request.only_deletes())
+        {
+            return Ok(());
+        }
+        self.report_background_error()?;
+        self.rotate_if_full(write_state)
+    }
+
     /// Rotates the memtable if it is full.
     #[inline]
     fn rotate_if_full(&self, write_state: &mut WriteState) -> Result<()> {
@@ -240,11 +253,14 @@ impl StoreWriter {
         lack_of_space: Option<Error>,
     ) -> Result<()> {
         let checked = match lack_of_space {
-            _ if only_deletes(group) => Ok(()),
+            _ if only_deletes(group) => {
+                self.notice_free_space();
+                Ok(())
+            }
             Some(error) => Err(error),
             None => self.restore_reserve(wal_size(group)),
         };
-        if self.full_disk.was_full() {
+        if self.full_disk.awaits_sync() {
             self.make_deletes_durable(write_state)?;
         }
         checked
@@ -321,10 +337,15 @@ impl StoreWriter {
             next = next.plus(count);
         }
 
+        let had_range_deletes = memtable.memtable().ranges().is_some();
         let has_range_deletes =
             memtable.publish_ranges(Some(&|newer| self.reader.reader_before(newer)));
-        if has_range_deletes {
-            self.schedule_range_delete_check(true);
+        if has_range_deletes
+            && !had_range_deletes
+            && memtable.memtable().size_bytes() > self.negligible_size()
+        {
+            // Even a store without SSTables needs its checks for garbage now.
+            self.wake_compactor();
         }
         memtable.allow_dead_runs(false);
         write_state.last_seqno = SeqNo(next.0 - 1);
@@ -387,6 +408,7 @@ impl StoreWriter {
         // The flush worker cannot close its WALs while this thread holds the write lock.
         self.close_flushed_wals(write_state);
 
+        let log_size = write_state.wal.size_bytes();
         let rotate_wal = || write_state.wal.rotate(&self.manifest, expected);
         self.retry_on_full_disk(/* may_use_reserve */ || true, rotate_wal)?;
 
@@ -402,6 +424,7 @@ impl StoreWriter {
         let immutable = Arc::new(Immutable {
             memtable: Arc::clone(old.memtable()),
             logs,
+            log_size,
             last_seqno: write_state.last_seqno,
             is_growing: false,
         });
@@ -431,7 +454,7 @@ fn wal_size(group: &[&mut Request]) -> u64 {
 
 /// Whether a group adds no value to the store.
 fn only_deletes(group: &[&mut Request]) -> bool {
-    group.iter().all(|request| request.batch.ops().all(|op| op.kind().is_tombstone()))
+    group.iter().all(|request| request.only_deletes())
 }
 
 impl Committer for StoreWriter {
@@ -439,6 +462,10 @@ impl Committer for StoreWriter {
     fn commit(&self, group: &mut [&mut Request], local: LocalWork<'_>) -> Result<SeqNo> {
         self.write_due_time();
         self.commit_group(group, local, TimeSource::Caller)
+    }
+
+    fn may_refuse_puts(&self) -> bool {
+        self.full_disk.is_tight()
     }
 
     fn poison(&self, error: &Error) {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::writer::{StoreWriter, WriteState};
+use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::memtable::Memtable;
 use crate::engine::read::horizon::ReaderHorizon;
@@ -41,8 +42,11 @@ pub(crate) const SPARE_SPACE: u64 = 256 << 10;
 /// The pause between two attempts to free space, in microseconds.
 const FREEING_PAUSE_US: u64 = 100_000;
 
-/// The pause grows by this many times the time that examining the memtable took.
+/// The pause grows by this many times the time that looking for garbage took.
 const FREEING_TIME_SHARE: u64 = 10;
+
+/// An attempt looks at this many blocks of each SSTable.
+const SAMPLE_BLOCKS: u64 = 32;
 
 /// Opening, closing and deleting each wait at most this long for the workers on a full disk.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -52,10 +56,16 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct FullDisk {
     /// Whether the disk has been full since the reserve was last restored.
     was_full: AtomicBool,
+    /// Whether the disk has been full since it last had plenty of room.
+    is_tight: AtomicBool,
     /// Whether the disk was already full when the store was opened.
     was_full_at_open: AtomicBool,
     /// The deletes up to this sequence number are known to be durable.
     durable_upto: AtomicU64,
+    /// Whether a worker could not take the write lock to make more deletes durable.
+    awaits_sync: AtomicBool,
+    /// The duration of the last survey, in microseconds.
+    survey_us: AtomicU64,
     /// Each running job shares this lock, because its output may take the last free space.
     jobs: RwLock<()>,
 }
@@ -64,6 +74,14 @@ impl FullDisk {
     #[inline]
     pub(super) fn was_full(&self) -> bool {
         self.was_full.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_tight(&self) -> bool {
+        self.is_tight.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn awaits_sync(&self) -> bool {
+        self.awaits_sync.load(Ordering::Relaxed)
     }
 
     pub(super) fn was_full_at_open(&self) -> bool {
@@ -111,13 +129,33 @@ impl StoreWriter {
             }
         }
         self.full_disk.was_full.store(false, Ordering::Relaxed);
+        if self.full_disk.is_tight() && self.free_space() >= self.plenty_of_space() {
+            self.full_disk.is_tight.store(false, Ordering::Relaxed);
+        }
         Ok(())
+    }
+
+    /// Ends the treatment of the disk as full if it has plenty of room again, although no put came.
+    pub(super) fn notice_free_space(&self) {
+        if self.full_disk.was_full()
+            && (self.plenty_of_space()..u64::MAX).contains(&self.free_space())
+            && self.restore_reserve(0).is_ok()
+        {
+            self.has_freed_space();
+        }
+    }
+
+    /// Returns the bytes that the flushes, the output of a job and the reserve need together.
+    fn plenty_of_space(&self) -> u64 {
+        let superversion = self.reader.superversion.load();
+        let unflushed: u64 = superversion.memtables().map(|it| it.size_bytes()).sum();
+        self.reader.options.table_size.saturating_add(unflushed + RESERVE_SIZE_MAX)
     }
 
     /// Returns the size of the reserve in bytes, or `None` if the store needs no reserve.
     fn reserve_size(&self, incoming: u64) -> Option<u64> {
         let superversion = self.reader.superversion.load();
-        let in_tables: u64 = superversion.version.tables().map(|file| file.meta.size).sum();
+        let in_tables: u64 = superversion.version.size();
         let in_memtables: u64 = superversion.memtables().map(|it| it.size_bytes()).sum();
         let store_size = in_tables + in_memtables + incoming;
 
@@ -157,6 +195,8 @@ impl StoreWriter {
     /// Makes the compaction worker free all the garbage that it can.
     pub(crate) fn begin_freeing(&self) {
         self.full_disk.was_full.store(true, Ordering::Relaxed);
+        self.full_disk.is_tight.store(true, Ordering::Relaxed);
+        self.reader.end_undo();
         // The FIFO strategy never rewrites an SSTable.
         if !self.reader.options.strategy.is_fifo() {
             self.compactions.state.lock().must_free_space = true;
@@ -213,13 +253,32 @@ impl StoreWriter {
         self.update_pressure();
     }
 
+    /// Plans the rewrite of every SSTable that is worth it. Those that need the least space come first.
+    pub(super) fn plan_freeing(&self, unflushed: &UnflushedDeletes) -> Result<()> {
+        let began_us = self.reader.files.runtime.monotonic_us();
+        let surveyor = Surveyor {
+            superversion: &self.reader.superversion.load_full(),
+            horizon: &self.reader.horizon(),
+            limits: &self.reader.picker_inputs(),
+            unflushed: Some(unflushed),
+        };
+        let mut plan =
+            surveyor.survey(|table| table.data_size() / SAMPLE_BLOCKS)?.into_candidates();
+        plan.sort_by_key(|table| std::cmp::Reverse(table.output_size()));
+        self.compactions.state.lock().garbage.full_disk_plan = Some(plan);
+
+        let survey_us = self.reader.files.runtime.monotonic_us() - began_us;
+        self.full_disk.survey_us.store(survey_us, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Ends an attempt to free space. The last step frees the WAL, if it holds mostly garbage.
     pub(super) fn end_freeing(&self) -> Step {
         let began_us = self.reader.files.runtime.monotonic_us();
         let filter = self.full_disk_filter();
         let memtable = Arc::clone(&self.reader.superversion.load().memtable);
         if memtable.size_bytes() >= SPARE_SPACE {
-            let live_size = filter.live_size(&memtable);
+            let live_size = memtable.live_size(filter.horizon.now_ms());
             if live_size <= memtable.size_bytes() / 2
                 && live_size + SPARE_SPACE <= self.free_space()
             {
@@ -231,10 +290,12 @@ impl StoreWriter {
         let now_us = self.reader.files.runtime.monotonic_us();
         let mut state = self.compactions.state.lock();
         let applied_upto = state.freeing_upto.take();
-        let has_later_deletes = applied_upto.is_some_and(|applied| applied < durable_upto);
+        let has_later_deletes = applied_upto.is_some_and(|applied| applied < durable_upto)
+            || self.full_disk.awaits_sync();
+        state.garbage.full_disk_plan = None;
         state.must_free_space = has_later_deletes && self.full_disk.was_full();
-        state.free_space_from_us =
-            now_us + FREEING_PAUSE_US + FREEING_TIME_SHARE * (now_us - began_us);
+        let spent_us = now_us - began_us + self.full_disk.survey_us.load(Ordering::Relaxed);
+        state.free_space_from_us = now_us + FREEING_PAUSE_US + FREEING_TIME_SHARE * spent_us;
         drop(state);
         self.notify_waiting();
         Step::Worked
@@ -242,6 +303,7 @@ impl StoreWriter {
 
     /// Syncs the WAL if the memtables have deletes, so that jobs may apply them.
     pub(super) fn make_deletes_durable(&self, write_state: &mut WriteState) -> Result<()> {
+        self.full_disk.awaits_sync.store(false, Ordering::Relaxed);
         let has_deletes =
             |memtable: &Arc<Memtable>| memtable.tombstones() > 0 || memtable.ranges().is_some();
         if !self.reader.superversion.load().memtables().any(has_deletes) {
@@ -258,8 +320,9 @@ impl StoreWriter {
 
     /// Returns the deletes in the memtables that are durable.
     pub(super) fn unflushed_deletes(&self) -> UnflushedDeletes {
-        // A writer that holds the write lock may be waiting for this worker. On a full disk, writers
-        // therefore make the deletes durable too. A failed sync has poisoned the store.
+        // A writer that holds the write lock may be waiting for this worker. The next commit then makes
+        // the deletes durable. A failed sync has poisoned the store.
+        self.full_disk.awaits_sync.store(true, Ordering::Relaxed);
         if let Some(mut write_state) = self.write_state.try_lock() {
             let _ = self.make_deletes_durable(&mut write_state);
         }
@@ -286,26 +349,5 @@ impl FullDiskFilter {
     pub(crate) fn is_deleted(&self, user_key: &[u8], trailer: Trailer) -> bool {
         let delete = self.deletes.newest(user_key);
         delete.is_some_and(|delete| self.horizon.is_hidden_by(trailer.seqno(), delete))
-    }
-
-    /// Returns the size of the keys and values that a flush of a memtable would write, approximately.
-    fn live_size(&self, memtable: &Arc<Memtable>) -> u64 {
-        let mut entries = memtable.iter();
-        let mut previous_key = None;
-        let mut size = 0;
-        entries.first();
-        while entries.valid() {
-            let (key, trailer) = entries.key();
-            let is_newest = previous_key.as_deref() != Some(key);
-            if is_newest && !self.is_deleted(key, trailer) {
-                size += key.len();
-                if !self.horizon.is_expired(trailer, entries.value()) {
-                    size += entries.value().len();
-                }
-            }
-            previous_key = Some(key.to_vec());
-            entries.next();
-        }
-        size as u64
     }
 }

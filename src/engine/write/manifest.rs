@@ -17,7 +17,7 @@ use crate::engine::tree::files::{
 };
 use crate::error::{Error, Result};
 use crate::format::BottomCompression;
-use crate::format::edit::{Edit, Lineage, Reason};
+use crate::format::edit::{Edit, Lineage, Reason, UndoHint};
 use crate::format::filename::{self, FileName};
 use crate::format::frame::FrameKind;
 use crate::format::state::State;
@@ -43,6 +43,8 @@ pub(crate) struct Manifest {
     /// The error of a failed rollover, after which CURRENT may already point to another manifest.
     rollover_error: Option<Error>,
     state: State,
+    /// The hint of the last job, which a new manifest repeats.
+    pub(crate) undo_hint: UndoHint,
 }
 
 impl Manifest {
@@ -79,6 +81,7 @@ impl Manifest {
             roll_over_from: size_max,
             broken: false,
             rollover_error: None,
+            undo_hint: UndoHint::default(),
             state,
         };
         *files.promises.manifest.lock() = (manifest.number, valid_end);
@@ -204,8 +207,11 @@ impl Manifest {
             rollovers: self.state.lineage.map_or(0, |past| past.rollovers).saturating_add(1),
         });
         let first = stamp_edit(&self.files, Edit { reason: Reason::Rollover, ..state.to_edit() });
-        let mut next = write_new_manifest(&self.files, &first, hints, self.size_max)
+        let mut hints = hints.to_vec();
+        self.undo_hint.encode(&mut hints);
+        let mut next = write_new_manifest(&self.files, &first, &hints, self.size_max)
             .map_err(WriteFailure::Refused)?;
+        next.undo_hint = self.undo_hint.clone();
 
         if let Err(failure) = next.install() {
             match &failure {
@@ -278,6 +284,7 @@ fn write_new_manifest(
         roll_over_from: size_max.max(2 * synced_upto),
         broken: false,
         rollover_error: None,
+        undo_hint: UndoHint::default(),
         state,
     })
 }

@@ -67,6 +67,13 @@ pub(crate) struct Request {
     pub(super) evaluate: Option<Evaluate>,
 }
 
+impl Request {
+    /// Whether the batch adds no value to the store.
+    pub(super) fn only_deletes(&self) -> bool {
+        self.batch.ops().all(|op| op.kind().is_tombstone())
+    }
+}
+
 /// Receives the result of a non-blocking request.
 pub(crate) type Callback = Box<dyn FnOnce(Result<SeqNo>) + Send>;
 

@@ -107,6 +107,13 @@ impl OwnWrites {
 }
 
 impl Transaction {
+    /// Gives the transaction an undo point, as if it had a range delete. The WAL does not record that
+    /// point, so it outlives this handle only through a flush.
+    #[cfg(feature = "cli")]
+    pub(crate) fn keep_undoable(&self) {
+        self.reader.superversion.load().memtable.range_deletes.lock().add(self.before);
+    }
+
     pub(crate) fn new(
         reader: &Arc<StoreReader>,
         superversion: &Arc<SuperVersion>,

@@ -9,7 +9,7 @@
 //! 5. `manifest`;
 //! 6. `superversion_lock`;
 //! 7. the state of `compactions`;
-//! 8. the list of `snapshots`;
+//! 8. the undo points, or the list of `snapshots`;
 //! 9. the locks of the synced offsets, one at a time.
 //!
 //! Readers take none of these locks. They load `superversion`, and then `visible`.
@@ -19,7 +19,6 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
-use super::background::garbage_flush::RangeDeleteCheck;
 use super::background::warm_up::WarmUpQueue;
 use super::full_disk::FullDisk;
 use super::manifest::{Manifest, contradiction};
@@ -65,7 +64,6 @@ pub(crate) struct StoreWriter {
     pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
     pub(crate) compactions: Compactions,
     pub(crate) throttle: Throttle,
-    pub(super) range_delete_check: RangeDeleteCheck,
     pub(crate) notifier: Arc<WriteNotifier>,
     pub(super) next_job: AtomicU64,
     #[cfg(all(feature = "server", unix))]
@@ -182,13 +180,10 @@ impl StoreWriter {
             full_disk: FullDisk::default(),
             warm_up: WarmUpQueue::default(),
             flusher: OnceLock::new(),
-            retained_wals: RetainedWals::new(
-                options.chosen.old_logs_size.unwrap_or(options.default_old_logs_size),
-            ),
+            retained_wals: RetainedWals::new(options.retained_size()),
             compactor: OnceLock::new(),
             compactions: Compactions::default(),
             throttle: Throttle::default(),
-            range_delete_check: RangeDeleteCheck::default(),
             notifier,
             // Every job appends an edit, so no earlier job has an id above the number of edits.
             next_job: AtomicU64::new(edits.saturating_add(1)),
@@ -255,7 +250,9 @@ impl StoreWriter {
         let mut manifest = self.manifest.lock();
         let mut counters = manifest.state().counters;
         count(&mut counters);
-        let hints = applied_deletes.map(edit::AppliedDeletes::encode).unwrap_or_default();
+        let mut hints = applied_deletes.map(edit::AppliedDeletes::encode).unwrap_or_default();
+        manifest.undo_hint = self.reader.undo_hint(flushed.map(|it| &*it.immutable.memtable));
+        manifest.undo_hint.encode(&mut hints);
         manifest.append_with_hints(Edit { counters: Some(counters), ..edit }, &hints)?;
         self.check_version(&manifest, &version)?;
 

@@ -1,4 +1,4 @@
-//! Hints: the optional fields of an edit that only the readers of a store's history need. They contain
+//! Hints: the optional fields of an edit, which concern a store's history and not its state. They contain
 //! no user keys.
 //!
 //! Most are written to a new manifest when the older manifests are removed, and preserve the
@@ -11,6 +11,7 @@ const DROPPED_LOGS: u8 = 129;
 const PAST_TREES: u8 = 130;
 const LAST_INGEST: u8 = 131;
 const UNFLUSHED_DELETES: u8 = 132;
+const UNDO_POINTS: u8 = 133;
 
 /// The record of a dropped WAL, carried over from the removed manifests. It is kept because a
 /// change feed position may still refer to that WAL.
@@ -145,6 +146,60 @@ impl AppliedDeletes {
     pub(crate) fn decode(edit: &[u8]) -> Option<AppliedDeletes> {
         let upto = SeqNo(field(edit, UNFLUSHED_DELETES)?.varint()?);
         Some(AppliedDeletes { upto })
+    }
+}
+
+/// The state just before a range delete, which flushes and compactions keep like a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UndoPoint {
+    /// The last sequence number before the batch with the range delete.
+    pub(crate) seqno: SeqNo,
+    /// The time of the range delete, in milliseconds since 1970.
+    pub(crate) time_ms: u64,
+    /// The store's count of flushed keys and values after the flush of the range delete, in bytes.
+    pub(crate) user_bytes: u64,
+}
+
+/// The undo points that the edit's job has kept, and that later jobs should keep too.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct UndoHint {
+    /// The points, oldest first.
+    pub(crate) points: Vec<UndoPoint>,
+    /// For later points, the job has kept the values, but perhaps not every range tombstone.
+    pub(crate) exact_upto: SeqNo,
+}
+
+impl UndoHint {
+    /// Appends the hint to an encoded edit, unless it has no points.
+    pub(crate) fn encode(&self, edit: &mut Vec<u8>) {
+        if self.points.is_empty() {
+            return;
+        }
+        let mut numbers = vec![self.exact_upto.0];
+        for point in &self.points {
+            numbers.extend([point.seqno.0, point.time_ms, point.user_bytes]);
+        }
+        put_numbers(edit, UNDO_POINTS, &numbers);
+    }
+
+    /// Returns the hint in an encoded edit, or `None` if it is missing or malformed.
+    pub(crate) fn decode(edit: &[u8]) -> Option<UndoHint> {
+        let mut content = field(edit, UNDO_POINTS)?;
+        let mut hint = UndoHint { exact_upto: SeqNo(content.varint()?), points: Vec::new() };
+        while !content.is_empty() {
+            hint.points.push(UndoPoint {
+                seqno: SeqNo(content.varint()?),
+                time_ms: content.varint()?,
+                user_bytes: content.varint()?,
+            });
+        }
+        hint.points.is_sorted_by_key(|point| point.seqno).then_some(hint)
+    }
+
+    /// Returns the first state from `seqno` on that the job has left exactly as it was.
+    pub(crate) fn first_kept_from(&self, seqno: SeqNo) -> Option<SeqNo> {
+        let mut kept = self.points.iter().map(|point| point.seqno);
+        kept.find(|kept| (seqno..=self.exact_upto).contains(kept))
     }
 }
 

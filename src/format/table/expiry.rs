@@ -33,6 +33,13 @@ impl TableExpiry {
         TableExpiry { first_ms, half_ms }
     }
 
+    /// Returns the times at which the first value and half of the values expire, and the time at which
+    /// the last one does if they go on at that rate.
+    pub(crate) fn milestones_ms(&self) -> [u64; 3] {
+        let last_ms = self.half_ms.saturating_add(self.half_ms.saturating_sub(self.first_ms));
+        [self.first_ms, self.half_ms, last_ms]
+    }
+
     /// Appends the summary as a tagged field, unless no value expires.
     pub(super) fn encode(&self, out: &mut Vec<u8>, tag: u8) {
         if *self != TableExpiry::default() {

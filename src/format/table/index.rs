@@ -16,6 +16,15 @@ const LEAF_SIZE: u64 = 2048;
 /// than the index, however long the keys are.
 const LEAF_ENTRIES: usize = 16;
 
+/// A data block counts as large from this many bytes on, and from this many times its index key.
+const LARGE_BLOCK_SIZE: usize = 16 << 10;
+const LARGE_BLOCK_KEYS: usize = 64;
+
+/// Whether a data block is so large that it almost certainly holds a single value.
+pub(crate) fn is_large_block(handle: Handle, user_key: &[u8]) -> bool {
+    handle.size as usize >= LARGE_BLOCK_SIZE.max(LARGE_BLOCK_KEYS * user_key.len())
+}
+
 /// The value of an index entry, which describes one data block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockPlace {
@@ -82,6 +91,9 @@ pub struct IndexBuilder {
     /// block's first key.
     last: Option<(InternalKey, BlockPlace)>,
     form: IndexForm,
+    /// Whether a large block gets its whole last key instead of a separator. The index then describes
+    /// a large value well enough that nothing has to read it to find out whether it is garbage.
+    pub(crate) names_large_blocks: bool,
 }
 
 /// The forms that an index can have.
@@ -126,10 +138,10 @@ impl IndexBuilder {
     /// Adds a data block, given its first user key, its last key and its location.
     pub fn add(&mut self, first: &[u8], last: InternalKey, place: BlockPlace) {
         if let Some((before, place)) = self.last.replace((last, place)) {
+            let keeps_key = self.form == IndexForm::WholeKeys
+                || (self.names_large_blocks && is_large_block(place.handle, &before.user));
             match key::separator(&before.user, first) {
-                Some(user) if self.form != IndexForm::WholeKeys => {
-                    self.add_entry(&user, Trailer::LAST, place);
-                }
+                Some(user) if !keeps_key => self.add_entry(&user, Trailer::LAST, place),
                 _ => self.add_entry(&before.user, before.trailer, place),
             }
         }

@@ -58,6 +58,11 @@ impl TableMeta {
         self.smallest.user <= other.largest.user && other.smallest.user <= self.largest.user
     }
 
+    /// Returns the size of the data blocks, in bytes.
+    pub(crate) fn data_size(&self) -> u64 {
+        self.filter.offset
+    }
+
     /// Whether any value in the SSTable has an expiry time.
     pub(crate) fn has_ttls(&self) -> bool {
         self.expiry.first_ms < u64::MAX

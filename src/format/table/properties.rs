@@ -96,7 +96,19 @@ pub struct Properties {
     pub written: Option<Period>,
 }
 
+/// The tag of the field which says that the index has the whole key of each large data block.
+const NAMED_BLOCKS: u8 = 26;
+
 impl Properties {
+    /// Adds the field [`NAMED_BLOCKS`] to encoded properties. Only a rebuild of the index needs it.
+    pub(crate) fn mark_named_blocks(encoded: &mut Vec<u8>) {
+        put_number(encoded, NAMED_BLOCKS, 1);
+    }
+
+    pub(crate) fn has_named_blocks(encoded: &[u8]) -> bool {
+        TaggedFields::decode(encoded).is_ok_and(|fields| fields.optional(NAMED_BLOCKS).is_some())
+    }
+
     /// Appends the content of the properties block.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let inputs: Vec<u64> = self.inputs.iter().map(|input| input.0).collect();

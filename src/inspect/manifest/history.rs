@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{ManifestItem, read_manifest};
 use crate::error::{Error, Result};
-use crate::format::edit::{AppliedDeletes, Edit, Lineage, PastTree};
+use crate::format::edit::{Edit, Lineage, PastTree};
 use crate::format::filename;
 use crate::format::frame::FrameKind;
 use crate::format::header::FileKind;
@@ -176,17 +176,14 @@ impl ManifestHistory {
         Ok(read_first_edit(&*first.file, PastTree::decode_all)?.unwrap_or_default())
     }
 
-    /// Returns an edit's hint that its job has applied deletes before their flush.
-    pub(in crate::inspect) fn applied_deletes(
-        &self,
-        edit: &AppliedEdit<'_>,
-    ) -> Result<Option<AppliedDeletes>> {
+    /// Returns the bytes of an edit, which include its hints.
+    pub(in crate::inspect) fn encoded(&self, edit: &AppliedEdit<'_>) -> Result<Option<Vec<u8>>> {
         let link = self.links.iter().find(|link| link.file.path() == edit.path);
         let Some(link) = link else { return Ok(None) };
         let id = record::read_header(&*link.file, FileKind::Manifest)?.id;
         let mut frames = record::Tail::new(id, edit.offset);
         let Some(head) = frames.head(&*link.file)? else { return Ok(None) };
-        Ok(frames.payload(&*link.file, &head)?.and_then(AppliedDeletes::decode))
+        Ok(frames.payload(&*link.file, &head)?.map(<[u8]>::to_vec))
     }
 
     /// Total size of all manifests in bytes.

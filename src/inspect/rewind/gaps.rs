@@ -7,7 +7,8 @@
 //! before and after that time and wrote fewer entries than it read.
 //!
 //! A job that reclaims garbage also reads the SSTables around its inputs. On a full disk, a job also
-//! reads the deletes in the memtables, and its edit says so.
+//! reads the deletes in the memtables, and its edit says so. An edit also lists the undo points that its
+//! job has kept. No operation after such a point has made the job drop anything from before it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::logs::{TrustedLogs, touches};
 use super::marks::KeyMarks;
 use super::proof::TableSet;
 use crate::error::{Error, Result};
-use crate::format::edit::{PastTree, Reason};
+use crate::format::edit::{AppliedDeletes, PastTree, Reason, UndoHint};
 use crate::format::key::key_successor;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::table::TableMeta;
@@ -122,6 +123,8 @@ pub(super) struct GapSearch<'a> {
     /// The sequence number of the last flushed operation.
     flushed: SeqNo,
     compactions: u64,
+    /// The first state from the target time on that the current job has kept, or `SeqNo::MAX`.
+    kept: SeqNo,
 }
 
 impl<'a> GapSearch<'a> {
@@ -134,6 +137,7 @@ impl<'a> GapSearch<'a> {
             tombstones: BTreeMap::new(),
             flushed: SeqNo::ZERO,
             compactions: 0,
+            kept: SeqNo::MAX,
         }
     }
 
@@ -144,10 +148,16 @@ impl<'a> GapSearch<'a> {
         if set.edits > forgotten {
             each_edit(history, set.edits, |edit, is_first| {
                 let is_job = matches!(edit.edit.reason, Reason::Flush | Reason::Compaction);
-                if is_job && history.applied_deletes(edit)?.is_some_and(|it| it.upto > self.at) {
-                    self.record_unflushed_deletes(edit);
+                if is_job && let Some(encoded) = history.encoded(edit)? {
+                    if AppliedDeletes::decode(&encoded).is_some_and(|it| it.upto > self.at) {
+                        self.record_unflushed_deletes(edit);
+                    }
+                    if !is_first && let Some(hint) = UndoHint::decode(&encoded) {
+                        self.kept = hint.first_kept_from(self.at).unwrap_or(SeqNo::MAX);
+                    }
                 }
                 self.edit(edit, is_first);
+                self.kept = SeqNo::MAX;
                 Ok(())
             })?;
         } else {
@@ -252,7 +262,7 @@ impl<'a> GapSearch<'a> {
 
         for table in tables {
             self.record_write(table, first, last);
-            if last > self.at && !is_whole {
+            if last.min(self.kept) > self.at && !is_whole {
                 self.gaps.shadowed.raise_table(table, missing);
                 self.shadow(table, missing);
             }
@@ -266,8 +276,9 @@ impl<'a> GapSearch<'a> {
             return;
         }
         self.gaps.by_table.insert(table.id, missing);
-        self.gaps.shadowed_by.raise_table(table, table.max_seqno);
-        for later in table.ranges.tombstones.iter().filter(|it| it.seqno > self.at) {
+        self.gaps.shadowed_by.raise_table(table, table.max_seqno.min(self.kept));
+        let applied = self.at.plus(1)..=self.kept;
+        for later in table.ranges.tombstones.iter().filter(|it| applied.contains(&it.seqno)) {
             self.gaps.range_deleted.raise(&later.from, &later.to, missing);
         }
     }
@@ -282,12 +293,12 @@ impl<'a> GapSearch<'a> {
             let dropped = missing.max(earlier);
 
             for (_, other) in edit.state.tables() {
-                let may_shadow = other.max_seqno > self.at.max(input.min_seqno)
+                let may_shadow = other.max_seqno.min(self.kept) > self.at.max(input.min_seqno)
                     && other.overlaps(input)
                     && !is_output(other);
                 if may_shadow && dropped > SeqNo::ZERO {
                     self.gaps.shadowed.raise_table(input, missing);
-                    self.gaps.shadowed_by.raise_table(other, other.max_seqno);
+                    self.gaps.shadowed_by.raise_table(other, other.max_seqno.min(self.kept));
                     let by_other = self.gaps.by_table.entry(other.id).or_default();
                     *by_other = dropped.max(*by_other);
                 }
@@ -307,7 +318,7 @@ impl<'a> GapSearch<'a> {
 
     fn compaction(&mut self, inputs: &[&TableMeta], outputs: &[&TableMeta]) {
         let is_whole = entry_count(inputs.iter().copied()) == entry_count(outputs.iter().copied());
-        let is_across = !is_whole && inputs.iter().any(|it| it.max_seqno > self.at);
+        let is_across = !is_whole && inputs.iter().any(|it| it.max_seqno.min(self.kept) > self.at);
 
         let mut dropped = SeqNo::ZERO;
         let mut inherited = SeqNo::ZERO;
@@ -327,7 +338,7 @@ impl<'a> GapSearch<'a> {
         }
 
         for input in inputs.iter().filter(|it| it.max_seqno > self.at && dropped > SeqNo::ZERO) {
-            self.gaps.shadowed_by.raise_table(input, input.max_seqno);
+            self.gaps.shadowed_by.raise_table(input, input.max_seqno.min(self.kept));
         }
         self.gaps.by_table.extend(outputs.iter().map(|it| (it.id, dropped.max(inherited))));
     }
@@ -340,7 +351,9 @@ impl<'a> GapSearch<'a> {
         if missing == SeqNo::ZERO || !self.range.overlaps(first, &table.largest.user) {
             return;
         }
-        for later in self.tombstones.values().flat_map(|it| &**it).filter(|it| it.seqno > self.at) {
+        let applied = self.at.plus(1)..=self.kept;
+        let tombstones = self.tombstones.values().flat_map(|it| &**it);
+        for later in tombstones.filter(|it| applied.contains(&it.seqno)) {
             let to = if later.to.is_empty() { &end } else { (&later.to).min(&end) };
             self.gaps.range_deleted.raise(first.max(&later.from), to, missing);
         }

@@ -219,6 +219,10 @@ impl BatchTransaction for CommandContext<'_, '_> {
         Ok(Box::new(pairs.take(count_max).map(|pair| Ok(pair?.0))))
     }
 
+    fn keep_undoable(&self) {
+        self.data.keep_undoable();
+    }
+
     fn check_room(&self) -> Result<(), RequestError> {
         self.data.check_room_for_deletes()
     }

@@ -385,6 +385,13 @@ impl<'a> Dataset<'a> {
         if self.written_size > WRITTEN_SIZE_MAX { refuse(TRANSACTION_TOO_LARGE) } else { Ok(()) }
     }
 
+    /// See [`Transaction::keep_undoable`].
+    pub(crate) fn keep_undoable(&self) {
+        if let Some(transaction) = &self.transaction {
+            transaction.keep_undoable();
+        }
+    }
+
     /// Deletes an existing key.
     pub(crate) fn delete(&mut self, database: usize, key: &[u8]) {
         self.written_size += key.len() + OPERATION_SIZE;

@@ -2,6 +2,7 @@
 
 use super::TestDir;
 use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
 
 const PAIRS: [(&str, &str); 5] =
     [("city:大阪", "v"), ("job:1", "v"), ("log:2025", "a"), ("log:2026", "b"), ("tmp_1", "v")];
@@ -53,4 +54,36 @@ fn a_range_without_keys_is_not_reported_as_deleted() {
     let place = TestDir::with(&PAIRS);
     let ran = place.run(["del", "--prefix", "log:*"]).expect(0);
     assert_eq!(ran.err, "found no keys with the prefix \"log:*\"; for a pattern, use --match\n");
+}
+
+/// After the compaction, no WAL has the values. The later commands merge the SSTables that have them,
+/// and overwrite one of the keys.
+#[test]
+fn the_printed_undo_works_after_flushes_and_compactions() {
+    for (selector, later_flushes) in [(["--prefix", "order:"], 9), (["--match", "order:*"], 0)] {
+        let place = TestDir::new();
+        let rows: String = (0..1000).map(|n| format!("order:{n:04}\t{}\n", n * 7919)).collect();
+        place.run(["config", "table-size=8K"]).expect(0);
+        place.feed(&["load"], &rows).expect(0);
+        place.run(["compact"]).expect(0);
+
+        let said = place.run([&["del"], &selector[..]].concat()).expect(0).err;
+        for flush in 0..later_flushes {
+            let others: String = (0..200).map(|n| format!("other:{n}\t{flush}\n")).collect();
+            place.feed(&["load"], format!("a\t1\norder:0007\tnew\n{others}")).expect(0);
+            place.run(["flush"]).expect(0);
+        }
+
+        let undo = said.lines().last().expect("a command");
+        Command::new("bash").args(["-o", "pipefail", "-c", undo]).assert().success();
+        place.run(["scan", "order:"]).prints(&rows);
+    }
+}
+
+#[test]
+fn del_says_how_long_its_undo_works() {
+    let place = TestDir::with(&PAIRS);
+    place.run(["config", "old-logs=5M"]).expect(0);
+    place.run(["del", "--prefix", "log:"]).stderr_has("10 minutes").stderr_has("5.0 MiB of writes");
+    place.run(["--old-logs", "0", "del", "--prefix", "job:"]).stderr_has("only a backup");
 }

@@ -104,8 +104,8 @@ fn invalid_arguments_are_refused() {
     place.run(["rewind", "a", "--to", "5m", "--with", "nowhere"]).expect(5).stderr_has("nowhere");
 }
 
-/// The flush drops the first two values. The retained WAL still has them, and the range delete that
-/// shadows the second.
+/// The flush keeps the second value for an undo of the range delete. Only the retained WAL still has the
+/// first.
 #[test]
 fn find_shows_earlier_values_with_their_times() {
     let place = TestDir::with(&[("k", "\u{1}"), ("k", "\u{2}")]);
@@ -116,7 +116,8 @@ fn find_shows_earlier_values_with_their_times() {
     let lines: Vec<Vec<&str>> = ran.text().lines().map(|it| it.split('\t').collect()).collect();
     let values: Vec<_> = lines.iter().map(|it| (it[1], it[3])).collect();
     assert_eq!(values, [("#4", "3"), ("#2", "2"), ("#1", "1")]);
-    assert!(lines[1][4].contains("old log, shadowed by range delete #3 at 20"), "{lines:?}");
+    assert!(lines[1][4].starts_with("shadowed by range delete #3 at 20"), "{lines:?}");
+    assert!(lines[2][4].contains("old log, shadowed by range delete #3 at 20"), "{lines:?}");
     assert!(lines.iter().all(|it| it[it.len() - 1].starts_with("written 20")), "{lines:?}");
 
     let ran = place.run(["find", "k", "--values", "--decode", "uint-be", "--json"]).expect(0);

@@ -104,3 +104,21 @@ fn closing_succeeds_if_its_flush_finds_no_space() -> Result<()> {
     assert_eq!(on(sim.crash(&CrashPlan::LOSE_ALL)).open(DIR)?.len()?, 500);
     Ok(())
 }
+
+/// A WAL that follows a full memtable is allocated at the size of its predecessor.
+#[cfg(target_os = "linux")]
+#[test]
+#[allow(clippy::disallowed_methods, reason = "only a real file system can trim a file")]
+fn a_retained_wal_gives_back_its_unused_space() -> Result<()> {
+    let dir = tempfile::tempdir().expect("a directory");
+    let db = Options::new().memtable_size(2 << 20).old_logs_size(64 << 20).open(&dir)?;
+    write(&db, 0..2500)?;
+    let written = db.stats().wal_bytes;
+    db.close()?;
+
+    let files = std::fs::read_dir(&dir).expect("a store").map(|it| it.expect("a file").path());
+    let retained = files.filter(|path| path.extension().is_some_and(|it| it == "old"));
+    let size: u64 = retained.map(|path| path.metadata().expect("a file").len()).sum();
+    assert!((written - 4096..written + (140 << 10)).contains(&size), "{size} for {written}");
+    Ok(())
+}

@@ -4,10 +4,13 @@
 mod corruption;
 mod garbage;
 mod lost_manifest;
+mod machine;
 mod series;
 mod small_tables;
 mod space;
 mod tombstones;
+mod undo;
+mod upkeep;
 
 use std::collections::BTreeSet;
 use std::path::Path;

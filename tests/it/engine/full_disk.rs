@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use beachdb::runtime::Runtime;
 use beachdb::runtime::threads::ThreadRuntime;
-use beachdb::{Attributes, Compression, Db, Durability, Options, Result, WriteBatch};
+use beachdb::{Attributes, Compression, Db, Durability, Options, Result, Transaction, WriteBatch};
 use tempfile::TempDir;
 
 use super::movable_clock::MovableClock;
@@ -144,6 +144,39 @@ fn a_rewind_reports_the_keys_that_were_freed_on_a_full_disk_as_unknown() -> Resu
         let restored = String::from_utf8_lossy(&ran.stdout).lines().count() as u64;
         assert!(ran.status.code() == Some(6) || restored >= written, "{memtable_size}: {errors}");
     }
+    Ok(())
+}
+
+/// The requests are queued without waiting, so that they would form commit groups.
+#[test]
+fn a_full_disk_accepts_deletes_beside_puts_and_does_not_fsync_each() -> Result<()> {
+    let Some(disk) = SmallDisk::mount() else { return Ok(()) };
+    let options = Options::new().memtable_size(1 << 20).compression(Compression::None);
+    let db = options.open(disk.store())?;
+    fill(&db, Attributes::default());
+
+    let (sender, results) = std::sync::mpsc::channel();
+    for number in 0..100 {
+        let put = |tx: &mut Transaction| -> Result<()> {
+            tx.put("large", vec![7; 100_000]);
+            Ok(())
+        };
+        let delete = move |tx: &mut Transaction| -> Result<()> {
+            tx.delete(format!("absent {number}"));
+            Ok(())
+        };
+        let sender = sender.clone();
+        db.submit(Durability::Buffered, put, drop)?;
+        db.submit(Durability::Buffered, delete, move |it| sender.send(it).expect("a receiver"))?;
+    }
+    drop(sender);
+    results.into_iter().collect::<Result<()>>()?;
+
+    let before = db.stats().syncs;
+    for number in 0..1000 {
+        db.delete_buffered(format!("absent {number}"))?;
+    }
+    assert!(db.stats().syncs - before < 500, "{} fsyncs", db.stats().syncs - before);
     Ok(())
 }
 

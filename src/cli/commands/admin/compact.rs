@@ -1,6 +1,5 @@
 //! `compact`: compacts a range of keys and reports the result.
 
-use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -11,8 +10,6 @@ use crate::cli::{
 };
 use crate::cli::{range, store};
 use crate::inspect::versions::KeyRange;
-use crate::vfs::Vfs;
-use crate::vfs::os::OsVfs;
 use crate::{Db, Error, LevelStats};
 
 /// How often the progress bar is updated and signals are checked.
@@ -94,31 +91,6 @@ fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliRes
     let after = lsm::total(&waiting::retry_while_moved(|| Db::open_read_only(dir))?.tables());
     print(&before, &after, flushed, counters, out)?;
     Ok(Status::Done)
-}
-
-/// Finishes the compactions that a large load has made necessary. The processes of a script end too
-/// soon to run them, so each later read would have to search many SSTables.
-pub(in crate::cli::commands) fn finish_after_load(
-    db: &Db,
-    dir: &Path,
-    loaded_bytes: u64,
-    shutdown: &ShutdownGuard,
-    out: &Output,
-) -> CliResult<()> {
-    const RUNS_MAX: u64 = 3;
-
-    let stats = db.stats();
-    let work = stats.debt_bytes + stats.memtable_bytes;
-    // The wait stays in proportion to the load, and a lack of space must not fail a complete load.
-    let is_in_proportion = stats.debt_bytes <= 4 * loaded_bytes;
-    let has_space = OsVfs.space(dir).is_none_or(|(free, _)| free >= 4 * work);
-    if stats.read_amplification <= RUNS_MAX || !is_in_proportion || !has_space {
-        return Ok(());
-    }
-
-    db.sync()?;
-    let finish = || db.flush().and_then(|()| db.wait_for_compactions());
-    run(db, stats.compacted_bytes_in + work, &finish, shutdown, out)
 }
 
 /// Runs `work` in a separate thread while this one shows progress and checks for signals.

@@ -1,7 +1,7 @@
 //! Rewrites of single SSTables in the bottom level, for reasons that the manifest does not show.
 //!
 //! The compaction worker reads the properties of such an SSTable once. They say whether it has the
-//! wanted compression, and how many older versions a manual compaction could drop.
+//! wanted settings, and how many older versions a manual compaction could drop.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,8 @@ pub(crate) struct TableFacts {
     pub(crate) shadowed: u64,
     /// Whether the SSTable lacks the compression that is set for the bottom level.
     pub(crate) has_other_compression: bool,
+    /// Whether a rewrite would split the SSTable, or give it another Bloom filter.
+    pub(crate) has_other_settings: bool,
 }
 
 /// The facts of the SSTables whose properties have been read.

@@ -1,9 +1,9 @@
 //! Delete-only compaction: drops SSTables that range tombstones delete entirely, without reading
 //! them.
 
-use crate::engine::compaction::garbage::ENTRY_OVERHEAD;
 use crate::engine::compaction::{Action, Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
+use crate::table::ENTRY_OVERHEAD;
 use crate::types::{Level, SeqNo};
 
 /// Picks all SSTables that contain nothing visible to any reader.
@@ -48,11 +48,7 @@ fn has_only_obsolete_tombstones(
 }
 
 /// Returns how many of the SSTable's range tombstones have nothing left to delete.
-pub(super) fn obsolete_tombstones(
-    shape: &TreeShape<'_>,
-    limits: &PickerInputs,
-    table: &TableMeta,
-) -> usize {
+fn obsolete_tombstones(shape: &TreeShape<'_>, limits: &PickerInputs, table: &TableMeta) -> usize {
     let tombstones = table.ranges.tombstones.iter();
     let obsolete = tombstones.filter(|tombstone| {
         let found = shape.ranges.and_then(|ranges| ranges.over(&tombstone.from, tombstone.seqno));
@@ -74,7 +70,7 @@ pub(super) fn has_range_garbage(
 
 /// Returns the sequence number of the newest range tombstone that may delete entries of this
 /// SSTable in a rewrite, or `None` if there is no such tombstone.
-pub(super) fn newest_pending_range_tombstone(
+fn newest_pending_range_tombstone(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
     table: &TableMeta,

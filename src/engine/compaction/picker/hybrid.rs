@@ -9,7 +9,7 @@
 //! - When more slots are in use than the data needs, one is merged into a deeper slot, one slice of
 //!   keys at a time.
 //! - When the data above the bottom level exceeds a quarter of that level's size, a slice through
-//!   all slots is merged into the bottom level. An idle store continues down to a tenth.
+//!   all slots is merged into the bottom level. `wait_for_compactions` continues down to a tenth.
 //!
 //! A *slice* is a key range with its SSTables in several levels. The picker takes the slice with
 //! the most upper-level data per byte of the output level. The other slices keep filling up in the
@@ -37,9 +37,9 @@ const SLOTS: usize = 3;
 /// Target ratio of the bottom level's size to the total size of all levels above it.
 const SPACE_RATIO: u64 = 4;
 
-/// Replaces [`SPACE_RATIO`] while the store is idle and the levels between L0 and the bottom level
+/// Replaces [`SPACE_RATIO`] while a caller waits and the levels between L0 and the bottom level
 /// hold more data than [`RUNS`] memtables.
-const IDLE_SPACE_RATIO: u64 = 10;
+const AWAITED_SPACE_RATIO: u64 = 10;
 
 pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     move_slot_down(shape)
@@ -56,18 +56,18 @@ fn slot_bytes(shape: &TreeShape<'_>) -> u64 {
 }
 
 /// Returns whether there is too much data above the bottom level. L0 is counted at its estimated
-/// compressed size. In an idle store it is counted uncompressed, so that reads search fewer runs.
+/// compressed size. For a waiting caller it is counted uncompressed, so that reads search fewer runs.
 fn exceeds_space_target(shape: &TreeShape<'_>, limits: &PickerInputs) -> bool {
     let tables = shape.levels[0].iter().copied();
-    let top = if limits.idle {
+    let top = if limits.is_awaited {
         tables.map(|table| table.size.max(table.raw_bytes)).sum()
     } else {
         compressed_size(shape, tables)
     };
     let slots = slot_bytes(shape);
 
-    let is_tight = limits.idle && slots > limits.memtable_size.saturating_mul(RUNS as u64);
-    let ratio = if is_tight { IDLE_SPACE_RATIO } else { SPACE_RATIO };
+    let is_tight = limits.is_awaited && slots > limits.memtable_size.saturating_mul(RUNS as u64);
+    let ratio = if is_tight { AWAITED_SPACE_RATIO } else { SPACE_RATIO };
     (top + slots).saturating_mul(ratio) > shape.bytes(BOTTOM)
 }
 
@@ -89,7 +89,7 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
 /// Merges L0 into a slot (an intermediate level) or into the bottom level.
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let tables = &shape.levels[0];
-    let lags = limits.idle && exceeds_space_target(shape, limits) && slot_bytes(shape) == 0;
+    let lags = limits.is_awaited && exceeds_space_target(shape, limits) && slot_bytes(shape) == 0;
     let is_due = shape.l0_run_count() >= RUNS || lags;
     if tables.is_empty() || !is_due {
         return None;

@@ -3,7 +3,7 @@
 //!
 //! The compaction terminates even while writes continue. An SSTable is included only if it has
 //! entries up to the target's sequence number, and those entries only move down. An SSTable in the
-//! bottom level is rewritten only if that drops something or changes its compression.
+//! bottom level is rewritten only if that drops something or applies a changed setting.
 
 use super::bottom::{
     KnownFacts, pick_recompression, predates_snapshots, rewrite, shadowed_versions,
@@ -30,6 +30,11 @@ pub(crate) struct ManualTarget<'k> {
 }
 
 impl ManualTarget<'_> {
+    /// Hides the range deletes that came after the request, which could keep it busy for ever.
+    pub(super) fn without_later_deletes(&self, limits: &PickerInputs) -> PickerInputs {
+        PickerInputs { oldest_snapshot: limits.oldest_snapshot.min(self.upto), ..*limits }
+    }
+
     pub(super) fn includes(&self, table: &TableMeta) -> bool {
         let KeySpan { from, to } = KeySpan::of(table);
         table.min_seqno <= self.upto
@@ -95,14 +100,15 @@ fn pick_level(
 }
 
 /// Rewrites one SSTable of the bottom level that contains garbage: obsolete tombstones, shadowed
-/// versions, entries deleted by range tombstones, or expired values.
+/// versions, entries deleted by range tombstones, or expired values. An SSTable that was written with
+/// other settings is rewritten too.
 fn pick_bottom(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
     facts: &KnownFacts,
     target: ManualTarget<'_>,
 ) -> Option<Job> {
-    let has_garbage = |table: &TableMeta| {
+    let needs_rewrite = |table: &TableMeta| {
         let has_point_tombstones = table.tombstones > table.ranges.tombstones.len() as u64;
         let has_tombstones =
             has_point_tombstones && predates_snapshots(table, limits.oldest_snapshot);
@@ -111,9 +117,10 @@ fn pick_bottom(
         let has_garbage = has_tombstones
             || has_shadowed
             || has_expired
-            || has_range_garbage(shape, limits, table);
-        target.includes(table) && has_garbage
+            || has_range_garbage(shape, &target.without_later_deletes(limits), table);
+        let has_other_settings = facts.get(&table.number).is_some_and(|it| it.has_other_settings);
+        target.includes(table) && (has_garbage || has_other_settings)
     };
-    let table = shape.levels[BOTTOM].iter().find(|table| has_garbage(table))?;
+    let table = shape.levels[BOTTOM].iter().find(|table| needs_rewrite(table))?;
     Some(rewrite(table, Cause::Manual))
 }

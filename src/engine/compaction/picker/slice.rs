@@ -117,6 +117,11 @@ impl<'a> TreeShape<'a> {
         self.run_count(&self.levels[0])
     }
 
+    /// Returns the number of sorted runs in all levels.
+    pub(crate) fn total_run_count(&self) -> usize {
+        self.l0_run_count() + self.levels[1..].iter().filter(|tables| !tables.is_empty()).count()
+    }
+
     /// Returns the level and index of each SSTable, from L0 down.
     pub(super) fn positions(&self) -> impl Iterator<Item = (usize, usize)> {
         self.levels

@@ -21,24 +21,14 @@ const RUN_SIZE_MAX: u64 = 1 << 30;
 
 /// Merges four adjacent runs of similar size.
 pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    merge_similar(shape, limits.memtable_size / 4, RUN_SIZE_MAX)
-}
-
-/// Picks an intra-L0 compaction of at most `size_max` bytes, for use with any strategy. It keeps
-/// new SSTables from piling up while the jobs that are due are too large to run.
-pub(crate) fn pick_small(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
-    merge_similar(shape, size_max / 16, size_max)
-}
-
-/// Picks four adjacent runs of similar size that total at most `size_max` bytes. All runs of up to
-/// `small` bytes count as similar.
-fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job> {
+    // All runs up to this size count as similar.
+    let small = limits.memtable_size / 4;
     let can_merge = |four: &[&[&TableMeta]]| {
         let sizes = four.iter().map(|run| bytes(run).max(small));
         let min = sizes.clone().min().unwrap_or(0);
         let max = sizes.max().unwrap_or(0);
         let similar = max <= min.saturating_mul(SIZE_RATIO_MAX);
-        similar && bytes(&four.concat()) <= size_max
+        similar && bytes(&four.concat()) <= RUN_SIZE_MAX
     };
 
     // Take the newest group of similar runs, because its merges are the cheapest. Within it, take

@@ -57,7 +57,8 @@ impl LoadedStore {
             return Ok(CaughtUp::Lost);
         }
 
-        let on_edit = |_, kind, payload: &[u8]| apply_edit(&mut self.state, kind, payload);
+        let on_edit =
+            |_, kind, payload: &[u8]| apply_edit(&mut self.state, kind, payload).map(drop);
         let is_manifest_whole =
             read_frames(&*self.manifest_file, manifest.id, &mut self.manifest_end, on_edit)?;
         self.names = vfs.list(dir)?;

@@ -42,17 +42,10 @@ impl StoreWriter {
         Some(Request { batch, durability: Durability::Buffered, evaluate: None })
     }
 
-    /// One step of the clock worker. It has two tasks, each due one second after it was scheduled:
-    /// persisting the store's time, and checking whether range deletes justify a flush.
+    /// One step of the clock worker: persists the store's time, if that is due.
     pub(crate) fn clock_step(&self) -> Step {
         let panic_guard = PoisonOnPanic(self);
-        let time_step = self.time_step();
-        let range_delete_step = self.range_delete_step();
-        let step = match (time_step, range_delete_step) {
-            (Step::After(one), Step::After(other)) => Step::After(one.min(other)),
-            (step, Step::Idle) => step,
-            (_, step) => step,
-        };
+        let step = self.time_step();
         std::mem::forget(panic_guard);
         step
     }

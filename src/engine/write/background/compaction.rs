@@ -14,7 +14,7 @@ use super::next_job::{NextWork, Work};
 use crate::engine::compaction::neighbours::{Neighbours, UnflushedDeletes};
 use crate::engine::compaction::picker::Pick;
 use crate::engine::compaction::run::{self, MergePlan, Merged, OlderTables};
-use crate::engine::compaction::state::{JobRange, ManualCompaction};
+use crate::engine::compaction::state::{CompactionWait, JobRange, ManualCompaction};
 use crate::engine::compaction::{Action, Cause, Job};
 use crate::engine::events::Event;
 use crate::engine::tree::files::WriteFailure;
@@ -48,7 +48,6 @@ impl StoreWriter {
         }
 
         let panic_guard = PoisonOnPanic(self);
-        self.check_memtable_if_due();
         let step = self.do_next_work();
         std::mem::forget(panic_guard);
         step
@@ -58,7 +57,7 @@ impl StoreWriter {
         let Work { pick, version, unflushed } = match self.next_work() {
             NextWork::Run(work) => work,
             NextWork::EndFreeing => return self.end_freeing(),
-            NextWork::Wait(step) if self.compactions.state.lock().close_budget.is_some() => {
+            NextWork::Wait(step) if self.compactions.state.lock().closing_work.is_some() => {
                 return step;
             }
             // New SSTables are loaded into the cache only while there is no other work.
@@ -71,9 +70,10 @@ impl StoreWriter {
             Pick::ReadProperties(tables) => {
                 self.read_facts(&version, tables).map_err(WriteFailure::Refused)
             }
-            Pick::SampleGarbage(tables) => self
-                .sample_garbage(&version, tables, unflushed.as_ref())
-                .map_err(WriteFailure::Refused),
+            Pick::CheckGarbage => match &unflushed {
+                Some(unflushed) => self.plan_freeing(unflushed).map_err(WriteFailure::Refused),
+                None => self.check_garbage().map_err(WriteFailure::Refused),
+            },
         };
         // Drop the version before removing obsolete files: it may hold the last references to the
         // job's inputs.
@@ -106,7 +106,7 @@ impl StoreWriter {
     }
 
     fn job_ended(&self, done: Result<(), WriteFailure>) -> Step {
-        let cancelled = self.compactions.end_job();
+        self.compactions.end_job();
         let mut state = self.compactions.state.lock();
         let failure = match done {
             Ok(()) => {
@@ -121,9 +121,6 @@ impl StoreWriter {
         // A job that was interrupted on purpose has not failed.
         if self.compactions.is_closing() && matches!(failure, WriteFailure::Refused(_)) {
             return Step::Idle;
-        }
-        if cancelled && matches!(failure, WriteFailure::Refused(Error::Poisoned(_))) {
-            return Step::Worked;
         }
 
         let damaged = matches!(&failure, WriteFailure::Refused(Error::Corruption(_)));
@@ -152,7 +149,6 @@ impl StoreWriter {
         let started = self.reader.files.runtime.monotonic_us();
         let numbers: Vec<_> = inputs.iter().map(|file| file.meta.number).collect();
         let input_size = inputs.iter().map(|file| file.meta.size).sum();
-        self.update_reclaim_credit(job, input_size);
         self.reader.report(&Event::CompactionBegun {
             job: id,
             cause: job.cause,
@@ -206,13 +202,13 @@ impl StoreWriter {
         let applied_deletes = unflushed.and_then(UnflushedDeletes::hint);
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, applied_deletes, count, None, || {})?;
+        self.note_size_after_job();
 
         if job.action != Action::Move {
             self.reader.tables.retire(&inputs);
             let mut state = self.compactions.state.lock();
             for number in &numbers {
                 state.facts.remove(number);
-                state.garbage_estimates.remove(number);
             }
         }
         if job.action == Action::Merge {
@@ -319,7 +315,7 @@ impl StoreWriter {
                 dropped_tombstones: merged.dropped_tombstones,
             });
             self.update_pressure();
-            if self.compactions.is_cancelled() || self.poison.is_set() {
+            if self.compactions.is_closing() || self.poison.is_set() {
                 return Err(stopped_error());
             }
             Ok(())
@@ -353,6 +349,7 @@ impl StoreWriter {
     /// Compacts the key range into one sorted run, and drops unneeded tombstones and versions. This
     /// covers all data that was written before the call.
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
+        self.reader.end_undo();
         self.flush()?;
         let is_full = from.is_none() && to.is_none();
         let flushed = self.manifest.lock().state().last_seqno;
@@ -390,21 +387,39 @@ impl StoreWriter {
         Ok(())
     }
 
-    /// Waits until no compaction is due.
+    /// Runs the flushes and compactions that the earlier writes have made necessary.
     pub(crate) fn wait_for_compactions(&self) -> Result<()> {
-        if self.memtable_hides_much() {
-            self.flush()?;
-        }
+        self.reader.end_undo();
         self.wait_for_flushes()?;
-        self.compactions.waiting.fetch_add(1, Ordering::AcqRel);
+        self.run_due_jobs(&|| {})
+    }
+
+    /// Waits for the jobs that are due and for a check for garbage. Calls `on_poll` meanwhile.
+    pub(crate) fn run_due_jobs(&self, on_poll: &dyn Fn()) -> Result<()> {
+        let upto = self.reader.visible_seqno();
+        self.run_jobs_upto(upto, on_poll)?;
+        let needs_flush = self.compactions.state.lock().garbage.needs_flush;
+        if needs_flush && self.has_room_for_flush() {
+            self.flush()?;
+            self.run_jobs_upto(upto, on_poll)?;
+        }
+        Ok(())
+    }
+
+    fn run_jobs_upto(&self, upto: SeqNo, on_poll: &dyn Fn()) -> Result<()> {
+        let wait = Arc::new(CompactionWait { upto, done: AtomicBool::new(false) });
         {
             let mut state = self.compactions.state.lock();
-            state.up_to_date = false;
-            // A thread is waiting, so retry now.
             state.retry_at_us = 0;
+            state.garbage.check_at_us = 0;
+            state.waits.push_back(Arc::clone(&wait));
         }
-        let waited = self.wait_for_compactor(|| self.compactions.is_up_to_date());
-        self.compactions.waiting.fetch_sub(1, Ordering::AcqRel);
+
+        let waited = self.wait_for_compactor(|| {
+            on_poll();
+            wait.done.load(Ordering::Acquire)
+        });
+        self.compactions.state.lock().waits.retain(|other| !Arc::ptr_eq(other, &wait));
         waited
     }
 
@@ -435,14 +450,7 @@ impl StoreWriter {
         self.compactions.state.lock().stopped
     }
 
-    pub(crate) fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
-        let mut state = self.compactions.state.lock();
-        if state.failures == 0 {
-            // End the delay that follows a change of compression.
-            state.retry_at_us = 0;
-        }
-        drop(state);
-
+    fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
         let damaged = || self.compactions.state.lock().stopped;
         let closing = || self.compactions.is_closing();
         let failed = || self.has_background_error() || self.poison.is_set() || damaged();

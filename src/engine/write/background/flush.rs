@@ -34,9 +34,6 @@ const IMMUTABLES_MAX: usize = 2;
 /// time.
 const LARGE_VALUE_SIZE: u64 = 300;
 
-/// A store counts as idle this many microseconds after it was opened or last flushed.
-pub(crate) const IDLE_AFTER_US: u64 = 60_000_000;
-
 /// The delay between two attempts to write the sync mark after a flush. That frame of the WAL
 /// records that the flush's manifest edit is durable.
 const MARK_RETRY_US: u64 = 2000;
@@ -56,10 +53,11 @@ impl StoreWriter {
         let superversion = self.reader.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
         let Some(oldest) = superversion.immutables.last().cloned() else {
-            // With nothing to flush, the worker does its other two jobs.
+            // With nothing to flush, the worker does its other jobs.
             if let Some(step) = self.pending_mark_step() {
                 return step;
             }
+            self.retained_wals.trim_closed(&self.reader.files);
             return self.retained_wals.shrink();
         };
         drop(superversion);
@@ -112,6 +110,7 @@ impl StoreWriter {
         let entries = immutable.memtable.entries();
         self.reader.report(&Event::FlushBegun { job, entries });
 
+        self.reader.save_undo_points(&immutable.memtable);
         let is_short_of_space =
             self.full_disk.was_full() || self.failed_flushes.load(Ordering::Relaxed) > 0;
         let filter = is_short_of_space.then(|| self.full_disk_filter());
@@ -154,13 +153,15 @@ impl StoreWriter {
             });
         };
 
-        self.compactions.state.lock().idle_from_us = started + IDLE_AFTER_US;
         let flushed = Flushed { immutable, growing_ends: &series.growing_ends };
         let rename_guard = self.retained_wals.rename_lock.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, applied_deletes, count, Some(flushed), report)?;
         self.reader.clock.flushed(&immutable.memtable);
         self.retained_wals.keep(&self.reader.files, &immutable.logs, self.queue.is_closed());
+        if let Some(log) = immutable.logs.last() {
+            self.retained_wals.trim_when_closed(*log, immutable.log_size);
+        }
         drop(rename_guard);
 
         self.notifier.notify_all();
@@ -188,7 +189,7 @@ impl StoreWriter {
         filter: Option<&FullDiskFilter>,
     ) -> Result<Vec<TableMeta>> {
         // Rule 13: versions that a snapshot sees are kept. Later snapshots see everything in the memtable.
-        let mut snapshot_seqnos = self.reader.snapshots.seqnos();
+        let mut snapshot_seqnos = self.reader.kept_seqnos();
         snapshot_seqnos.retain(|seqno| *seqno < immutable.last_seqno);
         snapshot_seqnos.push(immutable.last_seqno);
 
@@ -371,9 +372,15 @@ impl StoreWriter {
         waited
     }
 
-    /// Waits until every immutable memtable is flushed, or reports why that fails.
+    /// Waits until the memtables that are immutable now are flushed, or reports why that fails.
     pub(crate) fn wait_for_flushes(&self) -> Result<()> {
-        self.wait_for_flushed(|| self.reader.superversion.load().immutables.is_empty())
+        let Some(upto) = self.reader.superversion.load().immutables.first().map(|it| it.last_seqno)
+        else {
+            return Ok(());
+        };
+        self.wait_for_flushed(|| {
+            self.reader.superversion.load().immutables.iter().all(|it| it.last_seqno > upto)
+        })
     }
 
     fn wait_for_flushed(&self, flushed: impl Fn() -> bool) -> Result<()> {

@@ -1,143 +1,170 @@
-//! Flushes a memtable whose writes would free much space. Compactions see only the writes in
-//! SSTables, and on an idle store nothing else would flush the memtable.
+//! Checks whether a store has too much garbage, at a cost that follows its writes.
 //!
-//! Range deletes are checked at once, because the indexes of the SSTables show what they free. Other
-//! writes are checked once a minute, with a sample of the SSTables' blocks.
+//! A check has two steps. The Bloom filters and indexes first show how many bytes the new writes can
+//! have hidden at most. Only if that may be too many does a survey measure the garbage. The rule in
+//! [`reclaim`] then decides what is flushed and rewritten.
+//!
+//! While writes arrive, a rough survey is enough, because a later one corrects its mistake. The last
+//! survey before a pause is exact enough for guarantee S69.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::engine::compaction::picker::reclaim::small_store_size;
-use crate::engine::memtable::Memtable;
+use crate::engine::compaction::garbage::Surveyor;
+use crate::engine::compaction::picker::reclaim::{self, Survey};
+use crate::engine::compaction::state::Headroom;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::table_cache::TableFile;
+use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
 use crate::error::Result;
-use crate::format::block::Block;
-use crate::format::key::Trailer;
-use crate::format::range_tombstone::RangeTombstones;
-use crate::runtime::Step;
-use crate::types::SeqNo;
+use crate::format::table::Handle;
+use crate::record::none_if_damaged;
+use crate::runtime::probe::Probe;
+use crate::types::{FileNumber, SeqNo};
 
-/// The interval between two checks of the memtable's puts and point deletes, in microseconds.
-pub(crate) const MEMTABLE_CHECK_US: u64 = 60_000_000;
+/// A survey looks at this many blocks, and goes on to the next number while its result is in doubt.
+const SURVEY_BLOCKS: [u64; 3] = [32, 128, 512];
 
-/// The number of blocks that such a check reads from all SSTables together.
-const SAMPLE_BLOCKS: usize = 64;
-
-/// A memtable is flushed if that would let compactions free the size of all SSTables divided by
-/// this number.
-const FREED_DIVISOR: u64 = 12;
-
-/// The delay between the last range delete and the worker's check, in microseconds.
-const QUIET_US: u64 = 1_000_000;
-
-/// Range deletes that free fewer bytes than this are not worth a flush.
-const FREED_MIN: u64 = 1 << 20;
-
-/// Tracks the range deletes in the memtable that the worker has not checked yet.
-#[derive(Debug, Default)]
-pub(crate) struct RangeDeleteCheck {
-    /// When the check is due, by the monotonic clock; 0 if there are no unchecked range deletes.
-    due_us: AtomicU64,
-    /// Whether this handle has written a range delete. Range deletes replayed from the WAL do not
-    /// count.
-    written_here: AtomicBool,
-}
+/// A closing handle looks up at most this many of its writes.
+const CLOSING_LOOKUPS: u64 = 32;
 
 impl StoreWriter {
-    /// Schedules the clock worker to check the memtable's range deletes, once no new ones have
-    /// arrived for a while.
-    pub(crate) fn schedule_range_delete_check(&self, written_here: bool) {
-        self.range_delete_check.written_here.fetch_or(written_here, Ordering::Relaxed);
-        let due_us = self.reader.files.runtime.monotonic_us() + QUIET_US;
-        let was_scheduled = self.range_delete_check.due_us.swap(due_us, Ordering::SeqCst) != 0;
-        if !was_scheduled && let Some(worker) = self.reader.clock.worker.get() {
-            worker.wake();
-        }
-    }
-
-    /// If the check is due, starts a flush when the memtable's range deletes would free enough
-    /// space.
-    pub(super) fn range_delete_step(&self) -> Step {
-        let due_us = self.range_delete_check.due_us.load(Ordering::SeqCst);
-        if due_us == 0 {
-            return Step::Idle;
-        }
-        let wait_us = due_us.saturating_sub(self.reader.files.runtime.monotonic_us());
-        if wait_us > 0 {
-            return Step::After(wait_us);
-        }
-
-        self.range_delete_check.due_us.store(0, Ordering::SeqCst);
-        if self.reader.check_may_wait().is_err() || !self.range_deletes_justify_flush() {
-            return Step::Idle;
-        }
-
-        let mut write_state = self.write_state.lock();
-        if self.poison.is_set() || write_state.memtable.memtable().ranges().is_none() {
-            return Step::Idle;
-        }
-        // Never wait for the flush worker. Retry later if it is busy, or if the disk has no room
-        // for another WAL.
-        let is_flushing = !self.reader.superversion.load().immutables.is_empty();
-        if is_flushing || self.rotate(&mut write_state, /* expected */ 0).is_err() {
-            self.schedule_range_delete_check(false);
-        }
-        Step::Worked
-    }
-
-    /// Whether closing should flush because this handle's range deletes would free much space.
-    pub(crate) fn should_flush_range_deletes(&self) -> bool {
-        self.range_delete_check.written_here.load(Ordering::Relaxed)
-            && self.range_deletes_justify_flush()
-    }
-
-    /// Whether the memtable's range deletes hide at least `FREED_MIN` bytes, and at least a quarter
-    /// of the memtable's size.
-    fn range_deletes_justify_flush(&self) -> bool {
-        let superversion = self.reader.superversion.load_full();
-        let Some(ranges) = superversion.memtable.ranges() else { return false };
-        let size = superversion.memtable.size_bytes();
-        let threshold = FREED_MIN.max(size / 4);
-        let table_bytes: u64 = superversion.version.tables().map(|file| file.meta.size).sum();
-        if size + table_bytes < threshold {
-            return false;
-        }
-
-        // Clone the `Arc` so that the lock is released at once. Holding the lock would block the
-        // next range delete.
-        let ranges = Arc::clone(&ranges.read());
-        let mut freed = deleted_in_memory(&superversion.memtable, &ranges);
-        for file in superversion.version.tables() {
-            if freed < threshold && ranges.touch(&file.meta.smallest.user, &file.meta.largest.user)
-            {
-                // Ignore an unreadable SSTable here. Reads of that SSTable report the error.
-                freed += deleted_bytes(file, &ranges).unwrap_or(0);
-            }
-        }
-        freed >= threshold
-    }
-
-    /// Starts a flush if the periodic check is due, and finds that the memtable hides much data.
-    pub(super) fn check_memtable_if_due(&self) {
-        let now_us = self.reader.files.runtime.monotonic_us();
+    /// Plans the reclaiming jobs, and starts a flush if the store needs one.
+    pub(super) fn check_garbage(&self) -> Result<()> {
         let seqno = self.reader.visible_seqno();
+        let superversion = self.reader.superversion.load_full();
+        let horizon = self.reader.horizon();
+        let generation = superversion.version.generation;
+
+        let mut state = self.compactions.state.lock();
+        let is_quiet = state.garbage.checked_upto.replace(seqno) == Some(seqno);
+        let is_exact = state.closing_work.is_none() && (is_quiet || !state.waits.is_empty());
+        let last = state.garbage.headroom.take();
+        drop(state);
+
+        // Step 1: keep the result of the last survey, unless too much has changed since.
+        if let Some(last) = last
+            && (last.is_exact || !is_exact)
+            && last.generation == generation
+            && horizon.now_ms() < last.until_ms
+            && superversion.immutables.is_empty()
+            && superversion.memtable.range_deletes.lock().are_all_before(last.seqno)
         {
-            let mut state = self.compactions.state.lock();
-            if now_us < state.memtable_check_us || state.close_budget.is_some() {
-                return;
-            }
-            state.memtable_check_us = now_us + MEMTABLE_CHECK_US;
-            if state.memtable_checked_upto == seqno {
-                return;
+            let hidden = hidden_at_most(&superversion, last.seqno, 1, last.bytes)?;
+            if hidden < last.bytes {
+                let headroom = Headroom { bytes: last.bytes - hidden, seqno, ..last };
+                self.compactions.state.lock().garbage.headroom = Some(headroom);
+                return Ok(());
             }
         }
 
-        // If the flush cannot start now, the next check tries again.
-        if !self.memtable_hides_much() || self.try_begin_flush() {
-            self.compactions.state.lock().memtable_checked_upto = seqno;
+        // Step 2: survey the store, and apply the rule.
+        let limits = self.reader.picker_inputs();
+        let surveyor = Surveyor {
+            superversion: &superversion,
+            horizon: &horizon,
+            limits: &limits,
+            unflushed: None,
+        };
+        let survey = self.survey(&surveyor, is_exact)?;
+        let needs_flush = survey.needs_flush() || self.range_deletes_free_much(&surveyor);
+        let is_held = survey.tables.iter().any(|table| table.is_held)
+            || (superversion.memtable.ranges().is_some() && limits.oldest_snapshot < seqno);
+
+        // Writes and expiry each get half of the headroom. A store near its limit is not surveyed
+        // again for every few writes.
+        let bytes_min = superversion.version.size() / if is_exact { 64 } else { 8 };
+        let bytes = (survey.headroom() / 2.0).max(bytes_min as f64);
+        let until_ms = survey.expiry_of(bytes);
+        let headroom = Headroom { generation, bytes: bytes as u64, seqno, until_ms, is_exact };
+
+        let mut state = self.compactions.state.lock();
+        let is_within_limit = survey.headroom() >= 0.0 && !needs_flush;
+        state.garbage.headroom = (is_within_limit && !is_held).then_some(headroom);
+        state.garbage.needs_flush = needs_flush;
+        // A waiting caller flushes the memtable itself.
+        let is_awaited = !state.waits.is_empty() || state.closing_work.is_some();
+        drop(state);
+
+        // A flush changes which SSTables are the worst, so the plan is made after it.
+        if needs_flush && (is_awaited || self.try_begin_flush()) {
+            Probe::FlushedForGarbage.hit();
+        } else {
+            self.compactions.state.lock().garbage.plan = survey.into_plan();
         }
+        Ok(())
+    }
+
+    fn survey(&self, surveyor: &Surveyor<'_>, is_exact: bool) -> Result<Survey> {
+        let mut survey = Survey::default();
+        let version = &surveyor.superversion.version;
+        if !self.reclaims_space(version) {
+            return Ok(survey);
+        }
+
+        let size: u64 = version.tables().map(|file| file.meta.data_size()).sum();
+        for blocks in SURVEY_BLOCKS {
+            // The margin is about three standard deviations.
+            let margin = if is_exact { 1.3 / (blocks as f64).sqrt() } else { 0.0 };
+            let is_safe = |survey: &Survey| survey.garbage_share() + margin < reclaim::GARBAGE_MAX;
+
+            survey = surveyor.survey(|_| size / blocks)?;
+            if !is_safe(&survey) {
+                surveyor.add_memtables(&mut survey, size / blocks);
+            }
+            if is_safe(&survey) || self.compactions.is_closing() {
+                break;
+            }
+        }
+        Ok(survey)
+    }
+
+    /// Whether a flush would free far more than it writes, without any rewrite: the range deletes of
+    /// the memtable cover whole SSTables, or most of the memtable itself.
+    fn range_deletes_free_much(&self, surveyor: &Surveyor<'_>) -> bool {
+        let memtable = &surveyor.superversion.memtable;
+        let Some(ranges) = memtable.ranges() else { return false };
+        // Holding the lock would block the next range delete.
+        let ranges = Arc::clone(&ranges.read());
+        let upto = surveyor.limits.oldest_snapshot;
+
+        let live = memtable.live_size(surveyor.horizon.now_ms());
+        let mut freed = 0;
+        if memtable.range_deletes.lock().are_all_before(upto) {
+            freed = memtable.raw_value_bytes().saturating_sub(live);
+        }
+        for table in surveyor.superversion.version.tables().map(|file| &file.meta) {
+            if ranges.hide_range(&table.smallest.user, &table.largest.user, table.max_seqno, upto) {
+                freed += table.size;
+            }
+        }
+        freed > self.negligible_size().max(4 * live)
+    }
+
+    /// Whether a handle that closes without a flush should check for garbage. That is so if much data
+    /// has lapsed since the previous handle's last write, or if this handle's writes hide so much that
+    /// the next flush is too far away.
+    pub(crate) fn suspects_garbage(&self) -> Result<bool> {
+        let superversion = self.reader.superversion.load_full();
+        let SuperVersion { memtable, version, .. } = &*superversion;
+        let at_open = self.reader.recovery.last_seqno;
+        let writes = self.reader.visible_seqno().0 - at_open.0;
+        if writes == 0 || version.size() <= self.negligible_size() {
+            return Ok(false);
+        }
+
+        let last_write = memtable.times.lock().period_of(at_open);
+        let last_write = last_write.or_else(|| version.timeline.period_of(at_open));
+        let pause = last_write.map_or(0, |it| it.from_ms)..=self.reader.files.runtime.now_ms();
+        let expiry_times = version.tables().flat_map(|file| file.meta.expiry.milestones_ms());
+        if expiry_times.chain(self.reader.undo_ends_ms()).any(|at_ms| pause.contains(&at_ms)) {
+            return Ok(true);
+        }
+
+        // The sampled writes stand for all writes in the memtable.
+        let stride = writes.div_ceil(CLOSING_LOOKUPS);
+        let limit = (version.size() / 16).max(self.reader.options.table_size / 4);
+        let limit = limit / (memtable.entries() * stride / writes).max(1);
+        Ok(hidden_at_most(&superversion, at_open, stride, limit)? >= limit)
     }
 
     /// Hands the memtable to the flush worker if that needs no waiting, and returns whether it did.
@@ -146,101 +173,64 @@ impl StoreWriter {
         let is_flushing = !self.reader.superversion.load().immutables.is_empty();
         !self.poison.is_set()
             && !is_flushing
+            && !write_state.memtable.memtable().is_empty()
             && self.rotate(&mut write_state, /* expected */ 0).is_ok()
     }
 
-    /// Whether the memtable's writes replace or delete so much data in the SSTables that a flush and
-    /// the following compactions would make the store clearly smaller.
-    pub(crate) fn memtable_hides_much(&self) -> bool {
-        let superversion = self.reader.superversion.load_full();
-        if superversion.memtable.is_empty() || !self.reclaims_space(&superversion.version.shape()) {
-            return false;
-        }
+    /// Whether the store rewrites SSTables to save space. That depends on its strategy, and is not
+    /// worth it in a small store. Expired values are removed from a store of any size.
+    pub(crate) fn reclaims_space(&self, version: &Version) -> bool {
+        let has_ttls = || version.tables().any(|file| file.meta.has_ttls());
+        self.reader.options.reclaims_space()
+            && (version.size() > self.negligible_size() || has_ttls())
+    }
 
-        let table_bytes: u64 = superversion.version.tables().map(|file| file.meta.size).sum();
-        let freed_min =
-            small_store_size(self.reader.options.table_size).max(table_bytes / FREED_DIVISOR);
-        let added = superversion.memtable.raw_value_bytes();
-        // Ignore an unreadable SSTable here. Reads of that SSTable report the error.
-        let hidden = hidden_by_memtable(&superversion, table_bytes).unwrap_or(0);
-        hidden >= added + freed_min
+    /// Returns the constant of guarantee S69, in bytes.
+    pub(crate) fn negligible_size(&self) -> u64 {
+        self.reader.options.table_size / 32
     }
 }
 
-/// Estimates how many bytes of the SSTables the memtable replaces or deletes.
-fn hidden_by_memtable(superversion: &SuperVersion, table_bytes: u64) -> Result<u64> {
-    // Lay the SSTables end to end, and give each the sample points that fall into it.
-    let step = table_bytes.div_ceil(SAMPLE_BLOCKS as u64).max(1);
-    let mut hidden = 0.0;
-    let mut start = 0;
-    for file in superversion.version.tables() {
-        let end = start + file.meta.size;
-        let blocks = end / step - start / step;
-        start = end;
-        if blocks == 0 {
-            continue;
-        }
-
-        file.table()?.sample_blocks(blocks, |block, share| {
-            hidden += (blocks * step) as f64 * share * hidden_share(&superversion.memtable, block);
-            Ok(())
-        })?;
-    }
-    Ok(hidden as u64)
-}
-
-/// Returns the share of a block's bytes whose keys the memtable replaces or deletes.
-fn hidden_share(memtable: &Arc<Memtable>, block: &Block) -> f64 {
-    let mut all = 0;
+/// Returns an upper bound for the bytes that the memtable's puts and point deletes after `since` hide.
+/// Looks at every `stride`th of these keys, and stops at `limit` bytes. It reads no data block.
+fn hidden_at_most(
+    superversion: &SuperVersion,
+    since: SeqNo,
+    stride: u64,
+    limit: u64,
+) -> Result<u64> {
+    let memtable = &superversion.memtable;
     let mut hidden = 0;
-    for entry in 0..block.count() {
-        let key = block.user_key(entry);
-        let size = key.len() + block.value(entry).len();
-        let is_in_deleted_range =
-            memtable.ranges().is_some_and(|it| it.read().over(&key, SeqNo::MAX).is_some());
-        all += size;
-        if is_in_deleted_range || memtable.get(&key, SeqNo::MAX).is_some() {
-            hidden += size;
-        }
-    }
-    hidden as f64 / all.max(1) as f64
-}
-
-/// Estimates how many bytes of this SSTable are deleted by range tombstones. Adds up the sizes of
-/// the data blocks whose whole key range the tombstones cover.
-fn deleted_bytes(file: &Arc<TableFile>, ranges: &RangeTombstones) -> Result<u64> {
-    let table = file.table()?;
-    let meta = &file.meta;
-    let applied = meta.ranges.applied_upto.max(meta.min_seqno);
-
-    let mut from = meta.smallest.user.clone();
-    let mut deleted = 0;
-    table.for_each_place(|to, place| {
-        if ranges.hide_range(&from, &to, applied, SeqNo::MAX) {
-            deleted += u64::from(place.size);
-        }
-        from = to;
-    })?;
-    Ok(deleted)
-}
-
-/// Size of the keys and values in a memtable that its range deletes hide.
-fn deleted_in_memory(memtable: &Arc<Memtable>, ranges: &RangeTombstones) -> u64 {
+    let mut count: u64 = 0;
+    let mut last_block = None;
     let mut entries = memtable.iter();
-    let mut size = 0;
-    for span in ranges.spans() {
-        entries.seek(span.from, Trailer::FIRST);
-        while entries.valid() {
-            let (key, trailer) = entries.key();
-            // An empty `to` means that the span has no end.
-            if !span.to.is_empty() && key >= span.to {
-                break;
+    entries.first();
+    while entries.valid() && hidden < limit && memtable.max_seqno() > since {
+        let (key, trailer) = entries.key();
+        let is_new = trailer.seqno() > since;
+        if is_new && count.is_multiple_of(stride) {
+            if let Some((_, value)) = memtable.get(key, SeqNo(trailer.seqno().0 - 1)) {
+                hidden += (key.len() + value.len()) as u64;
+            } else if let Some((table, block)) = block_of(&superversion.version, key)?
+                && last_block.replace((table, block)) != Some((table, block))
+            {
+                hidden += u64::from(block.size);
             }
-            if trailer.seqno() < span.seqno {
-                size += (key.len() + entries.value().len()) as u64;
-            }
-            entries.next();
+        }
+        count += u64::from(is_new);
+        entries.next();
+    }
+    Ok(hidden)
+}
+
+/// Returns the first data block that may hold a key.
+fn block_of(version: &Version, key: &[u8]) -> Result<Option<(FileNumber, Handle)>> {
+    for file in version.candidates(key) {
+        // Reads of a corrupt SSTable report the error.
+        let found = none_if_damaged(file.table().and_then(|table| table.block_of(key)))?;
+        if let Some(block) = found.flatten() {
+            return Ok(Some((file.meta.number, block)));
         }
     }
-    size
+    Ok(None)
 }

@@ -1,41 +1,34 @@
 //! Decides what the compaction worker does next, or how long it sleeps.
 //!
-//! The order is: free space if the disk was full, run manual compactions, run the jobs that are
-//! due, and then do the optional work that saves files and space. If jobs are due without a pause,
-//! the reclaiming of space takes turns with them.
+//! The order is: free space if the disk was full, run manual compactions, rewrite the SSTables that
+//! the last check for garbage chose, run the jobs that are due, and check for garbage again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::compaction::job_range;
-use super::flush::IDLE_AFTER_US;
-use super::garbage_flush::MEMTABLE_CHECK_US;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
-use crate::engine::compaction::picker::reclaim::{self, Reclaimer};
-use crate::engine::compaction::picker::{self, Pick, delete_only};
-use crate::engine::compaction::state::{ClosingReclaim, CompactionState};
+use crate::engine::compaction::picker::{self, Pick, delete_only, reclaim};
+use crate::engine::compaction::state::CompactionState;
 use crate::engine::compaction::{Job, PickerInputs, TreeShape};
-use crate::engine::options::Clock;
-use crate::engine::read::horizon::ReaderHorizon;
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
+use crate::format::table::TableMeta;
 use crate::runtime::Step;
+use crate::types::SeqNo;
 
-/// The worker is not woken when a snapshot is released. While a snapshot keeps garbage, the worker
-/// therefore polls at this interval, in microseconds. It is also the shortest wait for an expiry.
+/// The interval between two checks for garbage, in microseconds.
+const CHECK_INTERVAL_US: u64 = 60_000_000;
+
+/// The release of a snapshot does not wake the worker. While a snapshot keeps expired values, the
+/// worker therefore polls at this interval, in microseconds.
 const POLL_US: u64 = 1_000_000;
 
-/// The maximum sleep while waiting for an expiry time, in microseconds. The sleep is limited because
-/// the system clock may be changed meanwhile.
-const EXPIRY_WAIT_MAX_US: u64 = 60_000_000;
+/// A closing handle runs one merge that is due, and more while there are more sorted runs than this.
+const CLOSING_RUNS_MAX: usize = 8;
 
-/// Each byte of input of an ordinary job lets this many bytes be reclaimed before the next one. At least
-/// two thirds of them are garbage, so the reclaiming can outrun any writer.
-const RECLAIM_CREDIT_PER_BYTE: u64 = 2;
-
-/// The reclaiming gets no turn while L0 has this many runs. It would spend a whole job on each SSTable
-/// there, whereas a merge removes several, so L0 could grow without bound.
-const L0_BACKLOG_RUNS: usize = 32;
+/// A closing handle stops reclaiming when it has read this many target sizes of an SSTable.
+const CLOSING_RECLAIM_TABLES: u64 = 16;
 
 /// The next action of the compaction worker.
 pub(super) enum NextWork {
@@ -54,41 +47,7 @@ pub(super) struct Work {
     pub(super) unflushed: Option<UnflushedDeletes>,
 }
 
-/// The inputs of one round of picking.
-#[derive(Clone, Copy)]
-struct Situation<'a> {
-    shape: &'a TreeShape<'a>,
-    limits: &'a PickerInputs,
-    horizon: &'a ReaderHorizon,
-    now_us: u64,
-}
-
-impl<'a> Situation<'a> {
-    fn is_sampling_paused(&self, state: &CompactionState) -> bool {
-        let size: u64 = self.shape.levels.iter().flatten().map(|table| table.size).sum();
-        self.now_us < state.sample_pause.until_us && size < state.sample_pause.until_size
-    }
-
-    fn reclaimer(&self, state: &'a CompactionState) -> Reclaimer<'a> {
-        Reclaimer {
-            shape: self.shape,
-            limits: self.limits,
-            horizon: self.horizon,
-            estimates: &state.garbage_estimates,
-            unflushed_upto: None,
-        }
-    }
-}
-
 impl StoreWriter {
-    /// Starts the compaction worker's timers when the store is opened.
-    pub(crate) fn start_timers(&self) {
-        let now_us = self.reader.files.runtime.monotonic_us();
-        let mut state = self.compactions.state.lock();
-        state.idle_from_us = now_us + IDLE_AFTER_US;
-        state.memtable_check_us = now_us + MEMTABLE_CHECK_US;
-    }
-
     /// Picks the next job. The compaction state is locked during the pick, so that no change to the
     /// tree is missed.
     pub(super) fn next_work(&self) -> NextWork {
@@ -110,14 +69,9 @@ impl StoreWriter {
         }
 
         let version = Arc::clone(&self.reader.superversion.load().version);
-        let is_idle = self.compactions.is_awaited() || now_us >= state.idle_from_us;
-        let shape = version.shape();
-        let limits = self.reader.picker_inputs(is_idle);
-        let horizon = self.reader.horizon();
-        let situation = Situation { shape: &shape, limits: &limits, horizon: &horizon, now_us };
         let next = match &unflushed {
-            Some(unflushed) => self.pick_on_full_disk(&state, situation, unflushed),
-            None => self.pick_next(&mut state, situation),
+            Some(_) => self.pick_on_full_disk(&mut state, &version.shape()),
+            None => self.pick_next(&mut state, &version, now_us),
         };
 
         if let Some(pick) = next {
@@ -129,92 +83,157 @@ impl StoreWriter {
         if unflushed.is_some() {
             return NextWork::EndFreeing;
         }
-        if !state.up_to_date {
-            state.up_to_date = true;
+
+        let wait = state.waits.pop_front();
+        if let Some(wait) = &wait {
+            wait.done.store(true, Ordering::Release);
+        }
+        if !state.waits.is_empty() {
+            state.garbage.check_at_us = 0;
+        }
+        if wait.is_some() || !state.up_to_date {
+            // A wait does not cover later writes, so pick once more.
+            state.up_to_date = wait.is_none();
             drop(state);
             self.notify_waiting();
-            // No required compaction is left. Run again to pick optional compactions.
             return NextWork::Wait(Step::Worked);
         }
 
-        let waits = [until_freeing, self.until_next_check(&state, situation)];
+        let may_check = state.closing_work.is_none() && self.may_have_garbage();
+        let until_check = may_check.then(|| self.until_check_us(&state, now_us));
+        let waits = [until_freeing, until_check];
         NextWork::Wait(waits.into_iter().flatten().min().map_or(Step::Idle, Step::After))
     }
 
-    fn pick_next(&self, state: &mut CompactionState, situation: Situation<'_>) -> Option<Pick> {
-        let Situation { shape, limits, .. } = situation;
-        let strategy = self.reader.options.strategy;
-        if let Some(next) = self.pick_manual(state, situation) {
+    /// Returns the time until the next check for garbage, which comes early if many values expire.
+    fn until_check_us(&self, state: &CompactionState, now_us: u64) -> u64 {
+        let periodic = state.garbage.check_at_us.saturating_sub(now_us);
+        let Some(headroom) = state.garbage.headroom else { return periodic };
+        let horizon = self.reader.horizon();
+        if horizon.expired_by(SeqNo::ZERO) >= headroom.until_ms {
+            return 0;
+        }
+        let until_expiry_ms = headroom.until_ms.saturating_sub(horizon.now_ms());
+        periodic.min(until_expiry_ms.saturating_mul(1000).max(POLL_US))
+    }
+
+    /// Whether the store needs its periodic check for garbage.
+    pub(crate) fn may_have_garbage(&self) -> bool {
+        let superversion = self.reader.superversion.load();
+        self.reclaims_space(&superversion.version)
+            || superversion.version.ranges().is_some()
+            || superversion.memtable.ranges().is_some()
+    }
+
+    fn pick_next(
+        &self,
+        state: &mut CompactionState,
+        version: &Version,
+        now_us: u64,
+    ) -> Option<Pick> {
+        let mut shape = version.shape();
+        let mut limits = self.reader.picker_inputs();
+        if let Some(next) = self.pick_manual(state, &shape, &limits) {
             return Some(next);
         }
-        if state.close_budget.is_some() {
-            return self.pick_while_closing(state, situation);
-        }
-        if let Some(job) = picker::pick(strategy, shape, limits) {
-            return self.pick_before_due_job(state, situation).or(Some(Pick::Job(job)));
-        }
 
-        // A caller that waits only for the due jobs is released before the optional work begins.
-        if !state.up_to_date && !limits.idle {
+        // A waiting caller's jobs leave out the later writes, which could keep it waiting for ever.
+        let is_closing = state.closing_work.is_some();
+        if let Some(upto) = state.waits.front().map(|wait| wait.upto) {
+            let later = shape.levels[0].iter().take_while(|table| table.min_seqno > upto).count();
+            shape.levels[0].drain(..later);
+            let earlier = || shape.levels.iter().flatten().filter(|table| table.min_seqno <= upto);
+            state.garbage.plan.retain(|planned| earlier().any(|it| it.number == planned.number));
+            limits.is_awaited = !is_closing;
+        } else if is_closing {
             return None;
         }
-        if let Some(job) = picker::pick_join(strategy, shape, limits) {
+
+        if let Some(job) = reclaim::next_job(&mut state.garbage.plan, &shape, limits.table_size)
+            && self.admit(state, &shape, &job)
+        {
+            // The tombstones that hid this garbage become garbage themselves. A rough survey
+            // finds them if they matter.
+            state.garbage.check_at_us = 0;
+            state.garbage.checked_upto = None;
             return Some(Pick::Job(job));
         }
 
-        let mut next = None;
-        if self.reclaims_space(shape) {
-            let reclaimer = situation.reclaimer(state);
-            next = reclaimer.pick(u64::MAX).map(Pick::Job).or_else(|| next_sample(&reclaimer));
+        // An SSTable in the second half of its life is not worth joining, because it can expire whole.
+        let now_ms = self.reader.now_ms();
+        let is_lasting = |table: &TableMeta| {
+            let written = version.timeline.period_of(table.max_seqno);
+            now_ms < table.expiry.half_ms.midpoint(written.map_or(now_ms, |it| it.from_ms))
+        };
+        let strategy = self.reader.options.strategy;
+        let has_doubled = std::mem::take(&mut state.garbage.has_doubled) && state.waits.is_empty();
+        if !has_doubled
+            && let Some(job) = picker::pick(strategy, &shape, &limits)
+                .or_else(|| picker::pick_join(strategy, &shape, &limits, is_lasting))
+            && self.admit(state, &shape, &job)
+        {
+            return Some(Pick::Job(job));
         }
-        if next.is_none() && self.reader.options.reclaims_space() {
-            next = picker::pick_recompression(shape, &state.facts);
+
+        let may_have_garbage = self.may_have_garbage() || state.garbage.needs_flush;
+        let is_periodic = now_us >= state.garbage.check_at_us;
+        let is_due =
+            is_periodic || (state.waits.is_empty() && self.until_check_us(state, now_us) == 0);
+        if has_doubled || (is_due && may_have_garbage) {
+            if !is_periodic {
+                // Only a whole interval without writes counts as a pause.
+                state.garbage.checked_upto = None;
+            }
+            state.garbage.check_at_us = now_us + CHECK_INTERVAL_US;
+            state.garbage.smallest_size = Some(version.size());
+            return Some(Pick::CheckGarbage);
         }
-        let must_pause = state.up_to_date && situation.is_sampling_paused(state);
-        next.filter(|pick| matches!(pick, Pick::Job(_)) || !must_pause)
+        if is_closing || !self.reader.options.reclaims_space() {
+            return None;
+        }
+        picker::pick_recompression(&shape, &state.facts)
     }
 
-    /// Gives the reclaiming its turn while writes keep other jobs due. The turn ends when its credit is
-    /// used up, or when it finds no more work.
-    fn pick_before_due_job(
+    /// Returns whether a job may run. Only a closing handle has limits, and counts the job against them.
+    fn admit(&self, state: &mut CompactionState, shape: &TreeShape<'_>, job: &Job) -> bool {
+        let Some(work) = &mut state.closing_work else { return true };
+        let size = picker::merged_bytes(shape, job);
+        if job.is_reclaiming() {
+            let limit = self.reader.options.table_size.saturating_mul(CLOSING_RECLAIM_TABLES);
+            let has_room = work.reclaimed_bytes < limit;
+            work.reclaimed_bytes += size;
+            return has_room;
+        }
+        if size == 0 {
+            return true;
+        }
+
+        let is_first = !std::mem::replace(&mut work.has_merged, true);
+        // A merge that runs out of space would delete the retained WALs.
+        (is_first || shape.total_run_count() > CLOSING_RUNS_MAX) && size < self.free_space()
+    }
+
+    /// Brings the next check for garbage forward if the store has doubled, so that a fast writer
+    /// cannot fill the disk between two checks.
+    pub(super) fn note_size_after_job(&self) {
+        let size = self.reader.superversion.load().version.size();
+        let garbage = &mut self.compactions.state.lock().garbage;
+        let smallest = garbage.smallest_size.map_or(size, |smallest| smallest.min(size));
+        garbage.smallest_size = Some(smallest);
+        garbage.has_doubled = size / 2 > smallest;
+    }
+
+    fn pick_manual(
         &self,
         state: &mut CompactionState,
-        situation: Situation<'_>,
+        shape: &TreeShape<'_>,
+        limits: &PickerInputs,
     ) -> Option<Pick> {
-        let mut next = None;
-        let has_backlog = situation.shape.l0_run_count() >= L0_BACKLOG_RUNS;
-        if state.reclaim_credit > 0 && !has_backlog && self.reclaims_space(situation.shape) {
-            let limits = PickerInputs { idle: false, ..*situation.limits };
-            let reclaimer = Reclaimer { limits: &limits, ..situation.reclaimer(state) };
-            next = reclaimer.pick(u64::MAX).map(Pick::Job);
-            if next.is_none() && !situation.is_sampling_paused(state) {
-                next = next_sample(&reclaimer);
-            }
-        }
-        if next.is_none() {
-            state.reclaim_credit = 0;
-        }
-        next
-    }
-
-    /// Charges a reclaiming job to the credit, or adds the credit that another job earns.
-    pub(super) fn update_reclaim_credit(&self, job: &Job, input_size: u64) {
-        let mut state = self.compactions.state.lock();
-        state.reclaim_credit = if job.is_reclaiming() {
-            state.reclaim_credit.saturating_sub(input_size)
-        } else {
-            state.reclaim_credit + RECLAIM_CREDIT_PER_BYTE * input_size
-        };
-    }
-
-    fn pick_manual(&self, state: &mut CompactionState, situation: Situation<'_>) -> Option<Pick> {
         while let Some(manual) = state.manual.front() {
             // The FIFO strategy only drops SSTables, and never rewrites them.
             if !self.reader.options.strategy.is_fifo() {
-                let horizon = situation.horizon.no_later_than(manual.now_ms);
-                let target = manual.target(&horizon);
-                let next =
-                    picker::pick_range(situation.shape, situation.limits, &state.facts, target);
+                let horizon = self.reader.horizon().no_later_than(manual.now_ms);
+                let next = picker::pick_range(shape, limits, &state.facts, manual.target(&horizon));
                 if next.is_some() {
                     return next;
                 }
@@ -225,107 +244,25 @@ impl StoreWriter {
         None
     }
 
-    /// Picks the next work that fits into the budget of a closing handle, and charges it.
-    fn pick_while_closing(
-        &self,
-        state: &mut CompactionState,
-        situation: Situation<'_>,
-    ) -> Option<Pick> {
-        let Situation { shape, limits, .. } = situation;
-        let budget = state.close_budget.as_mut()?;
-        let strategy = self.reader.options.strategy;
-        if let Some(job) = picker::pick_within(strategy, shape, limits, budget.merge_bytes) {
-            budget.merge_bytes -= picker::merged_bytes(shape, &job);
-            return Some(Pick::Job(job));
-        }
-
-        // A store that is closed is idle, as far as its garbage is concerned.
-        let limits = PickerInputs { idle: true, ..*limits };
-        let situation = Situation { limits: &limits, ..situation };
-        if let ClosingReclaim::Sample { size_max } = budget.reclaim {
-            budget.reclaim = ClosingReclaim::Rewrite { size_max };
-            if let Some(sample) = next_sample(&situation.reclaimer(state)) {
-                return Some(sample);
-            }
-        }
-
-        let budget = state.close_budget.as_mut()?;
-        let ClosingReclaim::Rewrite { size_max } = budget.reclaim else { return None };
-        budget.reclaim = ClosingReclaim::Done;
-        situation.reclaimer(state).pick(size_max).map(Pick::Job)
-    }
-
     /// Picks the work that frees space on a full disk. The jobs that need no space come first.
     fn pick_on_full_disk(
         &self,
-        state: &CompactionState,
-        situation: Situation<'_>,
-        unflushed: &UnflushedDeletes,
+        state: &mut CompactionState,
+        shape: &TreeShape<'_>,
     ) -> Option<Pick> {
-        if let Some(job) = delete_only::pick(situation.shape, situation.limits) {
+        if let Some(job) = delete_only::pick(shape, &self.reader.picker_inputs()) {
             return Some(Pick::Job(job));
         }
-
-        let limits = PickerInputs { idle: true, ..*situation.limits };
-        let reclaimer = Reclaimer {
-            limits: &limits,
-            unflushed_upto: Some(unflushed.upto),
-            ..situation.reclaimer(state)
-        };
-        let free_job = reclaimer.pick_cheapest(0).map(Pick::Job);
-        let any_job = || reclaimer.pick_cheapest(self.free_space()).map(Pick::Job);
-        free_job.or_else(|| next_sample(&reclaimer)).or_else(any_job)
-    }
-
-    /// Whether the store reclaims garbage. That depends on its strategy, and is not worth a rewrite
-    /// in a small store. Expired values are removed from a store of any size.
-    pub(crate) fn reclaims_space(&self, shape: &TreeShape<'_>) -> bool {
-        let options = &self.reader.options;
-        let tables = || shape.levels.iter().flatten();
-        let size: u64 = tables().map(|table| table.size).sum();
-        let is_small = size <= reclaim::small_store_size(options.table_size);
-        let has_ttls = tables().any(|table| table.has_ttls());
-        options.reclaims_space() && (!is_small || has_ttls)
-    }
-
-    /// Returns how many microseconds the worker may sleep until there can be work without a flush.
-    fn until_next_check(&self, state: &CompactionState, situation: Situation<'_>) -> Option<u64> {
-        let now_us = situation.now_us;
-        let is_closing = state.close_budget.is_some();
-        if is_closing || !self.reader.options.reclaims_space() {
+        let Some(plan) = &mut state.garbage.full_disk_plan else { return Some(Pick::CheckGarbage) };
+        if plan.last()?.output_size() > self.free_space() {
             return None;
         }
-        let mut waits = Vec::new();
-        if now_us < state.sample_pause.until_us {
-            waits.push(state.sample_pause.until_us - now_us);
-        }
-        if !situation.limits.idle {
-            waits.push(state.idle_from_us.saturating_sub(now_us));
-        }
-        if situation.shape.ranges.is_some() && !situation.horizon.seqnos().is_empty() {
-            waits.push(POLL_US);
-        }
 
-        if self.reclaims_space(situation.shape) {
-            waits.push(state.memtable_check_us.saturating_sub(now_us));
-            let estimates = || state.garbage_estimates.values();
-            if estimates().any(|estimate| estimate.held_by.is_some()) {
-                waits.push(POLL_US);
-            }
-
-            let expires_ms = estimates().map(|estimate| estimate.expires_ms).min();
-            if let Some(expires_ms) = expires_ms
-                && self.reader.options.clock == Clock::System
-            {
-                let wait_ms = expires_ms.saturating_sub(situation.horizon.now_ms());
-                waits.push(wait_ms.saturating_mul(1000).clamp(POLL_US, EXPIRY_WAIT_MAX_US));
-            }
+        let job = reclaim::next_job(plan, shape, /* table_size */ 0)?;
+        if plan.is_empty() {
+            // The tombstones that hid this garbage become garbage themselves.
+            state.garbage.full_disk_plan = None;
         }
-        waits.into_iter().min()
+        Some(Pick::Job(job))
     }
-}
-
-fn next_sample(reclaimer: &Reclaimer<'_>) -> Option<Pick> {
-    let tables = reclaimer.tables_to_sample();
-    (!tables.is_empty()).then_some(Pick::SampleGarbage(tables))
 }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::{CommitQueue, Entered, QueuedWriter, WaitOutcome};
+use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::engine::write::request::{Durability, LocalWork, Request};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
@@ -16,6 +17,11 @@ use crate::types::SeqNo;
 pub(crate) trait Committer {
     /// Runs the transactions of a group, commits it, and returns its first sequence number.
     fn commit(&self, group: &mut [&mut Request], local: LocalWork<'_>) -> Result<SeqNo>;
+
+    /// Whether the disk is about full, so that a group may fail if any of its requests has a put.
+    fn may_refuse_puts(&self) -> bool {
+        false
+    }
 
     /// Stops all further writes, because the outcome of a commit is unknown.
     fn poison(&self, error: &Error);
@@ -33,11 +39,16 @@ impl CommitQueue {
         let (followers, request) = match self.enter(request)? {
             Entered::Lead(request) => (Vec::new(), request),
             Entered::Wait(queued) => match queued.wait(&self.worker, &mut local) {
-                WaitOutcome::Lead(request) => (self.take_group(), request),
+                WaitOutcome::Lead(request) => (self.followers_for(store), request),
                 WaitOutcome::Done(result) => return result,
             },
         };
         LeaderGuard::new(self, store, followers).commit(request, local)
+    }
+
+    /// Takes a leader's followers. On a full disk it gets none, so that no delete fails with a put.
+    fn followers_for(&self, store: &impl Committer) -> Vec<Arc<QueuedWriter>> {
+        if store.may_refuse_puts() { Vec::new() } else { self.take_group() }
     }
 
     /// If a non-blocking request has become the leader, commits its group and returns true.
@@ -45,7 +56,7 @@ impl CommitQueue {
         let Some(queued) = self.take_worker_leader() else { return false };
         // The submitted request is the first follower, and gets its result like the other
         // followers.
-        let followers = std::iter::once(queued).chain(self.take_group()).collect();
+        let followers = std::iter::once(queued).chain(self.followers_for(store)).collect();
         let empty =
             Request { batch: WriteBatch::new(), durability: Durability::Buffered, evaluate: None };
         let _ = LeaderGuard::new(self, store, followers).commit(empty, LocalWork::NONE);
@@ -104,7 +115,13 @@ impl<'c, C: Committer> LeaderGuard<'c, C> {
         let mut requests: Vec<Request> =
             self.followers.iter().filter_map(|queued| queued.take_request()).collect();
         let mut group: Vec<&mut Request> = std::iter::once(&mut own).chain(&mut requests).collect();
+        let is_batch: Vec<bool> = group.iter().map(|request| request.evaluate.is_none()).collect();
         let committed = self.store.commit(&mut group, local);
+        if let Err(error) = &committed
+            && is_retryable_with_space(error)
+        {
+            return self.retry_deletes(&mut group, &is_batch, error);
+        }
         let followers = self.finish();
 
         let first = match committed {
@@ -126,6 +143,31 @@ impl<'c, C: Committer> LeaderGuard<'c, C> {
             queued.complete(Ok(last));
         }
         Ok(own_last)
+    }
+
+    /// Commits the deletes of a group that has just found the disk full, and fails its other requests.
+    /// That includes its transactions, because they may have read a refused put.
+    #[cold]
+    fn retry_deletes(
+        self,
+        group: &mut [&mut Request],
+        is_batch: &[bool],
+        error: &Error,
+    ) -> Result<SeqNo> {
+        let mut results = Vec::new();
+        for (request, is_batch) in group.iter_mut().zip(is_batch) {
+            let mut committed = Err(error.clone());
+            if *is_batch && !request.batch.is_empty() && request.only_deletes() {
+                committed = self.store.commit(&mut [request], LocalWork::NONE);
+            }
+            results.push(committed.map(|first| last_seqno_of(first, request)));
+        }
+
+        let own = results.remove(0);
+        for (queued, result) in self.finish().iter().zip(results) {
+            queued.complete(result);
+        }
+        own
     }
 
     /// Passes leadership to the next writer in the queue. Returns the followers, which still wait

@@ -87,8 +87,9 @@ fn visit_data_blocks(
 /// Rebuilds the index, trying each index form of the SSTable's format version.
 fn rebuild_index(parts: &Parts<'_>, footer: Footer) -> Result<Option<BytePatch>> {
     let Footer { id, index: handle, version, .. } = footer;
-    let contents = IndexForm::of_version(version).iter().map(|form| {
-        let content = index(parts, *form)?;
+    let forms = IndexForm::of_version(version).iter().flat_map(|it| [(*it, true), (*it, false)]);
+    let contents = forms.map(|(form, names_large_blocks)| {
+        let content = index(parts, form, names_large_blocks)?;
         Ok(content.map(|content| sealed(id, BlockKind::Index, &content, handle.offset)))
     });
     first_match(parts, handle, contents)
@@ -103,8 +104,9 @@ fn rebuild_root(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> 
 }
 
 /// Builds the content of an index from the data blocks.
-fn index(parts: &Parts<'_>, form: IndexForm) -> Result<Option<Vec<u8>>> {
+fn index(parts: &Parts<'_>, form: IndexForm, names_large_blocks: bool) -> Result<Option<Vec<u8>>> {
     let mut builder = IndexBuilder::new(form);
+    builder.names_large_blocks = names_large_blocks;
     let mut blocks = 0;
     let end = visit_data_blocks(parts, &mut |handle, block| {
         let last = block.key(block.count() - 1);
@@ -173,6 +175,7 @@ fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
     let Some(properties) = properties else { return Ok(None) };
     let Some(offset) = properties.end() else { return Ok(None) };
     let content = parts.content(PartName::Properties, properties)?;
+    let names_large_blocks = content.as_deref().is_some_and(Properties::has_named_blocks);
     let recorded = content.and_then(|content| Properties::decode(&content).ok());
     let Some(recorded) = recorded.filter(|recorded| recorded.data_bytes == filter_at) else {
         return Ok(None);
@@ -181,7 +184,7 @@ fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
     let id = recorded.id;
     let version = recorded.format_version;
     let Some(form) = IndexForm::of_version(version).first() else { return Ok(None) };
-    let Some(content) = self::index(parts, *form)? else { return Ok(None) };
+    let Some(content) = self::index(parts, *form, names_large_blocks)? else { return Ok(None) };
     // Use the full file id from the properties. The id that was derived from the checksums is only
     // a 32-bit equivalent, and must not be written to the file.
     let mut bytes = sealed(id, BlockKind::Index, &content, offset);

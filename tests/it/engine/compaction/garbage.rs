@@ -39,6 +39,9 @@ fn size(db: &Db) -> u64 {
     db.stats().levels.iter().map(|level| level.bytes).sum()
 }
 
+/// The undo of a range delete ends after ten minutes, and the next check comes within one more.
+const UNTIL_FREED: u64 = 662;
+
 /// Leaves the store idle for `seconds` of simulated time, while its workers run.
 fn idle_for(store: &Store, seconds: u64) {
     for _ in 0..10 * seconds {
@@ -116,7 +119,7 @@ fn a_deleted_range_leaves_no_space_behind() {
         idle_for(&store, 1);
         assert!(size(db) > 5_000_000, "{} bytes", size(db));
         db.delete_prefix(logs.key("log ")).expect("delete");
-        idle_for(&store, 10);
+        idle_for(&store, UNTIL_FREED);
         assert!(size(db) < 10_000, "{} bytes are left", size(db));
         assert_eq!(db.iter().count(), 1);
     }
@@ -142,9 +145,7 @@ fn a_deleted_range_is_flushed_by_itself() {
             let shape = Thresholds { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY };
             store.db = shape.on(store.sim.clone(), &store.runtime).open(DIR).expect("a store");
         }
-        if way != "closed" {
-            idle_for(&store, 3);
-        }
+        idle_for(&store, UNTIL_FREED);
         let taken = size(&store.db) + store.db.stats().logs.expect("logs").1;
         assert!(taken < 500_000, "{taken} bytes are left, {way}");
         assert_eq!(store.db.iter().count(), 0);
@@ -160,7 +161,7 @@ fn small_deleted_ranges_wait_for_the_next_flush() {
     for n in (0..3000).step_by(5) {
         store.db.delete_prefix(format!("log {n:06}")).expect("delete");
     }
-    idle_for(&store, 3);
+    idle_for(&store, UNTIL_FREED);
     assert_eq!(store.db.stats().flushes, 1);
 }
 
@@ -175,7 +176,7 @@ fn small_deleted_ranges_wait_for_the_next_compaction() {
         store.db.delete_prefix(format!("log {n:06}")).expect("delete");
     }
     store.db.flush().expect("flush");
-    idle_for(&store, 30);
+    idle_for(&store, UNTIL_FREED);
     assert!(store.db.stats().compacted_bytes_out < written + 100_000);
     assert_eq!(store.db.iter().count(), 3800);
 }

@@ -1,66 +1,12 @@
 //! The size of a store follows its live data, and the work of reclaiming space has limits.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use beachdb::Attributes;
 use beachdb::runtime::Runtime;
-use beachdb::{Action, Attributes, Compression, Event, Listener};
 
+use super::machine::{Machine, TABLE_SIZE, noise, put, size};
 use super::*;
-
-const TABLE_SIZE: u64 = 128 << 10;
-
-/// A simulated disk and clock, on which a store can be opened several times.
-struct Machine {
-    sim: SimVfs,
-    runtime: InlineRuntime,
-}
-
-impl Machine {
-    fn new() -> Machine {
-        Machine { sim: SimVfs::new(), runtime: InlineRuntime::new(1) }
-    }
-
-    fn options(&self) -> Options {
-        let options = Options::new().vfs(Arc::new(self.sim.clone()));
-        options.runtime(Arc::new(self.runtime.clone())).old_logs_size(0)
-    }
-
-    fn open(&self, strategy: Strategy) -> Db {
-        let options = self.options().memtable_size(2 * TABLE_SIZE).table_size(TABLE_SIZE);
-        // Without compression, the guarantee has no allowance for uncompressed SSTables in L0.
-        options.compression(Compression::None).strategy(strategy).open(DIR).expect("a store")
-    }
-
-    fn idle_for_minutes(&self, minutes: u64) {
-        for _ in 0..60 * minutes {
-            self.runtime.sleep_us(1_000_000);
-            self.runtime.run_until_idle();
-        }
-    }
-}
-
-/// Returns bytes that do not compress.
-fn noise(seed: u64, size: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut bytes = Vec::with_capacity(size + 8);
-    while bytes.len() < size {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        bytes.extend_from_slice(&state.to_le_bytes());
-    }
-    bytes.truncate(size);
-    bytes
-}
-
-fn put(db: &Db, number: u64, size: usize) {
-    db.put_buffered(number.to_be_bytes(), noise(number, size)).expect("put");
-}
-
-fn size(db: &Db) -> u64 {
-    db.stats().levels.iter().map(|level| level.bytes).sum()
-}
 
 /// Compares the store's size with the size that a full compaction leaves.
 fn assert_is_small(db: &Db, case: &str) {
@@ -215,31 +161,59 @@ fn a_snapshot_does_not_keep_expired_values_that_it_cannot_see() {
     assert_eq!((size(&db), snapshot.iter().count()), (0, 0));
 }
 
-/// Adds up the inputs of the merges that begin.
-#[derive(Debug, Default)]
-struct MergedBytes(AtomicU64);
-
-impl Listener for MergedBytes {
-    fn event(&self, event: &Event) {
-        if let Event::CompactionBegun { action: Action::Merge, bytes, .. } = event {
-            self.0.fetch_add(*bytes, Ordering::SeqCst);
+/// The memtable has more bytes than the SSTables, but they are all deleted too.
+#[test]
+fn a_store_that_was_filled_and_emptied_becomes_small() {
+    let machine = Machine::new();
+    let db = machine.open(Strategy::Hybrid);
+    for number in 0..100 {
+        put(&db, number, 2000);
+        if number == 30 {
+            db.flush().expect("flush");
         }
     }
+    for number in 0..100u64 {
+        db.delete_buffered(number.to_be_bytes()).expect("delete");
+    }
+
+    machine.idle_for_minutes(2);
+
+    assert_is_small(&db, "emptied");
+}
+
+/// The few large values share their blocks with many small ones, so no average predicts their size.
+#[test]
+fn a_quiet_memtable_is_flushed_if_it_deletes_the_largest_values() {
+    let machine = Machine::new();
+    let db = machine.open(Strategy::Hybrid);
+    for number in 0..2000 {
+        put(&db, number, if number % 20 == 0 { 3000 } else { 10 });
+    }
+    db.compact_all().expect("compact");
+    machine.idle_for_minutes(2);
+
+    for number in (0..2000u64).step_by(20) {
+        db.delete_buffered(number.to_be_bytes()).expect("delete");
+    }
+    machine.idle_for_minutes(1);
+
+    assert_is_small(&db, "mixed sizes");
 }
 
 #[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn closing_merges_at_most_16_mib() {
+fn a_small_write_frees_the_values_that_expired_while_the_store_was_closed() {
     let machine = Machine::new();
-    let merged = Arc::new(MergedBytes::default());
-    for round in 0..4 {
-        let db = machine.options().listener(merged.clone()).open(DIR).expect("a store");
-        for number in 0..60 {
-            put(&db, 4 * number + round, 100_000);
-        }
-        db.close().expect("close");
-    }
-    assert!(merged.0.load(Ordering::SeqCst) <= 16 << 20);
+    let db = machine.open(Strategy::Hybrid);
+    let soon = Attributes::expiring(machine.runtime.now_ms() + 3_600_000);
+    db.put_with("session", noise(1, 500_000), soon).expect("put");
+    db.close().expect("close");
+    machine.runtime.sleep_us(7_200_000_000);
+
+    let db = machine.open(Strategy::Hybrid);
+    put(&db, 1, 10);
+    db.close().expect("close");
+
+    assert_eq!(size(&machine.open(Strategy::Hybrid)), 0);
 }
 
 #[test]
@@ -313,4 +287,50 @@ fn the_memtable_follows_the_memory_budget_unless_it_is_set() {
     assert_eq!(memtable_size(|it| it.memory_size(1 << 20)), 1 << 20);
     assert_eq!(memtable_size(|it| it.memory_size(1 << 30)), 64 << 20);
     assert_eq!(memtable_size(|it| it.memtable_size(5000).memory_size(16 << 20)), 5000);
+}
+
+#[test]
+fn a_chosen_memory_budget_caps_a_saved_memtable_size() {
+    let machine = Machine::new();
+    let open = |options: Options| options.open(DIR).expect("a store");
+    open(machine.options()).save_settings(|it| it.memtable_size = Some(256 << 20)).expect("save");
+
+    let memtable_size = |options| open(options).stats().memory.memtable_size;
+    assert_eq!(memtable_size(machine.options()), 256 << 20);
+    assert_eq!(memtable_size(machine.options().memory_size(32 << 20)), 8 << 20);
+    assert_eq!(memtable_size(machine.options().memory_size(2 << 30)), 256 << 20);
+}
+
+#[test]
+fn a_small_memory_budget_makes_smaller_sstables() {
+    let db = Machine::new().options().memory_size(16 << 20).open(DIR).expect("a store");
+    for number in 0..60 {
+        put(&db, number * 7 % 60, 100_000);
+    }
+    db.compact_all().expect("compact");
+    assert_eq!(db.tables().len(), 3);
+}
+
+#[test]
+fn a_manual_compaction_applies_changed_settings_once() {
+    let machine = Machine::new();
+    let compact_with = |change: fn(&mut beachdb::Settings)| {
+        machine.options().open(DIR).expect("a store").save_settings(change).expect("save");
+        let db = machine.options().open(DIR).expect("a store");
+        db.compact_all().expect("compact");
+        let tables = db.tables();
+        db.compact_all().expect("compact");
+        assert_eq!(db.tables(), tables);
+        tables
+    };
+    let db = machine.options().open(DIR).expect("a store");
+    for number in 0..400 {
+        put(&db, number, if number == 399 { 200_000 } else { 1000 });
+    }
+    drop(db);
+
+    assert_eq!(compact_with(|_| {}).len(), 1);
+    assert_eq!(compact_with(|it| it.table_size = Some(64 << 10)).len(), 6);
+    assert!(compact_with(|it| it.bloom_bits = Some(0)).iter().all(|(_, it)| it.filter.size < 64));
+    assert_eq!(compact_with(|it| it.table_size = None).len(), 1);
 }

@@ -19,11 +19,11 @@ struct Row {
     load: Load,
     filled: bool,
     bytes: f64,
-    idle: bool,
+    is_awaited: bool,
 }
 
 fn simulate(row: &Row) -> (Simulator, f64) {
-    let simulator = Simulator::new(row.strategy, row.load.clone(), row.idle);
+    let simulator = Simulator::new(row.strategy, row.load.clone(), row.is_awaited);
     let mut simulator = if row.filled { simulator.filled() } else { simulator };
     simulator.write(row.bytes);
     let before = simulator.metrics.amplification();
@@ -71,17 +71,23 @@ fn simulated_workloads_follow_the_rules_and_terminate() {
 
     for strategy in [Strategy::Hybrid] {
         println!("{strategy:?}");
-        let row =
-            |name, load, filled, bytes, idle| Row { name, strategy, load, filled, bytes, idle };
+        let row = |name, load, filled, bytes, is_awaited| Row {
+            name,
+            strategy,
+            load,
+            filled,
+            bytes,
+            is_awaited,
+        };
         let uniform = Load::uniform;
         let rows = [
             row("2 M once, 250 k/s", uniform(2.0 * M, 250e3), false, 0.23 * GB, false),
-            row("2 M once, 250 k/s, idle", uniform(2.0 * M, 250e3), false, 0.23 * GB, true),
+            row("2 M once, 250 k/s, awaited", uniform(2.0 * M, 250e3), false, 0.23 * GB, true),
             row("2 M once, 1 M/s", uniform(2.0 * M, 1e6), false, 0.23 * GB, false),
             row("2 M ten times, 250 k/s", uniform(2.0 * M, 250e3), false, 2.3 * GB, false),
             row("10 M twice", uniform(10.0 * M, 250e3), false, 2.3 * GB, false),
             row("20 M, 5 GB", uniform(20.0 * M, 250e3), false, 5.0 * GB, false),
-            row("20 M, 5 GB, idle", uniform(20.0 * M, 250e3), false, 5.0 * GB, true),
+            row("20 M, 5 GB, awaited", uniform(20.0 * M, 250e3), false, 5.0 * GB, true),
             row("20 M, 5 GB, 1 M/s", uniform(20.0 * M, 1e6), false, 5.0 * GB, false),
             row("86 M from empty, 10 GB", uniform(86.0 * M, 250e3), false, 10.0 * GB, false),
             row("86 M filled, 10 GB", uniform(86.0 * M, 250e3), true, 10.0 * GB, false),
@@ -122,7 +128,7 @@ fn splits_save_most_writes_for_series() {
             load,
             filled: false,
             bytes: 4.6 * GB,
-            idle: false,
+            is_awaited: false,
         };
         simulate(&row).0.metrics.amplification()
     };

@@ -82,7 +82,7 @@ struct History {
     strategy: CompactionStrategy,
     snapshot: Option<SeqNo>,
     running: Option<Job>,
-    idle: bool,
+    is_awaited: bool,
 }
 
 impl History {
@@ -91,7 +91,7 @@ impl History {
             memtable_size: 16 * UNIT,
             table_size: 8 * UNIT,
             oldest_snapshot: self.snapshot.unwrap_or(SeqNo::MAX),
-            idle: self.idle,
+            is_awaited: self.is_awaited,
         }
     }
 
@@ -100,9 +100,9 @@ impl History {
             let limits = self.limits();
             let facts = self.tree.facts();
             let next = match target {
-                None => picker::pick(self.strategy, shape, &limits)
-                    .map(Pick::Job)
-                    .or_else(|| picker::pick_join(self.strategy, shape, &limits).map(Pick::Job)),
+                None => picker::pick(self.strategy, shape, &limits).map(Pick::Job).or_else(|| {
+                    picker::pick_join(self.strategy, shape, &limits, |_| true).map(Pick::Job)
+                }),
                 Some(Target { from, to, upto }) => {
                     let horizon = &ReaderHorizon::default();
                     let target =
@@ -213,16 +213,16 @@ proptest! {
     #[test]
     fn reads_stay_correct_under_any_compaction_history(
         first in strategy(),
-        idle in any::<bool>(),
+        is_awaited in any::<bool>(),
         events in prop::collection::vec(event(), 1..120),
     ) {
         let tree = Tree::default();
-        let mut history = History { tree, strategy: first, snapshot: None, running: None, idle };
+        let mut history = History { tree, strategy: first, snapshot: None, running: None, is_awaited };
         for event in &events {
             history.step(event);
         }
 
-        history.idle = true;
+        history.is_awaited = true;
         history.settle(None);
         history.check();
 
@@ -240,7 +240,7 @@ proptest! {
     ) {
         let tree = Tree::default();
         let strategy = CompactionStrategy::Hybrid;
-        let mut history = History { tree, strategy, snapshot: None, running: None, idle: true };
+        let mut history = History { tree, strategy, snapshot: None, running: None, is_awaited: true };
         for event in &events {
             if !matches!(event, Event::Reopen(_) | Event::Snapshot(_)) {
                 history.step(event);

@@ -133,12 +133,12 @@ pub(super) struct Simulator {
 }
 
 impl Simulator {
-    pub(super) fn new(strategy: Strategy, load: Load, idle: bool) -> Simulator {
+    pub(super) fn new(strategy: Strategy, load: Load, is_awaited: bool) -> Simulator {
         let limits = PickerInputs {
             memtable_size: 64 << 20,
             table_size: 32 << 20,
             oldest_snapshot: SeqNo::MAX,
-            idle,
+            is_awaited,
         };
         Simulator {
             strategy,
@@ -180,7 +180,7 @@ impl Simulator {
 
     /// Lets jobs run until none is due.
     pub(super) fn settle(&mut self) {
-        self.limits.idle = true;
+        self.limits.is_awaited = true;
         let mut left = 100_000;
         while self.running.is_some() || self.start() {
             self.now = self.running.as_ref().map_or(self.now, |(_, end)| *end);
