@@ -40,6 +40,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::runtime::limits;
+use command_table::IfClosed;
 
 // Re-exports that nearly every command uses.
 pub(crate) use crate::text::json::{KeyFields, Nullable};
@@ -58,7 +59,11 @@ pub(crate) use text_table::TextTable;
 
 /// Runs `beach` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_parsed(args::parse_beach(words), |args| &args.common, commands::run)
+    let work = |args: &Args, out: &mut Output| {
+        out.set_if_closed(IfClosed::of(args));
+        commands::run(args, out)
+    };
+    run_parsed(args::parse_beach(words), |args| &args.common, work)
 }
 
 /// Runs a program other than `beach` with these arguments, the program's name first.
@@ -68,6 +73,7 @@ pub(crate) fn run_program<A: clap::Parser>(
     work: impl FnOnce(&A, &mut Output) -> CliResult,
 ) -> ExitCode {
     let work = |parsed: &args::Parsed<A>, out: &mut Output| {
+        out.set_if_closed(IfClosed::of_program(&parsed.path));
         for ignored in args::ignored::of_program(&parsed.path, common(&parsed.args)) {
             out.warn(ignored);
         }
@@ -87,7 +93,7 @@ fn run_parsed<A>(
         Err(error) => {
             let printed = output::print_help(&error);
             return match printed.map_err(CommandError::output) {
-                Err(failure) if !error.use_stderr() => {
+                Err(failure) if !error.use_stderr() && !failure.is_quiet() => {
                     finish_command(Err(failure), &mut Output::standard(&args::Common::default()))
                         .into()
                 }
@@ -109,11 +115,16 @@ fn run_parsed<A>(
 /// Flushes the output, reports the error if there is one, and returns the exit status. Every binary
 /// ends here.
 fn finish_command(outcome: CliResult, out: &mut Output) -> u8 {
+    let status_so_far = outcome.as_ref().copied().unwrap_or(out.status_so_far());
     let flushed = out.flush_stdout();
     let failure = match (outcome, flushed) {
         (Ok(status), Ok(())) => return status.code(),
         (Err(failure), _) | (Ok(_), Err(failure)) => failure,
     };
+    if failure.code() == exit::CLOSED_PIPE && out.if_closed() != IfClosed::Stops {
+        return status_so_far.code();
+    }
+
     let is_reported = matches!(&failure, CommandError::Engine(it) if path_advice::report(out, it));
     if !is_reported && !failure.is_quiet() {
         out.error(&failure);
@@ -150,8 +161,7 @@ mod tests {
     #[test]
     fn a_command_error_outranks_a_flush_error_which_outranks_success() {
         let damage = || Err(CommandError::Damaged("the dump is cut".to_owned()));
-        assert_eq!(exit_code(Ok(Status::Done), io::ErrorKind::BrokenPipe), 0);
-        assert_eq!(exit_code(Ok(Status::Negative), io::ErrorKind::BrokenPipe), 0);
+        assert_eq!(exit_code(Ok(Status::Done), io::ErrorKind::BrokenPipe), 141);
         assert_eq!(exit_code(Ok(Status::Done), io::ErrorKind::StorageFull), 5);
         assert_eq!(exit_code(damage(), io::ErrorKind::BrokenPipe), 3);
         assert_eq!(exit_code(damage(), io::ErrorKind::StorageFull), 3);

@@ -26,6 +26,7 @@ mod hyphens;
 pub(crate) mod ignored;
 mod manifest_dump;
 mod optional_kind;
+mod selectors;
 #[cfg(all(feature = "server", unix))]
 mod server;
 mod short_commands;
@@ -66,6 +67,7 @@ pub(crate) use demo::{DemoServerArgs, PlayArgs};
 pub(crate) use dump_options::{SelectArgs, StoreOption};
 pub(crate) use dump_programs::DumpProgram;
 pub(crate) use manifest_dump::{ManifestArgs, ManifestVerb};
+pub(crate) use selectors::{KeyFilterArgs, RangeArgs, TimeArgs};
 #[cfg(all(feature = "server", unix))]
 pub(crate) use server::{CertArgs, LogFormat, ServeArgs, ServeDurability, ServePage, UserArgs};
 pub(crate) use table_dump::{TableArgs, TableVerb};
@@ -92,7 +94,7 @@ pub(crate) struct Args {
     pub verb: Option<Verb>,
     /// The dump program that `wal`, `sst` or `manifest` runs.
     #[arg(skip)]
-    pub dump_program: Option<DumpProgram>,
+    pub dump_program: Option<Parsed<DumpProgram>>,
     /// A warning about a surprising interpretation of the command line.
     #[arg(skip)]
     pub warning: Option<String>,
@@ -260,6 +262,10 @@ pub(crate) fn parse<A: Parser>(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> ClapResult<Parsed<A>> {
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
+    spellings::parse_in_any_case(&words, parse_exactly)
+}
+
+fn parse_exactly<A: Parser>(words: Vec<OsString>) -> ClapResult<Parsed<A>> {
     apply_color(&words);
     let matches = parse_matches(definition::<A>, &words)?;
     hyphens::check_option_values(definition::<A>, &words)?;
@@ -268,6 +274,7 @@ pub(crate) fn parse<A: Parser>(
 }
 
 /// The command line of a program other than `beach`.
+#[derive(Clone, Debug)]
 pub(crate) struct Parsed<A> {
     pub args: A,
     /// The program's name followed by its command.
@@ -307,6 +314,10 @@ fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResul
 /// Parses the command line of `beach`, where keys and values may look like options.
 pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResult<Args> {
     let words: Vec<OsString> = words.into_iter().collect();
+    spellings::parse_in_any_case(&words, parse_beach_exactly)
+}
+
+fn parse_beach_exactly(words: Vec<OsString>) -> ClapResult<Args> {
     #[cfg(all(feature = "server", unix))]
     let words = config::with_config_file(words)?;
     let words = optional_kind::with_default_kind(definition::<Args>, words);
@@ -409,7 +420,7 @@ mod tests {
             let Some(Verb::Put(put)) = parsed(&["put", "k", value]).verb else { panic!("not put") };
             assert_eq!(put.value.unwrap(), value);
             let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
-            assert_eq!(scan.range.from.unwrap(), value);
+            assert_eq!(scan.keys.range.from.unwrap(), value);
         }
 
         let raw = OsString::from_vec(vec![0xff, b'\\', 0x80]);
@@ -436,7 +447,7 @@ mod tests {
                 assert!(args.warning.is_some());
             }
             let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
-            assert_eq!(scan.range.from.unwrap(), value);
+            assert_eq!(scan.keys.range.from.unwrap(), value);
         }
 
         assert_eq!(error_code(&["put", "--help", "k"]), 0);

@@ -4,7 +4,7 @@ use strum::VariantArray as _;
 
 #[cfg(all(feature = "server", unix))]
 use crate::cli::args::ClusterVerb;
-use crate::cli::args::Verb;
+use crate::cli::args::{Args, Verb};
 
 /// A command, or a mode of a command that differs in its properties. The help lists the commands of
 /// each group in this order.
@@ -31,6 +31,7 @@ pub(crate) struct Row {
     pub route: Route,
     pub foreign: Foreign,
     pub platform: Platform,
+    pub if_closed: IfClosed,
     /// The global options that have an effect, besides `--db` and those that every command has.
     pub options: &'static [GlobalOption],
 }
@@ -94,6 +95,37 @@ pub(crate) enum Platform {
     UnixOnly,
 }
 
+/// What a command does if the reader of its standard output leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfClosed {
+    /// It is a listing, which ends quietly with the status of what it has read so far.
+    Ends,
+    /// It finishes without output, and returns its true status.
+    Finishes,
+    /// It stops with status 141, because its work may be endless or its reader needs every line.
+    Stops,
+}
+
+impl IfClosed {
+    /// Decides for a command line of `beach`. Without a command, `beach` runs a script.
+    pub(crate) fn of(args: &Args) -> IfClosed {
+        match (&args.verb, &args.dump_program) {
+            (_, Some(program)) => IfClosed::of_program(&program.path),
+            (Some(verb), None) => Command::of(verb).row().if_closed,
+            (None, None) => IfClosed::Stops,
+        }
+    }
+
+    /// Decides for another program and its command, like `beach-walDump salvage`.
+    pub(crate) fn of_program(path: &str) -> IfClosed {
+        match path.split_once(' ') {
+            None | Some(("beach-crash", "list")) => IfClosed::Ends,
+            Some(("beach-crash", _)) => IfClosed::Stops,
+            Some(_) => IfClosed::Finishes,
+        }
+    }
+}
+
 /// A global option that only some commands use. Its name is the option's id in clap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::VariantArray, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -114,7 +146,7 @@ pub(crate) enum GlobalOption {
 impl Command {
     #[rustfmt::skip]
     pub(crate) const fn row(self) -> Row {
-        use self::{Access::*, Foreign::*, GlobalOption::*, Group::*, Platform::*, Route::*};
+        use self::{Access::*, Foreign::*, GlobalOption::*, Group::*, IfClosed::*, Platform::*, Route::*};
 
         const CREATES_KEYS: &[GlobalOption] = &[Keyspace, NoCreate, Wait, OldLogs, Enc];
         const CHANGES_KEYS: &[GlobalOption] = &[Keyspace, Wait, OldLogs, Enc];
@@ -124,65 +156,65 @@ impl Command {
         const SHOWS_KEYS: &[GlobalOption] = &[Enc, DecodeKeys];
         const DUMPS: &[GlobalOption] = &[Keyspace, Enc, Decode, DecodeKeys];
 
-        let (name, group, access, route, foreign, platform, options): (_, _, _, _, _, _, &[_]) = match self {
-            Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Portable, CREATES_KEYS),
-            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, NoCreate, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc, Decode, DecodeKeys]),
-            Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
-            Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Portable, &[Keyspace, Wait, Enc, DecodeKeys]),
-            Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, Portable, LISTS),
-            Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, Portable, LISTS),
-            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
-            Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Portable, &[Keyspace, Wait, Enc]),
-            Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
-            Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
-            Self::Incr             => ("incr",                 Data,     Destroys, Executor, OwnEngine, Portable, CREATES_KEYS),
-            Self::Keyspaces        => ("keyspaces",            Data,     Reads,    Snapshot, AnyEngine, Portable, &[Wait]),
-            Self::KeyspacesDrop    => ("keyspaces --drop",     Data,     Destroys, Executor, OwnEngine, Portable, LOCKS),
-            Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Portable, LOCKS),
-            Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Portable, IMPORTS),
-            Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Portable, IMPORTS),
-            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, &[Keyspace, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
-            Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Portable, IMPORTS),
-            Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
-            Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Portable, &[]),
-            Self::StatsWatch       => ("stats --watch",        Inspect,  Reads,    Request,  OwnEngine, Portable, &[]),
-            Self::Lsm              => ("lsm",                  Inspect,  Reads,    Files,    AnyEngine, Portable, &[Keyspace, Enc, DecodeKeys]),
-            Self::Du               => ("du",                   Inspect,  Reads,    Files,    AnyEngine, Portable, SHOWS_KEYS),
-            Self::Find             => ("find",                 Inspect,  Reads,    Snapshot, AnyEngine, Portable, LISTS),
-            Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Portable, LISTS),
-            Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Portable, &[]),
-            Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Portable, &[Keyspace, Wait, Enc]),
-            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Portable, DUMPS),
-            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Portable, DUMPS),
-            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Portable, DUMPS),
-            Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
-            Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Portable, &[]),
-            Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
-            Self::Rewind           => ("rewind",               Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Keyspace, Wait, Enc]),
-            Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Portable, SHOWS_KEYS),
-            Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Portable, SHOWS_KEYS),
-            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Portable, SHOWS_KEYS),
-            Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Portable, LOCKS),
-            Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Portable, CHANGES_KEYS),
-            Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Portable, &[NoCreate, Wait, OldLogs]),
-            Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, UnixOnly, &[NoCreate, Wait, OldLogs]),
-            Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, UnixOnly, &[Wait]),
-            Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, UnixOnly, &[Wait]),
-            Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, UnixOnly, &[Wait]),
-            Self::ClusterTransfer  => ("cluster transfer",     Server,   Writes,   Request,  OwnEngine, UnixOnly, &[Wait]),
-            Self::ClusterRemove    => ("cluster remove",       Server,   Destroys, Request,  OwnEngine, UnixOnly, &[Wait]),
-            Self::ClusterRecover   => ("cluster recover",      Server,   Destroys, Lock,     OwnEngine, UnixOnly, LOCKS),
-            Self::ClusterDemo      => ("cluster demo",         Server,   Reads,    NoStore,  OwnEngine, UnixOnly, &[]),
-            Self::User             => ("user",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, &[Enc]),
-            Self::Cert             => ("cert",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, &[]),
-            Self::Tour             => ("tour",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
-            Self::Play             => ("play",                 Learn,    Reads,    NoStore,  OwnEngine, UnixOnly, &[]),
-            Self::Bench            => ("bench",                Learn,    Creates,  Lock,     OwnEngine, Portable, &[Wait]),
-            Self::Help             => ("help",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
-            Self::Man              => ("man",                  Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
-            Self::Completions      => ("completions",          Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
+        let (name, group, access, route, foreign, platform, if_closed, options): (_, _, _, _, _, _, _, &[_]) = match self {
+            Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CREATES_KEYS),
+            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, NoCreate, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc, Decode, DecodeKeys]),
+            Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
+            Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Portable, Ends,     &[Keyspace, Wait, Enc, DecodeKeys]),
+            Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     LISTS),
+            Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     LISTS),
+            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
+            Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Portable, Finishes, &[Keyspace, Wait, Enc]),
+            Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
+            Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
+            Self::Incr             => ("incr",                 Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CREATES_KEYS),
+            Self::Keyspaces        => ("keyspaces",            Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     &[Wait]),
+            Self::KeyspacesDrop    => ("keyspaces --drop",     Data,     Destroys, Executor, OwnEngine, Portable, Finishes, LOCKS),
+            Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Portable, Finishes, LOCKS),
+            Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Portable, Finishes, IMPORTS),
+            Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Portable, Finishes, IMPORTS),
+            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, Ends,     &[Keyspace, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
+            Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Portable, Stops,    IMPORTS),
+            Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Portable, Ends,     &[Wait]),
+            Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Portable, Ends,     &[]),
+            Self::StatsWatch       => ("stats --watch",        Inspect,  Reads,    Request,  OwnEngine, Portable, Ends,     &[]),
+            Self::Lsm              => ("lsm",                  Inspect,  Reads,    Files,    AnyEngine, Portable, Ends,     &[Keyspace, Enc, DecodeKeys]),
+            Self::Du               => ("du",                   Inspect,  Reads,    Files,    AnyEngine, Portable, Ends,     SHOWS_KEYS),
+            Self::Find             => ("find",                 Inspect,  Reads,    Snapshot, AnyEngine, Portable, Ends,     LISTS),
+            Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Portable, Stops,    LISTS),
+            Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Portable, Ends,     &[]),
+            Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Portable, Finishes, &[Keyspace, Wait, Enc]),
+            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Portable, Ends,     DUMPS),
+            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Portable, Ends,     DUMPS),
+            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Portable, Ends,     DUMPS),
+            Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Portable, Finishes, &[Wait]),
+            Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Portable, Finishes, &[]),
+            Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Portable, Finishes, &[Wait]),
+            Self::Rewind           => ("rewind",               Maintain, Reads,    Snapshot, OwnEngine, Portable, Stops,    &[Keyspace, Wait, Enc]),
+            Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Portable, Finishes, SHOWS_KEYS),
+            Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Portable, Finishes, SHOWS_KEYS),
+            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Portable, Finishes, SHOWS_KEYS),
+            Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Portable, Finishes, LOCKS),
+            Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Portable, Finishes, CHANGES_KEYS),
+            Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Portable, Finishes, &[NoCreate, Wait]),
+            Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, UnixOnly, Stops,    &[NoCreate, Wait, OldLogs]),
+            Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
+            Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
+            Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
+            Self::ClusterTransfer  => ("cluster transfer",     Server,   Writes,   Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
+            Self::ClusterRemove    => ("cluster remove",       Server,   Destroys, Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
+            Self::ClusterRecover   => ("cluster recover",      Server,   Destroys, Lock,     OwnEngine, UnixOnly, Finishes, LOCKS),
+            Self::ClusterDemo      => ("cluster demo",         Server,   Reads,    NoStore,  OwnEngine, UnixOnly, Stops,    &[]),
+            Self::User             => ("user",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, Finishes, &[Enc]),
+            Self::Cert             => ("cert",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, Finishes, &[]),
+            Self::Tour             => ("tour",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, Stops,    &[]),
+            Self::Play             => ("play",                 Learn,    Reads,    NoStore,  OwnEngine, UnixOnly, Stops,    &[]),
+            Self::Bench            => ("bench",                Learn,    Creates,  Lock,     OwnEngine, Portable, Stops,    &[Wait]),
+            Self::Help             => ("help",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, Ends,     &[]),
+            Self::Man              => ("man",                  Learn,    Reads,    NoStore,  OwnEngine, Portable, Finishes, &[]),
+            Self::Completions      => ("completions",          Learn,    Reads,    NoStore,  OwnEngine, Portable, Ends,     &[]),
         };
-        Row { name, group, access, route, foreign, platform, options }
+        Row { name, group, access, route, foreign, platform, if_closed, options }
     }
 
     /// Returns the command that a parsed command line runs.

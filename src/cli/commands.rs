@@ -70,7 +70,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
         store::release()?;
     }
     if let Some(program) = &args.dump_program {
-        return dump::run(program, out);
+        return dump::run(&program.args, out);
     }
 
     let kind = StoreKind::of(args, &row)?;

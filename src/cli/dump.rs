@@ -6,6 +6,7 @@
 
 mod foreign_log;
 mod foreign_value;
+mod keyspace_legend;
 mod manifest;
 mod selection;
 mod store_option;
@@ -74,6 +75,8 @@ pub(crate) struct Dump<'o> {
     elsewhere: Vec<Finding>,
     /// The command that prints the unverified entries of the current file, if it may have any.
     recovery_command: Option<String>,
+    /// Whether the keyspace names of the current store have yet to be printed.
+    is_legend_due: bool,
 }
 
 impl<'o> Dump<'o> {
@@ -86,6 +89,7 @@ impl<'o> Dump<'o> {
             is_incomplete: false,
             elsewhere: Vec::new(),
             recovery_command: None,
+            is_legend_due: false,
         }
     }
 
@@ -175,7 +179,7 @@ impl<'o> Dump<'o> {
         })?;
 
         for found in findings.into_iter().filter(Finding::is_damage) {
-            self.status = self.status.combine(finding::status(&found));
+            self.add_status(finding::status(&found));
             // Skip findings in the files to be dumped, because their dumps report them.
             if !shown.contains(&found.path) {
                 self.out.error(format!("{found}; selecting files by name instead"));
@@ -185,11 +189,16 @@ impl<'o> Dump<'o> {
         Ok(targets)
     }
 
+    fn add_status(&mut self, status: Status) {
+        self.status = self.status.combine(status);
+        self.out.note_status(status);
+    }
+
     /// Counts a file that was read to its end.
     fn count_file(&mut self, is_intact: bool) {
         self.files += 1;
         if !is_intact {
-            self.status = self.status.combine(Status::Damage);
+            self.add_status(Status::Damage);
         }
     }
 
@@ -211,8 +220,8 @@ impl<'o> Dump<'o> {
 
     /// Reports a file that could not be read to its end.
     fn report_failure(&mut self, error: Error) -> CliResult<()> {
+        self.add_status(Status::of(&error));
         self.out.flush_stdout()?;
-        self.status = self.status.combine(Status::of(&error));
         self.is_incomplete = true;
         if !path_advice::report(self.out, &error) {
             self.out.error(error);
@@ -239,6 +248,7 @@ impl<'o> Dump<'o> {
     /// Reports on standard error that a dumped file is corrupt.
     fn report_corrupt_file(&mut self, path: &Path, damaged: u64) -> CliResult<()> {
         if damaged > 0 {
+            self.out.note_status(Status::Damage);
             self.out.flush_stdout()?;
             let places = plural(damaged, "corrupt place");
             self.out.error(format!("{} has {places}, shown above", path.display()));
@@ -254,8 +264,8 @@ impl<'o> Dump<'o> {
     /// Formats a stored key in quotes. The keyspace comes first, unless it is the default:
     /// `#2"ada"`.
     fn quoted_key(&self, stored: &[u8]) -> String {
-        let KeyFields { keyspace, key } = self.out.data.key_fields(stored);
-        format!("{}{}", keyspace.unwrap_or_default(), self.quoted(key.0))
+        let KeyFields { keyspace, key, .. } = self.out.data.key_fields(stored);
+        [&keyspace.unwrap_or_default(), "\"", &self.out.data.user_key(key.0), "\""].concat()
     }
 
     /// Formats an internal key, as in `"bar"#14,DEL`.
@@ -263,14 +273,27 @@ impl<'o> Dump<'o> {
         format!("{}{}", self.quoted_key(&key.user), key.trailer)
     }
 
+    /// Prints an entry or an operation on an indented line.
+    fn entry_line(&mut self, entry: &EntryReport<'_>) -> CliResult<()> {
+        let mut line = std::mem::take(&mut self.out.line_buffer);
+        line.clear();
+        line.extend_from_slice(b"    ");
+        self.entry_into(&mut line, entry);
+        self.out.encoded_line(&line)?;
+        self.out.line_buffer = line;
+        Ok(())
+    }
+
     /// Appends an entry or an operation: `"bar"#14,PUT = "value"`. There may be millions of
     /// entries, so the common cases do not allocate.
     fn entry_into(&self, line: &mut Vec<u8>, entry: &EntryReport<'_>) {
-        let KeyFields { keyspace, key } = self.out.data.key_fields(entry.key);
-        line.extend_from_slice(keyspace.unwrap_or_default().as_bytes());
+        let (keyspace, key) = Keyspace::split(entry.key);
+        if keyspace != Keyspace::DEFAULT {
+            // Writing to memory cannot fail.
+            let _ = write!(line, "{keyspace}");
+        }
         line.push(b'"');
-        self.out.data.user_key_into(line, key.0);
-        // Writing to memory cannot fail.
+        self.out.data.user_key_into(line, key);
         let _ = write!(line, "\"{}", entry.trailer);
         match entry.trailer.kind() {
             Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
@@ -297,6 +320,7 @@ impl<'o> Dump<'o> {
             kind: header.kind,
             size: header.size,
             ..header: &header.header,
+            keyspace_names: self.legend_field(),
             ..damage: finding::damage(header.damage.as_ref()),
         ))?;
 
@@ -315,6 +339,7 @@ impl<'o> Dump<'o> {
             None => format!("{path}: {}, {size} bytes", header.kind),
         };
         self.out.line(line)?;
+        self.print_legend()?;
 
         let Some(damage) = &header.damage else { return Ok(()) };
         self.out.line(format_args!("0x00000000       64 header  {}", verdict(damage)))

@@ -3,8 +3,8 @@
 //! Invariants:
 //!
 //! - Only this module maps errors to exit statuses.
-//! - A closed pipe is not a failure. The reading process needs no more output, so the command exits
-//!   quietly with status 0.
+//! - Status 0 means that the work was done. Only a listing may end with 0 because its reader has
+//!   left; the command table says which commands are listings.
 //! - Every failure is reported in one line that states what failed, where, why, and what to run
 //!   next.
 
@@ -18,6 +18,9 @@ use crate::shell_command::ShellCommand;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Corruption, Error};
+
+/// The exit status of a command that a closed pipe stopped. Shells report `SIGPIPE` as this number.
+pub(crate) const CLOSED_PIPE: u8 = 141;
 
 /// How a command ended. Scripts rely on the numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -72,7 +75,8 @@ impl Status {
             (Status::Losses, "the command finished, but some data was lost or left out"),
             (Status::Violated, "beach-crash found a violated guarantee, such as a lost write"),
         ];
-        lines.map(|(status, meaning)| format!("  {}  {meaning}", status.code())).join("\n")
+        let lines = lines.map(|(status, meaning)| format!("  {}  {meaning}\n", status.code()));
+        format!("{}  {CLOSED_PIPE}  a closed pipe stopped the work", lines.concat())
     }
 
     /// The number a process exits with.
@@ -184,6 +188,7 @@ impl CommandError {
     /// The process's exit status.
     pub(crate) fn code(&self) -> u8 {
         match self {
+            CommandError::ClosedPipe => CLOSED_PIPE,
             CommandError::Signal(signal) => 128 + (*signal as u8 & 0x7f),
             CommandError::During(wrapped) => {
                 cause(wrapped).map_or(Status::Failure.code(), CommandError::code)
@@ -192,7 +197,7 @@ impl CommandError {
         }
     }
 
-    /// Returns the status. A signal has no status of its own and maps to `Done`.
+    /// Returns the status. A signal and a closed pipe have no status of their own, and map to `Done`.
     pub(crate) fn status(&self) -> Status {
         match self {
             CommandError::Engine(error)
@@ -372,7 +377,7 @@ mod tests {
 
         assert_eq!(CommandError::Signal(2).code(), 130);
         assert_eq!(CommandError::Signal(15).code(), 143);
-        assert_eq!(CommandError::output(io::ErrorKind::BrokenPipe.into()).code(), 0);
+        assert_eq!(CommandError::output(io::ErrorKind::BrokenPipe.into()).code(), 141);
         assert_eq!(CommandError::output(io::ErrorKind::StorageFull.into()).code(), 5);
     }
 

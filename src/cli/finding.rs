@@ -30,8 +30,10 @@ pub(crate) fn recovery_command(found: &Finding) -> Option<String> {
 
 /// Prints a finding as NDJSON.
 pub(crate) fn report(out: &mut Output, found: &Finding) -> CliResult<()> {
+    out.note_finding(found);
     let mut shown = found.clone();
     let mut keyspace = None;
+    let mut keyspace_name = None;
     let mut last_keyspace = None;
     if let Some((first, last)) = &found.keys {
         let first = out.data.key_fields(first);
@@ -41,8 +43,10 @@ pub(crate) fn report(out: &mut Output, found: &Finding) -> CliResult<()> {
             last_keyspace = Some(last.keyspace.unwrap_or_else(|| DEFAULT_NAME.to_owned()));
         }
         keyspace = first.keyspace;
+        keyspace_name = first.keyspace_name;
     }
-    out.report(fields!("finding", ..shown, keyspace, last_keyspace, next: next_step(found)))
+    let next = next_step(found);
+    out.report(fields!("finding", ..shown, keyspace, keyspace_name, last_keyspace, next))
 }
 
 /// Returns the JSON fields that describe corruption in a part of a file, to be included in that
@@ -54,6 +58,7 @@ pub(crate) fn damage(found: Option<&Finding>) -> Option<impl Serialize + use<>> 
 /// Formats a finding as one line, for people and `grep`: `BT005 damage L1
 /// db/000013.sst@0x1271+4096: … ["a" .. "c"]; run: …`.
 pub(crate) fn line(out: &Output, found: &Finding) -> String {
+    out.note_finding(found);
     let mut line = format!("{} {} ", found.code, found.severity());
     if let Some(level) = found.level {
         line += &format!("{level} ");

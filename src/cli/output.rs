@@ -13,12 +13,14 @@
 //! - Standard output is buffered, so `flush_stdout` must be called. Errors such as a full disk may
 //!   only appear then.
 
+mod closed_pipe;
 mod data_format;
 mod layout;
 mod messages;
 pub(crate) mod terminal;
 
-use std::fmt;
+use std::cell::Cell;
+use std::fmt::{self, Write as _};
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::time::Duration;
 
@@ -30,6 +32,7 @@ use crate::cli::{CliResult, CommandError, Common, Status, fields, waiting};
 use crate::runtime::streams::{self, is_deserted};
 use crate::text::encode::printable;
 use crate::text::json;
+use closed_pipe::Stdout;
 use data_format::DataFormat;
 
 pub(super) use messages::print_help;
@@ -45,6 +48,9 @@ pub(crate) const BLUE: &str = "34";
 pub(crate) const MAGENTA: &str = "35";
 pub(crate) const CYAN: &str = "36";
 
+/// Most lines of text fit into this many bytes.
+const USUAL_LINE_SIZE: usize = 256;
+
 impl Color {
     /// Applies this setting to everything that the process prints, including help and usage errors.
     pub(crate) fn apply(self) {
@@ -59,12 +65,15 @@ impl Color {
 
 /// The standard streams, and the options for what is written to them.
 pub(crate) struct Output {
-    stdout: Box<dyn Write>,
+    stdout: BufWriter<Stdout>,
     stderr: Box<dyn Write>,
     options: Common,
     stdout_color: bool,
     stderr_color: bool,
     is_terminal: bool,
+    /// Whether the terminal views show every key and value in full.
+    is_unabridged: bool,
+    status_so_far: Cell<Status>,
     /// A buffer that is reused for each line, because there may be millions of lines.
     pub(crate) line_buffer: Vec<u8>,
     pub(crate) data: DataFormat,
@@ -83,20 +92,19 @@ pub(crate) struct SourceFields {
 impl Output {
     /// Creates an output that writes to the process's standard output and standard error.
     pub(crate) fn standard(common: &Common) -> Output {
-        let stdout = streams::stdout();
-        let stderr = streams::stderr();
         common.color.apply();
         Output {
-            options: common.clone(),
             stdout_color: terminal::has_color(&io::stdout()),
             stderr_color: terminal::has_color(&io::stderr()),
             is_terminal: io::stdout().is_terminal(),
-            line_buffer: Vec::new(),
-            data: DataFormat::new(common),
-            source: SourceFields::default(),
-            stdout: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
-            stderr: Box::new(stderr),
+            ..Output::new(Box::new(streams::stdout()), Box::new(streams::stderr()), common)
         }
+    }
+
+    /// Creates an output that discards everything.
+    pub(crate) fn silent() -> Output {
+        let options = Common { quiet: true, ..Common::default() };
+        Output::new(Box::new(io::sink()), Box::new(io::sink()), &options)
     }
 
     /// Creates an output for tests, which writes to the given streams and is not a terminal.
@@ -107,16 +115,21 @@ impl Output {
         json: bool,
         quiet: bool,
     ) -> Output {
-        let options = Common { json, quiet, ..Common::default() };
+        Output::new(stdout, stderr, &Common { json, quiet, ..Common::default() })
+    }
+
+    fn new(stdout: Box<dyn Write>, stderr: Box<dyn Write>, options: &Common) -> Output {
         Output {
-            stdout,
+            stdout: BufWriter::with_capacity(64 << 10, Stdout::new(stdout)),
             stderr,
-            options,
+            options: options.clone(),
             stdout_color: false,
             stderr_color: false,
             is_terminal: false,
+            is_unabridged: false,
+            status_so_far: Cell::default(),
             line_buffer: Vec::new(),
-            data: DataFormat::default(),
+            data: DataFormat::new(options),
             source: SourceFields::default(),
         }
     }
@@ -164,7 +177,10 @@ impl Output {
         if self.options.json {
             return Ok(());
         }
-        self.styled_line(&printable(&line.to_string()))
+        let mut text = String::with_capacity(USUAL_LINE_SIZE);
+        // Writing to memory cannot fail.
+        let _ = write!(text, "{line}");
+        self.styled_line(&printable(&text))
     }
 
     /// Writes each line of a text like [`Output::line`].
@@ -175,9 +191,15 @@ impl Output {
         Ok(())
     }
 
-    /// Like [`Output::line`], for a line that was built in a buffer.
-    pub(crate) fn buffered_line(&mut self, line: &[u8]) -> CliResult<()> {
-        self.styled_line(&printable(&String::from_utf8_lossy(line)))
+    /// Writes a line whose keys and values come from [`Output::data`], unless output is JSON. They
+    /// are escaped already, so the line is not checked again.
+    pub(crate) fn encoded_line(&mut self, line: &[u8]) -> CliResult<()> {
+        debug_assert!(str::from_utf8(line).is_ok_and(|text| printable(text) == text));
+        if self.options.json {
+            return Ok(());
+        }
+        self.bytes(line)?;
+        self.bytes(b"\n")
     }
 
     /// Like [`Output::line`], with the start of the line in a color.
@@ -187,8 +209,21 @@ impl Output {
 
     /// Like [`Output::line`], for a line whose parts each have a color.
     pub(crate) fn spans(&mut self, spans: &[(&str, &str)]) -> CliResult<()> {
-        let painted = spans.iter().map(|(color, text)| self.painted(color, printable(text)));
-        self.styled_line(&painted.collect::<String>())
+        if self.options.json {
+            return Ok(());
+        }
+        for (color, text) in spans {
+            self.span(color, &printable(text))?;
+        }
+        self.bytes(b"\n")
+    }
+
+    /// Writes a part of a line in a color. The text must be printable.
+    pub(super) fn span(&mut self, color: &str, text: &str) -> CliResult<()> {
+        if self.stdout_color {
+            return self.bytes(self.painted(color, text).as_bytes());
+        }
+        self.bytes(text.as_bytes())
     }
 
     /// Writes a path or name that a script may pass to another command. It is escaped only on a terminal.
@@ -263,16 +298,17 @@ mod tests {
         }
     }
 
-    /// A closed pipe ends quietly with 0, a full disk is reported with 5.
+    /// A closed pipe stops a command quietly with 141, and a full disk is reported with 5.
     #[test]
     fn a_closed_pipe_is_quiet_and_a_full_disk_is_not() {
         let fail = |kind| {
             let mut out =
                 Output::into(Box::new(FailingWriter(kind)), Box::new(io::sink()), false, false);
-            out.line("x").unwrap_err()
+            out.line("x").unwrap();
+            out.flush_stdout().unwrap_err()
         };
         let closed = fail(io::ErrorKind::BrokenPipe);
-        assert!(closed.is_quiet() && closed.code() == 0);
+        assert!(closed.is_quiet() && closed.code() == 141);
         let full = fail(io::ErrorKind::StorageFull);
         assert!(!full.is_quiet() && full.code() == 5);
         assert!(full.to_string().starts_with("could not write to standard output: "));

@@ -3,12 +3,49 @@
 use std::ffi::OsString;
 use std::ops::Bound;
 
-use crate::cli::args::RangeArgs;
-use crate::cli::{Args, CliResult, Common, Output};
+use crate::cli::args::{KeyFilterArgs, RangeArgs};
+use crate::cli::{Args, CliResult, Common, Decoder, Output};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
 use crate::text::glob;
 use crate::{Keyspace, Listing, StoredKey};
+
+/// The user keys that `--from`, `--to`, `--prefix` and `--match` select.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyFilter {
+    /// A range that contains every selected key.
+    pub(crate) range: KeyRange,
+    pub(crate) pattern: Option<Vec<u8>>,
+    decoder: Option<Decoder>,
+}
+
+impl KeyFilter {
+    pub(crate) fn new(
+        common: &Common,
+        options: &KeyFilterArgs,
+        out: &mut Output,
+    ) -> CliResult<KeyFilter> {
+        let mut range = of(common, &options.range, options.prefix.as_ref())?;
+        let pattern = pattern(common, options.pattern.as_ref(), out)?;
+        let decoder = out.data.key_decoder();
+        // A pattern may match the decoded form of a key, which says nothing about the key's bytes.
+        if let Some(pattern) = &pattern
+            && decoder.is_none()
+        {
+            range = intersect(range, of_pattern(pattern));
+        }
+        Ok(KeyFilter { range, pattern, decoder })
+    }
+
+    /// Whether a key in the range is selected.
+    pub(crate) fn matches(&self, key: &[u8]) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, self.decoder))
+    }
+
+    pub(crate) fn selects_all(&self) -> bool {
+        self.pattern.is_none() && self.range == KeyRange::default()
+    }
+}
 
 /// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range.
 pub(crate) fn of(
@@ -108,7 +145,7 @@ mod tests {
         let line = ["beach", "scan"].iter().chain(words).map(OsString::from);
         let args = args::parse_beach(line).unwrap();
         let Some(args::Verb::Scan(options)) = &args.verb else { panic!("not scan") };
-        of(&args.common, &options.range, options.prefix.as_ref()).unwrap()
+        of(&args.common, &options.keys.range, options.keys.prefix.as_ref()).unwrap()
     }
 
     /// Checks the expected range for each case, including a prefix that ends in 0xff bytes and a

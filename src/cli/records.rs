@@ -19,7 +19,7 @@ use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural,
 };
-use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_among};
+use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_first};
 use crate::inspect::foreign::browser_storage;
 use crate::inspect::foreign::browser_storage::DecodedJson;
 use crate::inspect::foreign::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
@@ -74,8 +74,8 @@ impl RecordView {
         let decode = |name, given: &Option<OsString>| {
             given.as_ref().map(|it| args.common.decode(name, it)).transpose()
         };
-        let prefix = decode("--prefix", &options.prefix)?;
-        let pattern = decode("--match", &options.pattern)?;
+        let prefix = decode("--prefix", &options.keys.prefix)?;
+        let pattern = decode("--match", &options.keys.pattern)?;
         let db = Rc::clone(&self.db);
         let limit = options.limit.unwrap_or(u64::MAX);
         let mut count = 0;
@@ -154,7 +154,7 @@ impl RecordView {
         let mut inspection = Inspection::begin("find", /* streams */ true, out);
         let mut history = RecordHistory::default();
         let mut returned = 0;
-        let totals = find_among(versions, all, fits, &mut |item| match item {
+        let totals = find_first(options.limit, versions, all, fits, &mut |item| match item {
             FindItem::Progress(progress) => inspection.progress(progress),
             FindItem::Finding(finding) => inspection.finding(finding, out),
             FindItem::Version(version, fate, _) => {

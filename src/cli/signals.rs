@@ -97,11 +97,12 @@ fn register_handlers() -> io::Result<()> {
     Ok(())
 }
 
-/// Converts a status into the process's exit code. A status above 128 means that the command has
-/// cleaned up after a signal, which is now raised again.
+/// Converts a status into the process's exit code. If the command has cleaned up after a signal,
+/// that signal is now raised again.
 pub(crate) fn end(code: u8) -> ExitCode {
     #[cfg(unix)]
     if let Some(signal) = code.checked_sub(128)
+        && code != super::exit::CLOSED_PIPE
         && !is_process_one()
     {
         // If the signal cannot be raised, exit with the status instead.

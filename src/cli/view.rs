@@ -6,7 +6,7 @@
 
 mod keys;
 mod paged;
-mod ranges;
+mod sstables;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,11 +21,11 @@ use crate::cli::{CliResult, Output, waiting};
 use crate::inspect::{live_files, utc};
 use crate::text::encode::printable;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Keyspace};
+use crate::{DEFAULT_NAME, Keyspace, Options, ReadPlan};
 
 pub(crate) use keys::{KeyRoom, KeyShortener};
 pub(crate) use paged::{Column, PagedRow, PagedTable};
-pub(crate) use ranges::RangeRows;
+pub(crate) use sstables::{SstableRow, print_sstables};
 
 /// The spaces between two columns.
 const GAP: &str = "  ";
@@ -44,7 +44,8 @@ impl ViewArgs {
 /// The width and alignment of a column.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Width {
-    /// Left-aligned text in this many terminal columns. Longer text is shortened.
+    /// Left-aligned text in this many terminal columns. Longer text is shortened, or in an
+    /// unabridged view moves the later columns.
     Text(usize),
     /// A right-aligned number in this many terminal columns. A longer number is never shortened;
     /// it takes the space from the last column.
@@ -76,44 +77,43 @@ impl Rows {
 
     /// Prints a row. Each cell has a color, or [`PLAIN`], and a text.
     pub(crate) fn print(&self, out: &mut Output, cells: &[(&str, &str)]) -> CliResult<()> {
-        let texts = self.lay_out(cells.iter().map(|(_, text)| *text));
-        let spans: Vec<_> =
-            cells.iter().zip(&texts).map(|((color, _), text)| (*color, &**text)).collect();
-        out.spans(&spans)
-    }
-
-    /// Returns each cell as it is printed: shortened, aligned, and followed by its gap.
-    fn lay_out<'a>(&self, cells: impl Iterator<Item = &'a str>) -> Vec<String> {
-        let cells: Vec<_> = cells.map(printable).collect();
-        let mut used = GAP.len() * self.columns.len().saturating_sub(1);
-        for (index, (_, width)) in self.columns.iter().enumerate() {
-            used += match *width {
-                Width::Text(width) => width,
-                Width::Number(width) => width.max(cells.get(index).map_or(0, |it| it.len())),
-                Width::Rest => 0,
-            };
+        if out.is_json() {
+            return Ok(());
         }
 
         // Empty cells at the end are left out, so that a row has no trailing spaces.
-        let count = cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
-        let mut texts = Vec::with_capacity(count);
-        for (index, (cell, (_, width))) in cells[..count].iter().zip(&self.columns).enumerate() {
-            let gap = if index + 1 == count { "" } else { GAP };
-            let width = match *width {
-                Width::Number(width) => {
-                    texts.push(format!("{cell:>width$}{gap}"));
-                    continue;
-                }
+        let count = cells.iter().rposition(|(_, text)| !text.is_empty()).map_or(0, |last| last + 1);
+        let mut column_start = 0;
+        let mut padding = 0;
+        for ((color, text), (_, column)) in cells[..count].iter().zip(&self.columns) {
+            let text = printable(text);
+            let width = match *column {
                 Width::Text(width) => width,
-                Width::Rest => self.width.saturating_sub(used).max(Rows::REST_MIN),
+                Width::Number(width) => width.max(text.len()),
+                Width::Rest => self.width.saturating_sub(column_start).max(Rows::REST_MIN),
             };
-            let text = shorten(cell, width, &self.ellipsis);
-            let padding =
-                if gap.is_empty() { 0 } else { width.saturating_sub(display_width(&text)) };
-            texts.push(format!("{text}{:padding$}{gap}", ""));
+            let fitted = if out.is_unabridged() {
+                Cow::Borrowed(&*text)
+            } else {
+                shorten(&text, width, &self.ellipsis)
+            };
+
+            let spare = width.saturating_sub(width_of(&fitted));
+            let indent = if matches!(column, Width::Number(_)) { spare } else { 0 };
+            for _ in 0..padding + indent {
+                out.bytes(b" ")?;
+            }
+            out.span(color, &fitted)?;
+            padding = spare - indent + GAP.len();
+            column_start += width + GAP.len();
         }
-        texts
+        out.bytes(b"\n")
     }
+}
+
+/// Returns the number of terminal columns that printable text takes.
+fn width_of(text: &str) -> usize {
+    if text.is_ascii() { text.len() } else { display_width(text) }
 }
 
 /// Returns the options to wrap a sentence. A word may be a key or a path, so it is never broken.
@@ -168,7 +168,11 @@ pub(crate) fn store_of(path: &Path) -> &Path {
 /// Returns the keyspace names of the store in `dir`. If there is no store, or if it cannot be
 /// opened, a view shows the user's keyspaces by number.
 pub(crate) fn keyspace_names(dir: &Path) -> BTreeMap<Keyspace, String> {
-    let read = || Db::open_read_only(dir)?.snapshot().keyspace_names();
+    let read = || {
+        // With a plan, the store is opened without loading its WALs into memory.
+        let plan = ReadPlan { keys: &[], listing: None };
+        Options::new().open_for(dir, DEFAULT_NAME, plan)?.keyspace_names()
+    };
     let mut names = waiting::retry_while_moved(read).unwrap_or_default();
     // If the user has taken this name, the store's own records are shown by their number.
     if names.values().all(|name| name != INTERNAL) {
@@ -190,6 +194,10 @@ pub(crate) fn ellipsis(out: &Output) -> String {
 
 /// Shortens text to at most `width` terminal columns, and marks the omission with `ellipsis`.
 pub(crate) fn shorten<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a, str> {
+    if text.len() <= width {
+        return text.into();
+    }
+
     let kept_width = width.saturating_sub(display_width(ellipsis));
     let mut used = 0;
     let mut kept_size = 0;
@@ -211,7 +219,12 @@ mod tests {
 
     fn row(cells: [&str; 3]) -> String {
         let columns = vec![("n", Width::Number(3)), ("key", Width::Text(7)), ("v", Width::Rest)];
-        Rows { columns, width: 28, ellipsis: "…".to_owned() }.lay_out(cells.into_iter()).concat()
+        let rows = Rows { columns, width: 28, ellipsis: "…".to_owned() };
+        let (reader, writer) = std::io::pipe().unwrap();
+        let mut out = Output::into(Box::new(writer), Box::new(std::io::sink()), false, false);
+        rows.print(&mut out, &cells.map(|text| (PLAIN, text))).unwrap();
+        drop(out);
+        std::io::read_to_string(reader).unwrap().replace('\n', "")
     }
 
     #[test]

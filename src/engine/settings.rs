@@ -108,6 +108,9 @@ impl Settings {
             let names: Vec<_> = Setting::VARIANTS.iter().map(Setting::to_string).collect();
             return Err(format!("unknown setting {name:?}: the settings are {}", names.join(", ")));
         };
+        if !change.contains('=') {
+            return Err(format!("{name} has no value: write {name}=VALUE, without spaces"));
+        }
         self.set(setting, value)
     }
 

@@ -147,6 +147,17 @@ pub fn past_versions(
 /// Like [`find`], but searches `versions`, which must come from [`KeyQuery::query`], and skips the
 /// stored keys that `fits` rejects.
 pub fn find_among<E: From<Error>>(
+    versions: Versions,
+    keys: KeyQuery<'_>,
+    fits: impl Fn(&[u8]) -> bool,
+    visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
+) -> Result<FindTotals, E> {
+    find_first(None, versions, keys, fits, visit)
+}
+
+/// Like [`find_among`], but stops after `limit` versions. The limit must not be 0.
+pub(crate) fn find_first<E: From<Error>>(
+    limit: Option<u64>,
     mut versions: Versions,
     keys: KeyQuery<'_>,
     fits: impl Fn(&[u8]) -> bool,
@@ -164,7 +175,7 @@ pub fn find_among<E: From<Error>>(
             Some(version) => {
                 let (visibility, producer) = search.classify(&version, &mut found);
                 visit(FindItem::Version(&version, visibility, producer.as_ref()))?;
-                true
+                limit != Some(search.totals.versions)
             }
             None => false,
         };

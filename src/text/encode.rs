@@ -71,7 +71,9 @@ pub fn is_text(bytes: &[u8]) -> bool {
 /// parts are already encoded.
 pub(crate) fn printable(line: &str) -> Cow<'_, str> {
     let is_kept = |c: char| c == '\t' || is_printable(c);
-    if line.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) || line.chars().all(is_kept) {
+    // Unlike `all`, a fold has no branch for each byte, so it checks many bytes at a time.
+    let is_plain = line.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~' | b'\t'));
+    if is_plain || line.chars().all(is_kept) {
         return Cow::Borrowed(line);
     }
     let escape_char =

@@ -45,10 +45,14 @@ impl<'a> ByteString<'a> {
     }
 }
 
-/// A stored key as two fields: its keyspace, unless that is the default one, and the user key.
+/// A stored key as fields: its keyspace, unless that is the default one, and the user key.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct KeyFields<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keyspace: Option<String>,
+    /// The name of a keyspace that `keyspace` gives by number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) keyspace_name: Option<String>,
     pub(crate) key: ByteString<'a>,
 }
 
@@ -69,8 +73,10 @@ impl<T: Serialize> Serialize for Nullable<T> {
 pub(crate) fn write(line: &mut Vec<u8>, fields: &impl Serialize) -> io::Result<()> {
     line.clear();
     fields.serialize(&mut serde_json::Serializer::with_formatter(&mut *line, MarkingFormatter))?;
-    if line.contains(&MARK) {
-        *line = resolve_marks(line);
+    if let Some(first_mark) = memchr::memchr(MARK, line) {
+        let rest = line.split_off(first_mark + 1);
+        line.pop();
+        resolve_marks(line, &rest);
     }
     if let Some(escaped) = with_controls_escaped(line) {
         *line = escaped;
@@ -257,10 +263,9 @@ impl serde_json::ser::Formatter for MarkingFormatter {
     }
 }
 
-fn resolve_marks(text: &[u8]) -> Vec<u8> {
-    let mut parts = text.split(|byte| *byte == MARK);
-    let mut line = parts.next().unwrap_or_default().to_vec();
-    for part in parts {
+/// Completes `line`, which ends before the first mark, with the `rest` after that mark.
+fn resolve_marks(line: &mut Vec<u8>, rest: &[u8]) {
+    for part in rest.split(|byte| *byte == MARK) {
         if !line.ends_with(b"\":") {
             // In a list there is no field name to change.
             let value: &[u8] = if part.starts_with(b"\"") { b"" } else { b"null" };
@@ -283,7 +288,6 @@ fn resolve_marks(text: &[u8]) -> Vec<u8> {
             None => line.extend_from_slice(part.strip_prefix(b",").unwrap_or(part)),
         }
     }
-    line
 }
 
 #[cfg(test)]

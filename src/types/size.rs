@@ -1,21 +1,28 @@
 //! Sizes in bytes, as people type them.
 
-/// Parses a size with an optional unit: `4096`, `64k`, `64KiB`, `1g`.
+/// Parses a size with an optional unit: `4096`, `64k`, `64KiB`, `1.5 GiB`.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let digits = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
     let (number, unit) = text.split_at(digits);
-    if unit.starts_with('.') {
-        return Err("the size must be a whole number, like 1536M".to_owned());
-    }
-    let shift = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kib" => 10,
-        "m" | "mib" => 20,
-        "g" | "gib" => 30,
+    let unit: u64 = match unit.trim_start().to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" | "kib" => 1 << 10,
+        "m" | "mib" => 1 << 20,
+        "g" | "gib" => 1 << 30,
+        "t" | "tib" => 1 << 40,
         _ => return Err("unknown unit: use KiB, MiB or GiB".to_owned()),
     };
-    let number: u64 = number.parse().map_err(|_| "not a number of bytes".to_owned())?;
-    number.checked_mul(1 << shift).ok_or_else(|| "the size is too large".to_owned())
+
+    let invalid = || "not a number of bytes".to_owned();
+    let (whole, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
+    let whole: u64 = whole.parse().map_err(|_| invalid())?;
+    let fraction: f64 = match fraction {
+        "" => 0.0,
+        _ if unit == 1 => return Err("a size with a fraction needs a unit, like 1.5G".to_owned()),
+        _ => fraction.parse().map_err(|_| invalid())?,
+    };
+    let size = whole.checked_mul(unit).ok_or("the size is too large")?;
+    Ok(size.saturating_add((fraction * unit as f64).round() as u64))
 }
 
 #[cfg(test)]
@@ -33,10 +40,12 @@ mod tests {
             ("64KiB", 64 << 10),
             ("256M", 256 << 20),
             ("1gib", 1 << 30),
+            ("4 KiB", 4096),
+            ("1.5 MiB", 1536 << 10),
         ] {
             assert_eq!(parse_size(text), Ok(bytes));
         }
-        for text in ["", "k", "-1", "1.5M", "64 MB", "1T", "99999999999G"] {
+        for text in ["", "k", "-1", "1.5", "1.2.3M", "64 MB", "99999999999G"] {
             assert!(parse_size(text).is_err(), "{text}");
         }
     }

@@ -9,6 +9,8 @@ mod apply;
 mod bench;
 mod bulk;
 mod checkpoint;
+#[cfg(target_os = "linux")]
+mod closed_output;
 mod compact;
 #[cfg(target_os = "linux")]
 mod container;
@@ -32,6 +34,7 @@ mod multicall;
 mod options;
 mod oversized;
 mod package;
+mod piped_dumps;
 mod ports;
 mod privacy;
 mod prompt;

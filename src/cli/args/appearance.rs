@@ -18,6 +18,8 @@ pub(crate) enum Color {
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct ViewArgs {
     /// Print the terminal view, with headings, even into a pipe such as `less`
+    ///
+    /// In a pipe, no key or value is shortened, unless COLUMNS is set.
     #[arg(long, conflicts_with = "physical", hide = !HAS_TERMINAL_VIEW)]
     pub pretty: bool,
     /// Print the physical view, with the file offsets, even on a terminal

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::bulk::{Format, SheetArgs};
+use super::{KeyFilterArgs, RangeArgs};
 use crate::text::parse_duration;
 
 /// `put`.
@@ -163,15 +164,10 @@ pub(crate) struct ScanArgs {
     #[arg(value_name = "PREFIX", conflicts_with_all = ["prefix", "pattern"])]
     pub selector: Option<OsString>,
     #[command(flatten)]
-    pub range: RangeArgs,
-    /// List only keys with this prefix
-    #[arg(long, allow_hyphen_values = true)]
-    pub prefix: Option<OsString>,
-    /// List only keys that match a pattern like 'a*'
-    ///
-    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set.
-    #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
-    pub pattern: Option<OsString>,
+    pub keys: KeyFilterArgs,
+    /// Whether the command was spelt `keys`.
+    #[arg(skip)]
+    pub is_named_keys: bool,
     /// List at most N keys
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
@@ -277,22 +273,6 @@ pub(crate) struct DumpArgs {
     /// `beach load` removes these escapes.
     #[arg(long)]
     pub bom: bool,
-    /// Export only keys with this prefix
-    ///
-    /// Like --from and --to, this applies to the keyspace selected by --keyspace.
-    #[arg(long, allow_hyphen_values = true)]
-    pub prefix: Option<OsString>,
     #[command(flatten)]
-    pub range: RangeArgs,
-}
-
-/// A range of keys.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct RangeArgs {
-    /// Start at this key
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    pub from: Option<OsString>,
-    /// Stop before this key
-    #[arg(long, visible_alias = "to-key", value_name = "KEY", allow_hyphen_values = true)]
-    pub to: Option<OsString>,
+    pub keys: KeyFilterArgs,
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use super::{RangeArgs, parse_keyspace};
+use super::{KeyFilterArgs, parse_keyspace};
 
 /// The `--db DIR` option of a dump program.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -19,17 +19,11 @@ pub(crate) struct StoreOption {
 /// The options that select keys.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct SelectArgs {
-    /// Select the keys with this prefix
-    #[arg(long, allow_hyphen_values = true)]
-    pub prefix: Option<OsString>,
+    /// Select one key
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub key: Option<OsString>,
     #[command(flatten)]
-    pub range: RangeArgs,
-    /// Select the keys that match a pattern like 'a*'
-    ///
-    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. A range tombstone, an
-    /// ingest or an edit is selected if it overlaps the part of the pattern before these characters.
-    #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
-    pub pattern: Option<OsString>,
+    pub keys: KeyFilterArgs,
     /// Select one keyspace or column family, by its name or by a number like `#2` [default: all]
     #[arg(long, visible_alias = "in", alias = "cf", value_name = "NAME")]
     #[arg(value_parser = parse_keyspace)]

@@ -69,7 +69,7 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
     args.common = merge(&args.common, common);
     common.clone_from(&args.common);
     args.ignored.extend(ignored::of_program(&path, &args.common));
-    args.dump_program = Some(program);
+    args.dump_program = Some(Parsed { args: program, path });
     Ok(())
 }
 

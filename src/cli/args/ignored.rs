@@ -97,9 +97,17 @@ pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
             Some(format!("on the input of `{name}`, whose format defines how bytes are written"))
         }
         (GlobalOption::Enc, Verb::Dump(dump)) => {
-            let has_range = [&dump.prefix, &dump.range.from, &dump.range.to].map(Option::is_some);
             let context = "on the output of `dump`, whose format defines how bytes are written";
-            (!has_range.contains(&true)).then(|| context.to_owned())
+            (!dump.keys.is_given()).then(|| context.to_owned())
+        }
+        (_, Verb::Dump(dump))
+            if dump.keys.pattern.is_some()
+                && args.common.for_keys(option) == GlobalOption::DecodeKeys =>
+        {
+            None
+        }
+        (GlobalOption::OldLogs, Verb::Config { .. }) => {
+            Some("on the saved settings; to save it, use `config old-logs=SIZE`".to_owned())
         }
         (GlobalOption::DecodeKeys, Verb::Get(_)) if !args.common.json => {
             Some("on `get` without --json; to give a binary key, use --enc hex".to_owned())

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::dump_options::{SelectArgs, StoreOption};
-use super::{Common, ViewArgs};
+use super::{Common, TimeArgs, ViewArgs};
 use crate::FileNumber;
 
 /// Show a manifest's edits and the resulting LSM tree
@@ -32,11 +32,16 @@ pub(crate) struct ManifestArgs {
     /// Show the edits up to edit N and the resulting LSM tree; older manifests are read too
     #[arg(long, value_name = "N")]
     pub at: Option<u64>,
-    /// Show the older manifests too. Implied by a selection of keys
+    /// Show the older manifests too. Implied by a selection of keys or times, and by --last
     #[arg(long)]
     pub history: bool,
     #[command(flatten)]
     pub select: SelectArgs,
+    #[command(flatten)]
+    pub times: TimeArgs,
+    /// Show only the last N of the selected edits
+    #[arg(long, value_name = "N", conflicts_with = "limit")]
+    pub last: Option<u64>,
     #[command(flatten)]
     pub store: StoreOption,
     #[command(flatten)]

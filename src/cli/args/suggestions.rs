@@ -1,14 +1,27 @@
 //! Improves the tips in usage errors.
 
 use std::ffi::OsString;
+use std::path::{self, Path};
 
 use clap::Command;
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::cli::command_table::{self, Access, Platform};
+use crate::inspect::live_files;
+use crate::shell_command::ShellCommand;
+use crate::vfs::os::OsVfs;
 
-/// Commands of other programs that `beach` spells differently, each with a tip.
-const POINTERS: [(&str, &str); 4] = [
+/// Commands and options of other programs that `beach` spells differently, with their tips.
+const POINTERS: &[(&str, &str)] = &[
+    ("count dbsize --count_only --count-only", "`beach scan --count` counts the keys"),
+    ("batchput mset", "`beach apply` writes many keys in one batch"),
+    ("mget", "`beach get` takes several keys"),
+    ("setnx", "`beach put --if-absent` writes only a new key"),
+    ("setex", "`beach put --ttl` writes a key that expires"),
+    ("deleterange", "`beach del --from KEY --to KEY` deletes a range"),
+    ("snapshot", "`beach checkpoint` and `beach backup` copy a store"),
+    ("vacuum", "`beach compact` reclaims space"),
+    ("--hex --key_hex --value_hex", "`--enc hex` reads and prints keys and values in hexadecimal"),
     ("crash", "the crash tests are a program of their own; try `beach-crash run`"),
     ("watch", "`beach changes --follow` prints each write, and `beach stats --watch` shows rates"),
     ("version", "`beach --version` prints the version"),
@@ -64,14 +77,31 @@ pub(super) fn improve(
 }
 
 fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
-    if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) {
-        let pointer = POINTERS.iter().find(|(habit, _)| *habit == name.as_str());
-        return pointer.map(|(_, tip)| (*tip).to_owned());
-    }
-    let Some(ContextValue::String(option)) = error.get(ContextKind::InvalidArg) else {
+    let command = error.get(ContextKind::InvalidSubcommand);
+    let ContextValue::String(word) = command.or(error.get(ContextKind::InvalidArg))? else {
         return None;
     };
-    let selects_keys = ["--prefix", "--match", "--from", "--to"].contains(&option.as_str());
-    (selects_keys && words.iter().any(|word| word == "get"))
-        .then(|| format!("`get` takes whole keys; to select keys, use `beach scan {option}`"))
+    let is_habit = |habits: &str| habits.split(' ').any(|habit| habit.eq_ignore_ascii_case(word));
+    if let Some((_, tip)) = POINTERS.iter().find(|(habits, _)| is_habit(habits))
+        && (command.is_some() || word.starts_with("--"))
+    {
+        return Some((*tip).to_owned());
+    }
+
+    let has_word = |wanted: &str| words.iter().any(|word| word == wanted);
+    if command.is_some() {
+        let path = Path::new(word);
+        let is_path = word.contains(path::is_separator) || live_files::is_dir(&OsVfs, path);
+        return is_path
+            .then(|| format!("--db names the store, as in: {} scan", ShellCommand::beach(path)));
+    }
+    if ["--prefix", "--match", "--from", "--to"].contains(&word.as_str()) && has_word("get") {
+        return Some(format!("`get` takes whole keys; to select keys, use `beach scan {word}`"));
+    }
+
+    let is_surplus = error.kind() == ErrorKind::UnknownArgument && !word.starts_with('-');
+    (is_surplus && (has_word("put") || has_word("set"))).then(|| {
+        "`put` takes a key and a value; name the store with --db DIR, and quote a value with spaces"
+            .to_owned()
+    })
 }

@@ -10,8 +10,9 @@ use crate::inspect::table::PartName;
 /// Show an SSTable's footer, properties, Bloom filter, index, blocks and entries
 ///
 /// On a terminal, a file is shown as a summary with its first entries, and a store directory as
-/// one row for each live SSTable. In a pipe, every block is listed. With --prefix or another
-/// selection, the selected entries are listed, and only the blocks that may hold them are checked.
+/// one row for each live SSTable. In a pipe, every block is listed, and for a file every entry too.
+/// With --key or another selection, the selected entries are listed, and only the blocks that may
+/// hold them are checked.
 ///
 /// The dump continues past corrupt blocks, and the exit status is 3 if anything is corrupt.
 /// SSTables of LevelDB, RocksDB and Pebble are also supported, whatever their file names. --layout,

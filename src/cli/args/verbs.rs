@@ -5,9 +5,10 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::RangeArgs;
 use super::data::{
     ApplyArgs, DelArgs, DumpArgs, ExistsArgs, ExpireArgs, GetArgs, IncrArgs, LoadArgs, PutArgs,
-    RangeArgs, RenameArgs, ScanArgs, TtlArgs,
+    RenameArgs, ScanArgs, TtlArgs,
 };
 use super::dump_programs::ForwardedArgs;
 use crate::text::{datetime, parse_duration};
@@ -49,7 +50,7 @@ pub(crate) enum Verb {
     /// List keys and values in key order
     #[command(visible_aliases = ["ls", "list"])]
     Scan(ScanArgs),
-    /// Scan the keys that match a pattern, like KEYS in Redis
+    /// List the keys that match a pattern, with their values
     #[command(mut_arg("selector", |it| it.value_name("PATTERN").help("The same as --match PATTERN")))]
     Keys(ScanArgs),
     /// Apply puts, deletes, increments and conditions from a file, in atomic batches
@@ -284,6 +285,9 @@ pub(crate) struct FindArgs {
     /// Treat KEY as a pattern: `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set
     #[arg(long = "match", conflicts_with = "prefix")]
     pub is_pattern: bool,
+    /// Show only the first N versions; the newest version of a key comes first
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
     /// Print the values instead of their sizes; use `beach rewind` to restore old values
     #[arg(long)]
     pub values: bool,

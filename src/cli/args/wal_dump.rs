@@ -1,11 +1,9 @@
 //! The arguments of `beach-walDump`.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
 use super::dump_options::{SelectArgs, StoreOption, parse_offset};
-use super::{Common, ViewArgs};
-use crate::text::datetime;
+use super::{Common, TimeArgs, ViewArgs};
 
 /// Show the operations in a write-ahead log (WAL), and any corruption
 ///
@@ -33,7 +31,7 @@ pub(crate) struct WalArgs {
     #[command(flatten)]
     pub view: ViewArgs,
     /// Print every record, and the unshortened operations of each batch. This is the default in a
-    /// pipe, except with --json or --physical
+    /// pipe. With --json, any selection implies it
     #[arg(long)]
     pub ops: bool,
     #[command(flatten)]
@@ -42,9 +40,6 @@ pub(crate) struct WalArgs {
     /// --last, --since, --until, --from-seq and --to-seq
     #[arg(long)]
     pub old: bool,
-    /// Show only records that put or delete this key, in any keyspace; corruption is always shown
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    pub key: Option<OsString>,
     #[command(flatten)]
     pub select: SelectArgs,
     /// Show only these kinds of operation, separated by commas; del includes range deletes
@@ -114,16 +109,8 @@ pub(crate) enum WalVerb {
 /// The ranges of times and sequence numbers to show. All bounds are inclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct LogWindow {
-    /// Show only writes since this time: 5m (ago), 14:30, '2026-03-01 14:30' (local time),
-    /// 2026-03-01T13:30:00Z
-    ///
-    /// WALs record write times to the second. If they do not go back far enough, a warning shows
-    /// where they begin.
-    #[arg(long, value_name = "TIME", value_parser = datetime::parse)]
-    pub since: Option<u64>,
-    /// Show only writes up to this time, including the whole of that second
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| datetime::parse(text).map(|ms| ms / 1000 * 1000 + 999))]
-    pub until: Option<u64>,
+    #[command(flatten)]
+    pub times: TimeArgs,
     /// Show only records from this sequence number on; corruption is always shown
     #[arg(long, value_name = "N")]
     pub from_seq: Option<u64>,

@@ -27,11 +27,24 @@ pub(super) fn config(args: &Args, changes: &[String], out: &mut Output) -> CliRe
 
     #[cfg(all(feature = "server", unix))]
     if store::remote::RemoteStore::save_settings(args, changes)? {
+        confirm(changes, changed, out);
         out.warn("a server has the store open; the change takes effect when the server restarts");
         return out.end(Status::Done, fields!(changes: changes.len(), awaits_restart: true));
     }
     save(args, changes, out)?;
+    confirm(changes, changed, out);
     out.end(Status::Done, fields!(changes: changes.len(), awaits_restart: false))
+}
+
+/// Says what was saved, so that a size without its unit is noticed.
+fn confirm(changes: &[String], changed: Settings, out: &mut Output) {
+    for &setting in Setting::VARIANTS {
+        if let Some(value) = changed.get(setting) {
+            out.hint(format_args!("saved {setting} = {}", display(setting, &value)));
+        } else if changes.iter().any(|change| change.starts_with(&format!("{setting}="))) {
+            out.hint(format_args!("{setting} has its default again"));
+        }
+    }
 }
 
 fn save(args: &Args, changes: &[String], out: &mut Output) -> CliResult<()> {

@@ -189,7 +189,7 @@ fn print_prefix(sum: &PrefixSum, out: &mut Output) -> CliResult<()> {
         let counts = [live, shadowed, tombstones].map(|it| format!("{}\t{}", it.count, it.bytes));
         return out.line(format_args!("{}\t{}", counts.join("\t"), out.data.key(prefix)));
     }
-    let KeyFields { keyspace, key: prefix } = out.data.key_fields(prefix);
+    let KeyFields { keyspace, key: prefix, .. } = out.data.key_fields(prefix);
     out.report(fields!("prefix", keyspace, prefix, ..sums: prefix_sums(sum)))
 }
 

@@ -7,13 +7,12 @@ use crate::Keyspace;
 use crate::cli::args::{DumpArgs, Format};
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::bulk::{DumpStyle, DumpWriter, Record};
-use crate::cli::range;
+use crate::cli::range::KeyFilter;
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, fields, plural,
 };
-use crate::inspect::versions::KeyRange;
 
 /// The progress bar moves after this many records.
 const PROGRESS_STEP: u64 = 1000;
@@ -32,13 +31,13 @@ pub(super) fn dump(
     let path = options.out.as_deref().filter(|path| *path != Path::new("-"));
     let is_for_terminal = path.is_none() && out.is_terminal();
     let style = DumpStyle { is_for_spreadsheet: options.bom, is_for_terminal };
-    let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
+    let filter = KeyFilter::new(&args.common, &options.keys, out)?;
 
     let mut source = PairSource::open(args, kind, out)?;
     let keyspaces = match args.store.keyspace {
         // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
         Some(_) => vec![(None, source.selected_keyspace(args)?)],
-        None if range != KeyRange::default() => {
+        None if !filter.selects_all() => {
             if source.keyspaces()?.iter().any(|(_, it)| *it != Keyspace::DEFAULT) {
                 out.hint("this dump has only keys of the default keyspace; --in selects another");
             }
@@ -63,10 +62,13 @@ pub(super) fn dump(
         let mut record = Record { keyspace: name, ..Record::default() };
         source.visit_pairs(
             keyspace,
-            range.clone(),
+            filter.range.clone(),
             /* is_reverse */ false,
             out,
             |key, value, attributes, out| {
+                if !filter.matches(key) {
+                    return Ok(true);
+                }
                 key.clone_into(&mut record.key);
                 value.clone_into(&mut record.value);
                 record.attributes = attributes;

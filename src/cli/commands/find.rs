@@ -14,7 +14,7 @@ use crate::cli::store::kind::StoreKind;
 use crate::cli::store::{foreign, listed_keys};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields};
 use crate::inspect::find::{
-    FindItem, KeyQuery, TableProducer, VersionFate, find_among, past_versions,
+    FindItem, KeyQuery, TableProducer, VersionFate, find_first, past_versions,
 };
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPlace, Versions};
@@ -78,6 +78,7 @@ pub(super) fn find(
         !options.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
     };
 
+    out.select_view(options.view);
     let mut table =
         options.view.is_pretty(out).then(|| FindView::new(out, options, foreign.is_some()));
     let mut inspection = Inspection::begin("find", /* streams */ true, out);
@@ -106,23 +107,30 @@ pub(super) fn find(
 
     let found = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
-        find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default(), out))
+        find_first(options.limit, versions, key_query, fits, &mut |item| {
+            show(item, &Timeline::default(), out)
+        })
     } else {
         let view = store::view(dir)?;
         let history = LogHistory::of(&OsVfs, &view)?;
         let versions =
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
-        find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline, out))
+        find_first(options.limit, versions, key_query, fits, &mut |item| {
+            show(item, &history.timeline, out)
+        })
     };
 
+    // A search that stopped early may have seen only some operands of its last key.
+    if found.as_ref().is_ok_and(|totals| options.limit != Some(totals.versions)) {
+        merged.end_key(table.as_mut(), out)?;
+    }
     // Print the rows that were held back, even if the search failed.
-    let merged_count = if found.is_ok() { merged.finish(table.as_mut(), out)? } else { 0 };
     if let Some(table) = &mut table {
         table.flush(out)?;
     }
 
     let mut totals = found?;
-    totals.returned += merged_count;
+    totals.returned += merged.count;
     out.summary(fields!(..totals, undecoded: out.data.undecoded_count()))?;
     if let Some(table) = &table {
         table.end(out, totals)?;

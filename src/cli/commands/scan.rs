@@ -4,6 +4,7 @@ use super::kv::hint_at_other_families;
 use crate::cli::args::ScanArgs;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
+use crate::cli::range::KeyFilter;
 use crate::cli::records::RecordView;
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
@@ -31,15 +32,18 @@ pub(super) fn scan(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let pattern = range::pattern(&args.common, options.pattern.as_ref(), out)?;
-    let needs_rows = options.ttl || options.range.from.is_some() || options.range.to.is_some();
+    let lists_pairs = !(options.keys_only || options.values_only || options.count);
+    if options.is_named_keys && lists_pairs && !out.is_terminal() && !out.is_json() {
+        out.hint("each line has a key and its value; --keys-only prints only the keys");
+    }
+
+    let KeyFilter { range, pattern, .. } = KeyFilter::new(&args.common, &options.keys, out)?;
+    let needs_rows =
+        options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
     if let Some(view) = RecordView::open(args, kind, options.records, needs_rows, out)? {
         return view.scan(args, options, out);
     }
 
-    let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
-    let raw_pattern = if out.data.key_decoder().is_none() { pattern.as_deref() } else { None };
-    let range = range::intersect(range, raw_pattern.map(range::of_pattern).unwrap_or_default());
     let mut printer = Printer::new(args, options, pattern, out);
     // With a pattern, any number of pairs may come before the last match.
     let count = match printer.pattern {
@@ -79,7 +83,8 @@ pub(super) fn scan(
             reader.store.settings.counts.lock().with_write_time = 0;
         }
         reader.hint_at_columns(out)?;
-        if printer.count == 0 && options.prefix.is_some() && out.data.decodes_browser_storage() {
+        if printer.count == 0 && options.keys.prefix.is_some() && out.data.decodes_browser_storage()
+        {
             out.hint("a prefix applies to the stored keys; to select keys as they are listed, use --match 'PREFIX*'");
         }
         left_out = reader.left_out;

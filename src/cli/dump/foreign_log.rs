@@ -88,7 +88,7 @@ impl Dump<'_> {
         for found in
             all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost)
         {
-            self.status = self.status.combine(finding::status(found));
+            self.add_status(finding::status(found));
             if found.is_damage() {
                 self.out.error(found)
             } else {
@@ -119,7 +119,7 @@ impl Dump<'_> {
         // The dump has already reported the WALs that it cannot read.
         let gaps = store.and_then(|store| store.gaps_between_logs()).unwrap_or_default();
         for found in &gaps {
-            self.status = self.status.combine(finding::status(found));
+            self.add_status(finding::status(found));
             self.out.flush_stdout()?;
             self.out.error(found);
             self.finding(Some(found))?;

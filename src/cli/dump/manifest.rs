@@ -26,7 +26,7 @@ use crate::inspect::manifest::history::{
     HistoryEvent, HistoryTotals, ManifestHistory, MissingEdits,
 };
 use crate::inspect::manifest::{ManifestItem, read_manifest};
-use crate::inspect::{FileKind, State, live_files};
+use crate::inspect::{FileKind, State, live_files, utc};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 use filter::EditFilter;
@@ -57,15 +57,20 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
         return Err(CommandError::Usage(what.to_owned()));
     }
     args.select.refuse("a command")?;
+    if args.times.is_given() || args.last.is_some() {
+        let what = "--since, --until and --last cannot be combined with a command";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
     if args.view.pretty {
         return Err(CommandError::Usage("--pretty cannot be used with a command".to_owned()));
     }
 
     let target = &verb.target(&args.store)?;
+    let is_pretty = args.view.is_pretty(out);
     if let ManifestVerb::Lsm { at, .. } = verb {
         let all = Selection::default();
         let mut dump = Dump::new(out);
-        let mut edits = EditDump::new(&all, *at, None);
+        let mut edits = EditDump::new(&all, *at, is_pretty.then(ManifestView::of_whole_tree));
         let is_foreign = dump.dump_foreign_files(
             target,
             FileKind::Manifest,
@@ -81,7 +86,7 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
 
     let dump = &mut Dump::new(out);
     match verb {
-        ManifestVerb::Lsm { at, .. } => tree::lsm(dump, target, *at),
+        ManifestVerb::Lsm { at, .. } => tree::lsm(dump, target, *at, is_pretty),
         ManifestVerb::File { number, .. } => file_history::file(dump, target, *number),
         ManifestVerb::Diff { from, to, .. } => tree::diff(dump, target, *from, *to),
         ManifestVerb::Summarize { .. } => summarize::summarize(dump, target),
@@ -121,7 +126,7 @@ fn read_history(
     let totals: HistoryTotals = history.read(&mut |event| {
         match &event {
             HistoryEvent::Finding(found) => {
-                dump.status = dump.status.combine(finding::status(found));
+                dump.add_status(finding::status(found));
                 dump.finding(Some(found))?;
                 if found.is_damage() {
                     dump.out.error(found);
@@ -183,6 +188,8 @@ struct EditDump<'s> {
     at: Option<u64>,
     /// Whether that edit was reached.
     is_found: bool,
+    /// The number and the time of the oldest edit of the current store.
+    oldest: Option<(u64, u64)>,
     counts: EditCounts,
     filter: EditFilter<'s>,
     /// The terminal view, or `None` for the physical view and for JSON.
@@ -193,37 +200,23 @@ struct EditDump<'s> {
 fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let paths = args.store.paths(&args.paths)?;
     let selection = args.select.selection(&args.common, out)?;
-    let view = args.view.is_pretty(out).then(ManifestView::default);
-    let mut edits = EditDump::new(&selection, args.at, view);
-    let history = args.history || selection.selects_keys();
-    let mut dump = Dump::new(out);
-
-    for path in &paths {
-        // A manifest of LevelDB, RocksDB or Pebble numbers its edits from 1, so `--at` applies to
-        // the current manifest only.
-        let with_old = history && args.at.is_none();
-        let is_foreign =
-            dump.dump_foreign_files(path, FileKind::Manifest, with_old, |dump, manifest, _| {
-                foreign::dump(dump, manifest, /* with_edits */ true, &mut edits)
-            })?;
-        if is_foreign {
-            edits.is_found = args.at.is_some();
-            continue;
-        }
-
-        if edits.view.is_some() {
-            dump.out.data.keyspaces = crate::cli::view::keyspace_names(path);
-        }
-        edits.filter.keys = Some(selection.keys_at(path));
-        dump.dump_paths(
-            std::slice::from_ref(path),
-            |live| manifests(live, history || args.at.is_some()),
-            |dump, file, expect| Ok(edits.is_found || edits.manifest(dump, file, &expect)?),
-        )?;
-        if edits.shows_tree() && args.at.is_none() && live_files::is_dir(&dump.vfs, path) {
-            settings(&mut dump, path)?;
+    if args.times.is_given() {
+        for path in &paths {
+            foreign_log::reject_foreign(path, "selecting by time")?;
         }
     }
+
+    out.select_view(args.view);
+    let view = args.view.is_pretty(out).then(ManifestView::default);
+    let mut edits = EditDump::new(&selection, args.at, view);
+    if let Some(count) = args.last {
+        // A first pass counts the selected edits, so that none has to be held in memory.
+        let mut counter = EditDump::new(&selection, args.at, None);
+        dump_edits(&mut Dump::new(&mut Output::silent()), args, &paths, &mut counter)?;
+        edits.filter.keep_last(count, counter.filter.selected);
+    }
+    let mut dump = Dump::new(out);
+    dump_edits(&mut dump, args, &paths, &mut edits)?;
 
     if let Some(at) = args.at
         && !edits.is_found
@@ -239,12 +232,56 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     dump.end(fields!(..counts: edits.counts, shown: edits.filter.shown()))
 }
 
+fn dump_edits(
+    dump: &mut Dump<'_>,
+    args: &ManifestArgs,
+    paths: &[PathBuf],
+    edits: &mut EditDump<'_>,
+) -> CliResult<()> {
+    let selection = edits.filter.selection;
+    let history =
+        args.history || selection.selects_keys() || args.times.is_given() || args.last.is_some();
+    edits.filter.times = args.times;
+
+    for path in paths {
+        // A manifest of LevelDB, RocksDB or Pebble numbers its edits from 1, so `--at` applies to
+        // the current manifest only.
+        let with_old = history && args.at.is_none();
+        let is_foreign =
+            dump.dump_foreign_files(path, FileKind::Manifest, with_old, |dump, manifest, _| {
+                foreign::dump(dump, manifest, /* with_edits */ true, edits)
+            })?;
+        if is_foreign {
+            edits.is_found = args.at.is_some();
+            continue;
+        }
+
+        if edits.view.is_some() {
+            dump.out.data.keyspaces = crate::cli::view::keyspace_names(path);
+        } else {
+            dump.load_legend(path);
+        }
+        edits.oldest = None;
+        edits.filter.keys = Some(selection.keys_at(path));
+        dump.dump_paths(
+            std::slice::from_ref(path),
+            |live| manifests(live, history || args.at.is_some()),
+            |dump, file, expect| Ok(edits.is_found || edits.manifest(dump, file, &expect)?),
+        )?;
+        edits.warn_if_history_is_too_short(dump.out)?;
+        if edits.shows_tree() && args.at.is_none() && live_files::is_dir(&dump.vfs, path) {
+            settings(dump, path)?;
+        }
+    }
+    Ok(())
+}
+
 /// Prints a store's saved settings, or reports why they cannot be read.
 fn settings(dump: &mut Dump<'_>, dir: &Path) -> CliResult<()> {
     match Settings::read(&dump.vfs, dir) {
         Ok(saved) => dump_settings(saved, dump.out),
         Err(error) => {
-            dump.status = dump.status.combine(Status::of(&error));
+            dump.add_status(Status::of(&error));
             dump.out.flush_stdout()?;
             dump.out.error(error);
             Ok(())
@@ -270,7 +307,7 @@ impl<'s> EditDump<'s> {
     fn new(selection: &'s Selection, at: Option<u64>, view: Option<ManifestView>) -> EditDump<'s> {
         let counts = EditCounts::default();
         let filter = EditFilter::new(selection);
-        EditDump { at, is_found: false, counts, filter, view }
+        EditDump { at, is_found: false, oldest: None, counts, filter, view }
     }
 
     /// Dumps the edits of one manifest, and returns whether it is intact.
@@ -291,6 +328,8 @@ impl<'s> EditDump<'s> {
             }
             let is_shown = match &item {
                 ManifestItem::Frame(report) => {
+                    let time_ms = report.edit.as_ref().map(|edit| edit.time_ms);
+                    self.oldest = self.oldest.or(report.number.zip(time_ms));
                     report.edit.as_ref().is_none_or(|it| self.filter.takes(it))
                 }
                 _ => true,
@@ -340,6 +379,19 @@ impl<'s> EditDump<'s> {
         let torn = totals.torn;
         let damaged = totals.damaged;
         self.end_of_file(dump, file.path(), EditCounts { edits: count, torn, damaged })
+    }
+
+    /// Warns if edits of the selected period may be in manifests that no longer exist.
+    fn warn_if_history_is_too_short(&self, out: &mut Output) -> CliResult<()> {
+        let times = self.filter.times;
+        if let Some((number @ 2.., time_ms)) = self.oldest
+            && times.is_given()
+            && times.since.is_none_or(|since| since < time_ms)
+        {
+            out.flush_stdout()?;
+            out.warn(format_args!("the history begins with edit {number}, at {}", utc(time_ms)));
+        }
+        Ok(())
     }
 
     /// A selection shows only edits.

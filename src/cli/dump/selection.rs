@@ -6,12 +6,12 @@ use std::path::Path;
 use crate::DEFAULT_NAME;
 use crate::Keyspace;
 use crate::cli::args::{OpKind, SelectArgs};
-use crate::cli::{CliResult, CommandError, Common, Decoder, Output, range, view};
+use crate::cli::range::{self, KeyFilter};
+use crate::cli::{CliResult, CommandError, Common, Output, view};
 use crate::inspect::foreign::journal::{ForeignKind, ForeignState};
 use crate::inspect::foreign::keyspace_of_family;
 use crate::inspect::selection::KeySelection;
 use crate::inspect::versions::KeyRange;
-use crate::text::glob;
 
 impl SelectArgs {
     pub(super) fn is_given(&self) -> bool {
@@ -19,13 +19,12 @@ impl SelectArgs {
     }
 
     pub(super) fn has_more_than_keyspace(&self) -> bool {
-        let keys = [&self.prefix, &self.range.from, &self.range.to, &self.pattern];
-        keys.iter().any(|it| it.is_some()) || self.limit.is_some()
+        self.key.is_some() || self.keys.is_given() || self.limit.is_some()
     }
 
     /// Fails if any option is given. `what` names the part of the command line that excludes them.
     pub(super) fn refuse(&self, what: &str) -> CliResult<()> {
-        let options = "--prefix, --from, --to, --match, --keyspace and --limit";
+        let options = "--key, --prefix, --from, --to, --match, --keyspace and --limit";
         if self.is_given() {
             return Err(CommandError::Usage(format!("{options} cannot be combined with {what}")));
         }
@@ -33,22 +32,18 @@ impl SelectArgs {
     }
 
     pub(super) fn selection(&self, common: &Common, out: &mut Output) -> CliResult<Selection> {
-        let mut range = range::of(common, &self.range, self.prefix.as_ref())?;
-        let pattern = range::pattern(common, self.pattern.as_ref(), out)?;
-        let decoder = out.data.key_decoder();
-        // A pattern may match the decoded form of a key, which says nothing about the key's bytes.
-        if let Some(pattern) = &pattern
-            && decoder.is_none()
-        {
-            range = range::intersect(range, range::of_pattern(pattern));
+        let mut filter = KeyFilter::new(common, &self.keys, out)?;
+        if let Some(key) = &self.key {
+            let key = common.decode("--key", key)?;
+            filter.range = range::intersect(filter.range, KeyRange::key(&key));
         }
-        let prefix = self.prefix.as_ref().map(|it| common.decode("--prefix", it)).transpose()?;
+
+        let prefix = self.keys.prefix.as_ref();
+        let prefix = prefix.map(|it| common.decode("--prefix", it)).transpose()?;
         Ok(Selection {
             is_given: self.is_given(),
             keyspace: self.keyspace.clone(),
-            range,
-            pattern,
-            decoder,
+            filter,
             prefix_size: prefix.map_or(0, |prefix| prefix.len()),
             limit: self.limit,
             kinds: Vec::new(),
@@ -74,9 +69,7 @@ pub(super) struct Selection {
     /// Whether any option was given.
     pub(super) is_given: bool,
     keyspace: Option<String>,
-    pub(super) range: KeyRange,
-    pattern: Option<Vec<u8>>,
-    decoder: Option<Decoder>,
+    pub(super) filter: KeyFilter,
     /// The length of `--prefix`.
     pub(super) prefix_size: usize,
     pub(super) limit: Option<u64>,
@@ -114,7 +107,7 @@ impl Selection {
             }
             found.unwrap_or(Keyspace::NONEXISTENT)
         });
-        KeySelection { keyspace, range: &self.range }
+        KeySelection { keyspace, range: &self.filter.range }
     }
 
     /// Returns the selected keys of the store that is, or contains, the path.
@@ -135,18 +128,17 @@ impl Selection {
 
     /// Whether a user key is selected, provided that its keyspace is.
     pub(super) fn has_key(&self, key: &[u8]) -> bool {
-        self.range.contains(key)
-            && self.pattern.as_ref().is_none_or(|it| glob::matches_key(it, key, self.decoder))
+        self.filter.range.contains(key) && self.filter.matches(key)
     }
 
     /// Whether the selection overlaps the user keys from `first` to just before `end`.
     pub(super) fn overlaps(&self, first: &[u8], end: Option<&[u8]>) -> bool {
-        KeySelection { keyspace: None, range: &self.range }.overlaps(first, end)
+        KeySelection { keyspace: None, range: &self.filter.range }.overlaps(first, end)
     }
 
     /// Whether any option but `--limit` and `--op` was given.
     pub(super) fn selects_keys(&self) -> bool {
-        self.keyspace.is_some() || self.pattern.is_some() || self.range != KeyRange::default()
+        self.keyspace.is_some() || !self.filter.selects_all()
     }
 
     /// Warns if no store had a keyspace of the selected name.

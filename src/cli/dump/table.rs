@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use super::Dump;
 use super::selection::Selection;
 use crate::cli::{CliResult, CommandError, Output, fields, plural};
+use crate::inspect::live_files;
 use crate::inspect::table::TableItem;
 
 use crate::Level;
@@ -40,13 +41,14 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
         }
         let selection = args.select.selection(&args.common, dump.out)?.with_kinds(&args.op);
 
+        dump.out.select_view(args.view);
         // On a terminal, --entries alone selects the physical view, which shortens nothing.
         let is_pretty = args.view.is_pretty(dump.out) && (args.view.pretty || !args.entries);
         let status = match args.block {
             _ if args.unverified => super::unverified::tables(dump, &paths),
             _ if args.layout => bytes::layout(dump, &paths),
             Some(name) => bytes::block(dump, &paths, name, args.hex),
-            None if !is_pretty => parts(dump, &paths, args.entries, &selection),
+            None if !is_pretty => parts(dump, &paths, args, &selection),
             None if args.entries || selection.is_given => pretty::entries(dump, &paths, &selection),
             None => pretty::dump(dump, &paths),
         }?;
@@ -111,11 +113,11 @@ impl Dump<'_> {
     }
 }
 
-/// Dumps the parts of each SSTable.
+/// Dumps the parts of each SSTable. By default, a file has its entries listed, and a store does not.
 fn parts(
     mut dump: Dump<'_>,
     paths: &[PathBuf],
-    with_entries: bool,
+    args: &TableArgs,
     selection: &Selection,
 ) -> CliResult {
     let mut filter = EntryFilter::new(selection);
@@ -123,7 +125,7 @@ fn parts(
     let mut entries = 0;
     let mut tombstones = 0;
     let mut damaged = 0;
-    let dump_file: &mut DumpTable<'_> = &mut |dump, file, level| {
+    let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, level, with_entries| {
         let shown_before = filter.shown;
         let unchecked_before = filter.unchecked;
         let totals = if let Some(file) = foreign::open(dump, file) {
@@ -157,9 +159,24 @@ fn parts(
         Ok(totals.damaged == 0)
     };
 
+    let lists_entries = args.entries || selection.is_given;
+    let is_default_view = !lists_entries && !args.view.physical && !dump.out.is_json();
+    let mut has_hinted = false;
     for path in paths {
+        let is_store = live_files::is_dir(&dump.vfs, path);
+        let with_entries = lists_entries || (is_default_view && !is_store);
         let files_before = dump.files;
-        let is_empty = dump.tables_at(path, dump_file)? && dump.files == files_before;
+        dump.load_legend(path);
+        let is_complete = dump.tables_at(path, &mut |dump, file, level| {
+            if is_default_view && is_store && !has_hinted {
+                has_hinted = true;
+                dump.out
+                    .hint("this lists the blocks of each SSTable; --entries adds their entries");
+            }
+            dump_file(dump, file, level, with_entries)
+        })?;
+
+        let is_empty = is_complete && dump.files == files_before;
         if is_empty && !dump.out.is_json() && !dump.is_foreign_store(path) {
             let message = dump.no_tables_message(path);
             dump.out.flush_stdout()?;

@@ -65,7 +65,7 @@ fn print(
 ) -> CliResult<()> {
     match item {
         UnverifiedItem::Finding(found) => {
-            dump.status = dump.status.combine(finding::status(found));
+            dump.add_status(finding::status(found));
             finding::report(dump.out, found)?;
             dump.out.flush_stdout()?;
             if found.is_damage() {
@@ -126,6 +126,6 @@ fn end(mut dump: Dump<'_>, count: u64) -> CliResult {
     } else if !dump.is_incomplete {
         dump.out.hint("found no readable entry in a truncated or corrupt region");
     }
-    dump.status = dump.status.combine(if count > 0 { Status::Losses } else { Status::Negative });
+    dump.add_status(if count > 0 { Status::Losses } else { Status::Negative });
     dump.end(fields!(entries: count))
 }

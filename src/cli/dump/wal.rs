@@ -57,13 +57,14 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         return super::unverified::logs(Dump::new(out), &paths);
     }
 
+    out.select_view(args.view);
     let mut filter = args.filter(out)?;
     let counts = match args.last {
         Some(count) => last::keep_last(&mut filter, &paths, count),
         None => Vec::new(),
     };
     let mut printer = LogPrinter::new(args, filter, out);
-    if args.window.since.or(args.window.until).is_some() {
+    if args.window.times.is_given() {
         for path in &paths {
             foreign_log::reject_foreign(path, "selecting by time")?;
         }
@@ -83,6 +84,9 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     let mut missing_upto = None;
     let mut open = OpenTransactions::default();
     for path in &paths {
+        if printer.view.is_none() {
+            dump.load_legend(path);
+        }
         let is_foreign = dump.dump_foreign_files(
             path,
             FileKind::Wal,
@@ -197,11 +201,12 @@ impl WalArgs {
     }
 
     fn filter(&self, out: &mut Output) -> CliResult<RecordFilter> {
-        let key = self.key.as_ref().map(|key| self.common.decode("--key", key)).transpose()?;
         let selection = self.select.selection(&self.common, out)?.with_kinds(&self.op);
         let stats = self.stats.then(|| OpStats::new(selection.prefix_size));
-        let selects_ops = selection.is_given || self.last.is_some();
-        let mut filter = RecordFilter::new(Criteria { window: self.window, key, selection });
+        let has_window = self.window != LogWindow::default() || self.tail;
+        let selects_ops =
+            selection.is_given || self.last.is_some() || (has_window && out.is_json());
+        let mut filter = RecordFilter::new(Criteria { window: self.window, selection });
         filter.with_ops = self.ops || self.has_default_view(out) || selects_ops;
         filter.stats = stats;
         Ok(filter)

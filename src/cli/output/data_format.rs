@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::cli::{ByteString, Common, Decoder, Encoding, KeyFields, ValueDecoder, fields};
 use crate::inspect::Op;
+use crate::text::encode::printable;
 use crate::{Attributes, Keyspace};
 use browser_storage::RowDecoding;
 
@@ -18,6 +19,8 @@ pub(crate) struct DataFormat {
     options: Common,
     /// The names of keyspaces, if the command has looked them up.
     pub(crate) keyspaces: BTreeMap<Keyspace, String>,
+    /// The names of keyspaces in a dump that shows them by number.
+    pub(crate) legend: BTreeMap<Keyspace, String>,
     rows: RowDecoding,
 }
 
@@ -62,7 +65,7 @@ impl DataFormat {
 
     /// Like [`DataFormat::key`], but for a terminal view.
     pub(crate) fn compact_key(&self, stored: &[u8]) -> String {
-        let KeyFields { keyspace, key } = self.key_fields(stored);
+        let KeyFields { keyspace, key, .. } = self.key_fields(stored);
         with_keyspace(keyspace, self.compact_user_key(key.0))
     }
 
@@ -70,7 +73,7 @@ impl DataFormat {
     pub(crate) fn value_into(&self, line: &mut Vec<u8>, value: &[u8]) {
         match self.options.decode {
             None => self.encoding().encode_into(line, value),
-            Some(_) => line.extend_from_slice(self.value(value).as_bytes()),
+            Some(_) => line.extend_from_slice(printable(&self.value(value)).as_bytes()),
         }
     }
 
@@ -78,7 +81,7 @@ impl DataFormat {
     pub(crate) fn user_key_into(&self, line: &mut Vec<u8>, key: &[u8]) {
         match self.key_decoder() {
             None => self.encoding().encode_into(line, key),
-            Some(_) => line.extend_from_slice(self.user_key(key).as_bytes()),
+            Some(_) => line.extend_from_slice(printable(&self.user_key(key)).as_bytes()),
         }
     }
 
@@ -104,10 +107,11 @@ impl DataFormat {
     pub(crate) fn key_fields<'a>(&self, stored: &'a [u8]) -> KeyFields<'a> {
         let (keyspace, key) = Keyspace::split(stored);
         if keyspace == Keyspace::DEFAULT {
-            return KeyFields { keyspace: None, key: ByteString(key) };
+            return KeyFields { keyspace: None, keyspace_name: None, key: ByteString(key) };
         }
         let name = self.keyspaces.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string());
-        KeyFields { keyspace: Some(name), key: ByteString(key) }
+        let keyspace_name = self.legend.get(&keyspace).cloned();
+        KeyFields { keyspace: Some(name), keyspace_name, key: ByteString(key) }
     }
 
     /// An operation of a batch, for JSON output.
@@ -126,7 +130,7 @@ impl DataFormat {
     /// Formats a stored key for text output: `[users] ada`, or `ada` in the default keyspace.
     /// Brackets in the key or keyspace name are escaped where they would be ambiguous.
     pub(crate) fn key(&self, stored: &[u8]) -> String {
-        let KeyFields { keyspace, key } = self.key_fields(stored);
+        let KeyFields { keyspace, key, .. } = self.key_fields(stored);
         with_keyspace(keyspace, self.user_key(key.0))
     }
 }

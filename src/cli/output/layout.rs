@@ -2,11 +2,15 @@
 
 use super::terminal::{has_unicode, preferred_width, stderr_width};
 use super::{BOLD, CYAN, Output};
+use crate::cli::args::ViewArgs;
 use crate::cli::{CliResult, TextTable, fields, size, view};
 use crate::{Level, LevelStats};
 
 /// Text is wrapped at this width, even on wider terminals.
 const PAGE_WIDTH: usize = 100;
+
+/// No line is this long, and adding to it does not overflow.
+const UNLIMITED_WIDTH: usize = usize::MAX / 16;
 
 impl Output {
     /// Returns the terminal's width in columns, if standard output is a terminal. `COLUMNS`
@@ -19,9 +23,23 @@ impl Output {
         (width > 0).then_some(usize::from(width))
     }
 
-    /// Returns the width for a terminal view. In a pipe, that is the width of the terminal on
-    /// standard error, where a pager will show the view, or else 80 columns.
+    /// Makes `--pretty` in a pipe unabridged, unless `COLUMNS` is set.
+    pub(crate) fn select_view(&mut self, view: ViewArgs) {
+        let has_width = self.is_terminal || preferred_width().is_some_and(|width| width > 0);
+        self.is_unabridged = view.pretty && !has_width;
+    }
+
+    /// Whether the terminal view shortens, wraps and leaves out nothing.
+    pub(crate) fn is_unabridged(&self) -> bool {
+        self.is_unabridged
+    }
+
+    /// Returns the width for a terminal view. For an abridged view in a pipe, that is the width of
+    /// the terminal on standard error, where a pager will show the view, or else 80 columns.
     pub(crate) fn view_width(&self) -> usize {
+        if self.is_unabridged {
+            return UNLIMITED_WIDTH;
+        }
         let piped = || preferred_width().or_else(stderr_width).filter(|width| *width > 0);
         self.width().or_else(|| piped().map(usize::from)).unwrap_or(80)
     }

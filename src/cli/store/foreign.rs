@@ -168,8 +168,9 @@ pub(crate) fn survey(store: &ForeignStore, out: &Output) -> CliResult<ForeignSur
 pub(crate) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult {
     let mut status = Status::Done;
     for found in findings.iter().filter(|found| found.is_damage()) {
+        let line = finding::line(out, found);
         out.flush_stdout()?;
-        out.error(finding::line(out, found));
+        out.error(line);
         status = Status::Damage;
     }
     Ok(status)
@@ -252,8 +253,8 @@ impl PairReader {
                 continue;
             }
 
-            out.flush_stdout()?;
             let line = finding::line(out, &found);
+            out.flush_stdout()?;
             if !affects_status {
                 out.hint(line);
             } else if found.is_damage() {

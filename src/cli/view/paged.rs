@@ -4,9 +4,11 @@
 //! appears once a row has content for it. If later rows change the layout, the headings are printed
 //! again.
 
-use textwrap::core::display_width;
+use std::borrow::Cow;
 
-use super::{GAP, KeyRoom, KeyShortener, Rows, Width, ellipsis, print_labelled, print_wrapped};
+use super::{
+    GAP, KeyRoom, KeyShortener, Rows, Width, ellipsis, print_labelled, print_wrapped, width_of,
+};
 use crate::DEFAULT_NAME;
 use crate::cli::output::DIM;
 use crate::cli::{CliResult, Output};
@@ -27,6 +29,9 @@ const KEY_WIDTH_USEFUL: usize = 20;
 
 /// A key of this width is not shortened just to show more of the values.
 const KEY_WIDTH_AMPLE: usize = 24;
+
+/// In an unabridged view, no column is wider than this, so that one large value does not pad every row.
+const PADDED_WIDTH_MAX: usize = 80;
 
 /// The content of a column, which determines its width.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,11 +110,12 @@ impl PagedTable {
         let columns = std::mem::take(&mut self.columns);
         *self = PagedTable { is_shortened: self.is_shortened, ..PagedTable::new(out, columns) };
         if has_single_rows {
-            self.key_width = self.width / 4;
+            let width = if out.is_unabridged() { PADDED_WIDTH_MAX } else { self.width };
+            self.key_width = width / 4;
             let spare = |(_, column): &(_, Column)| match column {
                 Column::Number => 7,
                 Column::Key => self.key_width,
-                Column::Value => self.width,
+                Column::Value => width,
                 Column::Text | Column::Keyspace | Column::Optional => 0,
             };
             self.needed = self.columns.iter().map(spare).collect();
@@ -136,8 +142,8 @@ impl PagedTable {
     pub(crate) fn row(&mut self, out: &mut Output, mut row: PagedRow) -> CliResult<()> {
         let mut end_width = 0;
         if let Some((words, end)) = &mut row.range_end {
-            *end = escaped(end);
-            end_width = words.len() + 1 + display_width(end);
+            escape(end);
+            end_width = words.len() + 1 + width_of(end);
             self.page_size += end.len();
         }
 
@@ -147,12 +153,12 @@ impl PagedTable {
                 // The rest lies far beyond the end of a line.
                 text.truncate(text.floor_char_boundary(8 * self.width));
             }
-            *text = escaped(text);
+            escape(text);
             self.page_size += text.len();
             let width = match column {
                 Column::Keyspace if text == DEFAULT_NAME => 0,
-                Column::Value => display_width(text).max(end_width),
-                _ => display_width(text),
+                Column::Value => width_of(text).max(end_width),
+                _ => width_of(text),
             };
             *needed = width.max(*needed);
         }
@@ -169,7 +175,12 @@ impl PagedTable {
     pub(crate) fn flush(&mut self, out: &mut Output) -> CliResult<()> {
         let mut page = std::mem::take(&mut self.page);
         self.page_size = 0;
-        let (widths, mut legend) = self.lay_out(&mut page);
+        let (widths, mut legend) = if out.is_unabridged() {
+            let widths = self.needed_widths().into_iter();
+            (widths.map(|width| width.min(PADDED_WIDTH_MAX)).collect(), Vec::new())
+        } else {
+            self.lay_out(&mut page)
+        };
         let visible_columns = self.columns.iter().zip(&widths).filter(|(_, width)| **width > 0);
         let columns = visible_columns.map(|(&(heading, column), &width)| match column {
             Column::Number => (heading, Width::Number(width)),
@@ -196,8 +207,8 @@ impl PagedTable {
         self.columns.iter().position(|(_, column)| *column == wanted)
     }
 
-    /// Shortens the keys of a page. Returns the width of each column, and the legend of the keys.
-    fn lay_out(&mut self, page: &mut [Line]) -> (Vec<usize>, Vec<String>) {
+    /// Returns the width that each column needs for its cells and its heading.
+    fn needed_widths(&self) -> Vec<usize> {
         let mut widths = self.needed.clone();
         for (width, (heading, column)) in widths.iter_mut().zip(&self.columns) {
             if *column == Column::Keyspace {
@@ -205,6 +216,12 @@ impl PagedTable {
             }
             *width = if *width > 0 { heading.len().max(*width) } else { 0 };
         }
+        widths
+    }
+
+    /// Shortens the keys of a page. Returns the width of each column, and the legend of the keys.
+    fn lay_out(&mut self, page: &mut [Line]) -> (Vec<usize>, Vec<String>) {
+        let mut widths = self.needed_widths();
 
         // The key and the value share the room that the other columns leave.
         let key_at = self.position(Column::Key);
@@ -256,7 +273,7 @@ impl PagedTable {
         let short = self.keys.shorten(&texts, room);
         self.is_shortened |= short.is_lossy;
         for (key, cell) in keys.into_iter().zip(short.cells) {
-            self.key_width = display_width(&cell).max(self.key_width);
+            self.key_width = width_of(&cell).max(self.key_width);
             *key = cell;
         }
         short.legend
@@ -285,11 +302,11 @@ impl PagedTable {
         }
 
         // The end of a range replaces an empty value if it fits, and otherwise gets a line of its own.
+        let fits = |text: &str, width: usize| out.is_unabridged() || width_of(text) <= width;
         let mut below = None;
         if let Some((words, end)) = range_end {
             let text = format!("{words} {end}");
-            let is_free =
-                |at: &usize| cells[*at].1.is_empty() && display_width(&text) <= widths[*at];
+            let is_free = |at: &usize| cells[*at].1.is_empty() && fits(&text, widths[*at]);
             match self.position(Column::Value).filter(is_free) {
                 Some(at) => cells[at].1 = text,
                 None => {
@@ -301,7 +318,7 @@ impl PagedTable {
 
         let mut fitted_cells = Vec::with_capacity(cells.len());
         for (((color, text), width), needed) in cells.iter().zip(widths).zip(&self.needed) {
-            self.is_shortened |= *needed > 0 && display_width(text) > *width;
+            self.is_shortened |= *needed > 0 && !fits(text, *width);
             if *width > 0 {
                 fitted_cells.push((*color, text.as_str()));
             }
@@ -314,8 +331,14 @@ impl PagedTable {
     }
 }
 
-fn escaped(text: &str) -> String {
-    printable(text).replace('\t', r"\t")
+/// Escapes control characters, including tabs.
+fn escape(text: &mut String) {
+    if let Cow::Owned(escaped) = printable(text) {
+        *text = escaped;
+    }
+    if text.contains('\t') {
+        *text = text.replace('\t', r"\t");
+    }
 }
 
 /// Returns the width of the shown columns, each with the gap that follows it.

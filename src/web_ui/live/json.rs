@@ -102,7 +102,11 @@ fn numbers(numbers: &[FileNumber]) -> Vec<u64> {
 }
 
 fn key_fields(stored: &[u8]) -> KeyFields<'_> {
-    KeyFields { keyspace: keyspace_of(stored), key: ByteString(Keyspace::split(stored).1) }
+    KeyFields {
+        keyspace: keyspace_of(stored),
+        keyspace_name: None,
+        key: ByteString(Keyspace::split(stored).1),
+    }
 }
 
 /// The memtables, newest first, each with a few of its keys.
@@ -147,7 +151,7 @@ pub(super) fn entries(
             continue;
         }
 
-        let KeyFields { keyspace, key } = key_fields(version.key);
+        let KeyFields { keyspace, key, .. } = key_fields(version.key);
         let to = (version.kind == ValueKind::DeleteRange)
             .then(|| Keyspace::split_end(version.key, version.value).unwrap_or_default());
         let VersionPlace { offset: at, size, .. } = version.place;

@@ -198,7 +198,7 @@ fn a_usage_error_exits_with_2() {
         (&["fillseq,nonsense"], "nonsense"),
         (&["fillseq", "--num", "0"], "at least 1"),
         (&["fillseq", "--key-size", "4"], "--key-size must be between"),
-        (&["fillseq", "--cache", "1T"], "KiB"),
+        (&["fillseq", "--cache", "1X"], "KiB"),
         (&["fillseq", "--ops", "1", "--duration", "1"], "cannot be used with"),
         (&["fillseq", "--strategy", "none"], "none"),
     ] {

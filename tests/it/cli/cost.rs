@@ -119,7 +119,7 @@ fn a_slow_replay_changes_nothing_and_suggests_a_flush() {
     let place = TestDir::new();
     place.feed(&["load", "--no-sync", "--format", "tsv", "-"], large_rows(90)).expect(0);
     let before = place.file_states();
-    for words in [&["exists", "key042"][..], &["keys", "--from", "key042", "--limit", "1"]] {
+    for words in [&["exists", "key042"][..], &["scan", "--from", "key042", "--limit", "1"]] {
         let ran = place.run(words).expect(0);
         assert!(ran.err.lines().count() == 1 && ran.err.ends_with(" flush\n"), "{}", ran.err);
     }

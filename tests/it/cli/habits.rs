@@ -116,3 +116,35 @@ fn serve_accepts_bare_ports_and_warns_of_too_little_memory() {
     }
     run(&place, "serve db --memory 1K --check-config").expect(0).stderr_has("is only 1.0 KiB");
 }
+
+#[test]
+fn commands_ignore_letter_case_but_keys_do_not() {
+    let place = TestDir::new();
+    place.run(["--in", "SET", "SET", "SET", "-5"]).expect(0);
+    place.run(["--in", "SET", "Scan"]).expect(0).prints("SET\t-5\n");
+}
+
+#[test]
+fn a_wrong_guess_gets_the_right_tip() {
+    let place = TestDir::with(&[("a", "1")]);
+    for (line, tip) in [
+        ("get --hex 61", "--enc hex"),
+        ("DBSIZE", "scan --count"),
+        ("batchput a 1", "beach apply"),
+        ("put shop a 1", "--db DIR"),
+        ("./Shop", "--db ./Shop"),
+        ("config memtable 4K", "memtable=VALUE"),
+    ] {
+        place.run(line.split(' ')).expect(2).stderr_has(tip);
+    }
+    place.run(["keys", "*"]).expect(0).prints("a\t1\n").stderr_has("--keys-only");
+    place.run(["keys", "*", "--keys-only"]).expect(0).quietly();
+}
+
+#[test]
+fn config_says_what_it_saved_and_accepts_what_it_prints() {
+    let place = TestDir::with(&[("a", "1")]);
+    place.run(["config", "table-size=64"]).expect(0).stderr_has("saved table-size = 64 B");
+    place.run(["config", "memtable=1.5 MiB"]).expect(0).stderr_has("saved memtable = 1.5 MiB");
+    place.run(["config", "--old-logs", "1G"]).expect(0).stderr_has("config old-logs=SIZE");
+}

@@ -119,21 +119,6 @@ fn read_one_line(mut running: RunningProcess) -> RunResult {
     running.wait()
 }
 
-/// The pipe is closed before the first byte is read. The exit status still reflects the command's
-/// result.
-#[test]
-fn a_pipe_closed_at_once_is_not_an_error() {
-    let place = fruit();
-    for (words, code) in [(&["get", "apple"][..], 0), (&["scan"], 0), (&["lsm"], 0)] {
-        let mut running = place.start(words);
-        drop(running.child().stdout.take());
-        let mut said = String::new();
-        let errors = running.child().stderr.as_mut().expect("a pipe");
-        errors.read_to_string(&mut said).expect("text");
-        assert_eq!((running.wait().code, said.as_str()), (code, ""), "{words:?}");
-    }
-}
-
 /// Creates a store that was written while the system clock was a day ahead. Returns it with the
 /// correct time in milliseconds.
 pub(super) fn after_a_wrong_clock() -> (TestDir, u64) {

@@ -35,7 +35,7 @@ fn settings_are_shown_changed_and_removed() {
     let place = tiny_store();
     place.run(["config"]).expect(0).prints(TINY_SHOWN).quietly();
 
-    place.run(["config", "memtable=default", "bloom-bits=0"]).expect(0).quietly();
+    place.run(["config", "memtable=default", "bloom-bits=0"]).expect(0).stderr_has("its default");
     let objects = place.run(["config", "--json"]).expect(0).objects();
     assert_eq!((&objects[1]["name"], &objects[1]["saved"]), (&"memtable".into(), &false.into()));
     assert_eq!((&objects[3]["value"], &objects[3]["saved"]), (&0.into(), &true.into()));
@@ -51,7 +51,7 @@ fn a_mistake_changes_nothing_and_the_error_lists_what_is_valid() {
     for (mistake, valid) in [
         ("memtabel=4K", "strategy, memtable, table-size, bloom-bits, compression, old-logs"),
         ("strategy=fifo", "hybrid, leveled or tiered"),
-        ("strategy", "hybrid, leveled or tiered"),
+        ("strategy=", "hybrid, leveled or tiered"),
         ("memtable=0", "like 4K or 64M"),
         ("table-size=5G", "to 4G"),
         ("bloom-bits=-1", "from 0 to 32"),

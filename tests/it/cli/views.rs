@@ -214,7 +214,7 @@ fn the_views_of_a_rocksdb_store_match_the_golden_file() {
 }
 
 /// The programs of commit `6d340b8` wrote `piped.txt`, and it is never rewritten. Two
-/// differences are allowed: the operations and ingests that `beach-walDump` adds, and the wording of
+/// differences are allowed: added operations, entries, ingests and keyspace names, and the wording of
 /// the sentence that explains a finding.
 #[test]
 fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
@@ -233,20 +233,36 @@ fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
             assert_eq!(frames.collect::<String>(), expected, "{line}");
             assert_ne!(plain, expected, "{line} prints no operations");
             assert_eq!((printed(" --ops"), printed(" --physical")), (plain, expected), "{line}");
+        } else if line.starts_with("beach-sstDump") && plain != expected {
+            assert_eq!(
+                (printed(" --entries"), printed(" --physical")),
+                (plain, expected),
+                "{line}"
+            );
         } else {
             assert_eq!(plain, expected, "{line}");
         }
     }
 }
 
-/// Removes the ingests, and the explanation of the fixtures' one finding, a torn tail, which follows a
+/// Removes the ingests, the keyspace names, and the explanation of the fixtures' one finding, a torn tail, which follows a
 /// semicolon.
 fn without_explanations(text: &str) -> String {
     let kept = |line: &str| match line.split_once("; ").filter(|_| line.contains("BW011")) {
         Some((start, _)) => format!("{start}\n"),
-        None => line.to_owned(),
+        None => without_names(line),
     };
     let is_ingest =
         |line: &str| line.starts_with("ingest ") || line.starts_with(r#"{"t":"ingest""#);
-    text.split_inclusive('\n').filter(|line| !is_ingest(line)).map(kept).collect()
+    let is_added = |line: &str| is_ingest(line) || line.starts_with("keyspace #");
+    text.split_inclusive('\n').filter(|line| !is_added(line)).map(kept).collect()
+}
+
+fn without_names(line: &str) -> String {
+    for (start, end) in [(r#","keyspace_name":""#, '"'), (r#","keyspace_names":{"#, '}')] {
+        if let Some((before, rest)) = line.split_once(start) {
+            return [before, rest.split_once(end).expect("the field ends").1].concat();
+        }
+    }
+    line.to_owned()
 }

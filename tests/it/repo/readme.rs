@@ -90,6 +90,8 @@ fn printed(exchanges: &[Exchange]) -> Vec<String> {
 
     let mut shell = Command::new("sh");
     shell.arg(&script).current_dir(&empty);
+    // The sessions show what a terminal of this width displays.
+    shell.env("COLUMNS", "80");
     shell.env("TMPDIR", place.path()).env("REPO", env!("CARGO_MANIFEST_DIR"));
     let output = shell.output().expect("a shell");
     let text = String::from_utf8(output.stdout).expect("text");

@@ -4,11 +4,10 @@ use textwrap::core::display_width;
 
 use super::amplification;
 use crate::Keyspace;
-use crate::cli::args::RangeArgs;
-use crate::cli::output::PLAIN;
+use crate::cli::args::{RangeArgs, ViewArgs};
 use crate::cli::store::foreign;
 use crate::cli::store::kind::StoreKind;
-use crate::cli::view::{RangeRows, Width};
+use crate::cli::view::{SstableRow, print_sstables};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, size,
 };
@@ -21,9 +20,6 @@ use crate::{BottomCompression, Db, Level, LevelStats, Result, Stats};
 /// Width of the longest bar, in terminal cells.
 const BAR_MAX: usize = 24;
 const BAR_MIN: usize = 4;
-
-/// A narrower terminal does not show the compression ratio and the sequence numbers of each SSTable.
-const DETAILS_WIDTH_MIN: usize = 100;
 
 /// Explains the column `of raw`, whose value is surprisingly large for an SSTable with few entries.
 const RAW_RATIO_LEGEND: &str =
@@ -310,29 +306,11 @@ fn numbers_width(header: &str, rows: &[String]) -> usize {
     widths.iter().map(|width| width + 2).sum()
 }
 
-/// Returns the columns of the list of SSTables on a terminal, and whether they include the details.
-fn terminal_rows(out: &Output) -> Option<(RangeRows, bool)> {
-    let has_details = out.width()? >= DETAILS_WIDTH_MIN;
-    let mut columns = vec![
-        ("SSTable", Width::Text(11)),
-        ("level", Width::Text(5)),
-        ("bytes", Width::Number(10)),
-        ("entries", Width::Number(7)),
-        ("tombstones", Width::Number(10)),
-    ];
-    if has_details {
-        columns.extend([("of raw", Width::Number(6)), ("seqnos", Width::Number(16))]);
-    }
-    Some((RangeRows::new(out, columns), has_details))
-}
-
 fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()> {
     let mut table =
         TextTable::new("SSTable\tlevel\tbytes\tof raw\tentries\ttombstones\tseqnos\tkeys");
-    let mut rows = terminal_rows(out);
-    if let Some((rows, _)) = &rows {
-        rows.print_headings(out)?;
-    }
+    let is_pretty = ViewArgs::default().is_pretty(out);
+    let mut rows = Vec::new();
 
     for (level, meta) in tables {
         out.report(fields!(
@@ -355,14 +333,16 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
         // LevelDB uses two file extensions for SSTables, so show none for a foreign store.
         let name = format!("{number}{}", if out.source.engine.is_some() { "" } else { ".sst" });
         let seqnos = format!("{min_seqno}..{max_seqno}");
-        if let Some((rows, has_details)) = &mut rows {
-            let mut cells =
-                vec![name, level.to_string(), bytes, entries.to_string(), tombstones.to_string()];
-            if *has_details {
-                cells.extend([density, seqnos]);
-            }
-            let keys = [&meta.smallest, &meta.largest].map(|key| out.data.compact_key(&key.user));
-            rows.print(out, PLAIN, &cells, &keys)?;
+        if is_pretty {
+            rows.push(SstableRow {
+                level: Some(level.0),
+                name,
+                size: meta.size,
+                counts: Some([*entries, *tombstones]),
+                seqnos: Some((*min_seqno, *max_seqno)),
+                keys: [&meta.smallest, &meta.largest].map(|key| out.data.compact_key(&key.user)),
+                ..SstableRow::default()
+            });
         } else {
             let keys = keys(out, &meta.smallest.user, &meta.largest.user);
             table.row(format_args!(
@@ -370,7 +350,7 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
             ));
         }
     }
-    if rows.is_some() { Ok(()) } else { out.table(&table) }
+    if is_pretty { print_sstables(out, &rows).map(drop) } else { out.table(&table) }
 }
 
 /// A summary of the SSTables in one level.

@@ -17,7 +17,7 @@ pub(super) struct MergedValues {
     /// The sequence number of the key's newest version that a read reaches.
     newest: Option<SeqNo>,
     merger: Option<Merger>,
-    count: u64,
+    pub(super) count: u64,
 }
 
 impl MergedValues {
@@ -53,17 +53,12 @@ impl MergedValues {
         Ok(())
     }
 
-    /// Prints the last merged value, and returns the number of keys that have a merged value.
-    pub(super) fn finish(
-        mut self,
+    /// Prints the merged value of the current key, whose versions have all been observed.
+    pub(super) fn end_key(
+        &mut self,
         view: Option<&mut FindView>,
         out: &mut Output,
-    ) -> CliResult<u64> {
-        self.end_key(view, out)?;
-        Ok(self.count)
-    }
-
-    fn end_key(&mut self, view: Option<&mut FindView>, out: &mut Output) -> CliResult<()> {
+    ) -> CliResult<()> {
         let newest = self.newest.take();
         let merged = self.merger.take().and_then(Merger::finish);
         let (Some(seqno), Some(value)) = (newest, merged) else { return Ok(()) };

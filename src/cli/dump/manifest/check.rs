@@ -55,7 +55,7 @@ fn print(dump: &mut Dump<'_>, mut found: Vec<Finding>) -> CliResult<(u64, u64)> 
 
     let damaged = found.iter().filter(|one| one.is_damage()).count() as u64;
     for one in &found {
-        dump.status = dump.status.combine(finding::status(one));
+        dump.add_status(finding::status(one));
         finding::print(dump.out, one)?;
     }
     Ok((damaged, found.len() as u64 - damaged))

@@ -1,7 +1,8 @@
-//! Selects the edits that add or remove an SSTable that may hold a selected key.
+//! Selects edits by their time, by their position, and by the keys that their SSTables may hold.
 
 use std::collections::HashSet;
 
+use crate::cli::args::TimeArgs;
 use crate::cli::dump::selection::Selection;
 use crate::inspect::Edit;
 use crate::inspect::foreign::journal::{ForeignEdit, ForeignState};
@@ -11,7 +12,13 @@ use crate::inspect::selection::KeySelection;
 /// Applies a selection to the edits of a manifest, in their order.
 #[derive(Debug)]
 pub(super) struct EditFilter<'s> {
-    selection: &'s Selection,
+    pub(super) selection: &'s Selection,
+    pub(super) times: TimeArgs,
+    /// The number of selected edits that `--last` skips.
+    skip: u64,
+    limit: Option<u64>,
+    /// The number of selected edits, whether they were shown or not.
+    pub(super) selected: u64,
     /// The selected keys of the current BeachDB store.
     pub(super) keys: Option<KeySelection<'s>>,
     /// The numbers of the live SSTables that may hold a selected key.
@@ -23,12 +30,29 @@ pub(super) struct EditFilter<'s> {
 
 impl<'s> EditFilter<'s> {
     pub(super) fn new(selection: &'s Selection) -> EditFilter<'s> {
-        EditFilter { selection, keys: None, tables: HashSet::new(), shown: 0, shown_before: 0 }
+        EditFilter {
+            selection,
+            times: TimeArgs::default(),
+            skip: 0,
+            limit: selection.limit,
+            selected: 0,
+            keys: None,
+            tables: HashSet::new(),
+            shown: 0,
+            shown_before: 0,
+        }
+    }
+
+    /// Shows only the last `count` of `total` selected edits.
+    pub(super) fn keep_last(&mut self, count: u64, total: u64) {
+        self.skip = total.saturating_sub(count);
+        self.limit = Some(count);
     }
 
     /// Returns the number of edits shown, or `None` if all edits are shown.
     pub(super) fn shown(&self) -> Option<u64> {
-        self.selection.is_given.then_some(self.shown)
+        let is_active = self.selection.is_given || self.times.is_given() || self.limit.is_some();
+        is_active.then_some(self.shown)
     }
 
     /// Like [`EditFilter::shown`], for the current manifest.
@@ -46,7 +70,9 @@ impl<'s> EditFilter<'s> {
         let added =
             edit.tables_added.iter().filter(|(_, it)| keys.is_none_or(|keys| keys.touches(it)));
         let removed = edit.tables_removed.iter().map(|(_, number)| number.0);
-        self.take(added.map(|(_, table)| table.number.0), removed)
+        self.has_selected_keys(added.map(|(_, table)| table.number.0), removed)
+            && self.times.contains(edit.time_ms)
+            && self.take()
     }
 
     /// `state` must include the edit.
@@ -60,10 +86,11 @@ impl<'s> EditFilter<'s> {
                     || keys.overlaps(first, Some(&[last, &[0][..]].concat())))
         });
         let removed = edit.tables_removed.iter().map(|(_, number)| *number);
-        self.take(added.map(|((_, number), _)| *number), removed)
+        self.has_selected_keys(added.map(|((_, number), _)| *number), removed) && self.take()
     }
 
-    fn take(
+    /// Tracks the SSTables that may hold a selected key, and returns whether an edit changes them.
+    fn has_selected_keys(
         &mut self,
         added: impl Iterator<Item = u64>,
         removed: impl Iterator<Item = u64>,
@@ -78,9 +105,14 @@ impl<'s> EditFilter<'s> {
             self.tables.insert(number);
             touches_selection = true;
         }
+        touches_selection || !self.selection.selects_keys()
+    }
 
-        let is_shown = (touches_selection || !self.selection.selects_keys())
-            && self.selection.limit.is_none_or(|limit| self.shown < limit);
+    /// Counts a selected edit, and returns whether it is shown.
+    fn take(&mut self) -> bool {
+        self.selected += 1;
+        let is_shown =
+            self.selected > self.skip && self.limit.is_none_or(|limit| self.shown < limit);
         self.shown += u64::from(is_shown);
         is_shown
     }

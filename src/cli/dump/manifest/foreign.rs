@@ -91,7 +91,10 @@ pub(super) fn dump(
             edit.as_ref().is_none_or(|edit| filter.takes_foreign(edit, &state)) || !is_intact;
         let number = (!is_partial).then_some(last);
         if let Some(view) = &mut view {
-            if is_shown && let Some(edit) = &edit {
+            if with_edits
+                && is_shown
+                && let Some(edit) = &edit
+            {
                 view.foreign_edit(dump.out, number, edit, family)?;
             }
             if let Some(found) = &damage {

@@ -4,6 +4,8 @@
 use std::path::Path;
 
 use super::read_history;
+use super::view::ManifestView;
+use crate::cli::view::keyspace_names;
 use crate::cli::{CliResult, CommandError, Dump, Status, TextTable, fields, plural, size};
 use crate::inspect::manifest::history::{HistoryEvent, between};
 use crate::inspect::{State, TableMeta, utc};
@@ -26,7 +28,12 @@ struct DatedVersion {
 }
 
 /// Runs `beach-manifest lsm`.
-pub(super) fn lsm(dump: &mut Dump<'_>, target: &Path, at: Option<u64>) -> CliResult {
+pub(super) fn lsm(
+    dump: &mut Dump<'_>,
+    target: &Path,
+    at: Option<u64>,
+    is_pretty: bool,
+) -> CliResult {
     let [Some(DatedVersion { version, time_ms, origin })] = read(dump, target, [at])? else {
         return Err(no_such_edit(at));
     };
@@ -45,7 +52,10 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &Path, at: Option<u64>) -> CliRes
         let levels = (0..=Level::MAX.0).map(Level);
         dump.out.levels("size", levels.map(|it| (it, state.tree.level(it).sum())))?;
     }
-    if !dump.out.is_json() {
+    if is_pretty {
+        dump.out.data.keyspaces = keyspace_names(target);
+        ManifestView::of_whole_tree().tree(dump.out, &version)?;
+    } else if !dump.out.is_json() {
         version_rows(dump, state)?;
     }
     dump.out.end(dump.status, fields!(edit, tables: all.tables))

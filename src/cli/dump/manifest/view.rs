@@ -36,9 +36,16 @@ pub(super) struct ManifestView {
     is_shortened: bool,
     /// Whether files were counted instead of named.
     is_summarized: bool,
+    /// Whether even a large tree has a row for each SSTable.
+    lists_whole_tree: bool,
 }
 
 impl ManifestView {
+    /// Creates the view of `beach-manifest lsm`.
+    pub(super) fn of_whole_tree() -> ManifestView {
+        ManifestView { lists_whole_tree: true, ..ManifestView::default() }
+    }
+
     /// Prints a part of a BeachDB manifest.
     pub(super) fn item(&mut self, out: &mut Output, item: &ManifestItem<'_>) -> CliResult<()> {
         match item {
@@ -77,7 +84,7 @@ impl ManifestView {
         let family = family.unwrap_or_else(|| format!("#{}", edit.family));
         let family = EngineCell { heading: "column family", width: 16, text: &family };
         let cause = EngineCell { heading: "likely cause", width: 12, text: likely_cause(edit) };
-        if !fits(family.text, family.width) {
+        if !out.is_unabridged() && !fits(family.text, family.width) {
             self.is_shortened = true;
         }
         self.row(out, number, &[family, cause], &FileList::of_foreign(edit))
@@ -147,10 +154,11 @@ impl ManifestView {
         };
 
         let number = number.map_or("?".to_owned(), |number| number.to_string());
-        let (added, is_added_whole) = added.describe(self.files_width);
-        let (removed, is_removed_whole) = removed.describe(self.files_width);
+        let room = if out.is_unabridged() { usize::MAX } else { self.files_width };
+        let (added, is_added_whole) = added.describe(room);
+        let (removed, is_removed_whole) = removed.describe(room);
         self.is_summarized |= !is_added_whole || !is_removed_whole;
-        self.is_shortened |= !fits(&added, self.files_width) || !fits(&removed, self.files_width);
+        self.is_shortened |= !fits(&added, room) || !fits(&removed, room);
 
         let cells: [(&str, &str); 5] = [
             (PLAIN, &number),
@@ -196,6 +204,7 @@ pub(super) fn print_finding(out: &mut Output, found: &Finding) -> CliResult<()> 
 }
 
 fn print_problem(out: &mut Output, found: &Finding, place: &str) -> CliResult<()> {
+    out.note_finding(found);
     let (color, word) = if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
     print_wrapped(out, color, &format!("{word} {}{place}: {}", found.code, found.detail()))
 }

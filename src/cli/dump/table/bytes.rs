@@ -88,7 +88,7 @@ pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: 
     })?;
 
     if missing > 0 {
-        dump.status = dump.status.combine(Status::Negative);
+        dump.add_status(Status::Negative);
     }
     dump.end(fields!(missing))
 }

@@ -57,7 +57,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     })?;
 
     if written.is_some_and(|left| left > 0) {
-        dump.status = dump.status.combine(Status::Losses);
+        dump.add_status(Status::Losses);
     }
     dump.end(fields!(damaged, mendable: fixable, left: written))
 }

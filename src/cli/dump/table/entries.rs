@@ -89,7 +89,7 @@ impl<'s> EntryList<'s> {
         EntryList { filter, table: table(out), title: None, titles: 0, entries: 0, damaged: 0 }
     }
 
-    /// Lists the entries of an SSTable, and returns whether the part that was read is intact.
+    /// Like [`EntryList::entries`], with a title before the first entry.
     pub(super) fn file(
         &mut self,
         dump: &mut Dump<'_>,
@@ -97,6 +97,11 @@ impl<'s> EntryList<'s> {
         level: Option<Level>,
     ) -> CliResult<bool> {
         self.title = Some(title(file.path(), level));
+        self.entries(dump, file)
+    }
+
+    /// Lists the entries of an SSTable, and returns whether the part that was read is intact.
+    pub(super) fn entries(&mut self, dump: &mut Dump<'_>, file: &dyn File) -> CliResult<bool> {
         let foreign = foreign::open(dump, file);
 
         let EntryList { filter, table, title, titles, entries, .. } = self;

@@ -96,7 +96,7 @@ impl<'s> EntryFilter<'s> {
             || is_other_family.get() || selection.limit.is_some_and(|it| shown_count.get() >= it);
         let has_key = |key: &[u8]| selection.has_key(key);
         let wanted = Wanted {
-            range: &selection.range,
+            range: &selection.filter.range,
             has_key: &has_key,
             is_done: &is_done,
             is_lookup: false,

@@ -33,7 +33,7 @@ impl Dump<'_> {
     ) -> crate::Result<Vec<OpenedFile<Option<Level>>>> {
         let store = waiting::retry_while_moved(|| ForeignStore::open_without_scan(&self.vfs, dir))?;
         for found in store.findings().iter().filter(|it| it.is_damage()) {
-            self.status = self.status.combine(Status::Damage);
+            self.add_status(Status::Damage);
             self.out.error(found);
             self.elsewhere.push(found.clone());
         }
@@ -340,7 +340,7 @@ fn entry(
     if let Some(to) = to {
         line.extend(format!(" up to {}", dump.quoted(to)).bytes());
     }
-    dump.out.buffered_line(line)
+    dump.out.encoded_line(line)
 }
 
 /// Appends an internal key to `line`, as in `"bar"#14,DEL`.

@@ -167,5 +167,5 @@ fn version(
     if let Some(offset) = offset {
         line.extend_from_slice(format!(", value at {offset:#x}").as_bytes());
     }
-    dump.out.buffered_line(&line)
+    dump.out.encoded_line(&line)
 }

@@ -80,7 +80,7 @@ fn count(
             && !entry.trailer.is_tombstone()
         {
             largest.offer(entry.value.len(), file.path(), || {
-                let KeyFields { keyspace, key } = dump.out.data.key_fields(entry.key);
+                let KeyFields { keyspace, key, .. } = dump.out.data.key_fields(entry.key);
                 LargeValue { keyspace, key: key.0.to_vec(), seqno: entry.trailer.seqno() }
             });
         }
@@ -115,7 +115,7 @@ fn print_distribution(
 
 fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> CliResult<()> {
     for (prefix, count) in &counts.prefixes {
-        let KeyFields { keyspace, key: prefix } = dump.out.data.key_fields(prefix);
+        let KeyFields { keyspace, key: prefix, .. } = dump.out.data.key_fields(prefix);
         dump.out.report(fields!("prefix", keyspace, prefix, count))?;
     }
 
@@ -131,7 +131,7 @@ fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> CliResult<(
     dump.out.line(format!("entries by the first {} of the key:", plural(size as u64, "byte")))?;
     let mut table = TextTable::new("prefix\tcount\t");
     for (prefix, count) in shown {
-        let KeyFields { keyspace, key } = dump.out.data.key_fields(prefix);
+        let KeyFields { keyspace, key, .. } = dump.out.data.key_fields(prefix);
         let label = keyspace.map_or(String::new(), |name| format!("[{name}] "));
         table.row(format_args!("{label}{}\t{count}\t{}", dump.quoted(key.0), bar(count, most)));
     }

@@ -7,11 +7,10 @@ use super::entries::{self, EntryList};
 use super::filter::EntryFilter;
 use super::size_bar;
 use super::summary::TableSummary;
-use crate::Level;
 use crate::cli::dump::selection::Selection;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{
-    KeyRoom, KeyShortener, RangeRows, Width, ellipsis, keyspace_names, print_labelled,
+    KeyRoom, KeyShortener, SstableRow, ellipsis, keyspace_names, print_labelled, print_sstables,
     print_wrapped, store_of,
 };
 use crate::cli::{CliResult, Dump, Output, finding, plural, size};
@@ -95,12 +94,19 @@ impl View {
             self.print_facts(dump.out, &summary)?;
             if !summary.findings.is_empty() {
                 dump.out.line("")?;
-                self.print_findings(dump.out, &summary)?;
+            }
+            for (color, text) in self.finding_lines(dump.out, &summary) {
+                print_wrapped(dump.out, color, &text)?;
             }
             dump.out.line("")?;
             size_bar::print(dump.out, &summary)?;
-            self.print_entries(dump.out, &mut summary)?;
 
+            if dump.out.is_unabridged() {
+                let all = Selection::default();
+                dump.out.line("")?;
+                return EntryList::new(dump.out, EntryFilter::new(&all)).entries(dump, file);
+            }
+            self.print_entries(dump.out, &mut summary)?;
             dump.report_corrupt_file(path, summary.totals.damaged)?;
             Ok(summary.totals.damaged == 0)
         })
@@ -108,36 +114,36 @@ impl View {
 
     fn store(&mut self, dump: &mut Dump<'_>, dir: &Path) -> CliResult<()> {
         self.load_keyspace_names(dump.out, dir);
-        let columns = vec![
-            ("level", Width::Text(5)),
-            // A file name is aligned like a number, so that it is never shortened.
-            ("file      ", Width::Number(10)),
-            ("size", Width::Number(10)),
-            ("entries", Width::Number(7)),
-            ("tombstones", Width::Number(10)),
-        ];
-        let mut rows = RangeRows::new(dump.out, columns);
+        let mut rows = Vec::new();
+        let mut progress = dump.out.bytes_bar("read", None);
         let mut totals = StoreTotals::default();
 
         let is_complete = dump.tables_at(dir, &mut |dump, file, level| {
             let summary = TableSummary::read(dump, file, /* with_entries */ false)?;
-            if totals.tables == 0 {
-                self.print_heading(dump.out, dir)?;
-                rows.print_headings(dump.out)?;
-            }
             self.first_row.get_or_insert_with(|| file.path().to_owned());
-            print_row(dump.out, &mut rows, file.path(), level, &summary)?;
-            self.print_findings(dump.out, &summary)?;
-            dump.out.flush_stdout()?;
+            rows.push(SstableRow {
+                level: level.map(|level| level.0),
+                name: file.path().file_name().unwrap_or_default().to_string_lossy().into_owned(),
+                size: summary.size,
+                counts: Some([summary.totals.entries, summary.totals.tombstones]),
+                seqnos: summary.seqnos,
+                keys: summary.keys.clone().unwrap_or_default(),
+                is_corrupt: summary.totals.damaged > 0,
+                notes: self.finding_lines(dump.out, &summary),
+            });
             totals.tables += 1;
             totals.size += summary.size;
             totals.entries += summary.totals.entries;
             totals.tombstones += summary.totals.tombstones;
             totals.damaged += summary.totals.damaged;
+            progress.set(totals.size);
             Ok(summary.totals.damaged == 0)
         })?;
+        drop(progress);
 
         if totals.tables > 0 {
+            self.print_heading(dump.out, dir)?;
+            print_sstables(dump.out, &rows)?;
             print_totals(dump.out, &totals, is_complete)?;
         } else if is_complete {
             let text = dump.no_tables_message(dir);
@@ -209,20 +215,25 @@ impl View {
         out.spans(&[(BOLD, label.as_str()), (color, integrity(totals.damaged).as_str())])
     }
 
-    fn print_findings(&mut self, out: &mut Output, summary: &TableSummary) -> CliResult<()> {
+    /// Returns the color and the text of each line about an SSTable's findings.
+    fn finding_lines(
+        &mut self,
+        out: &Output,
+        summary: &TableSummary,
+    ) -> Vec<(&'static str, String)> {
+        let mut lines = Vec::new();
         for found in &summary.findings {
-            let (color, text) = finding_line(out, found);
-            print_wrapped(out, color, &text)?;
+            lines.push(finding_line(out, found));
             if self.next_step.is_none() && found.is_damage() {
                 self.next_step = finding::next_step(found);
             }
         }
-        if summary.omitted_findings == 0 {
-            return Ok(());
+        if summary.omitted_findings > 0 {
+            self.is_abridged |= !out.is_unabridged();
+            let more = plural(summary.omitted_findings, "more finding");
+            lines.push((RED, format!("and {more} in this SSTable")));
         }
-        self.is_abridged = true;
-        let more = plural(summary.omitted_findings, "more finding");
-        print_wrapped(out, RED, &format!("and {more} in this SSTable"))
+        lines
     }
 
     fn print_entries(&mut self, out: &mut Output, summary: &mut TableSummary) -> CliResult<()> {
@@ -246,30 +257,13 @@ impl View {
 
 /// Returns the color and the text of a finding. The affected keys are never shortened.
 pub(super) fn finding_line(out: &Output, found: &Finding) -> (&'static str, String) {
+    out.note_finding(found);
     let (color, word) = if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
     let place = found.offset.map_or(String::new(), |at| format!(" at offset {at:#x}"));
     let keys = found.keys.as_ref().map_or(String::new(), |(first, last)| {
         format!(" (keys {} .. {})", out.data.compact_key(first), out.data.compact_key(last))
     });
     (color, format!("{word} {}{place}: {}{keys}", found.code, found.detail()))
-}
-
-fn print_row(
-    out: &mut Output,
-    rows: &mut RangeRows,
-    path: &Path,
-    level: Option<Level>,
-    summary: &TableSummary,
-) -> CliResult<()> {
-    let cells = [
-        level.map_or("?".to_owned(), |level| level.to_string()),
-        path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
-        size(summary.size),
-        summary.totals.entries.to_string(),
-        summary.totals.tombstones.to_string(),
-    ];
-    let color = if summary.totals.damaged > 0 { RED } else { PLAIN };
-    rows.print(out, color, &cells, &summary.keys.clone().unwrap_or_default())
 }
 
 fn print_totals(out: &mut Output, totals: &StoreTotals, is_complete: bool) -> CliResult<()> {

@@ -18,20 +18,18 @@ pub(super) struct Printer<'f> {
     /// The offset of the last reported corruption. If the next part starts at the same offset, it
     /// is the corrupt part, which the reader has corrected in memory.
     last_damage_offset: Option<u64>,
-    /// A reusable buffer for formatting entries.
-    line: Vec<u8>,
 }
 
 impl<'f> Printer<'f> {
     pub(super) fn new(file: &'f dyn File, level: Option<Level>) -> Printer<'f> {
-        Printer { file, level, last_damage_offset: None, line: Vec::new() }
+        Printer { file, level, last_damage_offset: None }
     }
 
     /// Prints one part of an SSTable. In NDJSON mode, also prints the part's finding, if it has
     /// one.
     pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
         if let TableItem::Entry(report) = item {
-            return entry(dump, &mut self.line, report);
+            return entry(dump, report);
         }
         self.print(dump, item)?;
         match item.finding() {
@@ -161,6 +159,7 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
         footer_offset: report.offset,
         format_version: report.footer.map(|footer| footer.version),
         id: report.footer.map(|footer| footer.id),
+        keyspace_names: dump.legend_field(),
         ..damage: finding::damage(report.damage.as_ref()),
     ))?;
 
@@ -172,6 +171,7 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
         None => String::new(),
     };
     dump.out.line(format!("{path}: table{what}, {size} bytes"))?;
+    dump.print_legend()?;
     let verdict = report.damage.as_ref().map_or("ok".to_owned(), verdict);
     dump.out.line(format!("{offset:#010x} {:>8} footer      {verdict}", report.end - offset))
 }
@@ -222,16 +222,11 @@ fn report_block(
     ))
 }
 
-/// Prints an entry. There may be millions of entries, so `line` is reused as a buffer to avoid
-/// allocations.
-fn entry(dump: &mut Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) -> CliResult<()> {
+fn entry(dump: &mut Dump<'_>, report: &EntryReport<'_>) -> CliResult<()> {
     if dump.out.is_json() {
         return dump.out.report(fields!("entry", ..entry: entry_fields(dump, report)));
     }
-    line.clear();
-    line.extend_from_slice(b"    ");
-    dump.entry_into(line, report);
-    dump.out.buffered_line(line)
+    dump.entry_line(report)
 }
 
 /// Returns the NDJSON fields of an entry. Only a put has a value, and only a range tombstone has an

@@ -36,7 +36,7 @@ pub(super) struct TableSummary {
     pub(super) totals: TableTotals,
     /// The first and the last key, formatted for output.
     pub(super) keys: Option<[String; 2]>,
-    /// The lowest and the highest sequence number, if entries were requested.
+    /// The lowest and the highest sequence number.
     pub(super) seqnos: Option<(SeqNo, SeqNo)>,
     /// The compression algorithms that the data blocks use.
     pub(super) compressions: BTreeSet<String>,
@@ -101,6 +101,9 @@ impl TableSummary {
                         out.data.compact_key(&smallest.user),
                         out.data.compact_key(&largest.user),
                     ]);
+                    if !with_entries {
+                        self.seqnos = Some((properties.min_seqno, properties.max_seqno));
+                    }
                     distinct_keys = properties.distinct_keys;
                     self.origin = Some(native_origin(properties));
                 }

@@ -11,8 +11,6 @@ use crate::cli::{CliResult, Output};
 use crate::inspect::foreign::journal::ForeignState;
 use crate::inspect::foreign::resolve::{Resolved, ResolvedItem, ResolvedOp};
 use crate::inspect::ingests::Ingest;
-use crate::inspect::selection::KeySelection;
-use crate::inspect::versions::KeyRange;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord};
 use crate::inspect::{Op, Period};
 use crate::{Keyspace, SeqNo};
@@ -78,11 +76,6 @@ impl<'a> LoggedOp<'a> {
         let key = if keyspace == last_keyspace { &first[..shared] } else { &[] };
         let size = ingest.sum(|table| table.raw_bytes);
         LoggedOp { kind: OpKind::Ingest, keyspace, key, whole_key: key, range: None, size }
-    }
-
-    fn affects(&self, key: &[u8]) -> bool {
-        [self.key, self.whole_key].contains(&key)
-            || self.range.is_some_and(|(from, to)| from <= key && to.is_none_or(|to| key < to))
     }
 }
 
@@ -154,7 +147,6 @@ impl Quota {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Criteria {
     pub(super) window: LogWindow,
-    pub(super) key: Option<Vec<u8>>,
     pub(super) selection: Selection,
 }
 
@@ -186,9 +178,8 @@ impl RecordFilter {
 
     /// Whether anything but the window decides which operations are shown.
     fn selects_ops(&self) -> bool {
-        let Criteria { key, selection, .. } = &self.criteria;
         let is_counted = self.quota.left.is_some() || self.stats.is_some();
-        key.is_some() || selection.is_given || is_counted
+        self.criteria.selection.is_given || is_counted
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -255,7 +246,9 @@ impl RecordFilter {
                 self.has_hole = true;
                 return Shown::Yes;
             }
-            _ => self.is_in_window.unwrap_or(window.from_seq.is_none() && window.since.is_none()),
+            _ => self
+                .is_in_window
+                .unwrap_or(window.from_seq.is_none() && window.times.since.is_none()),
         };
         if is_in_window && !self.selects_ops() { Shown::Yes } else { Shown::No }
     }
@@ -267,8 +260,7 @@ impl RecordFilter {
         }
         let op = LoggedOp::of(op);
         let keyspace = self.criteria.selection.keys(|name| self.names.number_of(name)).keyspace;
-        let has_key = self.criteria.key.as_ref().is_none_or(|key| op.affects(key));
-        has_key && self.accepts(&op, keyspace) && self.take_native(seqno, &op)
+        self.accepts(&op, keyspace) && self.take_native(seqno, &op)
     }
 
     /// Decides whether an item of a foreign batch is selected and shown.
@@ -289,9 +281,7 @@ impl RecordFilter {
         };
 
         let op = LoggedOp::of_foreign(resolved);
-        let has_key = |key: &Vec<u8>| op.affects(key);
-        let is_selected = self.criteria.key.as_ref().is_none_or(has_key)
-            && self.accepts(&op, self.criteria.selection.foreign_keys(state).keyspace);
+        let is_selected = self.accepts(&op, self.criteria.selection.foreign_keys(state).keyspace);
         let is_shown = is_selected && is_in_window && self.take(&op, |_| family_name(resolved));
         ForeignDecision { is_selected, is_shown }
     }
@@ -303,17 +293,12 @@ impl RecordFilter {
 
     /// Whether an ingest meets the criteria.
     pub(super) fn selects_ingest(&mut self, ingest: &Ingest) -> bool {
-        let Criteria { window, key, selection, .. } = &self.criteria;
+        let Criteria { window, selection } = &self.criteria;
         let keys = selection.keys(|name| self.names.number_of(name));
-        let range = key.as_deref().map(KeyRange::key);
-        let of_key = range.as_ref().map(|range| KeySelection { range, ..keys });
         let written = Period { from_ms: ingest.time_ms, to_ms: ingest.time_ms };
         selection.has_kind(OpKind::Ingest)
             && window.overlaps(ingest.seqno, ingest.seqno, Some(written))
-            && ingest
-                .tables
-                .iter()
-                .any(|it| keys.touches(it) && of_key.is_none_or(|key| key.touches(it)))
+            && ingest.tables.iter().any(|it| keys.touches(it))
     }
 
     /// Whether an operation has a selected kind and key. `keyspace` is the selected keyspace.

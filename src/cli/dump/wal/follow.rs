@@ -41,6 +41,7 @@ pub(super) fn follow(
         manifest: None,
     };
     if live_files::is_dir(&following.dump.vfs, path) {
+        following.dump.load_legend(path);
         following.store(args, path)?;
     } else {
         following.log(path, FileExpectation::default(), None)?;

@@ -341,7 +341,7 @@ fn print_op(dump: &mut Dump<'_>, resolved: &ResolvedOp<'_>, seqno: Option<SeqNo>
         let why = if family.is_some() { " (already flushed)" } else { " (its family is dropped)" };
         line.extend(why.bytes());
     }
-    dump.out.buffered_line(&line)
+    dump.out.line(String::from_utf8_lossy(&line))
 }
 
 /// Prints a batch item that is not an operation. For a commit, includes the sequence numbers

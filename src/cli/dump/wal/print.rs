@@ -1,5 +1,6 @@
 //! Prints the parts of a WAL file as text or NDJSON.
 
+use std::fmt;
 use std::path::Path;
 
 use super::filter::{RecordFilter, Shown};
@@ -31,6 +32,7 @@ pub(super) fn item(
                 announce(dump, frame, filter)?;
             }
             for (seqno, op) in frame.content.ops() {
+                dump.extend_legend(op)?;
                 if !filter.takes_op(seqno, &op) {
                     continue;
                 }
@@ -55,7 +57,7 @@ fn announce(dump: &mut Dump<'_>, frame: &LogFrame<'_>, filter: &mut RecordFilter
     if dump.out.is_json() {
         return report_frame(dump, frame);
     }
-    dump.out.line(frame_line(frame, filter.is_active()))
+    dump.out.line(fmt::from_fn(|line| write_frame(line, frame, filter.is_active())))
 }
 
 pub(super) fn ingest(dump: &mut Dump<'_>, ingest: &Ingest) -> CliResult<()> {
@@ -100,10 +102,8 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> CliResult<()> {
         let op = dump.out.data.op_fields(op);
         return dump.out.report(fields!("op", seqno, ..op));
     }
-    let mut line = b"    ".to_vec();
     let trailer = Trailer::new(seqno, op.kind());
-    dump.entry_into(&mut line, &EntryReport { key: op.key(), trailer, value: op.value() });
-    dump.out.buffered_line(&line)
+    dump.entry_line(&EntryReport { key: op.key(), trailer, value: op.value() })
 }
 
 /// If this operation stores a Raft log entry, prints the writes in that entry.
@@ -119,36 +119,43 @@ fn print_raft_entry(dump: &mut Dump<'_>, op: Op<'_>) -> CliResult<()> {
 
 /// Formats a frame. If a filter is active (`is_selected`), a batch's line includes its write time,
 /// because the frame that records that time may be far earlier in the WAL.
-fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
+fn write_frame(
+    line: &mut fmt::Formatter<'_>,
+    frame: &LogFrame<'_>,
+    is_selected: bool,
+) -> fmt::Result {
     let LogFrame { offset, size, kind, synced_upto, .. } = frame;
-    let content = match &frame.content {
+    // Convert to a string first, because the kind's `Display` ignores the padding width.
+    write!(line, "{offset:#010x} {size:>8} {:<5} ok  ", kind.to_string())?;
+
+    match &frame.content {
         LogRecord::Batch(payload, count) => {
-            let time = match frame.written {
-                Some(period) if is_selected => format!("{period}, "),
-                _ => String::new(),
-            };
-            format!("seqno {}, {}, {time}", payload.first, plural(*count, "op"))
+            let noun = if *count == 1 { "op" } else { "ops" };
+            write!(line, "seqno {}, {count} {noun}, ", payload.first)?;
+            if is_selected && let Some(period) = frame.written {
+                write!(line, "{period}, ")?;
+            }
         }
         LogRecord::Mark(mark) => {
-            format!("manifest {} is synced to {:#x}, ", mark.manifest, mark.manifest_synced)
+            write!(line, "manifest {} is synced to {:#x}, ", mark.manifest, mark.manifest_synced)?
         }
-        LogRecord::Close(close) => format!(
+        LogRecord::Close(close) => write!(
+            line,
             "log ends at {:#x}, manifest {} is synced to {:#x}, ",
             close.log_end, close.manifest, close.manifest_synced
-        ),
-        LogRecord::End(end) => format!("log ends at {:#x}, ", end.log_end),
-        LogRecord::Time(time) => format!("{} from seqno {} on, ", utc(time.time_ms), time.first),
-        LogRecord::Gap(_) | LogRecord::Nonsense => String::new(),
-    };
-
-    // Convert to a string first, because the kind's `Display` ignores the padding width.
-    let kind = kind.to_string();
-    let mut line =
-        format!("{offset:#010x} {size:>8} {kind:<5} ok  {content}synced_upto {synced_upto:#x}");
-    if let Some(finding) = &frame.finding {
-        line += &format!("  {}", verdict(finding));
+        )?,
+        LogRecord::End(end) => write!(line, "log ends at {:#x}, ", end.log_end)?,
+        LogRecord::Time(time) => {
+            write!(line, "{} from seqno {} on, ", utc(time.time_ms), time.first)?
+        }
+        LogRecord::Gap(_) | LogRecord::Nonsense => {}
     }
-    line
+
+    write!(line, "synced_upto {synced_upto:#x}")?;
+    if let Some(finding) = &frame.finding {
+        write!(line, "  {}", verdict(finding))?;
+    }
+    Ok(())
 }
 
 fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {

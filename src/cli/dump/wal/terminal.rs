@@ -213,6 +213,7 @@ impl TerminalView {
         found: &Finding,
         suffix: &str,
     ) -> CliResult<()> {
+        out.note_finding(found);
         let (color, label) = if found.is_damage() { (RED, "Corruption") } else { (YELLOW, label) };
         let size = found.size.filter(|size| *size > 0);
         let size = size.map_or(String::new(), |size| format!(" ({})", plural(size, "byte")));

@@ -34,8 +34,8 @@ impl LogWindow {
     /// without a write time are treated as older than all operations with one.
     pub(super) fn overlaps(&self, first: SeqNo, last: SeqNo, written: Option<Period>) -> bool {
         self.overlaps_seqnos(first, last)
-            && self.since.is_none_or(|since| written.is_some_and(|it| it.to_ms >= since))
-            && self.until.is_none_or(|until| written.is_none_or(|it| it.from_ms <= until))
+            && self.times.since.is_none_or(|since| written.is_some_and(|it| it.to_ms >= since))
+            && self.times.until.is_none_or(|until| written.is_none_or(|it| it.from_ms <= until))
     }
 
     pub(super) fn overlaps_seqnos(&self, first: SeqNo, last: SeqNo) -> bool {
@@ -56,7 +56,7 @@ impl LogWindow {
             LogHistory::of(&OsVfs, &view).map(|history| (view, history))
         })?;
         for found in view.findings.iter().filter(|found| found.is_damage()) {
-            dump.status = dump.status.combine(finding::status(found));
+            dump.add_status(finding::status(found));
             dump.out.error(found);
             dump.finding(Some(found))?;
         }
@@ -100,7 +100,7 @@ impl LogWindow {
     /// Warns about writes without a time, and prints hints that help to choose a time.
     fn report_times(&self, history: &LogHistory, out: &mut Output) {
         let LogHistory { timeline, logs } = history;
-        let Some(since) = self.since else { return };
+        let Some(since) = self.times.since else { return };
         let ends =
             || logs.iter().rev().filter_map(|it| Some((&it.log, *it.seqnos.as_ref()?.end())));
         let earlier = timeline.last_at(since.saturating_sub(1)).0;
@@ -134,8 +134,9 @@ impl LogWindow {
         known: &[RangeInclusive<SeqNo>],
         in_tables: SeqNo,
     ) -> Option<SeqNo> {
-        let since = self.since.map(|since| timeline.last_at(since.saturating_sub(1)).0.plus(1));
-        let until = self.until.map(|until| timeline.last_at(until).1);
+        let since =
+            self.times.since.map(|since| timeline.last_at(since.saturating_sub(1)).0.plus(1));
+        let until = self.times.until.map(|until| timeline.last_at(until).1);
         let first = SeqNo(self.from_seq.unwrap_or(0).max(1)).max(since.unwrap_or_default());
         let mut last =
             in_tables.min(until.unwrap_or(SeqNo::MAX)).min(SeqNo(self.to_seq.unwrap_or(u64::MAX)));
@@ -153,7 +154,7 @@ fn gap_warning(timeline: &Timeline, last: SeqNo) -> String {
     let time = timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
     format!(
         "the WAL files cover only the writes after seqno {last}{}; `beach find` shows the earlier writes \
-         that remain in SSTables. To retain more WAL files, run the writer with `--old-logs SIZE`",
+         that remain in SSTables. To retain more WAL files, use `beach config old-logs=SIZE`; `beach compact` removes them",
         time.unwrap_or_default()
     )
 }

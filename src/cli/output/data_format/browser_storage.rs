@@ -14,6 +14,7 @@ use crate::inspect::find::VersionFate;
 use crate::inspect::foreign::browser_storage;
 use crate::inspect::foreign::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
 use crate::inspect::versions::KeyVersion;
+use crate::text::encode::printable;
 use crate::text::json;
 
 /// The state for decoding the rows of an IndexedDB.
@@ -69,7 +70,7 @@ impl DataFormat {
     /// Like [`DataFormat::value_into`], for the value of a known user key.
     pub(crate) fn value_of_into(&self, line: &mut Vec<u8>, key: &[u8], value: &[u8]) {
         if self.decodes_browser_storage() {
-            line.extend_from_slice(self.value_of(key, value).as_bytes());
+            line.extend_from_slice(printable(&self.value_of(key, value)).as_bytes());
         } else {
             self.value_into(line, value);
         }

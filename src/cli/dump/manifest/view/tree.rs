@@ -1,9 +1,10 @@
 //! The tree at the end of the terminal view: a row per SSTable, or per level if the tree is large.
 
 use super::ManifestView;
+use crate::SeqNo;
 use crate::cli::dump::manifest::tree::StoreVersion;
-use crate::cli::output::{BOLD, DIM, PLAIN, YELLOW};
-use crate::cli::view::{RangeRows, Width, print_wrapped};
+use crate::cli::output::{BOLD, DIM, YELLOW};
+use crate::cli::view::{SstableRow, print_sstables, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
 use crate::inspect::foreign::KeyOrder;
 use crate::inspect::foreign::journal::ForeignState;
@@ -16,8 +17,9 @@ struct TreeRow<'a> {
     level: u8,
     name: String,
     size: u64,
-    /// The number of entries, if the manifest records it.
-    entries: Option<u64>,
+    /// The numbers of entries and of tombstones, if the manifest records them.
+    counts: Option<[u64; 2]>,
+    seqnos: Option<(SeqNo, SeqNo)>,
     first_key: &'a [u8],
     last_key: &'a [u8],
 }
@@ -45,7 +47,8 @@ impl ManifestView {
             level: level.0,
             name: format!("{}.sst", table.number),
             size: table.size,
-            entries: Some(table.entries),
+            counts: Some([table.entries, table.tombstones]),
+            seqnos: Some((table.min_seqno, table.max_seqno)),
             first_key: &table.smallest.user,
             last_key: &table.largest.user,
         });
@@ -77,7 +80,8 @@ impl ManifestView {
                 level: *level,
                 name: format!("{number:06}"),
                 size: table.size,
-                entries: None,
+                counts: None,
+                seqnos: None,
                 first_key: &table.keys.0,
                 last_key: &table.keys.1,
             });
@@ -120,35 +124,31 @@ impl ManifestView {
         let total = sum(&tables, |it| it.size);
         print_wrapped(out, BOLD, &format!("{title}: {count}, {}", size(total)))?;
 
-        if tables.len() > TABLE_ROWS_MAX {
+        if tables.len() > TABLE_ROWS_MAX && !self.lists_whole_tree && !out.is_unabridged() {
             self.is_summarized = true;
             let levels = tables.chunk_by(|a, b| a.level == b.level);
             tables = levels.filter_map(|level| level_row(level, kind)).collect();
         }
 
-        let mut columns = vec![
-            ("level", Width::Text(5)),
-            ("SSTable", Width::Text(11)),
-            ("size", Width::Number(10)),
-        ];
-        if kind == KeyKind::Stored {
-            columns.push(("entries", Width::Number(9)));
-        }
-        let mut rows = RangeRows::new(out, columns);
-        rows.print_headings(out)?;
-
+        let mut rows = Vec::new();
         for table in tables {
             let keys = [table.first_key, table.last_key].map(|key| match kind {
                 KeyKind::Stored => out.data.compact_key(key),
                 KeyKind::Bytewise | KeyKind::Custom => out.data.compact_user_key(key),
             });
-            let mut cells = vec![format!("L{}", table.level), table.name, size(table.size)];
-            if let Some(count) = table.entries {
-                cells.push(count.to_string());
-            }
-            rows.print(out, PLAIN, &cells, &keys)?;
+            let TreeRow { level, name, size, counts, seqnos, .. } = table;
+            let level = Some(level);
+            rows.push(SstableRow {
+                level,
+                name,
+                size,
+                counts,
+                seqnos,
+                keys,
+                ..SstableRow::default()
+            });
         }
-        self.is_shortened |= rows.is_shortened;
+        self.is_shortened |= print_sstables(out, &rows)?;
         Ok(())
     }
 }
@@ -163,18 +163,20 @@ fn level_row<'a>(tables: &[TreeRow<'a>], kind: KeyKind) -> Option<TreeRow<'a>> {
             tables.iter().map(|it| it.last_key).max()?,
         ),
     };
+    let counts = [0, 1].map(|column| sum(tables, |it| it.counts.unwrap_or_default()[column]));
     Some(TreeRow {
         level: first.level,
         name: plural(tables.len() as u64, "file"),
         size: sum(tables, |it| it.size),
-        entries: first.entries.map(|_| sum(tables, |it| it.entries.unwrap_or(0))),
+        counts: first.counts.and(Some(counts)),
+        seqnos: None,
         first_key,
         last_key,
     })
 }
 
 /// Adds up numbers from a manifest. They are not trusted, so the sum saturates.
-fn sum(tables: &[TreeRow<'_>], number: fn(&TreeRow<'_>) -> u64) -> u64 {
+fn sum(tables: &[TreeRow<'_>], number: impl Fn(&TreeRow<'_>) -> u64) -> u64 {
     tables.iter().map(number).fold(0, u64::saturating_add)
 }
 

@@ -1,0 +1,113 @@
+#!/usr/bin/env python3
+"""Times `beach-walDump` and `beach-sstDump` beside RocksDB's `ldb dump_wal` and `sst_dump`.
+
+usage: benches/dumps.py [ROUNDS [FILE]]     (7 rounds by default)
+
+FILE has one JSON object with an "id" on each line. The default is 300,000 generated orders. Needs Linux, `ldb` and
+`sst_dump` (Debian's rocksdb-tools), and `cargo build --release`. BEACH can name another `beach`, beside its dump programs.
+"""
+
+import json
+import os
+import random
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+BEACH = Path(os.environ.get("BEACH", Path(__file__).parent.parent / "target/release/beach")).resolve()
+GIB = 1 << 30
+PRODUCTS = ["folding beach chair", "striped cotton towel", "bucket and spade", "parasol with a sand anchor"]
+
+
+def generated_orders(count: int) -> Iterator[str]:
+    rng = random.Random(1)
+    for _ in range(count):
+        items = [
+            {
+                "sku": f"SKU-{rng.randrange(5000):05}",
+                "name": rng.choice(PRODUCTS),
+                "quantity": rng.randint(1, 5),
+                "price": rng.randrange(100, 20_000) / 100,
+            }
+            for _ in range(rng.randint(1, 3))
+        ]
+        order = {
+            "id": str(uuid.UUID(int=rng.getrandbits(128))),
+            "customer": rng.randrange(10**6),
+            "status": rng.choice(["open", "paid", "shipped", "delivered"]),
+            "created_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(rng.randrange(2**30, 2**31))),
+            "currency": "EUR",
+            "address": {"city": rng.choice(["Kiel", "Rostock"]), "zip": str(rng.randrange(10**5)), "country": "DE"},
+            "items": items,
+        }
+        yield json.dumps(order, separators=(",", ":"))
+
+
+def run(line: str, text: str = "") -> None:
+    subprocess.run(line.split(), input=text, text=True, stdout=subprocess.DEVNULL, check=True)
+
+
+def keep_largest(pattern: str, name: str) -> None:
+    os.link(max(Path().glob(pattern), key=lambda path: path.stat().st_size), name)
+
+
+def write_files(orders: list[str]) -> None:
+    """Writes a WAL with one put in each batch, and an SSTable, with each engine."""
+    pairs = [(json.loads(order)["id"], order) for order in orders]
+
+    run("beach -q --db beach config memtable=1G table-size=1G old-logs=1G")
+    puts = [json.dumps({"op": "put", "key": key, "value": value}) for key, value in pairs]
+    run("beach -q --db beach apply --batch 1 --no-sync", "\n".join(puts))
+    keep_largest("beach/*.wal*", "beach.wal")
+    run("beach -q --db beach compact")
+    keep_largest("beach/*.sst", "beach.sst")
+
+    ldb = f"ldb --db=rocks --write_buffer_size={GIB} --file_size={GIB} --compression_type=lz4"
+    run(f"{ldb} --create_if_missing load", "".join(f"{key} ==> {value}\n" for key, value in pairs))
+    keep_largest("rocks/*.log", "rocks.log")
+    run(f"{ldb} compact")
+    keep_largest("rocks/*.sst", "rocks.sst")
+
+
+def seconds_of(line: str, order_count: int) -> float:
+    """Times a command whose output goes to `wc -l`, and checks that it has a line for each order."""
+    start = time.perf_counter()
+    line_count = int(subprocess.check_output(["bash", "-o", "pipefail", "-c", f"{line} | wc -l"]))
+    if line_count < order_count:
+        sys.exit(f"{line} printed only {line_count} lines")
+    return time.perf_counter() - start
+
+
+def compare(peer: str, commands: list[str], path: str, rounds: int, order_count: int) -> None:
+    lines = [peer] + [f"{command} {path}" for command in commands]
+    times = [[seconds_of(line, order_count) for line in lines] for _ in range(rounds)]
+    peer_time, *own_times = (statistics.median(column) for column in zip(*times, strict=True))
+    peer_name = " ".join(peer.split()[:2])
+    for command, own_time in zip(commands, own_times, strict=True):
+        print(f"| `{command}` | {own_time:.2f} | `{peer_name}` | {peer_time:.2f} | {peer_time / own_time:.2f} |")
+
+
+def main() -> None:
+    rounds = int(sys.argv[1]) if len(sys.argv) > 1 else 7
+    orders = Path(sys.argv[2]).read_text().splitlines() if len(sys.argv) > 2 else list(generated_orders(300_000))
+    os.environ["PATH"] = f"{BEACH.parent}{os.pathsep}{os.environ['PATH']}"
+    # A width would shorten the values of --pretty.
+    os.environ.pop("COLUMNS", None)
+
+    with tempfile.TemporaryDirectory() as scratch:
+        os.chdir(scratch)
+        write_files(orders)
+        print("| Command | Seconds | Peer | Seconds | Ratio |\n|---|---:|---|---:|---:|")
+        views = [f"beach-sstDump --entries{view}" for view in ["", " --pretty", " --json"]]
+        compare("sst_dump --command=scan --file=rocks.sst", views, "beach.sst", rounds, len(orders))
+        views = ["beach-walDump", "beach-walDump --pretty", "beach-walDump --ops --json"]
+        compare("ldb dump_wal --print_value --walfile=rocks.log", views, "beach.wal", rounds, len(orders))
+
+
+if __name__ == "__main__":
+    main()

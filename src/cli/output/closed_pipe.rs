@@ -1,0 +1,67 @@
+//! Handles a reader that closes standard output before the command has ended.
+
+use std::io::{self, Write};
+
+use super::Output;
+use crate::cli::Status;
+use crate::cli::command_table::IfClosed;
+use crate::inspect::Finding;
+
+/// Standard output. For a command that finishes without a reader, a closed pipe discards the rest.
+pub(super) struct Stdout {
+    stream: Box<dyn Write>,
+    if_closed: IfClosed,
+}
+
+impl Stdout {
+    pub(super) fn new(stream: Box<dyn Write>) -> Stdout {
+        Stdout { stream, if_closed: IfClosed::Stops }
+    }
+
+    fn ignores(&self, error: &io::Error) -> bool {
+        self.if_closed == IfClosed::Finishes && error.kind() == io::ErrorKind::BrokenPipe
+    }
+}
+
+impl Write for Stdout {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.stream.write(bytes) {
+            Err(error) if self.ignores(&error) => Ok(bytes.len()),
+            written => written,
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self.stream.flush() {
+            Err(error) if self.ignores(&error) => Ok(()),
+            flushed => flushed,
+        }
+    }
+}
+
+impl Output {
+    pub(in crate::cli) fn if_closed(&self) -> IfClosed {
+        self.stdout.get_ref().if_closed
+    }
+
+    pub(in crate::cli) fn set_if_closed(&mut self, if_closed: IfClosed) {
+        self.stdout.get_mut().if_closed = if_closed;
+    }
+
+    /// The status with which a listing ends if its reader leaves now.
+    pub(crate) fn status_so_far(&self) -> Status {
+        self.status_so_far.get()
+    }
+
+    /// Records a problem that a listing has met and continues after.
+    pub(crate) fn note_status(&self, status: Status) {
+        self.status_so_far.update(|before| before.combine(status));
+    }
+
+    /// Like [`Output::note_status`], for a finding that is about to be printed.
+    pub(crate) fn note_finding(&self, found: &Finding) {
+        if found.is_damage() {
+            self.note_status(Status::Damage);
+        }
+    }
+}
