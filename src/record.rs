@@ -14,6 +14,7 @@
 //!
 //! An I/O error while reading is an error, never the end of the file.
 
+pub(crate) mod cleanup;
 mod continuity;
 pub(crate) mod identify;
 mod log;

@@ -7,6 +7,7 @@
 mod errno;
 #[cfg(not(target_family = "wasm"))]
 pub mod fault;
+pub(crate) mod file_slot;
 #[cfg(target_family = "wasm")]
 pub mod host;
 #[cfg(unix)]
@@ -130,6 +131,11 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Truncates the file to `size`, if it is not open elsewhere and has no other hard link. This
     /// only saves space, so it may do nothing.
     fn trim_unshared(&self, _size: u64) {}
+
+    /// Whether the file counts against the process's limit on open files.
+    fn has_descriptor(&self) -> bool {
+        true
+    }
 
     /// Tells the system how the file will be read. Only a hint for speed, which may be ignored.
     fn advise(&self, _advice: Advice) {}

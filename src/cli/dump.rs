@@ -29,8 +29,9 @@ use crate::cli::{
 };
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::live_files::{self, LiveFiles};
+use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::EntryReport;
-use crate::inspect::{Finding, InternalKey, utc};
+use crate::inspect::{Finding, InternalKey, identify, utc};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 use crate::{Attributes, Error, Keyspace, Level, Result, ValueKind};
@@ -102,7 +103,7 @@ impl<'o> Dump<'o> {
     ) -> CliResult<()> {
         for path in paths {
             let targets = self.open_targets(path, &pick);
-            self.dump_files(targets, &mut dump_file)?;
+            self.dump_files(path, targets, &mut dump_file)?;
         }
         Ok(())
     }
@@ -110,6 +111,7 @@ impl<'o> Dump<'o> {
     /// Dumps the opened files of one path argument. `dump_file` returns whether a file is intact.
     fn dump_files<X>(
         &mut self,
+        path: &Path,
         targets: Result<Vec<OpenedFile<X>>>,
         mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, X) -> CliResult<bool>,
     ) -> CliResult<()> {
@@ -121,8 +123,13 @@ impl<'o> Dump<'o> {
             self.finding(Some(&found))?;
         }
 
+        let is_store = live_files::is_dir(&self.vfs, path) && !self.is_foreign_store(path);
         for (file, extra) in targets {
-            match file.map_err(CommandError::from).and_then(|file| dump_file(self, &*file, extra)) {
+            let dumped = file.map_err(CommandError::from).and_then(|file| {
+                let dumped = dump_file(self, &*file, extra);
+                if is_store { dumped.map_err(|error| blame_store(&*file, error)) } else { dumped }
+            });
+            match dumped {
                 Ok(is_intact) => {
                     self.count_file(is_intact);
                     self.suggest_recovery()?;
@@ -146,7 +153,7 @@ impl<'o> Dump<'o> {
             } else {
                 self.open_targets(path, &|live| live.tables)
             };
-            self.dump_files(targets, &mut dump_file)?;
+            self.dump_files(path, targets, &mut dump_file)?;
         }
         Ok(())
     }
@@ -163,26 +170,32 @@ impl<'o> Dump<'o> {
             return Ok(vec![(file, X::default())]);
         }
 
-        let (findings, shown, targets) = waiting::retry_while_moved(|| {
+        let (findings, remedy, shown, targets) = waiting::retry_while_moved(|| {
             let mut live = live_files::live(&self.vfs, path)?;
             let findings = std::mem::take(&mut live.findings);
             let mut shown = Vec::new();
             let mut targets = Vec::new();
+            let mut opener = FileOpener::new(&self.vfs, path);
+            let remedy = if live.state.is_some() {
+                "the WALs show which manifest is current"
+            } else {
+                "selecting files by name instead"
+            };
             for (file, extra) in pick(live) {
                 shown.push(file.clone());
-                match open(&self.vfs, &file, path) {
+                match open(&self.vfs, &file, path).and_then(|file| opener.adopt(file)) {
                     Err(moved @ Error::Moved { .. }) => return Err(moved),
                     file => targets.push((file, extra)),
                 }
             }
-            Ok((findings, shown, targets))
+            Ok((findings, remedy, shown, targets))
         })?;
 
         for found in findings.into_iter().filter(Finding::is_damage) {
             self.add_status(finding::status(&found));
             // Skip findings in the files to be dumped, because their dumps report them.
             if !shown.contains(&found.path) {
-                self.out.error(format!("{found}; selecting files by name instead"));
+                self.out.error(format!("{found}; {remedy}"));
                 self.elsewhere.push(found);
             }
         }
@@ -394,6 +407,18 @@ fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
     } else {
         Error::Moved { path: path.to_owned() }
     })
+}
+
+/// Converts the error for a file of a store that is no longer recognisable into corruption.
+fn blame_store(file: &dyn File, error: CommandError) -> CommandError {
+    match error {
+        CommandError::Engine(Error::NotOurs { path, detail, .. })
+            if identify(file).is_ok_and(|found| found.tool().is_none()) =>
+        {
+            Error::corruption(path, None, detail).into()
+        }
+        other => other,
+    }
 }
 
 /// Formats a finding, as in `DAMAGED BW002: checksum mismatch; one flipped bit explains it`.

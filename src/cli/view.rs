@@ -17,7 +17,7 @@ use textwrap::core::display_width;
 use crate::cli::args::ViewArgs;
 use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
 use crate::cli::output::{BOLD, PLAIN};
-use crate::cli::{CliResult, Output, waiting};
+use crate::cli::{CliResult, Output, store, waiting};
 use crate::inspect::{live_files, utc};
 use crate::text::encode::printable;
 use crate::vfs::os::OsVfs;
@@ -165,15 +165,16 @@ pub(crate) fn store_of(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Returns the keyspace names of the store in `dir`. If there is no store, or if it cannot be
-/// opened, a view shows the user's keyspaces by number.
+/// Returns the keyspace names of the store in `dir`. A view shows a keyspace without a readable name
+/// by its number.
 pub(crate) fn keyspace_names(dir: &Path) -> BTreeMap<Keyspace, String> {
     let read = || {
         // With a plan, the store is opened without loading its WALs into memory.
         let plan = ReadPlan { keys: &[], listing: None };
         Options::new().open_for(dir, DEFAULT_NAME, plan)?.keyspace_names()
     };
-    let mut names = waiting::retry_while_moved(read).unwrap_or_default();
+    let mut names =
+        waiting::retry_while_moved(read).unwrap_or_else(|_| store::surviving_names(dir));
     // If the user has taken this name, the store's own records are shown by their number.
     if names.values().all(|name| name != INTERNAL) {
         names.insert(Keyspace::SYSTEM, INTERNAL.to_owned());

@@ -322,9 +322,18 @@ impl Db {
         self.close_with_progress(&|_| ControlFlow::Continue(()))
     }
 
+    /// Whether every write of this handle has been fsynced.
+    #[cfg(feature = "cli")]
+    pub(crate) fn is_durable(&self) -> bool {
+        self.writer.as_ref().is_none_or(|writer| !writer.write_state.lock().wal.is_dirty())
+    }
+
     /// Like [`Db::close`]. While it waits for compactions, it calls `report` with the bytes that they
     /// have read. A `Break` cancels them.
-    pub(crate) fn close_with_progress(self, report: &dyn Fn(u64) -> ControlFlow<()>) -> Result<()> {
+    pub(crate) fn close_with_progress(
+        &self,
+        report: &dyn Fn(u64) -> ControlFlow<()>,
+    ) -> Result<()> {
         let Some(writer) = &self.writer else { return Ok(()) };
         writer.reader.check_may_wait()?;
         if Arc::strong_count(&self.clones) > 1 {

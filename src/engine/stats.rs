@@ -230,7 +230,7 @@ pub struct Recovery {
     pub logs: u64,
     /// WAL bytes replayed into the memtable.
     pub replayed_bytes: u64,
-    /// Unsynced tails that were dropped after a crash; they held nothing acknowledged as durable.
+    /// The torn tails that were dropped.
     pub dropped: Vec<DroppedTail>,
     /// The network file system that holds the store, if any. Locks and fsyncs may be weaker there:
     /// a second writer may be able to open the store, and a power loss may lose acknowledged
@@ -238,7 +238,7 @@ pub struct Recovery {
     pub network: Option<&'static str>,
 }
 
-/// An unsynced tail that was dropped after a crash; it held nothing acknowledged as durable.
+/// A tail that was dropped, because it is invalid and no fsync is recorded for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DroppedTail {
     /// The path of the WAL or manifest.

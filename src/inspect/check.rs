@@ -119,7 +119,7 @@ pub fn code_of(vfs: &dyn Vfs, damage: &Corruption) -> Option<Code> {
 }
 
 /// Checks one store and adds to the report.
-fn check_one<E: From<Error>>(
+pub(super) fn check_one<E: From<Error>>(
     vfs: &dyn Vfs,
     dir: &Path,
     options: &CheckOptions<'_>,

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::finding::{Code, Finding};
-use super::log_history::LogHistory;
+use super::log_history::{LogHistory, retained_ingests};
 use super::versions::{
     DeadReason, KeyRange, KeyVersion, LastKey, Progress, VersionPlace, VersionQuery, Versions,
 };
@@ -134,14 +134,15 @@ pub fn find<E: From<Error>>(
     find_among(versions, keys, |_| true, visit)
 }
 
-/// Returns the versions in a store and in its retained WALs.
+/// Returns the versions in a store and in its retained WALs and ingests.
 pub fn past_versions(
     vfs: &dyn Vfs,
     (view, log_history): (&StoreView, &LogHistory),
     query: VersionQuery,
 ) -> Result<Versions> {
     let logs = log_history.logs.iter().map(|it| it.log.clone()).collect();
-    Ok(Versions::of_store(vfs, view, query)?.with_old_logs(logs))
+    let ingests = retained_ingests(vfs, view)?;
+    Versions::of_store(vfs, view, query)?.with_old_logs(logs).with_ingests(ingests)
 }
 
 /// Like [`find`], but searches `versions`, which must come from [`KeyQuery::query`], and skips the

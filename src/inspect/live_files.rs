@@ -1,7 +1,7 @@
 //! Determines the live files of a store: the files that CURRENT and the manifest reference.
 //!
-//! If CURRENT or the manifest is unreliable, files are selected by name, and a finding reports
-//! this.
+//! If CURRENT is lost or out of date, the WALs may show which manifest is current. Without a reliable
+//! manifest, files are selected by name. A finding reports each of these cases.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -167,6 +167,39 @@ pub(super) fn retry_until_stable<T>(
 }
 
 fn read_live_files(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
+    let live = from_current(vfs, dir)?;
+    if live.findings.iter().any(|found| found.path.ends_with(filename::CURRENT))
+        && let Some(mut recovered) = from_wals(vfs, dir)?
+    {
+        recovered.findings.splice(..0, live.findings);
+        return Ok(recovered);
+    }
+    Ok(live)
+}
+
+/// Returns the files of the manifest that the WALs show to be current, if there is one.
+///
+/// Without a readable CURRENT, the newest WAL must have been closed with the manifest's last edit.
+/// If CURRENT is only out of date, it is enough that this WAL refers to the newest manifest.
+fn from_wals(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
+    let found = by_name(vfs, dir)?;
+    let newest_log = &found.logs[found.logs.len().saturating_sub(1)..];
+    let Some(log) = WalEvidence::all(vfs, newest_log).pop() else { return Ok(None) };
+    let Some((number, _)) = log.closed.or(log.promise) else { return Ok(None) };
+    let is_newest = found.manifest.as_deref().map(number_of) == Some(number);
+    let is_outdated = matches!(record::read_current(vfs, dir), Ok(Some(named)) if named < number);
+
+    let live = from_manifest(vfs, dir, number, found)?;
+    let owner = live.state.as_ref().and_then(|state| Some(state.store.as_ref()?.id));
+    let Some(file) = live.open_manifest(vfs)?.file.filter(|_| owner == Some(log.store)) else {
+        return Ok(None);
+    };
+    let (read, _) = read_totals(&*file, &live.manifest_expect)?;
+    let is_last = log.closed == Some((number, read.state_end));
+    Ok((is_last || (is_outdated && is_newest)).then_some(live))
+}
+
+fn from_current(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
     let found = by_name(vfs, dir)?;
     match record::read_current(vfs, dir) {
         Ok(Some(number)) => from_manifest(vfs, dir, number, found),
@@ -241,7 +274,7 @@ impl LiveFiles {
 
 /// Returns the files that manifest `number` references. If that manifest is unreliable, returns the
 /// files in `found`, which were selected by name.
-pub(super) fn from_manifest(
+fn from_manifest(
     vfs: &dyn Vfs,
     dir: &Path,
     number: FileNumber,
@@ -391,7 +424,7 @@ pub(super) struct WalEvidence {
     /// The latest manifest fsync that the WAL records, as (manifest number, fsynced offset).
     promise: Option<(FileNumber, u64)>,
     /// The number and length of the manifest at the time when the WAL was closed.
-    pub(super) closed: Option<(FileNumber, u64)>,
+    closed: Option<(FileNumber, u64)>,
 }
 
 impl WalEvidence {

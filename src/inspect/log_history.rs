@@ -1,16 +1,17 @@
 //! The remaining write history of a store: when operations were written, and which of them are
-//! still in live or retained WALs.
+//! still in live WALs or in retained files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::follow::open_log;
 use super::frames::FileExpectation;
 use super::manifest::history::{HistoryEvent, ManifestHistory};
-use super::view::{StoreLog, StoreView};
+use super::open_files::FileOpener;
+use super::view::{StoreLog, StoreTable, StoreView};
 use super::wal::{LogItem, LogRecord, read_log};
 use crate::error::{Error, Result};
-use crate::format::filename::FileName;
+use crate::format::filename::{FileName, is_table_kept};
 use crate::format::header::FileKind;
 use crate::format::timeline::{TimedRun, Timeline};
 use crate::record;
@@ -101,6 +102,7 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
     let mut others = view.others();
     others.sort();
 
+    let mut opener = FileOpener::new(vfs, &view.dir);
     let mut logs = Vec::new();
     for (name, path) in others {
         let number = match (name, &view.state) {
@@ -111,7 +113,7 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
         };
         let file = match open_log(vfs, &path) {
             Err(error) if error.is_not_found() => continue,
-            file => file?,
+            file => opener.adopt(file?)?,
         };
         let header = record::none_if_damaged(record::read_header(&*file, FileKind::Wal))?;
         if header.zip(store).is_none_or(|(header, store)| header.store == store) {
@@ -139,6 +141,23 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
         log.expect.end = ends.get(&log.number).copied();
     }
     Ok(logs)
+}
+
+/// Returns the retained SSTables of ingests, except those that the view has as live SSTables.
+pub(super) fn retained_ingests(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreTable>> {
+    let live: BTreeSet<_> = view.tables.iter().map(|table| table.number).collect();
+    let mut opener = FileOpener::new(vfs, &view.dir);
+    let mut tables = Vec::new();
+    for (name, path) in view.others() {
+        if let FileName::TableAside(number) = name
+            && is_table_kept(&path)
+            && !live.contains(&number)
+            && let Some(file) = opener.open(&path)?
+        {
+            tables.push(StoreTable { is_live: false, ..StoreTable::new(number, file) });
+        }
+    }
+    Ok(tables)
 }
 
 // These earlier names keep existing programs compiling.

@@ -5,7 +5,7 @@
 //!
 //! Rules, with their reasons:
 //! - *A manifest is trusted* if it is intact and the latest: CURRENT points to it, or the newest
-//!   WAL was closed with it. Its SSTables keep their levels, and referenced files that do not exist
+//!   WAL shows it to be current. Its SSTables keep their levels, and referenced files that do not exist
 //!   are lost.
 //! - *Without a trusted manifest, an SSTable is live if it has its final file name*. The engine
 //!   gives an SSTable that name right before the edit that adds it, and takes the name away after
@@ -37,19 +37,22 @@ mod build;
 mod fill;
 mod history;
 mod inventory;
+mod later_backups;
 mod lenient;
 mod logs;
 mod lost_keys;
 mod survey;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::check::{CheckOptions, CheckReport, check_one};
 use super::finding::Finding;
 use super::live_files::number_of;
+use super::rewind::CopyRelation;
 use super::versions::{KeyVersion, Versions};
 use super::view::{StoreTable, StoreView};
 use crate::error::{Error, Result};
@@ -78,6 +81,9 @@ pub struct RepairPlan {
     pub steps: Vec<RepairStep>,
     /// The data that cannot be saved.
     pub losses: Vec<Loss>,
+    /// The backups that are not used, because they have later writes than the store and are not
+    /// proven to continue its history. Each is given by its index.
+    pub(crate) unused_backups: BTreeMap<usize, CopyRelation>,
     build_plan: BuildPlan,
 }
 
@@ -217,10 +223,17 @@ impl RepairPlan {
         self.findings.iter().any(Finding::is_damage)
     }
 
+    /// Whether the new store may have deleted keys or outdated values that no report can list,
+    /// because the keys of a loss are unknown.
+    #[cfg(feature = "lab")]
+    pub(crate) fn may_revive_unlisted_keys(&self) -> bool {
+        self.losses.iter().any(|loss| !loss.is_certain || loss.keys.is_none())
+    }
+
     /// Builds the new store in `out`, which must not exist or must be empty.
     ///
     /// CURRENT is written last. Until then, the directory is not a store, and a marker file shows
-    /// that the repair is unfinished.
+    /// that the repair is unfinished. A repair that fails removes its files.
     ///
     /// # Errors
     /// [`crate::Error::InvalidArgument`] when `out` is not empty; I/O errors.
@@ -272,13 +285,15 @@ pub(crate) fn plan_with_backups(
     backups: &[StoreView],
     progress: &mut dyn FnMut(&Path),
 ) -> Result<RepairPlan> {
-    let mut inventory = inventory::take(&lenient::LenientVfs { vfs, corrects_flips: false }, dir)?;
+    let vfs = &lenient::LenientVfs { vfs, corrects_flips: false };
+    let mut inventory = inventory::take(vfs, dir)?;
     let mut plan = RepairPlan {
         dir: dir.to_owned(),
         store: inventory.store,
         findings: inventory.view.findings.clone(),
         steps: Vec::new(),
         losses: inventory.losses(),
+        unused_backups: BTreeMap::new(),
         build_plan: std::mem::take(&mut inventory.build_plan),
     };
 
@@ -297,11 +312,17 @@ pub(crate) fn plan_with_backups(
 
     plan.tables(&inventory, backups, progress)?;
     let has_state = inventory.has_state();
-    plan.logs(inventory.logs, has_state, progress)?;
+    let last_seqno = plan.logs(inventory.logs, has_state, progress)?;
     for path in inventory.strays {
         plan.step(RepairAction::LeaveOut, &path, None, "it is not a live file");
     }
-    plan.build_plan.view = Some(plan.view_of_kept_files(inventory.view));
+
+    let view = plan.view_of_kept_files(inventory.view);
+    plan.compare_with_later_backups(vfs, &view, last_seqno, backups)?;
+    if !plan.is_needed() {
+        plan.adopt_verdict_of_check(vfs, &view)?;
+    }
+    plan.build_plan.view = Some(view);
     Ok(plan)
 }
 
@@ -327,6 +348,31 @@ fn intact_copy(
 }
 
 impl RepairPlan {
+    /// Adds the corruption that only `check` looks for, such as that of an older manifest. If there is
+    /// none, the store is intact, and its leftover files are no loss.
+    fn adopt_verdict_of_check(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<()> {
+        let mut verified: Vec<_> = view.tables.iter().map(|table| table.number).collect();
+        verified.sort_unstable();
+        let options = CheckOptions { threads: 1, known: &verified, progress: None };
+        let live_files = view.files();
+        let mut add = |found: Finding| -> Result<()> {
+            if found.is_damage() {
+                if live_files.contains_key(&*found.path) {
+                    let what = "it contradicts the other files, so its contents may be incomplete";
+                    self.losses.push(Loss::unknown(&found.path, what));
+                }
+                self.findings.push(found);
+            }
+            Ok(())
+        };
+        check_one(vfs, &view.dir, &options, &mut add, &mut CheckReport::default())?;
+
+        if !self.is_needed() {
+            self.losses.clear();
+        }
+        Ok(())
+    }
+
     fn tables(
         &mut self,
         inventory: &inventory::RepairInventory,
@@ -446,12 +492,13 @@ impl RepairPlan {
         self.steps.push(RepairStep { action, path: path.to_owned(), level, why: why.into() });
     }
 
+    /// Surveys the WALs, and returns the last sequence number in any readable file.
     fn logs(
         &mut self,
         mut parts: Vec<logs::LogPart>,
         has_state: bool,
         progress: &mut dyn FnMut(&Path),
-    ) -> Result<()> {
+    ) -> Result<SeqNo> {
         for part in &mut parts {
             self.findings.extend(logs::correct_flips(&mut part.log)?);
         }
@@ -468,12 +515,16 @@ impl RepairPlan {
                 // Operations missing before this WAL are reported as a separate loss.
                 truncation = None;
             }
+            let has_loss = survey.truncation.is_some() || !survey.losses.is_empty();
             truncation = survey.truncation.or(truncation);
             expected = survey.next.max(expected);
             self.findings.extend(survey.findings);
             self.losses.extend(survey.losses);
 
             let (action, level, why) = match survey.ops {
+                0 if has_loss => {
+                    (RepairAction::LeaveOut, None, "it has no readable operation to add".to_owned())
+                }
                 0 => (RepairAction::LeaveOut, None, "all its data is in SSTables".to_owned()),
                 ops => (
                     RepairAction::Replay,
@@ -485,6 +536,8 @@ impl RepairPlan {
             self.build_plan.logs.push(part);
         }
         self.losses.extend(truncation);
-        Ok(())
+
+        let last_logged = expected.map_or(0, |next| next.0.saturating_sub(1));
+        Ok(SeqNo(last_logged).max(self.build_plan.in_tables))
     }
 }

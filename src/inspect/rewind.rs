@@ -42,7 +42,7 @@ use proof::{PastValue, RewindContext, TableSet};
 use reader::{KeyReader, SeenVersion};
 
 pub use copies::CopyRelation;
-pub(super) use evidence::{KeyEvidence, PastSources, Witness};
+pub(super) use evidence::{KeyEvidence, PastSources, Witness, relations_of_later_backups};
 
 /// The keys and the target time of a rewind.
 #[derive(Clone, Debug)]
@@ -149,7 +149,7 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     let mut store = TableSet::of(view)?;
     let history = ManifestHistory::of_store(vfs, &view.dir)?;
     let tree_history = TreeHistory::read(&history, store.edits)?;
-    let logs = TrustedLogs::read(view, log_history, &tree_history, &query.range)?;
+    let logs = TrustedLogs::read(vfs, view, log_history, &tree_history, &query.range)?;
 
     let (early, late) = query.upto;
     let late = late.min(logs.last).max(early);
@@ -173,7 +173,8 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     let contexts = contexts.collect::<Result<_>>()?;
     let tables = sets.iter().map(|it| Versions::of_tables(it.tables.clone(), query.range.clone()));
     let tables = tables.collect::<Result<_>>()?;
-    let mut reader = KeyReader::new(tables, logs.runs.iter(), query.range.clone(), early, late)?;
+    let mut reader =
+        KeyReader::new(tables, logs.runs.iter(), &logs.ingested, query.range.clone(), early, late)?;
     let mut rewinder = Rewinder::new(sets, contexts, &logs, query);
 
     loop {

@@ -28,15 +28,16 @@ use super::foreign::{
     ForeignStore, merge::Merger, settings::ReadSettings, versions::ForeignVersions,
 };
 use super::frames::FileExpectation;
+use super::open_files::FileOpener;
 use super::table::TableWalk;
 use super::view::{StoreLog, StoreTable, StoreView};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
-use crate::format::filename::FileName;
+use crate::format::filename::{FileName, is_table_kept};
 use crate::format::key;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::types::{FileNumber, SeqNo, ValueKind};
-use crate::vfs::{File, Vfs, open_if_exists};
+use crate::vfs::{File, Vfs};
 
 pub use kinds::{DeadReason, KeyRange, KeyVersion, Progress, VersionDetail, VersionPlace};
 
@@ -94,9 +95,10 @@ impl Versions {
         let mut logs = view.logs.clone();
         if query.dead_files && view.state.is_some() {
             let is_live = false;
+            let mut opener = FileOpener::new(vfs, &view.dir);
             for (name, path) in view.others() {
                 let (FileName::Table(number) | FileName::Log(number)) = name else { continue };
-                let Some(file) = open_if_exists(vfs, &path)? else { continue };
+                let Some(file) = opener.open(&path)? else { continue };
                 if name == FileName::Table(number) {
                     tables.push(StoreTable { is_live, ..StoreTable::new(number, file) });
                 } else {
@@ -196,6 +198,18 @@ impl Versions {
             VersionSource::Foreign(_) => {}
         }
         self
+    }
+
+    /// Like [`Versions::with_old_logs`], for the SSTables of retained ingests.
+    pub(super) fn with_ingests(mut self, tables: Vec<StoreTable>) -> Result<Versions> {
+        match &mut self.source {
+            VersionSource::Native(native) => {
+                native.runs.extend(run::of(tables, &native.search.range)?)
+            }
+            #[cfg(feature = "cli")]
+            VersionSource::Foreign(_) => {}
+        }
+        Ok(self)
     }
 
     /// The progress, if it has changed since the last call.
@@ -365,6 +379,7 @@ fn table_version(walk: &TableWalk, has_manifest: bool) -> KeyVersion<'_> {
     let trailer = walk.trailer();
     let dead = match (has_manifest, walk.table.is_live) {
         (false, _) => Some(DeadReason::NoManifest),
+        (true, false) if is_table_kept(walk.table.path()) => Some(DeadReason::OldLog),
         (true, false) => Some(DeadReason::Orphan),
         (true, true) => None,
     };

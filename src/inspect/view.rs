@@ -1,8 +1,8 @@
-//! A consistent view of a store: the manifest's state, with every live file open.
+//! The inventory of a store, from which every tool works: the manifest's state, and the live files.
 //!
 //! Open files stay readable after a writer removes them, so the data read through a view cannot
-//! change. The exception is a store whose SSTables exceed a third of the open file limit: the
-//! excess SSTables are reopened for each read.
+//! change. The exception is an SSTable beyond the process's budget of open files, which is reopened
+//! for each read. [`log_history`](super::log_history) adds the retained files.
 //!
 //! A file that is gone is reported as missing only if a fresh read of the manifest still references
 //! it. Otherwise the view is outdated and is taken again.
@@ -15,14 +15,13 @@ use super::finding::{Code, Finding};
 use super::follow::has_frame;
 use super::frames::{self, FileExpectation};
 use super::live_files::{self, LiveFiles, OpenedManifest, number_of};
-use super::reopened::ReopenedFile;
+use super::open_files::FileOpener;
 use crate::error::Result;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
 use crate::format::identity;
 use crate::format::state::State;
 use crate::format::table::{Footer, TableMeta};
-use crate::runtime::limits;
 use crate::types::{FileNumber, Level};
 use crate::vfs::{File, Vfs, open_if_exists};
 
@@ -149,7 +148,7 @@ impl StoreView {
         let attempt = || {
             let names = live_files::list(vfs, dir)?;
             let live = live_files::live(vfs, dir)?;
-            if live.state.is_none() {
+            if live.findings.iter().any(Finding::is_damage) {
                 live_files::expect_created(vfs, dir)?;
             }
             StoreView::open(vfs, dir, names, live)
@@ -191,19 +190,13 @@ impl StoreView {
             }
         }
 
-        let open_max = usize::try_from(limits::open_files_max() / 3).unwrap_or(usize::MAX);
-        let held = if tables.len() > open_max { Some(vfs.hold_dir(dir)?) } else { None };
+        let mut opener = FileOpener::new(vfs, dir);
         for (position, (path, level)) in tables.into_iter().enumerate() {
             let number = number_of(&path);
             let meta = state.as_ref().and_then(|state| state.tree.table(number));
             let meta = meta.map(|(_, meta)| meta.clone());
-            match open_if_exists(vfs, &path)? {
-                Some(mut file) => {
-                    if position >= open_max
-                        && let Some(held) = &held
-                    {
-                        file = Arc::new(ReopenedFile::of(held, file)?);
-                    }
+            match opener.open(&path)? {
+                Some(file) => {
                     let table = StoreTable::new(number, file);
                     view.tables.push(StoreTable { level, meta, position, ..table });
                 }
@@ -223,6 +216,29 @@ impl StoreView {
 
         view.state = state;
         Ok((view, missing))
+    }
+
+    /// Returns the keyspace names in the readable parts of the live files.
+    #[cfg(feature = "cli")]
+    pub(crate) fn keyspace_names(
+        &self,
+        vfs: &dyn Vfs,
+    ) -> Result<BTreeMap<crate::Keyspace, String>> {
+        use super::versions::{KeyRange, VersionQuery, Versions};
+        use crate::{Db, Keyspace, Op};
+
+        let range = KeyRange::prefix(&Keyspace::SYSTEM.key("").into_stored());
+        let query = VersionQuery { range, values: true, ..VersionQuery::default() };
+        let mut versions = Versions::of_store(vfs, self, query)?;
+        let mut last_key = super::versions::LastKey::default();
+        let mut names = BTreeMap::new();
+        while let Some(version) = versions.next()? {
+            if last_key.move_to(version.key) && version.is_value() {
+                names
+                    .extend(Db::keyspace_named(Op::Put { key: version.key, value: version.value }));
+            }
+        }
+        Ok(names)
     }
 
     /// Returns a store file to copy permissions from: `CURRENT`, or another file if that is lost.

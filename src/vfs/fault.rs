@@ -343,6 +343,10 @@ struct FaultFile {
 }
 
 impl File for FaultFile {
+    fn has_descriptor(&self) -> bool {
+        self.file.has_descriptor()
+    }
+
     fn path(&self) -> &Path {
         self.file.path()
     }

@@ -371,6 +371,10 @@ impl SimFile {
 }
 
 impl File for SimFile {
+    fn has_descriptor(&self) -> bool {
+        false
+    }
+
     fn path(&self) -> &Path {
         &self.path
     }

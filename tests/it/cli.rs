@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests look at files as their owner does")]
 
 mod apply;
+mod bad_day;
 mod bench;
 mod bulk;
 mod checkpoint;

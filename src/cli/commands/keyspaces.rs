@@ -79,6 +79,6 @@ pub(super) fn set_name(args: &Args, words: &[String], out: &mut Output) -> CliRe
         format!("#{}", number.trim_start_matches('#')).parse().map_err(CommandError::Usage)?;
     let db = store::open_writer(args, /* create */ false, out)?;
     let seq = db.name_keyspace(keyspace, name)?;
-    store::close(db, /* no_sync */ false)?;
+    store::close_after_writes(db, /* no_sync */ false)?;
     out.end(Status::Done, fields!(seq))
 }

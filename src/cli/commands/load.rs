@@ -50,7 +50,7 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         let closed = if ended.is_err() && db.recovery().created {
             store::remove_new_store(args, db, had_directory, out)
         } else {
-            store::close(db, /* no_sync */ false)
+            store::close_after_writes(db, /* no_sync */ false)
         };
         (ended, closed)
     } else {

@@ -21,6 +21,10 @@ use crate::vfs::os::OsVfs;
 use crate::{Db, SeqNo, backup};
 use view::RepairView;
 
+/// The warning for a loss whose keys are unknown.
+const MAY_REAPPEAR: &str =
+    "deleted keys and outdated values may reappear in the copy, and they cannot all be listed";
+
 pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
     live_files::expect_created(&OsVfs, dir)?;
@@ -33,6 +37,10 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
         progress.set(files);
     })?;
     drop(progress);
+    warn_of_unused_backups(&plan, &backups, out);
+    if plan.is_needed() {
+        out.data.keyspaces = store::surviving_names(dir);
+    }
 
     let view = options.view.is_pretty(out).then(RepairView::default);
     let mut keys = KeyReport { view, leaves_out: options.leave_out_older, older: 0, missing: 0 };
@@ -89,6 +97,25 @@ fn open_backups(paths: &[PathBuf], out: &mut Output) -> CliResult<Vec<StoreView>
         }
     }
     Ok(views)
+}
+
+/// Names the backups that have later writes than the store, but cannot be used to repair it.
+fn warn_of_unused_backups(plan: &RepairPlan, backups: &[StoreView], out: &mut Output) {
+    for (index, relation) in &plan.unused_backups {
+        let dir = &backups[*index].dir;
+        let why = match relation {
+            CopyRelation::Refuted => "it has writes that this store never had",
+            _ => {
+                "it has later writes than this store, but cannot be proven to continue its history"
+            }
+        };
+        let target = with_suffix(&plan.dir, "-restored");
+        let command = ShellCommand::beach(Path::new(&target)).words("restore").path(dir);
+        out.warn(format_args!(
+            "{} is ignored: {why}; to use it instead, run: {command}",
+            dir.display()
+        ));
+    }
 }
 
 /// Writes the data that the store's own live files still have.
@@ -231,6 +258,10 @@ fn print_conclusion(
         return out.line(format_args!("{dir} is not damaged; there is nothing to do"));
     }
 
+    if plan.may_revive_unlisted_keys() {
+        out.line(MAY_REAPPEAR)?;
+    }
+
     let mut lost = losses_text(plan);
     if keys.missing > 0 {
         lost += &format!(", with {} known to be missing", plural(keys.missing, "key"));
@@ -265,7 +296,8 @@ fn print_conclusion(
 
 /// Whether data is lost that `--with` may restore.
 fn can_fill(options: &RepairArgs, plan: &RepairPlan) -> bool {
-    options.with.is_none() && plan.losses.iter().any(|loss| loss.is_certain)
+    let is_in_wal = |loss: &Loss| loss.path.extension().is_some_and(|it| it == "wal");
+    options.with.is_none() && plan.losses.iter().any(|loss| loss.is_certain || is_in_wal(loss))
 }
 
 /// Returns the command that writes a repaired copy, or a better one than this run has made.
@@ -384,6 +416,7 @@ fn summary(
         replayed: count(RepairAction::Replay),
         left_out: count(RepairAction::LeaveOut),
         losses: plan.losses.len(),
+        may_reappear: plan.may_revive_unlisted_keys().then_some(true),
         older: filled.map(|_| older),
         restored: fill.map(|it| it.restored),
         deleted: fill.map(|it| it.deleted),

@@ -40,8 +40,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let catalog = Catalog::load(dir)?;
     let name = args.store.keyspace.as_deref().unwrap_or("default");
     let keyspace = catalog.keyspace(name)?;
-    out.data.keyspaces =
-        catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
+    out.data.keyspaces = catalog.names();
     if keyspace == Keyspace::NONEXISTENT {
         let nearest =
             store::nearest(name, out.data.keyspaces.values().cloned()).unwrap_or_default();

@@ -140,8 +140,10 @@ fn dump_history(
         if past.is_whole && skips_all_of(past.log.file.path(), counts, &printer.filter.quota) {
             continue;
         }
-        let is_intact = dump_log(dump, &*past.log.file, &past.log.expect, printer, all)?;
-        dump.count_file(is_intact);
+        let target = (Ok(past.log.file), past.log.expect);
+        dump.dump_files(dir, Ok(vec![target]), |dump, file, expect| {
+            dump_log(dump, file, &expect, printer, all)
+        })?;
     }
     printer.remaining_ingests(dump)?;
 

@@ -201,7 +201,8 @@ impl<'a> Executor<'a> {
             Some(db) if has_failed && !self.has_written && db.recovery().created => {
                 store::remove_new_store(self.args, db, self.had_directory, out)
             }
-            Some(db) => store::close(db, no_sync),
+            Some(db) if has_failed => store::close(db, no_sync),
+            Some(db) => store::close_after_writes(db, no_sync),
             None => Ok(()),
         }
     }

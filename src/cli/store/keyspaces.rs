@@ -6,6 +6,7 @@ use std::path::Path;
 
 use crate::cli::{Args, CliResult, CommandError, Output, waiting};
 use crate::inspect::foreign::{ForeignStore, dialect_of};
+use crate::inspect::view::StoreView;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
@@ -58,11 +59,19 @@ pub(crate) fn nearest(requested: &str, names: impl IntoIterator<Item = String>) 
     })
 }
 
+/// Returns the keyspace names that are still readable in a store that may not open.
+pub(crate) fn surviving_names(dir: &Path) -> BTreeMap<Keyspace, String> {
+    let read = || StoreView::take(&OsVfs, dir)?.keyspace_names(&OsVfs);
+    waiting::retry_while_moved(read).unwrap_or_default()
+}
+
 /// The keyspace names and the clock of a store, for commands that read its files directly.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     /// The keyspaces that have keys, by name; `None` if this is not a store or it cannot be read.
     pub(crate) keyspaces: Option<BTreeMap<String, Keyspace>>,
+    /// The names that are still readable if `keyspaces` is `None`.
+    surviving_names: BTreeMap<Keyspace, String>,
     /// The store's current time, in milliseconds since 1970.
     pub(crate) now_ms: u64,
     /// How far the store's time is ahead of the system clock, in milliseconds.
@@ -83,12 +92,18 @@ impl Catalog {
             let mut keyspaces = snapshot.keyspaces()?;
             keyspaces.extend(snapshot.keyspace_names()?.into_iter().map(|(it, name)| (name, it)));
             let keyspaces = Some(keyspaces.into_iter().collect());
-            Ok(Catalog { keyspaces, now_ms: db.now_ms(), ahead_ms: db.ahead_ms() })
+            Ok(Catalog {
+                keyspaces,
+                now_ms: db.now_ms(),
+                ahead_ms: db.ahead_ms(),
+                ..Catalog::default()
+            })
         };
         match waiting::retry_while_moved(read) {
             Err(error @ Error::Outdated { .. }) => Err(error.into()),
             read => Ok(read.unwrap_or_else(|_| Catalog {
                 keyspaces: None,
+                surviving_names: surviving_names(dir),
                 now_ms: ThreadRuntime::default().now_ms(),
                 ahead_ms: 0,
             })),
@@ -98,7 +113,7 @@ impl Catalog {
     /// Builds the catalog of a foreign store, with its column families as keyspaces.
     pub(crate) fn of_foreign(store: &ForeignStore) -> Catalog {
         let keyspaces = Some(store.keyspaces().into_iter().collect());
-        Catalog { keyspaces, now_ms: ThreadRuntime::default().now_ms(), ahead_ms: 0 }
+        Catalog { keyspaces, now_ms: ThreadRuntime::default().now_ms(), ..Catalog::default() }
     }
 
     /// Returns the keyspace of `--in` and the store's time, and passes the keyspace names to `out`.
@@ -109,9 +124,15 @@ impl Catalog {
     ) -> CliResult<(Keyspace, u64)> {
         self.hint_if_unknown_keyspace(args, "the store", out);
         let keyspace = args.store.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
-        out.data.keyspaces =
-            self.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
+        out.data.keyspaces = self.names();
         Ok((keyspace.unwrap_or_default(), self.now_ms))
+    }
+
+    pub(crate) fn names(&self) -> BTreeMap<Keyspace, String> {
+        match &self.keyspaces {
+            Some(keyspaces) => keyspaces.iter().map(|(name, it)| (*it, name.clone())).collect(),
+            None => self.surviving_names.clone(),
+        }
     }
 
     /// Like [`hint_if_unknown_keyspace`]. Does nothing if the keyspace names could not be read.
@@ -125,7 +146,7 @@ impl Catalog {
         hint_if_keyspace_not_in(args, store, names, out);
     }
 
-    /// The number of a keyspace. If the names cannot be read, only a number like `#2` is accepted.
+    /// The number of a keyspace. If its name cannot be read, only a number like `#2` is accepted.
     pub(crate) fn keyspace(&self, name: &str) -> CliResult<Keyspace> {
         match (&self.keyspaces, name.parse()) {
             (_, Ok(keyspace)) => Ok(keyspace),
@@ -133,6 +154,10 @@ impl Catalog {
                 Ok(keyspaces.get(name).copied().unwrap_or(Keyspace::NONEXISTENT))
             }
             (None, _) => {
+                if let Some((keyspace, _)) = self.surviving_names.iter().find(|(_, it)| *it == name)
+                {
+                    return Ok(*keyspace);
+                }
                 let what =
                     "cannot read the keyspace names; give the keyspace number instead, like #2";
                 Err(CommandError::Damaged(what.to_owned()))

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::writing::{close, open_writer};
+use super::writing::{close_after_writes, open_writer};
 use crate::Db;
 use crate::cli::{Args, CliResult, Output};
 
@@ -46,7 +46,7 @@ pub(crate) fn kept(dir: &Path) -> Option<Rc<Db>> {
 /// Closes the store that is kept open, so that others can write to it.
 pub(crate) fn release() -> CliResult<()> {
     match KEPT.take() {
-        Some((_, db)) => close(db, /* no_sync */ false),
+        Some((_, db)) => close_after_writes(db, /* no_sync */ false),
         None => Ok(()),
     }
 }

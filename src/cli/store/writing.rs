@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::creation::missing_parent;
 use super::script::{KEPT, STDIN_IS_SCRIPT, kept, release};
-use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, signals, waiting};
+use crate::cli::{Args, CliResult, CommandError, Common, Output, ProgressBar, signals, waiting};
 use crate::{Db, Durability, Error, Options, Recovery};
 
 thread_local! {
@@ -137,7 +137,7 @@ fn server_lock_error(_: &Path, _: &Error) -> Option<CommandError> {
 pub(crate) fn report_dropped(recovery: &Recovery, mut report: impl FnMut(String)) {
     for tail in &recovery.dropped {
         report(format!(
-            "{}@{:#x}: dropped {} bytes of a torn tail ({}); nothing in it was acknowledged as durable",
+            "{}@{:#x}: dropped {} bytes of a torn tail ({}); no fsync is recorded for them, so a crash can explain this",
             tail.path.display(),
             tail.offset,
             tail.bytes,
@@ -160,9 +160,28 @@ const UNSYNCED_MAX: u64 = 1 << 20;
 ///
 /// In a script the store stays open, and the writes are synced unless `no_sync` is set.
 pub(crate) fn close(db: Rc<Db>, no_sync: bool) -> CliResult<()> {
+    close_with(db, no_sync, close_with_progress)
+}
+
+/// Like [`close`], for a command whose work was its writes. Once they are durable, a failure of the
+/// flush or compaction is only a warning, because a script would otherwise repeat them.
+pub(crate) fn close_after_writes(db: Rc<Db>, no_sync: bool) -> CliResult<()> {
+    close_with(db, no_sync, |db| match close_with_progress(db) {
+        Err(error) if db.is_durable() => {
+            let error = CommandError::from(error);
+            Output::standard(&Common::default()).warn(format_args!(
+                "the completed writes are durable, but the upkeep after them failed: {error}"
+            ));
+            Ok(())
+        }
+        closed => closed,
+    })
+}
+
+fn close_with(db: Rc<Db>, no_sync: bool, close: fn(&Db) -> crate::Result<()>) -> CliResult<()> {
     match Rc::try_unwrap(db) {
         Ok(db) if no_sync && db.recovery().replayed_bytes < UNSYNCED_MAX => drop(db),
-        Ok(db) => close_with_progress(db)?,
+        Ok(db) => close(&db)?,
         Err(kept) if !no_sync => kept.sync()?,
         Err(_) => {}
     }
@@ -170,7 +189,7 @@ pub(crate) fn close(db: Rc<Db>, no_sync: bool) -> CliResult<()> {
 }
 
 /// Closes the store, and shows a progress bar if its compactions take long. A signal cancels them.
-fn close_with_progress(db: Db) -> crate::Result<()> {
+fn close_with_progress(db: &Db) -> crate::Result<()> {
     let bar = RefCell::new(None);
     db.close_with_progress(&|bytes| {
         let begin = || ProgressBar::of_bytes("compact", !IS_QUIET.get());

@@ -38,6 +38,7 @@ use crate::format::keyspace::STORE_ORDER;
 use crate::format::table::{COMPARATOR, TableMeta};
 use crate::format::timeline::Timeline;
 use crate::record;
+use crate::record::cleanup::{clean_up_failed, remove_store_files};
 use crate::table::Table;
 use crate::types::{Level, SeqNo, StoreId};
 use crate::vfs::{self, Access, Advice, File, Fill, Lock, Vfs};
@@ -371,35 +372,6 @@ fn create_marker(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     }
     vfs.sync_dir(dir)?;
     remove_store_files(vfs, dir)
-}
-
-fn remove_store_files(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    for name in vfs.list(dir)? {
-        match filename::parse(&name) {
-            FileName::Table(_)
-            | FileName::TableAside(_)
-            | FileName::Log(_)
-            | FileName::OldLog(_)
-            | FileName::Manifest(_)
-            | FileName::CurrentTemp => vfs.remove(&dir.join(name))?,
-            FileName::Other if filename::is_settings(&name) => vfs.remove(&dir.join(name))?,
-            FileName::Current | FileName::CheckpointTemp | FileName::Lock | FileName::Other => {}
-        }
-    }
-    Ok(())
-}
-
-/// Removes the files of a failed attempt. CURRENT is removed first, durably, so that after a crash
-/// it never refers to missing files. The marker file is removed last.
-fn clean_up_failed(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    let current = dir.join(filename::CURRENT);
-    if vfs.exists(&current)? {
-        vfs.remove(&current)?;
-        vfs.sync_dir(dir)?;
-    }
-    remove_store_files(vfs, dir)?;
-    vfs.sync_dir(dir)?;
-    vfs.remove(&dir.join(filename::CHECKPOINT_TEMP))
 }
 
 /// Copies a file. Makes the copy's content durable, but not its name.

@@ -13,7 +13,7 @@
 //!   removed one by then, the read fails with [`Error::Moved`].
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::Guard;
@@ -29,6 +29,7 @@ use crate::format::table::{Properties, TableMeta};
 use crate::runtime::{Worker, limits};
 use crate::table::{self, Table, TablePart};
 use crate::types::FileNumber;
+use crate::vfs::file_slot::FileSlot;
 use crate::vfs::{Access, Advice, File, Fill, Vfs};
 
 /// Opens SSTables within the limits on memory and open files.
@@ -67,29 +68,20 @@ impl TableCache {
     }
 }
 
-/// How many files the read-only handles of this process keep open.
-static PINNED_FILES: AtomicU64 = AtomicU64::new(0);
-
 /// A file that a read-only handle keeps open.
 #[derive(Debug)]
-struct PinnedFile(Arc<dyn File>);
+struct PinnedFile {
+    file: Arc<dyn File>,
+    _slot: Option<FileSlot>,
+}
 
 impl PinnedFile {
     /// Opens a file and keeps it open. Returns `None` if too many files are already pinned.
     fn open(disk: &TableOnDisk) -> Result<Option<PinnedFile>> {
-        let pinned_count = PINNED_FILES.fetch_add(1, Ordering::Relaxed);
-        let is_free = pinned_count < disk.table_cache.pinned_files_max;
-        let file = if is_free { disk.open().map(Some) } else { Ok(None) };
-        if !matches!(file, Ok(Some(_))) {
-            PINNED_FILES.fetch_sub(1, Ordering::Relaxed);
-        }
-        Ok(file?.map(PinnedFile))
-    }
-}
-
-impl Drop for PinnedFile {
-    fn drop(&mut self) {
-        PINNED_FILES.fetch_sub(1, Ordering::Relaxed);
+        let Some(slot) = FileSlot::take(disk.table_cache.pinned_files_max) else { return Ok(None) };
+        let file = disk.open()?;
+        let slot = file.has_descriptor().then_some(slot);
+        Ok(Some(PinnedFile { file, _slot: slot }))
     }
 }
 
@@ -279,7 +271,7 @@ impl TableFile {
     pub(crate) fn open_file(&self) -> Result<Arc<dyn File>> {
         let disk = &self.disk;
         let by_name = || disk.open().and_then(|file| disk.checked(file));
-        let Some(PinnedFile(pinned)) = &self.pinned else { return by_name() };
+        let Some(PinnedFile { file: pinned, .. }) = &self.pinned else { return by_name() };
         // If the file was pinned while the store was being restored, it may be a different SSTable
         // with the same name. In that case, try the file that the path refers to now.
         disk.checked(Arc::clone(pinned)).or_else(|error| by_name().map_err(|_| error))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::backup::Backup;
 use super::family::{ColumnFamily, KeyFormat, KeyOrder};
-use super::files::{FileOpener, ForeignName};
+use super::files::ForeignName;
 use super::options::{self, StoreOptions};
 use super::records::{self, ForeignPart, RecordFile};
 use super::table::ForeignTable;
@@ -22,6 +22,7 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::live_files;
+use crate::inspect::open_files::FileOpener;
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::{StoreLog, StoreTable};
 use crate::types::{FileNumber, Level};
@@ -43,8 +44,6 @@ struct DataFiles {
     blobs: NumberedFiles,
     /// SSTables whose names contain no file number.
     nameless: Vec<Arc<dyn File>>,
-    /// The number of files that were opened.
-    count: u64,
 }
 
 /// Whether this is the name of an engine's text log or of another file that no read needs.
@@ -209,12 +208,10 @@ impl ForeignStore {
         manifest: Option<&Path>,
         files: &mut DataFiles,
     ) -> Result<()> {
-        let opener = FileOpener::new(vfs, dir)?;
-        let first = files.count;
-        files.count += names.len() as u64;
+        let mut opener = FileOpener::new(vfs, dir);
 
         // The newest files are the most likely to be deleted soon, so hold them open first.
-        for (count, name) in (first..).zip(names.iter().rev()) {
+        for name in names.iter().rev() {
             let path = dir.join(name);
             if live_files::is_dir(vfs, &path) {
                 continue;
@@ -224,7 +221,7 @@ impl ForeignStore {
                 self.others.push((ByteUse::Names, 0));
                 continue;
             }
-            let file = match opener.open(&path, count) {
+            let file = match opener.open(&path) {
                 Err(error) if is_without_data(name) => {
                     self.hints.push(format!("{error}; that file holds no keys, so it was skipped"));
                     continue;
@@ -271,9 +268,9 @@ impl ForeignStore {
         backup: &Backup,
         files: &mut DataFiles,
     ) -> Result<()> {
-        let opener = FileOpener::new(vfs, &self.dir)?;
-        for (count, (role, path)) in (files.count..).zip(backup.files(vfs)?) {
-            match (role, opener.open(&path, count)?) {
+        let mut opener = FileOpener::new(vfs, &self.dir);
+        for (role, path) in backup.files(vfs)? {
+            match (role, opener.open(&path)?) {
                 (ForeignName::Table(number), Some(file)) => _ = files.tables.insert(number, file),
                 (ForeignName::Blobs(number), Some(file)) => _ = files.blobs.insert(number, file),
                 (ForeignName::Log(_), None) => {
@@ -371,7 +368,8 @@ impl ForeignStore {
 
         let is_missing = match logs.range((newest, 0)..).next() {
             Some(((number, _), _)) if *number == newest => false,
-            _ if self.dialect == Dialect::LevelDb => newest > 0,
+            None if self.dialect == Dialect::LevelDb => newest > 0,
+            // An engine may replace an empty WAL without an edit, so the sequence numbers decide.
             Some(((number, _), file)) => {
                 let first = first_seqno(RecordFile::log(self.dialect, *number), &**file)?;
                 // A RocksDB manifest that was cut before its first flush records no WAL at all.

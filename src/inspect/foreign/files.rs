@@ -1,23 +1,18 @@
-//! The files in a foreign directory: parses their names, detects the engine that wrote them, and
-//! limits the number of open files.
+//! The files in a foreign directory: parses their names, and detects the engine that wrote them.
 
-use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-
-use parking_lot::Mutex;
 
 use super::backup::Backup;
 use super::{ForeignNotes, discover, is_table, read};
-use crate::error::{Error, Result};
+use crate::error::Error;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::record::{self, RecordPiece};
 use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFooter};
 use crate::format::{filename, foreign};
 use crate::inspect::{FileType, identify};
 use crate::record::identify::is_go_store;
-use crate::runtime::limits;
-use crate::vfs::{self, Access, File, Fill, Vfs, open_if_exists};
+use crate::vfs::{self, Access, File, Vfs};
 
 /// The kind of a file, according to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,81 +128,5 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     match discover::manifest(vfs, dir, &names, Dialect::LevelDb, &mut ForeignNotes::default()) {
         Err(Error::Unsupported { .. }) => Some(Dialect::RocksDb),
         _ => Some(Dialect::LevelDb),
-    }
-}
-
-/// The number of on-demand files that stay open after a read. The oldest is closed first.
-const RECENT_MAX: usize = 32;
-
-/// Opens files for reading. Files are held open, so that they stay readable if a running engine
-/// deletes them. Once a quarter of the open-file limit is used, the remaining files are opened on
-/// demand instead.
-#[derive(Debug)]
-pub(super) struct FileOpener {
-    vfs: Arc<dyn Vfs>,
-    recent: Mutex<VecDeque<Arc<dyn File>>>,
-}
-
-impl FileOpener {
-    pub(super) fn new(vfs: &dyn Vfs, dir: &Path) -> Result<Arc<FileOpener>> {
-        Ok(Arc::new(FileOpener { vfs: vfs.hold_dir(dir)?, recent: Mutex::default() }))
-    }
-
-    /// Opens a file, given that `count` files were opened before it. Returns `None` if it does not
-    /// exist.
-    pub(super) fn open(self: &Arc<Self>, path: &Path, count: u64) -> Result<Option<Arc<dyn File>>> {
-        match open_if_exists(&*self.vfs, path)? {
-            Some(file) if count >= limits::open_files_max() / 4 => {
-                let size = file.size()?;
-                Ok(Some(Arc::new(LazyFile {
-                    opener: Arc::clone(self),
-                    path: path.to_owned(),
-                    size,
-                })))
-            }
-            file => Ok(file),
-        }
-    }
-}
-
-#[derive(Debug)]
-struct LazyFile {
-    opener: Arc<FileOpener>,
-    path: PathBuf,
-    size: u64,
-}
-
-impl File for LazyFile {
-    fn path(&self) -> &Path {
-        &self.path
-    }
-
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
-        let mut recent = self.opener.recent.lock();
-        if let Some(file) = recent.iter().find(|it| it.path().as_os_str() == self.path.as_os_str())
-        {
-            return file.read_at(buffer, offset);
-        }
-
-        let file = open_if_exists(&*self.opener.vfs, &self.path)?;
-        recent.truncate(RECENT_MAX - 1);
-        recent.push_front(file.ok_or_else(|| Error::Moved { path: self.path.clone() })?);
-        recent[0].read_at(buffer, offset)
-    }
-
-    fn write_at(&self, _: &[u8], _: u64) -> Result<()> {
-        Err(Error::ReadOnly)
-    }
-
-    fn allocate(&self, _: u64, _: Fill) -> Result<()> {
-        Err(Error::ReadOnly)
-    }
-
-    fn sync(&self) -> Result<()> {
-        Err(Error::ReadOnly)
-    }
-
-    fn size(&self) -> Result<u64> {
-        Ok(self.size)
     }
 }

@@ -22,9 +22,11 @@ use crate::format::range_tombstone::RangeTombstone;
 use crate::format::state::State;
 use crate::format::table::{COMPARATOR, Origin, TableMeta};
 use crate::format::{BASE_VERSION, BottomCompression, ZSTD_VERSION};
+use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::doctor::copy_checked;
 use crate::inspect::versions::{DeadReason, KeyRange, KeyVersion, Versions};
 use crate::inspect::view::StoreTable;
+use crate::record::cleanup::clean_up_failed;
 use crate::record::none_if_damaged;
 use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions, read_footer};
@@ -56,6 +58,21 @@ pub(super) fn build<E: From<Error>>(
     let vfs = private.as_deref().unwrap_or(vfs);
     claim(vfs, out)?;
 
+    let built = write_store(plan, vfs, out, runtime, amend);
+    if built.is_err() {
+        // If this fails too, the marker file shows that the leftovers are no store.
+        let _ = clean_up_failed(vfs, out);
+    }
+    built
+}
+
+fn write_store<E: From<Error>>(
+    plan: &BuildPlan,
+    vfs: &dyn Vfs,
+    out: &Path,
+    runtime: &dyn Runtime,
+    amend: &mut Amender<'_, E>,
+) -> Result<Repaired, E> {
     let store = StoreId(runtime.random_u64());
     let mut build = StoreBuilder {
         vfs,
@@ -217,10 +234,11 @@ impl StoreBuilder<'_> {
         seqno: SeqNo,
         amend: &mut Amender<'_, E>,
     ) -> Result<bool, E> {
+        let mut opener = FileOpener::new(self.vfs, self.out);
         let mut tables = Vec::new();
         for (level, meta) in &self.tables {
             let file = self.vfs.open(&self.out.join(filename::table(meta.number)), Access::Read)?;
-            let table = StoreTable::new(meta.number, file);
+            let table = StoreTable::new(meta.number, opener.adopt(file)?);
             tables.push(StoreTable { level: Some(*level), meta: Some(meta.clone()), ..table });
         }
 

@@ -29,6 +29,7 @@ use crate::vfs::Vfs;
 /// How to fill the losses of a repair.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FillOptions<'a> {
+    /// The backups with which the plan was made.
     pub backups: &'a [StoreView],
     /// Whether to omit the values that may be out of date.
     pub leaves_out: bool,
@@ -94,8 +95,9 @@ impl RepairPlan {
 
         let corrupt = plan.lost.iter().map(|lost| lost.table).collect();
         let lenient = LenientVfs { vfs, corrects_flips: false };
-        let mut sources =
-            PastSources::open(&lenient, view, options.backups, &corrupt, has_lost_wal)?;
+        let usable = (0..options.backups.len()).filter(|it| !self.unused_backups.contains_key(it));
+        let backups: Vec<_> = usable.map(|index| &options.backups[index]).collect();
+        let mut sources = PastSources::open(&lenient, view, &backups, &corrupt, has_lost_wal)?;
         let mut filler = Filler {
             gaps: &gaps,
             next_gap: 0,
@@ -167,7 +169,7 @@ impl RepairPlan {
     }
 }
 
-fn is_in_wal(loss: &Loss) -> bool {
+pub(super) fn is_in_wal(loss: &Loss) -> bool {
     loss.path.extension().is_some_and(|it| it == "wal")
 }
 

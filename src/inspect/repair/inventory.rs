@@ -1,4 +1,5 @@
-//! Takes an inventory of the store's files and of the manifests' records about them.
+//! Selects the files to build the new store from. They are the live files, unless the manifest is
+//! lost or the other files have moved on from it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,14 +10,13 @@ use super::lenient::LenientVfs;
 use super::logs::LogPart;
 use super::survey::TableGroup;
 use super::{BuildPlan, Loss};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
 use crate::format::table::COMPARATOR;
 use crate::format::table::{Origin, Properties};
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::live_files::{self, LiveFiles, WalEvidence, number_of};
-use crate::inspect::manifest::read_totals;
+use crate::inspect::live_files::{self, WalEvidence, number_of};
 use crate::inspect::view::{StoreTable, StoreView};
 use crate::record;
 use crate::types::{FileNumber, StoreId};
@@ -76,23 +76,25 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     let mut live = live_files::live(vfs, dir)?;
     let mut findings = std::mem::take(&mut live.findings);
     if live.state.is_none() {
-        live = recover_manifest(vfs, dir)?.unwrap_or(live);
+        let corrected = live_files::live(&LenientVfs { vfs, corrects_flips: true }, dir)?;
+        if corrected.state.is_some() {
+            live = corrected;
+        }
     }
     let by_name = live_files::by_name(vfs, dir)?;
     let history = EditHistory::read(vfs, dir, &names, &WalEvidence::all(vfs, &by_name.logs))?;
     let (mut view, mut missing) = StoreView::open(vfs, dir, names, live)?;
 
-    // SSTables that have a final name but are not referenced by any edit. The edit that adds them
-    // was either never written, or lost with the end of the manifest.
-    let mut new = view.others();
-    new.retain(|(name, _)| matches!(name, FileName::Table(it) if !history.removed.contains(it)));
+    let has_manifest = view.state.is_some();
+    let later = later_tables(vfs, &view, &history)?;
     let mut possible_losses = Vec::new();
-    if let Some(what) = stale_manifest_reason(vfs, &view, !new.is_empty() && !missing.is_empty())? {
+    if let Some(what) = stale_manifest_reason(vfs, &view, !later.is_empty() && !missing.is_empty())?
+    {
         findings.push(Finding::new(Code::ManifestOlder, dir, what));
-        (view, missing) = StoreView::open(vfs, dir, view.names, by_name)?;
-    } else if view.state.is_some() {
-        for (_, path) in new {
-            possible_losses.extend(unreferenced_table_loss(vfs, &path)?);
+        (view, _) = StoreView::open(vfs, dir, view.names, by_name)?;
+    } else {
+        for (path, properties) in later {
+            possible_losses.extend(unreferenced_table_loss(&path, properties));
         }
     }
 
@@ -136,7 +138,7 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     };
 
     inventory.select_logs();
-    if !inventory.has_state() {
+    if !has_manifest {
         inventory.report_missing_tables(vfs)?;
     }
 
@@ -150,8 +152,8 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     Ok(inventory)
 }
 
-/// Returns the reason why the manifest must be out of date, if there is one. `is_replaced` means
-/// that some referenced files are missing while unreferenced SSTables exist.
+/// Returns the reason why the store has moved on from its manifest, if it has. `is_replaced` means
+/// that some referenced files are missing while later SSTables exist.
 fn stale_manifest_reason(
     vfs: &dyn Vfs,
     view: &StoreView,
@@ -164,43 +166,42 @@ fn stale_manifest_reason(
         )));
     }
     let what = "the manifest references missing files: the edit that removed them is lost";
-    Ok((is_replaced && view.state.is_some()).then(|| what.to_owned()))
+    Ok(is_replaced.then(|| what.to_owned()))
 }
 
-/// Returns the live files according to a manifest that can still be trusted.
-///
-/// The manifest that CURRENT points to is trusted if all its corruption can be corrected. Without
-/// CURRENT, the manifest named in the newest WAL's close frame is trusted if it has no edits from
-/// after that WAL was closed.
-fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
-    let found = live_files::by_name(vfs, dir)?;
-    let newest = WalEvidence::all(vfs, &found.logs[found.logs.len().saturating_sub(1)..]).pop();
-    let closed = newest.as_ref().and_then(|log| log.closed);
-    let named = match record::read_current(vfs, dir) {
-        Err(Error::Corruption(_)) => None,
-        named => named?,
+/// Returns the SSTables that may be newer than the manifest's state, with their properties if those
+/// are readable. The edit that adds such an SSTable was either never written, or is lost.
+fn later_tables(
+    vfs: &dyn Vfs,
+    view: &StoreView,
+    history: &EditHistory,
+) -> Result<Vec<(PathBuf, Option<Properties>)>> {
+    let mut tables = Vec::new();
+    let Some(state) = &view.state else { return Ok(tables) };
+    let is_later = |table: &Properties| {
+        table.number >= state.next_file
+            || table.max_seqno > state.last_seqno
+            || table.inputs.iter().any(|input| state.tree.table(*input).is_some())
     };
-    let Some(number) = named.or(closed.map(|(number, _)| number)) else { return Ok(None) };
-
-    let vfs = LenientVfs { vfs, corrects_flips: true };
-    let live = live_files::from_manifest(&vfs, dir, number, found)?;
-    let Some(state) = &live.state else { return Ok(None) };
-    let Some(path) = &live.manifest else { return Ok(None) };
-    let (read, _) = read_totals(&*vfs.open(path, Access::Read)?, &live.manifest_expect)?;
-    let owner = state.store.as_ref().map(|store| store.id);
-    let is_last = closed == Some((number, read.state_end)) && owner == newest.map(|log| log.store);
-    Ok((named.is_some() || is_last).then_some(live))
+    for (name, path) in view.others() {
+        if matches!(name, FileName::Table(number) if !history.removed.contains(&number)) {
+            let properties = properties(vfs.open(&path, Access::Read)?)?;
+            if properties.as_ref().is_none_or(is_later) {
+                tables.push((path, properties));
+            }
+        }
+    }
+    Ok(tables)
 }
 
-/// Returns the data that repair may lose by leaving out an SSTable that no manifest edit
-/// references.
+/// Returns the data that repair may lose by leaving out one of the [`later_tables`].
 ///
-/// The SSTable may be live, because the edit that added it may be missing. Returns `None` for a
-/// compaction output: its data is also in the inputs, which exist until the edit is committed.
-fn unreferenced_table_loss(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
+/// Returns `None` for a compaction output: its data is also in the inputs, which exist until the
+/// edit is committed.
+fn unreferenced_table_loss(path: &Path, properties: Option<Properties>) -> Option<Loss> {
     let what = "no manifest edit references this SSTable, so it is unknown whether it is live";
     let loss = Loss::unknown(path, what);
-    Ok(match properties(vfs.open(path, Access::Read)?)? {
+    match properties {
         Some(it) if it.origin == Origin::Compaction => None,
         Some(properties) => {
             // The SSTable's range tombstones may have deleted keys outside its bounds.
@@ -210,7 +211,7 @@ fn unreferenced_table_loss(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
             Some(Loss { keys, ops: Some(properties.entries), ..loss })
         }
         None => Some(loss),
-    })
+    }
 }
 
 impl RepairInventory {
@@ -234,7 +235,7 @@ impl RepairInventory {
     }
 
     /// Reports the SSTables that the last readable edits reference but that do not exist. Used when
-    /// no manifest is trusted.
+    /// no manifest is intact.
     ///
     /// An SSTable is not reported if it was compacted into an SSTable that exists. If
     /// `has_lost_compaction` is set, any SSTable may have been compacted away, so none is reported.

@@ -2,6 +2,8 @@
 //! their checksums.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,8 +18,8 @@ const PAGE_SIZE: usize = 4096;
 
 /// A read-only file system on which bad sectors never make a read fail.
 #[derive(Debug)]
-pub(super) struct LenientVfs<'v> {
-    pub(super) vfs: &'v dyn Vfs,
+pub(super) struct LenientVfs<V> {
+    pub(super) vfs: V,
     /// Whether to correct flipped bits when reading a manifest.
     pub(super) corrects_flips: bool,
 }
@@ -26,9 +28,10 @@ fn read_only_error(path: &Path) -> Error {
     Error::io("change", path, std::io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
-impl Vfs for LenientVfs<'_> {
+impl<V: Deref<Target: Vfs> + Debug + Send + Sync> Vfs for LenientVfs<V> {
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
-        Err(read_only_error(dir))
+        let vfs = self.vfs.hold_dir(dir)?;
+        Ok(Arc::new(LenientVfs { vfs, corrects_flips: self.corrects_flips }))
     }
 
     fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
@@ -122,6 +125,10 @@ impl LenientFile {
 }
 
 impl File for LenientFile {
+    fn has_descriptor(&self) -> bool {
+        self.file.has_descriptor()
+    }
+
     fn path(&self) -> &Path {
         self.file.path()
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::Loss;
 use super::lenient::LenientFile;
 use crate::error::{Error, Result};
+use crate::format::header::Header;
 use crate::inspect::corrected_byte;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::view::StoreLog;
@@ -32,8 +33,8 @@ pub(super) struct LogSurvey {
     pub(super) next: Option<SeqNo>,
     /// The first batch's sequence number.
     pub(super) first: Option<SeqNo>,
-    /// The possible loss at the end of a truncated WAL. Set only if the WAL was recorded as fsynced
-    /// to its end. If no later batch follows, the extent of the loss is unknown.
+    /// The possible loss in a WAL that is destroyed, or is truncated although it was fsynced to its
+    /// end. If no later batch follows, the extent of the loss is unknown.
     pub(super) truncation: Option<Loss>,
     pub(super) findings: Vec<Finding>,
     pub(super) losses: Vec<Loss>,
@@ -103,6 +104,8 @@ pub(super) fn survey(
     let mut broken = false;
     // The number of bytes by which the file is shorter than the manifest records.
     let mut missing_bytes = 0;
+    let mut has_lost_header = false;
+    let mut has_hole = false;
 
     let read = read_log(file, expect, &mut |item| {
         survey.findings.extend(item.finding().cloned());
@@ -110,9 +113,12 @@ pub(super) fn survey(
         match &item {
             LogItem::Header(header) => {
                 missing_bytes = expect.end.unwrap_or(expect.size).saturating_sub(header.size);
+                let is_own = |found: Header| expect.id.is_none_or(|id| id == found.id);
+                has_lost_header = header.damage.is_some() && !header.header.is_some_and(is_own);
             }
             LogItem::Hole(hole) => {
                 broken = true;
+                has_hole = true;
                 let seqnos = (hole.seqno_before, hole.seqno_after);
                 let is_late = hole.seqno_after.is_none_or(|after| after > in_tables.plus(1));
                 if is_late && (hole.is_damage() || hole.seqno_after.is_some()) {
@@ -176,6 +182,14 @@ pub(super) fn survey(
         let what = "the end of the WAL is missing; its contents are unknown";
         let loss = Loss::unknown(path, what).at(file.size()?, missing_bytes);
         survey.losses.push(Loss { seqnos: (survey.last(), None), ..loss });
+    }
+
+    // Zeros look like unused space. So only frames that follow the header without a hole prove that
+    // its corruption has not reached the records.
+    if has_lost_header && (has_hole || totals.frames == 0) && survey.losses.is_empty() {
+        let loss =
+            Loss::unknown(path, "the start of the WAL is destroyed; its contents are unknown");
+        survey.truncation = Some(Loss { seqnos: (survey.last(), None), ..loss });
     }
 
     if part.is_contradicted && expect.end.is_none() {

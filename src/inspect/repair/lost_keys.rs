@@ -14,7 +14,7 @@ use crate::format::keyspace::Keyspace;
 use crate::format::state::State;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::live_files::number_of;
-use crate::inspect::log_history::old_logs;
+use crate::inspect::log_history::{old_logs, retained_ingests};
 use crate::inspect::table::filter_of;
 use crate::inspect::versions::{DeadReason, KeyRange, KeyVersion, LastKey, VersionQuery, Versions};
 use crate::inspect::view::{StoreTable, StoreView};
@@ -95,7 +95,8 @@ impl RepairPlan {
         let open = |range| {
             let query = VersionQuery { range, dead_files: true, ..VersionQuery::default() };
             let logs = [old_logs(&vfs, view)?, view.logs.clone()].concat();
-            Versions::of_store(&vfs, &StoreView { logs, ..view.clone() }, query)
+            let versions = Versions::of_store(&vfs, &StoreView { logs, ..view.clone() }, query)?;
+            versions.with_ingests(retained_ingests(&vfs, view)?)
         };
         let is_kept = |version: &KeyVersion<'_>| match version.place.table {
             Some((table, _)) => table.is_live,

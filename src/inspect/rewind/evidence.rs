@@ -68,7 +68,7 @@ impl OwnHistory {
         let tables = TableSet::of(view)?;
         let log_history = LogHistory::of(vfs, view)?;
         let trees = TreeHistory::read(&ManifestHistory::of_store(vfs, &view.dir)?, tables.edits)?;
-        let logs = TrustedLogs::read(view, &log_history, &trees, &KeyRange::default())?;
+        let logs = TrustedLogs::read(vfs, view, &log_history, &trees, &KeyRange::default())?;
         Ok(OwnHistory { tables, trees, logs, timeline: log_history.timeline })
     }
 
@@ -82,6 +82,20 @@ impl OwnHistory {
     }
 }
 
+/// Decides for each backup, which has later writes than the store, whether it continues the store's
+/// history.
+pub(crate) fn relations_of_later_backups(
+    vfs: &dyn Vfs,
+    view: &StoreView,
+    backups: &[&StoreView],
+) -> Result<Vec<CopyRelation>> {
+    let Ok(mut own) = OwnHistory::read(vfs, view) else {
+        return Ok(vec![CopyRelation::Unproven; backups.len()]);
+    };
+    own.logs.last = SeqNo::MAX;
+    backups.iter().map(|backup| locate(backup, &mut TableSet::of(backup)?, own.files())).collect()
+}
+
 impl PastSources {
     /// Selects at most two backups: the newest that is a past state of the store, and the newest
     /// such backup that shares none of the `corrupt` SSTables. If no backup is proven to be a past
@@ -92,7 +106,7 @@ impl PastSources {
     pub(crate) fn open(
         vfs: &dyn Vfs,
         view: &StoreView,
-        backups: &[StoreView],
+        backups: &[&StoreView],
         corrupt: &BTreeSet<FileId>,
         has_lost_wal: bool,
     ) -> Result<PastSources> {
@@ -102,7 +116,7 @@ impl PastSources {
             own.logs.last = SeqNo::MAX;
         }
 
-        let sets = backups.iter().map(|view| Ok((view, TableSet::of(view)?)));
+        let sets = backups.iter().map(|&view| Ok((view, TableSet::of(view)?)));
         let mut sets = sets.collect::<Result<Vec<_>>>()?;
         sets.sort_by_key(|(_, set)| std::cmp::Reverse(set.upto));
 
@@ -175,8 +189,14 @@ impl PastSources {
         let tables = [kept].into_iter().chain(sets().map(|set| set.tables.clone()));
         let tables = tables.map(|tables| Versions::of_tables(tables, range.clone()));
         let tables = tables.collect::<Result<_>>()?;
-        let mut reader =
-            KeyReader::new(tables, self.logs.runs.iter(), range.clone(), SeqNo::MAX, SeqNo::MAX)?;
+        let mut reader = KeyReader::new(
+            tables,
+            self.logs.runs.iter(),
+            &self.logs.ingested,
+            range.clone(),
+            SeqNo::MAX,
+            SeqNo::MAX,
+        )?;
 
         loop {
             let has_key = reader.next()?;

@@ -32,6 +32,8 @@ pub(super) struct TreeHistory {
     pub(super) trees: Vec<PastTree>,
     /// The remaining manifests do not record how the WALs up to this number ended.
     pub(super) logs_forgotten: FileNumber,
+    /// The sequence number and the SSTables of each ingest.
+    pub(super) ingests: Vec<(SeqNo, Vec<TableMeta>)>,
 }
 
 /// Returns a fingerprint of a set of SSTables: the XOR of their random ids.
@@ -67,7 +69,11 @@ impl TreeHistory {
             let upto = edit.state.last_seqno;
             if is_first {
                 tree_history.logs_forgotten = edit.state.logs_dropped_upto;
+            } else if edit.edit.reason == Reason::Ingest {
+                let tables = edit.change.added.iter().map(|(_, table)| table.clone());
+                tree_history.ingests.push((upto, tables.collect()));
             }
+
             let last = tree_history.trees.last().copied();
             let changed = edit.change.added.iter().chain(&edit.change.removed);
             let changed = fingerprint(changed.map(|(_, table)| table));

@@ -3,7 +3,10 @@
 //! A WAL may also hold operations that never took effect, because they follow the end that recovery
 //! determined or because recovery discarded the WAL. Their sequence numbers were reused. So a
 //! retained WAL is trusted only if the manifests record how it ended.
+//!
+//! The retained SSTables of an ingest count as its WAL, if the manifests record that ingest.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::gaps::TreeHistory;
@@ -11,18 +14,22 @@ use crate::error::{Error, Result};
 use crate::format::batch::Op;
 use crate::format::frame::LogRecord;
 use crate::format::range_tombstone::RangeTombstone;
+use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
-use crate::inspect::log_history::{LogHistory, PastLog};
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::{StoreLog, StoreView};
+use crate::inspect::log_history::{LogHistory, PastLog, retained_ingests};
+use crate::inspect::versions::{KeyRange, Versions};
+use crate::inspect::view::{StoreLog, StoreTable, StoreView};
 use crate::inspect::wal::{LogItem, read_log};
-use crate::types::SeqNo;
+use crate::types::{FileNumber, SeqNo};
+use crate::vfs::Vfs;
 
 #[derive(Debug, Default)]
 pub(super) struct TrustedLogs {
     /// The range of operations that each WAL holds, oldest first.
     pub(super) runs: Vec<LoggedRun>,
+    /// The ingested SSTables that overlap the queried keys, and are intact there.
+    pub(super) ingested: Vec<StoreTable>,
     /// The WALs' range tombstones that overlap the queried keys.
     pub(super) tombstones: Vec<RangeTombstone>,
     /// The store's last operation. Operations that a writer adds later are ignored.
@@ -32,16 +39,18 @@ pub(super) struct TrustedLogs {
     pub(super) damage: Vec<Finding>,
 }
 
-/// A WAL that holds every operation from `first` to `last`.
+/// A WAL or an ingest that holds every operation from `first` to `last`.
 #[derive(Debug)]
 pub(super) struct LoggedRun {
-    pub(super) log: StoreLog,
+    /// The WAL, or `None` for an ingest.
+    pub(super) log: Option<StoreLog>,
     pub(super) first: SeqNo,
     pub(super) last: SeqNo,
 }
 
 impl TrustedLogs {
     pub(super) fn read(
+        vfs: &dyn Vfs,
         view: &StoreView,
         log_history: &LogHistory,
         tree_history: &TreeHistory,
@@ -58,8 +67,50 @@ impl TrustedLogs {
                 break;
             }
         }
+
+        let retained = retained_ingests(vfs, view)?;
+        let files: BTreeMap<_, _> =
+            retained.iter().chain(&view.tables).map(|table| (table.number, table)).collect();
+        let is_replaced = |meta: &TableMeta| files.get(&meta.number).is_some_and(|it| !it.is_live);
+        for (seqno, tables) in &tree_history.ingests {
+            if tables.iter().any(is_replaced) {
+                logs.add_ingest(*seqno, tables, &files, range)?;
+            }
+        }
         logs.runs.sort_by_key(|run| run.first);
         Ok(logs)
+    }
+
+    /// Adds the intact SSTables of an ingest. The ingest counts as logged if the range needs no other.
+    fn add_ingest(
+        &mut self,
+        seqno: SeqNo,
+        tables: &[TableMeta],
+        files: &BTreeMap<FileNumber, &StoreTable>,
+        range: &KeyRange,
+    ) -> Result<()> {
+        let mut is_whole = true;
+        for meta in tables {
+            let tombstones = meta.ranges.tombstones.iter();
+            self.tombstones.extend(tombstones.filter(|it| touches(range, it)).cloned());
+            if !range.overlaps(&meta.smallest.user, &meta.largest.user) {
+                continue;
+            }
+
+            let table = files.get(&meta.number).map(|found| StoreTable {
+                meta: Some(meta.clone()),
+                ..StoreTable::new(meta.number, Arc::clone(&found.file))
+            });
+            match table {
+                Some(table) if is_intact(&table, range)? => self.ingested.push(table),
+                _ => is_whole = false,
+            }
+        }
+
+        if is_whole {
+            self.runs.push(LoggedRun { log: None, first: seqno, last: seqno });
+        }
+        Ok(())
     }
 
     /// Returns the highest sequence number from `first` to `last` that is in no WAL, or 0 if the
@@ -124,10 +175,17 @@ impl TrustedLogs {
                 FileExpectation { id: log.expect.id, end: Some(end), ..FileExpectation::default() };
             let file = Arc::clone(&log.file);
             let log = StoreLog { number: log.number, file, expect, is_live: true };
-            self.runs.push(LoggedRun { log, first, last });
+            self.runs.push(LoggedRun { log: Some(log), first, last });
         }
         Ok(!is_broken && totals.ending(&log.expect).is_complete())
     }
+}
+
+/// Whether a file is the SSTable that the manifest describes, and is readable throughout a range.
+fn is_intact(table: &StoreTable, range: &KeyRange) -> Result<bool> {
+    let mut versions = Versions::of_tables(vec![table.clone()], range.clone())?;
+    while versions.next()?.is_some() {}
+    Ok(!versions.take_findings().iter().any(Finding::is_damage))
 }
 
 /// Whether a range tombstone covers a key of the range.

@@ -6,12 +6,13 @@ use crate::format::attributes::Attributes;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::Finding;
 use crate::inspect::versions::{KeyRange, KeyVersion, Progress, Versions};
+use crate::inspect::view::StoreTable;
 use crate::types::{FileId, SeqNo, ValueKind};
 
 /// A value or a tombstone of a single key.
 #[derive(Debug)]
 pub(super) struct SeenVersion {
-    /// The index of the set of SSTables that holds the version; `None` for a WAL.
+    /// The index of the set of SSTables that holds the version; `None` for a WAL or a retained ingest.
     pub(super) set: Option<usize>,
     /// The id of the SSTable that holds the version; the default id for a WAL.
     pub(super) table: FileId,
@@ -53,12 +54,14 @@ impl<'a> KeyReader<'a> {
     pub(super) fn new(
         tables: Vec<Versions>,
         runs: impl Iterator<Item = &'a LoggedRun>,
+        ingested: &[StoreTable],
         range: KeyRange,
         early: SeqNo,
         late: SeqNo,
     ) -> Result<KeyReader<'a>> {
         let runs: Vec<_> = runs.collect();
-        let logs = Versions::of_logs(runs.iter().map(|run| run.log.clone()).collect(), range)?;
+        let logs = runs.iter().filter_map(|run| run.log.clone()).collect();
+        let logs = Versions::of_logs(logs, range)?.with_ingests(ingested.to_vec())?;
         let sources = tables.into_iter().chain([logs]);
         let sources =
             sources.map(|versions| Source { versions, key: Vec::new(), head: None }).collect();
@@ -137,7 +140,8 @@ impl<'a> KeyReader<'a> {
 
 fn is_logged(runs: &[&LoggedRun], version: &KeyVersion<'_>) -> bool {
     let run = runs.get(runs.partition_point(|run| run.last < version.seqno));
-    run.is_some_and(|run| run.log.file.path().as_os_str() == version.place.path.as_os_str())
+    let log = run.and_then(|run| run.log.as_ref());
+    log.is_some_and(|log| log.file.path().as_os_str() == version.place.path.as_os_str())
 }
 
 /// Whether the version is within the SSTable's key bounds in the manifest. Corruption is reported

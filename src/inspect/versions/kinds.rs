@@ -72,7 +72,7 @@ pub enum DeadReason {
     /// The manifest does not reference the version's WAL.
     #[strum(to_string = "the manifest does not name the log")]
     DroppedLog,
-    /// The version is in a retained WAL, which reads do not search. If the version is still needed,
+    /// The version is in a retained WAL or ingest, which reads do not search. If it is still needed,
     /// an SSTable has a copy.
     #[strum(to_string = "only in an old log")]
     OldLog,

@@ -252,7 +252,9 @@ pub(super) fn min_batches(
     let end = match case.kind {
         // An older copy of a WAL is intact. The store opens with it only if the synced offset in
         // the manifest lies within the copy. So any number of batches is allowed.
-        DamageKind::Older(_) if is_log => return 0,
+        DamageKind::Older(_) if is_log && files.contains_key(&case.path) => return 0,
+        // No crash destroys a header, so this corruption cannot pass as a torn tail.
+        DamageKind::Fill { at: 0, .. } => return oracle.durable(),
         DamageKind::Fill { at, size, .. }
         | DamageKind::Twin { at, size }
         | DamageKind::Moved { to: at, size, .. } => at + size,

@@ -8,11 +8,15 @@
 //! - hold no value that was never written;
 //! - hold exactly the old content if only `CURRENT` and manifests are corrupt, or if the report
 //!   lists no loss;
-//! - otherwise differ only in keys that the report lists as possibly lost.
+//! - otherwise differ only in keys that the report lists as possibly lost;
+//! - hold a deleted key or an outdated value only if the report lists it, or warns of such keys.
 //!
+//! The last two disk images also suffer the `accidents`, and all tools must agree in their `verdicts`.
 //! Each corrupt store is also repaired with backups of its history; see `fill`.
 
+mod accidents;
 mod fill;
+mod verdicts;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,6 +28,7 @@ use super::artifact::{Artifact, FaultScenario};
 use super::damage::kinds::{self, DamageKind, DamagedFile};
 use super::damage::{self, extents};
 use crate::format::batch::TIME_KEY;
+use crate::format::keyspace::Keyspace;
 use crate::inspect::repair::{self, RepairPlan};
 use crate::inspect::view::StoreView;
 use crate::lab::model::counts::counts;
@@ -43,6 +48,9 @@ const CRASH_POINTS: usize = 6;
 
 /// The number of corruption cases for each disk image.
 const CASES_PER_IMAGE: u64 = 12;
+
+/// The accidents of disk image N have the case numbers from N + 1 times this number on.
+const ACCIDENTS_PER_IMAGE: u64 = 1000;
 
 /// The maximum size of a WAL frame in most histories, and in those with series.
 const FRAME_SIZE_MAX: usize = 1024;
@@ -105,7 +113,11 @@ pub(crate) fn sweep_with_fills(setup: &TestCase) -> Result<SweepCounts, Box<Arti
     let mut counts = SweepCounts::default();
     let failed = |case, broken| FaultScenario::Repair { case }.failed(setup, broken);
     for (number, image) in (0u64..).zip(disk_images(setup).map_err(|broken| failed(0, broken))?) {
-        for case in number * CASES_PER_IMAGE..(number + 1) * CASES_PER_IMAGE {
+        let is_final = number >= CRASH_POINTS as u64 && !extents::is_own(setup);
+        let accident_count = if is_final { accidents::all(setup, &image).len() } else { 0 };
+        let accidents = (number + 1) * ACCIDENTS_PER_IMAGE..(number + 2) * ACCIDENTS_PER_IMAGE;
+        let random = number * CASES_PER_IMAGE..(number + 1) * CASES_PER_IMAGE;
+        for case in random.chain(accidents.take(accident_count)) {
             run_case(setup, &image, case, &mut counts).map_err(|broken| failed(case, broken))?;
         }
     }
@@ -118,7 +130,8 @@ pub(crate) fn sweep_with_fills(setup: &TestCase) -> Result<SweepCounts, Box<Arti
 /// The violation, if it still occurs.
 pub fn run(setup: &TestCase, case: u64) -> Result<(), Violation> {
     let scenes = disk_images(setup)?;
-    let Some(image) = scenes.get((case / CASES_PER_IMAGE) as usize) else { return Ok(()) };
+    let number = (case / ACCIDENTS_PER_IMAGE).checked_sub(1).unwrap_or(case / CASES_PER_IMAGE);
+    let Some(image) = scenes.get(number as usize) else { return Ok(()) };
     run_case(setup, image, case, &mut SweepCounts::default())
 }
 
@@ -243,7 +256,10 @@ fn run_case(
     }
 
     let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
-    let cases = if !extents::is_own(setup) {
+    let cases = if case >= ACCIDENTS_PER_IMAGE {
+        let index = (case % ACCIDENTS_PER_IMAGE) as usize;
+        accidents::all(setup, image).into_iter().nth(index).unwrap_or_default()
+    } else if !extents::is_own(setup) {
         image.cases(&files, &mut rng)
     } else if case / CASES_PER_IMAGE <= CRASH_POINTS as u64 {
         // Only the last image, after the close, is sure to have the finished SSTable.
@@ -266,7 +282,8 @@ fn run_case(
     let floors =
         cases.iter().map(|case| damage::min_batches(case, frame_size, &files, &image.oracle));
     let floor = floors.min().unwrap_or_default();
-    let only_metadata = cases.iter().all(|case| is_metadata(&case.path));
+    let only_metadata = cases.iter().all(|case| is_metadata(&case.path))
+        || accidents::spares_closed_store(case, &cases, &files);
     let name_cases = |broken: Violation| {
         let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
         Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
@@ -289,12 +306,24 @@ fn check_repair(
         let options = setup.shape.on(disk.clone(), &InlineRuntime::new(4000));
         options.create(false).open(Path::new(dir))
     };
+    verdicts::compare(disk, &plan)?;
     if !plan.is_needed() {
         counts.unnoticed += 1;
         return expect_ok("opening a store that needs no repair", open(DIR)).map(drop);
     }
 
-    let repaired = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
+    let mut listed = BTreeSet::new();
+    let runtime = InlineRuntime::new(4001);
+    let repaired = plan.apply_with(
+        disk,
+        Path::new(OUT),
+        &runtime,
+        /* leaves_out */ false,
+        &mut |older| {
+            listed.insert(older.key.to_vec());
+            Ok(())
+        },
+    );
     expect_ok("a repair", repaired)?;
     tool_checks::ensure_intact(disk, Path::new(OUT))?;
     let db = expect_ok("opening the repaired store", open(OUT))?;
@@ -328,6 +357,13 @@ fn check_repair(
         let is_revived = || oracle.expires(key) && is_reported(&plan, &TIME_KEY, only_metadata);
         if !is_due && !is_reported(&plan, key, only_metadata) && !is_revived() {
             return Err(value_mismatch(key, &content, &allowed, plan.losses.is_empty()));
+        }
+
+        let is_users = Keyspace::split(key).0 != Keyspace::SYSTEM;
+        let is_outdated = is_users && !is_due && content.contains_key(key) && !is_revived();
+        if is_outdated && !listed.contains(key) && !plan.may_revive_unlisted_keys() {
+            let expected = format!("a warning about the outdated value of {}", key.escape_ascii());
+            return Err(Violation::new(expected, "none"));
         }
     }
     ensure(

@@ -1,7 +1,6 @@
 //! `scan`, and what happens if its output pipe is closed early.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 
 use beachdb::{Db, Durability, WriteBatch};
 

@@ -19,6 +19,16 @@ impl AwkwardStore {
         store
     }
 
+    /// Creates a store of 10,000 orders and one user, which has been flushed and compacted.
+    fn compacted() -> AwkwardStore {
+        let store = AwkwardStore(TestDir::new());
+        let rows = (0..10_000).map(|number| format!("order:{number:05}\t{number:0200}\n"));
+        store.0.file("rows", rows.collect::<String>());
+        store.beach(&["load", "rows"]).expect(0);
+        store.script("put ada 1 --in users\ncompact\n");
+        store
+    }
+
     fn script(&self, lines: &str) {
         let mut beach = bare();
         RunResult::of(beach.arg("--db").arg(self.0.path(STORE)).write_stdin(lines)).expect(0);
@@ -125,4 +135,121 @@ fn the_command_for_a_corrupt_backup_works() {
     let failed = store.run("beach", &["restore", STORE, "-o", "Bob's copy"]).expect(3);
     store.paste(&failed, "nothing was restored; run:").expect(6);
     store.run("beach", &["--db", "Bob's copy", "get", "y"]).prints("c\n");
+}
+
+#[test]
+#[cfg(feature = "server")]
+fn an_undo_command_works_after_later_writes_and_beside_a_server() {
+    for is_served in [false, true] {
+        let store = AwkwardStore::compacted();
+        let before = store.beach(&["scan", "order:"]);
+        let _server =
+            is_served.then(|| crate::server::ServerProcess::start(&store.0.path(STORE), &[]));
+        let deleted = store.beach(&["del", "--prefix", "order:"]).expect(0);
+        store.script("put a 1\nflush\nput b 2\n");
+        store.paste(&deleted, "run:").expect(0);
+        assert!(store.beach(&["scan", "order:"]).out == before.out);
+    }
+}
+
+#[test]
+fn the_command_after_a_repair_verifies_the_copy() {
+    let store = AwkwardStore::compacted();
+    store.beach(&["backup", "Bob's backups"]).expect(0);
+    fs::remove_file(store.file("sst")).expect("an SSTable");
+    let repaired = store.beach(&["repair", "--pretty", "-o", "a b", "--with", "Bob's backups"]);
+    assert!(store.paste(&repaired, "Verify the copy:").expect(0).text().contains("no corruption"));
+}
+
+#[test]
+fn the_commands_of_the_sstable_dump_show_what_they_promise() {
+    let store = AwkwardStore::compacted();
+    store.script("load rows\nflush\n");
+    let list = store.run("beach-sstDump", &["--pretty", STORE]).expect(0);
+    assert!(store.paste(&list, "for one SSTable, run:").expect(0).text().contains("order:00017"));
+
+    let mut bytes = fs::read(store.file("sst")).expect("an SSTable");
+    bytes[100] ^= 1;
+    fs::write(store.file("sst"), bytes).expect("an SSTable");
+    let list = store.run("beach-sstDump", &["--pretty", STORE]).expect(3);
+    assert!(store.paste(&list, "the corruption, run:").expect(3).text().contains("BT005"));
+    let histogram = store.run("beach-sstDump", &["histogram", STORE]).expect(3);
+    assert!(store.paste(&histogram, "run:").expect(3).text().contains("BT005"));
+}
+
+#[test]
+fn the_command_for_a_lost_keyspace_name_gives_it_a_new_one() {
+    let store = AwkwardStore::compacted();
+    let with_name = store.file("sst");
+    store.script("put bob 2 --in users\nflush\n");
+    fs::remove_file(with_name).expect("an SSTable");
+    store.paste(&store.beach(&["repair", "-o", "a b"]).expect(6), "name it with:").expect(0);
+    store.run("beach", &["--db", "a b", "--in", "NAME", "get", "bob"]).prints("2\n");
+}
+
+#[test]
+fn the_commands_for_a_corrupt_manifest_and_a_long_wal_work() {
+    let store = AwkwardStore::compacted();
+    store.0.file("large", "v".repeat(5 << 20));
+    store.beach(&["put", "--no-sync", "large", "--value-file", "large"]).expect(0);
+    store.paste(&store.beach(&["exists", "large"]), "to save that time, run:").expect(0);
+    store.beach(&["exists", "large"]).expect(0).quietly();
+
+    store.0.file(&format!("{STORE}/CURRENT"), "sand");
+    store.paste(&store.beach(&["scan"]).expect(3), "run:").expect(3).stderr_has("CURRENT");
+    let plan = store.paste(&store.beach(&["check"]).expect(3), "run:").expect(0);
+    store.paste(&plan, "\nrun:").expect(0);
+    store.run("beach", &["--db", &format!("{STORE}-repaired"), "exists", "large"]).expect(0);
+}
+
+#[test]
+fn the_command_for_a_corrupt_backup_restores_an_older_one() {
+    let store = AwkwardStore::compacted();
+    store.beach(&["backup", "b"]).expect(0);
+    store.script("put order:00017 birch\nflush\n");
+    store.beach(&["backup", "b"]).expect(0);
+    store.corrupt("sst", "birch");
+    let failed = store.run("beach", &["restore", "b", "-o", "a b"]).expect(3);
+    store.paste(&failed, "nothing was restored; run:").expect(0);
+    store.run("beach", &["--db", "a b", "scan", "--count"]).prints("10000\n");
+}
+
+#[test]
+fn the_commands_for_the_files_of_another_engine_work() {
+    let store = AwkwardStore(TestDir::new());
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/rocksdb/base");
+    store.run("cp", &["-R", fixture, STORE]).expect(0);
+    store.paste(&store.beach(&["put", "a", "1"]).expect(5), "to migrate it:").expect(0);
+    store.run("beach", &["diff", STORE, "NEW"]).expect(0);
+
+    let table = store.file("sst").display().to_string();
+    let log = store.file("log").display().to_string();
+    for (program, words, status, shown) in [
+        ("beach-sstDump", &["--layout", &table][..], 0, "entries"),
+        ("beach-sstDump", &["get", STORE, "a"], 1, ""),
+        ("beach-manifest", &[&log], 0, "in the log"),
+    ] {
+        let pasted = store.paste(&store.run(program, words), "run:").expect(status);
+        assert!(pasted.text().contains(shown), "{words:?}");
+    }
+    let refused = store.run("beach", &["--db", &log, "scan"]);
+    assert!(store.paste(&refused, "these commands:").expect(0).text().contains("in the log"));
+
+    store.corrupt("log", "in the log");
+    let dumped = store.run("beach-walDump", &[STORE]).expect(3);
+    assert!(store.paste(&dumped, "the lost data, run:").expect(6).text().contains("sandhe log"));
+}
+
+#[test]
+fn the_commands_for_a_mistaken_command_work() {
+    let store = AwkwardStore::compacted();
+    let listed = store.paste(&store.run("beach", &[STORE]).expect(2), "as in:").expect(0);
+    assert_eq!(listed.text().lines().count(), 10_000);
+
+    store.0.file("FILE", r#"{"op":"put","key":"a","value":"1"}"#);
+    store.beach(&["load", "FILE"]).expect(2).stderr_has("run: beach apply FILE");
+    store.beach(&["apply", "FILE"]).expect(0);
+    store.beach(&["dump", "-o", "FILE"]).expect(0);
+    store.beach(&["apply", "FILE"]).expect(2).stderr_has("run: beach load FILE");
+    store.beach(&["load", "FILE"]).expect(0);
 }

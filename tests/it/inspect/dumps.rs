@@ -409,7 +409,7 @@ fn a_store_without_its_manifest_is_still_dumped() {
     beach.damage("CURRENT", |bytes| bytes[3] ^= 1);
     let dump = beach.run(WAL, &["sand"]);
     assert_eq!((dump.code, dump.out.as_str()), (3, whole.as_str()));
-    assert!(dump.err.contains("CURRENT") && dump.err.contains("by name"), "{}", dump.err);
+    assert!(dump.err.contains("CURRENT") && dump.err.contains("the WALs show"), "{}", dump.err);
     assert_eq!(beach.run(MANIFEST, &["sand"]).code, 3);
 
     let beach = on_disk(&deterministic_store());

@@ -113,7 +113,7 @@ fn del_match_deletes_many_keys_while_other_clients_read() {
         }
         delete.join().expect("the command")
     });
-    assert!(status == 0 && hint.starts_with(&format!("deleted {count} keys")), "{hint}");
+    assert!(status == 0 && hint.contains(&format!("\ndeleted {count} keys")), "{hint}");
     let longest = *waits.iter().max().expect("a read");
     assert!(2 * longest < waits.iter().sum::<std::time::Duration>(), "a read took {longest:?}");
     assert_eq!(beach(&dir, &["scan", "--count"]).1, "0\n");

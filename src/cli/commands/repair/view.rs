@@ -6,8 +6,8 @@ use std::path::Path;
 use textwrap::core::display_width;
 
 use super::{
-    can_fill, describe_loss, fill_text, hint_nameless_keyspaces, loss_line, losses_text,
-    next_repair, step_line,
+    MAY_REAPPEAR, can_fill, describe_loss, fill_text, hint_nameless_keyspaces, loss_line,
+    losses_text, next_repair, step_line,
 };
 use crate::cli::args::RepairArgs;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
@@ -124,6 +124,9 @@ impl RepairView {
         };
         print("corrupt", format!("{} in {files}", plural(corrupt().count() as u64, "place")))?;
         print("data", losses_text(plan))?;
+        if plan.may_revive_unlisted_keys() {
+            print("warning", MAY_REAPPEAR.to_owned())?;
+        }
         if let Some(text) = made.and_then(|(_, filled)| fill_text(filled)) {
             print("filled", text)?;
         }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use super::print;
 use crate::cli::dump::verdict;
 use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural};
+use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::doctor::{self, Diagnosis};
 use crate::inspect::{foreign, live_files};
-use crate::vfs::{Access, File, Vfs};
+use crate::vfs::File;
 
 /// Diagnoses corrupt SSTables. With `copy`, writes a fixed copy of a single SSTable.
 pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>) -> CliResult {
@@ -65,6 +66,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
 /// Opens all SSTables at the paths. Skips any SSTable that cannot be opened, because the dump
 /// reports that error later.
 fn open_all(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
+    let mut opener = FileOpener::new(&dump.vfs, Path::new("."));
     let mut files = Vec::new();
     for path in paths {
         let tables = if live_files::is_dir(&dump.vfs, path) {
@@ -72,7 +74,7 @@ fn open_all(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
         } else {
             vec![(path.clone(), None)]
         };
-        files.extend(tables.iter().filter_map(|(path, _)| dump.vfs.open(path, Access::Read).ok()));
+        files.extend(tables.iter().filter_map(|(path, _)| opener.open(path).ok()?));
     }
     files
 }

@@ -152,8 +152,9 @@ impl Survey {
         self.garbage_share() >= GARBAGE_MAX && freed >= self.stored() * GAIN_MIN / 2.0
     }
 
-    /// Returns the SSTables to rewrite, with the worst one last.
-    pub(crate) fn into_plan(self) -> Vec<TableSample> {
+    /// Returns the SSTables to rewrite, with the worst one last. If a caller waits for the space,
+    /// even an SSTable that expires soon is rewritten.
+    pub(crate) fn into_plan(self, is_urgent: bool) -> Vec<TableSample> {
         let mut plan = Vec::new();
         if self.garbage_share() < GARBAGE_MAX {
             return plan;
@@ -163,7 +164,8 @@ impl Survey {
         let mut excess = self.stored() - self.live() / (1.0 - GARBAGE_LEFT);
         for table in self.into_candidates() {
             let needs_no_output = table.output_size() == 0;
-            let is_wanted = needs_no_output || (excess > 0.0 && !table.expires_soon(now_ms));
+            let can_wait = !is_urgent && table.expires_soon(now_ms);
+            let is_wanted = needs_no_output || (excess > 0.0 && !can_wait);
             excess -= table.freed();
             if is_wanted {
                 plan.push(table);

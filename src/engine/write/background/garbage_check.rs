@@ -89,7 +89,7 @@ impl StoreWriter {
         if needs_flush && (is_awaited || self.try_begin_flush()) {
             Probe::FlushedForGarbage.hit();
         } else {
-            self.compactions.state.lock().garbage.plan = survey.into_plan();
+            self.compactions.state.lock().garbage.plan = survey.into_plan(is_exact && is_awaited);
         }
         Ok(())
     }

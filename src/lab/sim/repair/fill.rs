@@ -91,7 +91,8 @@ pub(super) fn check(
     counts.restored_keys += filled.restored;
     counts.uncertain_keys += listed.len() as u64;
     if allowed.contains(&content) {
-        counts.filled += u64::from(!allowed.contains(&read(OUT)?));
+        // If only a backup reveals the loss, the plain repair has made no store.
+        counts.filled += u64::from(!read(OUT).is_ok_and(|plain| allowed.contains(&plain)));
         return Ok(());
     }
 

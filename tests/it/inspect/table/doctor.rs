@@ -52,6 +52,25 @@ fn diagnose(bytes: &[u8]) -> Vec<Diagnosis> {
     doctor(&MemoryFile::of(bytes.to_vec()), &[]).expect("a diagnosis")
 }
 
+/// The index has the whole last key of a large block, instead of a shortened one.
+#[test]
+fn the_index_of_large_blocks_is_rebuilt() -> beachdb::Result<()> {
+    let dir = tempfile::tempdir().expect("a directory");
+    let db = beachdb::Options::new().compression(Compression::None).open(dir.path())?;
+    for key in ["apple pie", "mango pie", "pear pie"] {
+        db.put(key, vec![7; 100_000])?;
+    }
+    db.flush()?;
+
+    let bytes = std::fs::read(dir.path().join(format!("{}.sst", db.tables()[0].1.number)));
+    let bytes = bytes.expect("an SSTable");
+    let index = part(&bytes, "index");
+    let mut damaged = bytes.clone();
+    damaged[index.offset as usize..index.end as usize].fill(0);
+    assert!(apply_fixes(&damaged, &diagnose(&damaged)) == bytes);
+    Ok(())
+}
+
 /// The Bloom filter, the index or the footer is overwritten, completely or in part. All entries are
 /// still shown, and the part that is rebuilt from the others is identical to the original.
 #[test]

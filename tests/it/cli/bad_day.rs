@@ -1,0 +1,186 @@
+//! What the recovery tools say after accidents to a store.
+
+use std::fs;
+
+use super::{RunResult, TestDir};
+use crate::support::process::Command;
+
+/// Runs a shell script, with `s` as its store, until its first failure.
+fn shell(place: &TestDir, script: &str) -> RunResult {
+    let mut command = Command::new("sh");
+    RunResult::of(command.args(["-ec", script]).current_dir(place.path("")).env("BEACH_DB", "s"))
+}
+
+/// Runs a script in a new directory, whose file `rows` has 3,000 sorted pairs.
+fn prepared(script: &str) -> TestDir {
+    let place = TestDir::new();
+    let noise = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let rows = (0..3000).map(|number| format!("order:{number:05}\t{:020}\n", noise(number)));
+    place.file("rows", rows.collect::<String>());
+    shell(&place, script).expect(0);
+    place
+}
+
+/// Zeroes the first page of a file, or else the last page that is in use.
+fn zero_page(place: &TestDir, name: &str, is_first: bool) {
+    let mut bytes = fs::read(place.path(name)).expect(name);
+    let last_used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+    let page = if is_first { 0 } else { last_used / 4096 };
+    bytes.chunks_mut(4096).nth(page).expect("a page").fill(0);
+    fs::write(place.path(name), bytes).expect(name);
+}
+
+const OLD_AND_NEW: &str = "beach put keep 1; beach put gone 1; beach flush; cp -R s monday
+    beach del gone; beach put new 1; beach compact";
+
+#[test]
+fn a_zeroed_wal_is_a_loss_that_a_backup_fills() {
+    let place =
+        prepared("beach put gone 1; beach flush; beach del gone; beach put new 1; beach backup b");
+    zero_page(&place, "s/000003.wal", /* is_first */ true);
+    assert!(shell(&place, "beach repair").expect(6).text().contains("may reappear"));
+    shell(&place, "beach repair -o saved --with b").expect(6);
+    shell(&place, "beach --db saved scan").prints("new\t1\n");
+}
+
+#[test]
+fn a_later_backup_reveals_a_zeroed_last_page() {
+    let place = prepared("seq -f 'put key%g v' 60 | beach; beach backup b");
+    zero_page(&place, "s/000001.wal", /* is_first */ false);
+    shell(&place, "beach check").expect(0);
+    assert!(!shell(&place, "beach scan").err.contains("acknowledged"));
+    shell(&place, "beach repair -o saved --with b").expect(6);
+    shell(&place, "beach --db saved scan --count").prints("60\n");
+}
+
+#[test]
+fn a_later_backup_of_another_history_is_only_named() {
+    let place = prepared("beach put a 1; beach --db other load rows; beach --db other backup b");
+    zero_page(&place, "s/000001.wal", /* is_first */ true);
+    let ran = shell(&place, "beach repair -o saved --with b").expect(6).stderr_has("is ignored");
+    shell(&place, "beach --db saved scan").expect(0).prints("");
+
+    let (_, command) = ran.err.split_once("instead, run: ").expect("a command");
+    shell(&place, command.lines().next().expect("a line")).expect(0);
+    shell(&place, "beach diff other s-restored").expect(0);
+}
+
+#[test]
+fn every_tool_uses_the_newer_manifest_under_an_older_copy() {
+    let place = prepared(&format!("{OLD_AND_NEW}; cp -R monday/. s"));
+    assert!(shell(&place, "beach check").expect(3).text().contains("BM014"));
+    assert!(shell(&place, "beach find new").expect(3).text().contains("returned"));
+    assert!(!shell(&place, "beach sst --entries").expect(3).text().contains("gone"));
+    shell(&place, "beach repair -o saved").expect(0);
+    shell(&place, "beach --db saved scan --keys-only").prints("keep\nnew\n");
+}
+
+#[test]
+fn the_leftovers_of_a_mirror_are_no_loss() {
+    let place = prepared(&format!("{OLD_AND_NEW}; cp -R s/. monday"));
+    shell(&place, "beach check monday; beach repair monday").expect(0);
+}
+
+#[test]
+fn the_programs_agree_about_a_zeroed_page() {
+    let place = prepared(
+        "beach put a 1; beach flush; beach load --sorted rows; beach put b 2; mv s intact",
+    );
+    let mut count = 0;
+    for file in fs::read_dir(place.path("intact")).expect("a store") {
+        let name = format!("s/{}", file.expect("a file").file_name().display());
+        let dumps: &[&str] = match name.rsplit('.').next() {
+            Some("wal") => &["beach-walDump", "beach-walDump --old"],
+            Some("sst") => &["beach-sstDump", "beach-sstDump --pretty"],
+            _ if name.contains("MANIFEST") || name.contains("CURRENT") => &["beach-manifest"],
+            _ => continue,
+        };
+        for is_first in [true, false] {
+            shell(&place, "rm -rf s; cp -R intact s").expect(0);
+            zero_page(&place, &name, is_first);
+            for line in dumps.iter().chain(&["beach check", "beach scan"]) {
+                assert_eq!(shell(&place, line).code, 3, "{line}, for {name}");
+            }
+            assert!(shell(&place, "beach repair").text().contains("this is a plan"), "{name}");
+        }
+        count += 1;
+    }
+    assert_eq!(count, 5);
+}
+
+#[test]
+fn rewind_and_find_read_a_retained_ingest() {
+    let place = prepared(
+        "beach load --sorted rows; beach checkpoint before; beach del --prefix order:
+        beach compact --from a; test ! -e s/000003.sst",
+    );
+    assert!(shell(&place, "beach find order:00005").expect(0).text().contains("ingest.old"));
+    shell(&place, "cp -R s bad; beach rewind --prefix order: --to-seq 1 > undo").expect(0);
+    shell(&place, "beach apply --batch 1000 undo; beach diff before s").expect(0);
+
+    zero_page(&place, "bad/000003.ingest.old", /* is_first */ true);
+    shell(&place, "beach --db bad rewind --prefix order: --to-seq 1").expect(6);
+}
+
+#[test]
+fn a_keyspace_keeps_its_name_when_the_store_does_not_open() {
+    let place = prepared(
+        "beach --in users put ada 1; beach compact; beach --in users put ada 2; beach flush
+        rm $(ls s/*.sst | tail -n 1)",
+    );
+    assert!(shell(&place, "beach repair").expect(6).text().contains("older     [users] ada"));
+    assert!(shell(&place, "beach --in users find ada").expect(3).text().contains("[users] ada"));
+}
+
+#[test]
+fn a_failed_repair_can_be_repeated() {
+    let place = prepared("beach load rows; beach flush; rm s/CURRENT");
+    shell(&place, "trap '' XFSZ; ulimit -f 20; beach repair -o saved").expect(5);
+    shell(&place, "beach repair -o saved").expect(0);
+}
+
+#[test]
+fn an_increment_succeeds_although_the_compaction_after_it_fails() {
+    let place = prepared(
+        "beach config memtable=1K table-size=8K; head -n 50 rows | beach load; beach compact
+        printf sand | dd of=$(ls s/*.sst) bs=1 seek=100 conv=notrunc",
+    );
+    let mut has_warned = false;
+    for count in 1..=30 {
+        let put = format!("head -c 1500 rows | beach put order:00001.{count} -");
+        let ran = shell(&place, &format!("{put}; beach incr z"));
+        has_warned |= ran.expect(0).prints(format!("{count}\n")).err.contains("are durable");
+    }
+    assert!(has_warned);
+}
+
+#[test]
+fn every_command_works_with_more_sstables_than_file_descriptors() {
+    let place = prepared(
+        "beach config table-size=512; beach load --sorted rows; test $(ls s/*.sst | wc -l) -gt 128",
+    );
+    let lines = "put a 1; get a; exists a; ttl a; expire a 1h; rename a b; incr b; del b; scan; \
+        keys 'o*'; keyspaces; dump; changes; stats; lsm; du; find --prefix o; explain get order:00001; \
+        wal --old; sst; sst --pretty; sst histogram; sst doctor; sst get s order:00001; manifest; \
+        manifest check; check; check --coverage; backup b; backup b; backup b; backup b; \
+        restore b -o restored; checkpoint copy; diff s copy; rewind --prefix o --to-seq 1 --with b; \
+        repair; config; apply < /dev/null; flush; load rows; compact --from a; \
+        find --prefix o; rewind --prefix o --to-seq 1";
+    for line in lines.split("; ") {
+        let ran = shell(&place, &format!("ulimit -n 128; beach {line}"));
+        assert!(ran.code == 0 && !ran.err.contains("warning"), "{line}: {}", ran.err);
+    }
+
+    let repair = "ulimit -n 128; rm copy/000009.sst; beach repair copy -o saved --with b";
+    shell(&place, &format!("{repair}; beach diff s saved")).expect(0);
+}
+
+/// goleveldb replaces an empty WAL without a manifest edit.
+#[test]
+fn a_leveldb_wal_may_have_a_later_number_than_its_manifest_records() {
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/leveldb/minecraft");
+    let place =
+        prepared(&format!("cp -R '{fixture}' s; chmod u+w s; mv s/000004.log s/000009.log"));
+    shell(&place, "beach check").expect(0);
+    shell(&place, "rm -f s/000009.log; beach check").expect(3);
+}
