@@ -361,7 +361,7 @@ pub fn restore(backup: &Path, target: &Path, verify_by: &CheckOptions<'_>) -> Re
 }
 
 /// Verifies a store, skipping the SSTables in `options.known`.
-fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
+pub(crate) fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
     let report = check(&OsVfs, dir, options, &mut |found| {
         if found.is_damage() {
             return Err(Error::corruption(&found.path, found.offset, found.detail()));

@@ -26,6 +26,9 @@ use crate::lab::error::{Interrupt, TestError};
 /// Tells a test about the signal that a `ShutdownGuard` has deferred.
 const INTERRUPT: Interrupt = Interrupt(signals::caught);
 
+/// The warning of all four tests about a check that passes whatever is lost.
+const BLIND_CHECK: &str = "the check accepts the starting contents together with everything that the program printed, so it cannot notice a lost write";
+
 impl From<TestError> for CommandError {
     fn from(error: TestError) -> CommandError {
         match error {

@@ -49,10 +49,10 @@ use crate::format::state::State;
 use crate::format::{BottomCompression, filename};
 use crate::record;
 use crate::runtime::{Priority, Step, Worker};
-use crate::types::{FileNumber, SeqNo, StoreId};
+use crate::types::{SeqNo, StoreId};
 use crate::vfs::{Access, Fill, Lock, Vfs};
 use load::{LoadedStore, MissingCurrent};
-use orphans::remove_orphans;
+use orphans::{remove_earlier_attempts, remove_orphans};
 
 /// After a change of compression, background compactions wait this many microseconds. A manual
 /// compaction often follows, and would rewrite the recompressed SSTables a second time.
@@ -215,6 +215,7 @@ fn create(
     let next = filename::number_above(&names);
     let files = Arc::new(FileManager::new(&options, vfs, dir, store, next));
     let counters = Arc::new(HandleCounters::default());
+    remove_earlier_attempts(&files, names)?;
 
     // Fill the first WAL with zeros. That pays off if it is synced often, and costs little if it
     // stays small.
@@ -234,7 +235,6 @@ fn create(
         Manifest::create(&files, first, options.manifest_size).map_err(WriteFailure::into_error)?;
     let mut wal = Wal::fresh(&files, &counters, log, log_file);
     wal.mark()?;
-    remove_orphans(&files, &manifest, FileNumber(0), names)?;
 
     let (memtable, memtable_writer) = Memtable::new();
     let write_state = WriteState {

@@ -203,7 +203,11 @@ impl<E: From<Error>> Check<'_, E> {
         let previous = |state: &State| state.lineage.map(|lineage| lineage.previous);
         let mut expected = view.state.as_ref().and_then(previous);
 
+        let mut later = view.manifest.clone();
         for number in older.into_iter().rev() {
+            if later.as_deref().map_or(Ok(false), live_files::is_first_manifest)? {
+                break;
+            }
             if expected.is_some_and(|expected| number > expected) {
                 continue;
             }
@@ -214,6 +218,7 @@ impl<E: From<Error>> Check<'_, E> {
             let read = read_totals(&*file, &FileExpectation::default());
             expected = read.as_ref().ok().and_then(|(read, _)| previous(&read.state));
             self.report_result(read.map(|(_, findings)| findings))?;
+            later = Some(file);
         }
         Ok(())
     }

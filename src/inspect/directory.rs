@@ -14,8 +14,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::finding::{Code, Finding};
-use super::frames::of_kind;
+use super::frames::{FileExpectation, of_kind};
 use super::live_files::{self, number_of};
+use super::manifest::read_totals;
 use super::view::StoreView;
 use crate::Settings;
 use crate::error::{Error, Result};
@@ -176,11 +177,22 @@ fn check_unreferenced_file(
     if let Some(kind) = kind
         && let Some(owner) = other_owner(&*file, kind, own)?
     {
+        if is_history && is_unused_manifest(&*file)? {
+            let what = "the manifest of an interrupted creation";
+            let why = "it describes no data, so you can remove it";
+            return Ok(Some(Finding::new(Code::Leftover, path, what).because(why)));
+        }
         let what = format!("it belongs to store {owner}, and the manifest does not reference it");
         let why = "a crash cannot explain this, so the file was copied or moved here";
         return Ok(Some(Finding::new(Code::FileOfAnotherStore, path, what).because(why)));
     }
     Ok((!is_history).then(|| orphan(path, name, state, current)))
+}
+
+/// Whether a manifest records nothing but the creation of an empty store.
+fn is_unused_manifest(file: &dyn File) -> Result<bool> {
+    let (totals, _) = read_totals(file, &FileExpectation::default())?;
+    Ok(live_files::is_first_manifest(file)? && totals.edits == 1 && totals.state.tree.count() == 0)
 }
 
 fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumber>) -> Finding {

@@ -11,6 +11,7 @@ use super::finding::{Code, Finding};
 use super::frames::FileExpectation;
 use super::manifest::{ManifestTotals, read_totals};
 use crate::error::{Error, Result};
+use crate::format::edit::{Edit, Reason};
 use crate::format::filename::{self, FileName};
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::state::{LogState, State};
@@ -106,6 +107,15 @@ pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     }
     let detail = "its creation was interrupted; the next write completes it".to_owned();
     Err(Error::NoStore { path: dir.to_owned(), detail })
+}
+
+/// Whether a manifest begins with the creation of a store. Any older manifest in its directory is
+/// left from an interrupted creation, and is no part of that store's history.
+pub(super) fn is_first_manifest(file: &dyn File) -> Result<bool> {
+    let header = record::none_if_damaged(record::read_header(file, FileKind::Manifest))?;
+    let Some(header) = header else { return Ok(false) };
+    let first = record::read_first_frame(file, header.id, |_, payload| Edit::decode(payload).ok())?;
+    Ok(first.is_some_and(|edit| edit.reason == Reason::Create))
 }
 
 /// Parses the file name of `path`.

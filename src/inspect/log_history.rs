@@ -11,6 +11,7 @@ use super::open_files::FileOpener;
 use super::view::{StoreLog, StoreTable, StoreView};
 use super::wal::{LogItem, LogRecord, read_log};
 use crate::error::{Error, Result};
+use crate::format::edit::Reason;
 use crate::format::filename::{FileName, is_table_kept};
 use crate::format::header::FileKind;
 use crate::format::timeline::{TimedRun, Timeline};
@@ -134,6 +135,12 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
     ManifestHistory::of_store(vfs, &view.dir)?.read::<Error>(&mut |event| {
         if let HistoryEvent::Edit(applied) = event {
             ends.extend(applied.edit.logs_ended.iter().copied());
+            if applied.edit.reason == Reason::Create
+                && let Some(first) = applied.edit.logs_added.first()
+            {
+                // An earlier WAL is left from an interrupted creation.
+                logs.retain(|log| log.number >= first.number);
+            }
         }
         Ok(())
     })?;

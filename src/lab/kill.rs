@@ -3,11 +3,12 @@
 
 pub(crate) mod bank;
 pub mod concurrent_faults;
-pub(super) mod controller;
+pub(crate) mod controller;
 pub(crate) mod expected_state;
 pub(super) mod failpoints;
 mod protocol;
 pub(crate) mod snapshots;
+mod store_origin;
 pub(crate) mod test_dir;
 pub(super) mod worker;
 mod worker_process;

@@ -118,6 +118,10 @@ struct CountedFile {
 }
 
 impl File for CountedFile {
+    fn has_descriptor(&self) -> bool {
+        self.inner.has_descriptor()
+    }
+
     fn path(&self) -> &Path {
         self.inner.path()
     }

@@ -10,6 +10,7 @@ mod concurrent;
 mod corners;
 mod corruption;
 mod cpu_contention;
+mod creation;
 #[cfg(unix)]
 mod environment;
 mod expiry;

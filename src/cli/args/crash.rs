@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand, ValueEnum};
 
 use super::Common;
+use crate::text::parse_duration;
 
 pub(crate) use program::*;
 #[cfg(all(feature = "server", unix))]
@@ -27,8 +28,11 @@ pub(crate) struct CrashArgs {
 /// The subcommands of `beach-crash`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum CrashVerb {
-    /// Kill your own program with SIGKILL, then check its store; exit 7 on lost, torn or
+    /// Kill BeachDB or your own program with SIGKILL, then check its data; exit 7 on lost, torn or
     /// unexpected data
+    ///
+    /// Without a program, BeachDB itself is killed and verified, in --dir or in a temporary
+    /// directory. With --db, that test runs on a copy of your store. It never uses BEACH_DB.
     ///
     /// To test your own program, in any language, put
     /// its command after `--`. The program must write to the store given by --db, or to any
@@ -44,13 +48,8 @@ pub(crate) enum CrashVerb {
     /// The program and all its child processes are killed at system calls and at random moments.
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
     /// time. It also fails the test if it hangs after a kill. To test power loss, use `power`.
-    ///
-    /// Without a program, BeachDB itself is killed and verified, in --dir or in a temporary
-    /// directory. That test never uses BEACH_DB.
-    #[command(
-        override_usage = "beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>> -- <PROGRAM>...
-       beach-crash run [OPTIONS] [--dir <DIR>]"
-    )]
+    #[command(override_usage = "beach-crash run [OPTIONS] [--db <DIR>]
+       beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>> -- <PROGRAM>...")]
     Run(RunArgs),
     /// Simulate power cuts to find missing fsyncs in your own program, or in BeachDB; exit 7 if a
     /// state fails its check
@@ -99,7 +98,7 @@ pub(crate) enum CrashVerb {
     ///
     /// On Linux, the data of a failed fsync is lost even if a later fsync succeeds. Put the program's
     /// command after `--`. The program runs once, and then again for each sync of a file in --dir. That
-    /// sync fails with EIO. The check then sees the files without the pages that the sync covered,
+    /// sync fails with EIO. The check then sees the files without the bytes that the sync covered,
     /// unless the program has written them again. It finds the program's exit status in BEACH_STATUS.
     ///
     /// The setup, the program and the check all run in --dir, as for `power`. The test needs Linux and
@@ -197,7 +196,7 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub kills: KillArgs,
     /// Also kill at each of the engine's failpoints in turn (requires a build with failpoints)
-    #[arg(long, conflicts_with = "program")]
+    #[arg(long, conflicts_with_all = ["program", "db"])]
     pub failpoints: bool,
     #[command(flatten)]
     pub own: ProgramArgs,
@@ -223,8 +222,8 @@ pub(crate) struct KillArgs {
     /// The seed of the workload [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Start no new cycle after SECS seconds
-    #[arg(long, value_name = "SECS")]
+    /// Start no new cycle after this time, like 90 or 2m
+    #[arg(long, value_name = "SECS", value_parser = parse_seconds)]
     pub duration: Option<u64>,
     /// The size of the test: ci makes 100 kills; full makes 2,000, and requires every kind of event
     /// to occur
@@ -255,7 +254,7 @@ pub(crate) struct ExtentArgs {
     #[arg(long, value_name = "N", default_value = "1")]
     pub seed: u64,
     /// Stop starting new histories after SECS seconds
-    #[arg(long, value_name = "SECS")]
+    #[arg(long, value_name = "SECS", value_parser = parse_seconds)]
     pub duration: Option<u64>,
 }
 
@@ -296,4 +295,9 @@ pub(crate) struct MutantsArgs {
 pub(crate) struct ArtifactArgs {
     /// The artifact file written by a failed test campaign
     pub artifact: PathBuf,
+}
+
+/// Parses a duration like `90` or `2m`, and rounds it up to whole seconds.
+fn parse_seconds(text: &str) -> Result<u64, String> {
+    text.parse().or_else(|_| Ok(parse_duration(text)?.as_secs_f64().ceil() as u64))
 }

@@ -7,12 +7,12 @@ use crate::cli::command_table::{self, GlobalOption};
 /// A heading and the names of its commands.
 pub(super) type Group = (&'static str, Vec<&'static str>);
 
-/// The heading of the commands of `beach-crash` that test BeachDB. It lists `run` a second time.
-pub(super) const SELF_TESTS: &str = "Test BeachDB itself";
-
 const CRASH: &[(&str, &str)] = &[
-    ("Test your own program", "run power disk-full fsync-fails"),
-    (SELF_TESTS, "run faults variants mixed damage repair crowd bank server cluster mutants"),
+    ("Tests", "run power disk-full fsync-fails"),
+    (
+        "Campaigns that test the engine",
+        "faults variants mixed damage repair crowd bank server cluster mutants",
+    ),
     ("Examine recorded failures", "list replay minimize"),
     ("Learn", "help"),
 ];
@@ -71,7 +71,7 @@ mod tests {
     use crate::cli::args::{Args, definition};
 
     #[test]
-    fn every_command_is_in_exactly_one_group_but_run_is_in_two() {
+    fn every_command_is_in_exactly_one_group() {
         for program in [definition::<Args>(), definition::<CrashArgs>()] {
             let visible = program.get_subcommands().filter(|it| !it.is_hide_set());
             let mut commands: Vec<_> = visible.map(|it| it.get_name()).chain(["help"]).collect();
@@ -79,9 +79,6 @@ mod tests {
             let mut grouped: Vec<_> = groups.flat_map(|(_, names)| names).collect();
             if cfg!(not(all(feature = "server", unix))) {
                 grouped.retain(|name| commands.contains(name));
-            }
-            if program.get_name() == "beach-crash" {
-                commands.push("run");
             }
             commands.sort_unstable();
             grouped.sort_unstable();

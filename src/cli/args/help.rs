@@ -122,7 +122,11 @@ fn hide_if_irrelevant(option: Arg, path: &str) -> Arg {
 /// Returns the help template of a command. Clap does not wrap a template, so examples stay whole.
 fn template(command: &Command, path: &str, is_long: bool, width: usize) -> String {
     let mut sections = vec!["{about}".to_owned(), "{usage-heading} {usage}".to_owned()];
-    let groups = groups::of(path);
+    let mut groups = groups::of(path);
+    let hides_campaigns = path == "beach-crash" && !is_long;
+    if hides_campaigns {
+        groups.truncate(1);
+    }
     if groups.is_empty() {
         // Clap leaves an empty section for a command without arguments of its own.
         let is_own = |option: &Arg| !option.is_global_set() && option.get_id() != "help";
@@ -132,10 +136,15 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
     } else {
         for (title, names) in groups {
             let members = names.iter().filter_map(|name| command.find_subcommand(name));
-            let rows: Vec<_> = members.map(|it| (it.get_name(), description(it, title))).collect();
+            let rows: Vec<_> = members.map(|it| (it.get_name(), description(it))).collect();
             if !rows.is_empty() {
                 sections.push(list(command, title, &rows, width));
             }
+        }
+        if hides_campaigns {
+            sections.push(
+                "`beach-crash --help` also lists the campaigns that test the engine.".to_owned(),
+            );
         }
         if path == "beach" {
             let rows = OTHER_PROGRAMS.map(|(name, text)| (name, text.to_owned()));
@@ -166,15 +175,12 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
     sections.join("\n\n") + "{after-help}"
 }
 
-/// Returns a command's description with its aliases, for the list of commands under `title`.
-fn description(command: &Command, title: &str) -> String {
+/// Returns a command's description with its aliases, for the list of commands.
+fn description(command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let aliases: Vec<_> = command.get_visible_aliases().collect();
     match command.get_name() {
         "help" => "Print the help of a command".to_owned(),
-        "run" if title == groups::SELF_TESTS => {
-            "Without a program: kill BeachDB with SIGKILL, then verify its store; exit 7 if an acknowledged write is lost".to_owned()
-        }
         _ if aliases.is_empty() => about,
         _ => format!("{about} (also: {})", aliases.join(", ")),
     }

@@ -66,9 +66,12 @@ pub(super) fn improve(
         }
     }
 
-    if program.get_name() == "beach"
-        && let Some(tip) = tip(&error, words)
-    {
+    let tip = match program.get_name() {
+        "beach" => tip(&error, words),
+        "beach-crash" => crash_tip(&error, words),
+        _ => None,
+    };
+    if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedSubcommand);
         error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
@@ -104,4 +107,21 @@ fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
         "`put` takes a key and a value; name the store with --db DIR, and quote a value with spaces"
             .to_owned()
     })
+}
+
+/// Returns the tip for `beach-crash shop` and `beach-crash run shop`.
+fn crash_tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
+    let word = match error.kind() {
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?.to_string(),
+        ErrorKind::UnknownArgument if words.iter().any(|word| word == "run") => {
+            error.get(ContextKind::InvalidArg)?.to_string()
+        }
+        _ => return None,
+    };
+    let is_typo = word.starts_with('-') || error.get(ContextKind::SuggestedSubcommand).is_some();
+    if is_typo && !live_files::is_dir(&OsVfs, Path::new(&word)) {
+        return None;
+    }
+    let command = ShellCommand::new("beach-crash run").option("--db", &word);
+    Some(format!("a program goes after `run --`; to test a copy of a store, run: {command}"))
 }

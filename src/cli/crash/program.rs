@@ -16,10 +16,6 @@ use crate::lab::program::kill::{KillOptions, KillTest, Round};
 /// The default of `--wait`.
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 
-/// The most kills of the first start. A program that names its files after its keys can have
-/// unlimited kinds of step.
-const FIRST_START_KILLS_MAX: u64 = 200;
-
 /// Runs the test and prints the result.
 pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
@@ -63,11 +59,13 @@ fn run_rounds(
         extent.duration.is_some_and(|it| began.elapsed().as_secs_f64() >= it as f64 * share)
     };
 
-    if test.chooses_steps()
-        && cycles != Some(0)
-        && let Some(failure) = kill_first_start(test, || has_used(0.5), out)?
-    {
-        return Ok(Some(failure));
+    if test.chooses_steps() && cycles != Some(0) {
+        if let Some(failure) = test.kill_first_start(&|| has_used(0.5))? {
+            return Ok(Some(failure));
+        }
+        if !test.is_first_start_done {
+            out.warn("the program's first start was not killed at all of its steps, because it has too many for this test");
+        }
     }
 
     let mut progress = out.count_bar("cycles", cycles);
@@ -93,24 +91,6 @@ fn run_rounds(
     }
     let execution = test.execute(Round::LastStart)?;
     Ok(test.end_round(execution, /* is_checked */ true)?)
-}
-
-/// Kills the program at each step of its first start, until it gets through that start.
-fn kill_first_start(
-    test: &mut KillTest<'_>,
-    is_late: impl Fn() -> bool,
-    out: &mut Output,
-) -> CliResult<Option<ProgramFailure>> {
-    while test.counts.first_start_kills < FIRST_START_KILLS_MAX && !is_late() {
-        let execution = test.execute(Round::FirstStart)?;
-        let is_through = execution.killed_step.is_none();
-        let failure = test.end_round(execution, /* is_checked */ true)?;
-        if failure.is_some() || is_through {
-            return Ok(failure);
-        }
-    }
-    out.warn("the program's first start was not killed at all of its steps, because it has too many for this test");
-    Ok(None)
 }
 
 impl ProgramArgs {

@@ -7,11 +7,15 @@ use std::sync::Arc;
 
 use super::program;
 use super::{artifacts, campaign};
+use crate::Db;
+use crate::backup::{self, CheckOptions};
 use crate::cli::args::crash::{BankArgs, KillArgs, Profile, RunArgs};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{
     ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, signals,
+    waiting,
 };
+use crate::lab::kill::controller;
 use crate::lab::{self, Config, EarlyEnd, FAILPOINTS, Report, StreamKind, WorkerConfig};
 use crate::runtime::Runtime;
 use crate::runtime::processes::own_executable;
@@ -53,7 +57,7 @@ pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliR
         return program::run(args, out);
     }
     // With an empty variable, `run -- $PROGRAM` would test BeachDB instead, and pass.
-    if has_separator && args.dir.is_none() {
+    if has_separator && (args.dir.is_none() || args.own.db.is_some()) {
         let what = "no program follows --; name your program, or leave out -- to test BeachDB";
         return Err(CommandError::Usage(what.to_owned()));
     }
@@ -70,12 +74,35 @@ pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliR
         Some(dir) => TestPlace::Named(dir),
         None => TestPlace::Temporary(ScratchDir::create("crash")?),
     };
+    match &args.own.db {
+        Some(store) => copy_store(store, place.path())?,
+        None => controller::prepare(place.path(), None)?,
+    }
     kill_and_verify(place, &args.kills, StreamKind::Workload, args.failpoints, out)
+}
+
+/// Checks the user's store, and copies it into the directory of the test.
+fn copy_store(store: &Path, dir: &Path) -> CliResult<()> {
+    let db = waiting::retry_while_moved(|| Db::open_read_only(store))?;
+    let real_store = store.canonicalize().map_err(CommandError::file("find", store))?;
+    let whole_dir = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
+    let existing = whole_dir.ancestors().find_map(|part| part.canonicalize().ok());
+    if existing.is_some_and(|it| it.starts_with(&real_store))
+        || dir.canonicalize().is_ok_and(|it| real_store.starts_with(it))
+    {
+        let what = "the store and the directory of the test must not contain each other; give another --dir";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
+
+    backup::verify(store, &CheckOptions::default())?;
+    let activity = format!("copying {} (--dir names another place for the copy)", store.display());
+    controller::prepare(dir, Some(&db)).map_err(CommandError::during(activity))
 }
 
 /// `bank`: like `run`, but the workers transfer money between accounts.
 pub(super) fn bank(args: &BankArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
+    controller::prepare(&args.dir, None)?;
     kill_and_verify(
         TestPlace::Named(&args.dir),
         &args.kills,
@@ -137,20 +164,23 @@ fn kill_and_verify(
     let mut killed = 0;
     let mut slowest_us = 0;
     let stopping = || signals::caught().is_some();
-    let (report, ended) = lab::run(&config, &ThreadRuntime::default(), &stopping, &mut |cycle| {
-        killed += u64::from(cycle.killed);
-        slowest_us = cycle.reopen_us.max(slowest_us);
-        progress.set(cycle.cycle);
-        progress.note(format!(
-            "{}, opened in {} us, {slowest_us} us at most",
-            plural(killed, "kill"),
-            cycle.reopen_us
-        ));
-        if out.is_json() && printed.is_ok() {
-            printed = out.report(fields!("cycle", ..cycle)).and_then(|()| out.flush_stdout());
-        }
-    });
+    let (report, ended) =
+        controller::run_prepared(&config, &ThreadRuntime::default(), &stopping, &mut |cycle| {
+            killed += u64::from(cycle.killed);
+            slowest_us = cycle.reopen_us.max(slowest_us);
+            progress.set(cycle.cycle);
+            progress.note(format!(
+                "{}, opened in {} us, {slowest_us} us at most",
+                plural(killed, "kill"),
+                cycle.reopen_us
+            ));
+            if out.is_json() && printed.is_ok() {
+                printed = out.report(fields!("cycle", ..cycle)).and_then(|()| out.flush_stdout());
+            }
+        });
     drop(progress);
+    let earlier_keys = ended.as_ref().ok().copied().flatten();
+    let ended = ended.map(drop);
 
     // Keep the evidence first, because any of the output below can fail.
     let is_temporary = matches!(place, TestPlace::Temporary(_));
@@ -159,7 +189,7 @@ fn kill_and_verify(
     } else if let Err(interruption) = signals::check() {
         // The summary is all that remains of a test in a temporary directory.
         if is_temporary && ended.is_ok() {
-            print_report(out, seed, &report, 0, &[])?;
+            print_report(out, seed, &report, 0, &[], None)?;
         }
         return Err(interruption);
     }
@@ -173,13 +203,13 @@ fn kill_and_verify(
     }
 
     let mut missing = Vec::new();
-    if violation.is_none() && args.profile == Profile::Full {
+    if violation.is_none() && args.profile == Profile::Full && earlier_keys.is_none() {
         missing = uncovered(&report, kind, failpoints);
         if cycles >= Some(by_profile) && report.kills < kills {
             missing.push(format!("{kills} kills"));
         }
     }
-    print_report(out, seed, &report, u64::from(violation.is_some()), &missing)?;
+    print_report(out, seed, &report, u64::from(violation.is_some()), &missing, earlier_keys)?;
     if !missing.is_empty() {
         out.flush_stdout()?;
         out.error(format!(
@@ -243,6 +273,7 @@ fn print_report(
     report: &Report,
     violations: u64,
     missing: &[String],
+    earlier_keys: Option<u64>,
 ) -> CliResult<()> {
     let never: Vec<&str> = never_fired(report).collect();
     out.summary(fields!(
@@ -252,6 +283,7 @@ fn print_report(
         ..report,
         never_fired: (!report.fired.is_empty()).then_some(&never),
         missing,
+        earlier_keys,
         violations,
     ))?;
 
@@ -275,6 +307,9 @@ fn print_report(
         report.reopen_max_us as f64 / 1000.0,
     ))?;
 
+    if let Some(count) = earlier_keys {
+        out.line(format!("the copy still has the store's {}, unchanged", plural(count, "key")))?;
+    }
     if !report.fired.is_empty() {
         let kills: u64 = report.fired.values().sum();
         let mut line = format!("{kills} kills at {} failpoints", FAILPOINTS.len() - never.len());

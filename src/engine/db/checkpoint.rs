@@ -33,7 +33,7 @@ use crate::engine::write::wal::Wal;
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
 use crate::format::edit::{Edit, Reason, StoreInfo};
-use crate::format::filename::{self, FileName};
+use crate::format::filename;
 use crate::format::keyspace::STORE_ORDER;
 use crate::format::table::{COMPARATOR, TableMeta};
 use crate::format::timeline::Timeline;
@@ -103,6 +103,12 @@ impl Db {
     /// The store's random id, which no checkpoint shares.
     pub(crate) fn store_id(&self) -> StoreId {
         self.reader.files.store
+    }
+
+    /// Like [`Db::checkpoint`], but the two stores share no file.
+    #[cfg(feature = "lab")]
+    pub(crate) fn checkpoint_without_links(&self, dir: &Path) -> Result<Checkpoint> {
+        self.checkpoint_from(dir, TableSource::Copies)
     }
 
     /// Like [`Db::checkpoint`], with a choice of where the SSTables come from.

@@ -65,6 +65,26 @@ pub(super) fn remove_orphans(
     Ok(())
 }
 
+/// Removes the files of interrupted creations, before a new store writes its own. Otherwise another
+/// crash could leave them in that store. The directory has no SSTable, and no WAL with a record.
+pub(super) fn remove_earlier_attempts(files: &FileManager, mut names: Vec<String>) -> Result<()> {
+    // The WALs go last, because a directory with only a manifest does not look like a creation.
+    names.sort_by_key(|name| matches!(filename::parse(name), FileName::Log(_)));
+    for name in names {
+        let path = files.path(&name);
+        let is_left_over = match filename::parse(&name) {
+            FileName::Log(_) => load::log_is_left_over(&*files.vfs, &path, files.store)?,
+            FileName::Manifest(_) | FileName::CurrentTemp => true,
+            _ => false,
+        };
+        if is_left_over {
+            files.vfs.remove(&path)?;
+            files.sync_dir()?;
+        }
+    }
+    Ok(())
+}
+
 /// Renames the orphan SSTables of an interrupted job, so that a repair cannot mistake them for live
 /// ones. They are compaction inputs or uncommitted outputs. Returns whether there were any.
 fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Result<bool> {

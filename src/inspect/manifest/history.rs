@@ -147,17 +147,22 @@ impl ManifestHistory {
         let elsewhere = |found: &Finding| found.path != current || found.offset.is_none();
         let mut findings: Vec<Finding> = live.findings.into_iter().filter(elsewhere).collect();
 
+        let own = owner(&*file);
         let mut links = Vec::new();
-        let numbers = live_files::manifest_numbers(&vfs.list(dir)?).into_iter();
-        for number in numbers.take_while(|number| *number < number_of(&current)) {
+        let mut has_first = live_files::is_first_manifest(&*file)?;
+        for number in live_files::manifest_numbers(&vfs.list(dir)?).into_iter().rev() {
             // The file does not exist if a manifest rollover has just deleted it.
-            if let Some(file) = open_if_exists(vfs, &dir.join(filename::manifest(number)))? {
+            if !has_first
+                && number < number_of(&current)
+                && let Some(file) = open_if_exists(vfs, &dir.join(filename::manifest(number)))?
+            {
+                has_first = owner(&*file) == own && live_files::is_first_manifest(&*file)?;
                 links.extend(Link::open(file, FileExpectation::default(), &mut findings)?);
             }
         }
+        links.reverse();
 
         // Skip older manifests of other stores, which were left over or copied here.
-        let own = owner(&*file);
         links.retain(|link| own.is_none() || owner(&*link.file) == own);
         links.extend(Link::open(file, live.manifest_expect, &mut findings)?);
         Ok(ManifestHistory { links, findings })

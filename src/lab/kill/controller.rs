@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::expected_state::ExpectedState;
 use super::failpoints::FAILPOINTS;
 use super::protocol::{AckedOp, WorkOrder, WorkerReport};
+use super::store_origin::{self, StoreOrigin};
 use super::test_dir::{CHECKPOINT_SLOTS, TestDir, tiny_options};
 use super::worker_process::WorkerProcess;
 use super::workload::{MAINTENANCE_STREAM, StreamKind, Streams, WRITERS};
@@ -138,6 +139,27 @@ pub fn run(
     stopping: &dyn Fn() -> bool,
     on_cycle: &mut dyn FnMut(&Cycle),
 ) -> (Report, Result<(), EarlyEnd>) {
+    if let Err(error) = prepare(&config.dir, None) {
+        return (Report { stores: 1, ..Report::default() }, Err(error.into()));
+    }
+    let (report, ended) = run_prepared(config, runtime, stopping, on_cycle);
+    (report, ended.map(drop))
+}
+
+/// Claims the directory of a test, and copies the user's store into it if there is one.
+pub(crate) fn prepare(dir: &Path, source: Option<&Db>) -> Result<()> {
+    let test_dir = TestDir::new(dir);
+    test_dir.begin()?;
+    source.map_or(Ok(()), |source| test_dir.import(source))
+}
+
+/// Like [`run`], after [`prepare`]. For a copy, also returns the number of unchanged earlier keys.
+pub(crate) fn run_prepared(
+    config: &Config,
+    runtime: &dyn Runtime,
+    stopping: &dyn Fn() -> bool,
+    on_cycle: &mut dyn FnMut(&Cycle),
+) -> (Report, Result<Option<u64>, EarlyEnd>) {
     let expected = ExpectedState::new(Streams::new(config.kind, config.seed, 0));
     let test_dir = TestDir::new(&config.dir);
     let mut run = KillRun {
@@ -151,10 +173,7 @@ pub fn run(
         maintenance_ops: 0,
     };
 
-    let mut ended = run.run_cycles(stopping, on_cycle);
-    if ended.is_ok() {
-        ended = run.count_edits().map_err(EarlyEnd::Engine);
-    }
+    let ended = run.run_cycles(stopping, on_cycle).and_then(|()| run.finish(stopping));
 
     run.reopen_times_us.sort_unstable();
     run.report.reopen_p50_us =
@@ -192,8 +211,16 @@ pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Resul
         .map(|(stream, n, seqno, checkpoint)| AckedOp { stream, n, seqno, checkpoint })
         .collect();
 
+    let test_dir = &TestDir::new(dir);
+    let streams = streams.with_origin(test_dir.origin()?);
+    if streams.origin == StoreOrigin::Copied
+        && let Err(broken) = check_earlier_data(test_dir)
+    {
+        return Err(EarlyEnd::Violation(number("cycle")?, broken));
+    }
+
     let check = RecoveryCheck {
-        test_dir: &TestDir::new(dir),
+        test_dir,
         runtime,
         cycle: number("cycle")?,
         expected: ExpectedState::as_of(streams, &done, seqno),
@@ -201,6 +228,12 @@ pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Resul
     };
     check.run(&acked)?;
     Ok(())
+}
+
+/// Checks every file and every earlier key of a copied store, and returns the number of those keys.
+fn check_earlier_data(test_dir: &TestDir) -> Result<u64, Violation> {
+    tool_checks::ensure_intact(&OsVfs, &test_dir.store())?;
+    store_origin::compare(&test_dir.original(), &test_dir.store())
 }
 
 struct KillRun<'c> {
@@ -240,16 +273,18 @@ impl KillRun<'_> {
         stopping: &dyn Fn() -> bool,
         on_cycle: &mut dyn FnMut(&Cycle),
     ) -> Result<(), EarlyEnd> {
-        self.test_dir.begin()?;
-        let began = self.runtime.monotonic_us();
         let config = self.config;
+        let streams = Streams::new(config.kind, config.seed, 0);
+        self.expected = ExpectedState::new(streams.with_origin(self.test_dir.origin()?));
+
+        let began = self.runtime.monotonic_us();
         let enough = |report: &Report| config.cycles.is_some_and(|n| report.cycles >= n);
         let late = |now: u64| config.duration_ms.is_some_and(|ms| (now - began) / 1000 >= ms);
 
         while !enough(&self.report) && !late(self.runtime.monotonic_us()) {
             let number = self.report.cycles + 1;
             let plan = self.plan(number);
-            if plan.fresh {
+            if plan.fresh && self.expected.origin() == StoreOrigin::New {
                 self.count_edits()?;
                 self.test_dir.wipe_all()?;
                 self.test_dir.remove_store(self.config.remove_dir)?.map_err(EarlyEnd::Process)?;
@@ -264,6 +299,16 @@ impl KillRun<'_> {
             on_cycle(&cycle);
         }
         Ok(())
+    }
+
+    fn finish(&mut self, stopping: &dyn Fn() -> bool) -> Result<Option<u64>, EarlyEnd> {
+        self.count_edits()?;
+        if stopping() || self.expected.origin() == StoreOrigin::New {
+            return Ok(None);
+        }
+        let checked = check_earlier_data(&self.test_dir).map(Some);
+        checked
+            .map_err(|broken| self.violation(self.report.cycles, broken, &WorkerReport::default()))
     }
 
     /// The index of the current store among the stores created in this run, from 0.
@@ -368,6 +413,8 @@ impl KillRun<'_> {
         let maintenance_acks = output.acked.iter().filter(|ack| ack.stream == MAINTENANCE_STREAM);
         self.maintenance_ops =
             maintenance_acks.map(|ack| ack.n).max().unwrap_or(self.maintenance_ops);
+        // A compaction of a large copy outlasts most workers, so the next worker does not repeat it.
+        self.maintenance_ops += u64::from(self.expected.origin() == StoreOrigin::Copied);
 
         let report = &mut self.report;
         report.kills += u64::from(!closed);
@@ -446,7 +493,7 @@ impl RecoveryCheck<'_> {
         let violated = |broken| EarlyEnd::Violation(number, broken);
 
         let began = self.runtime.monotonic_us();
-        let db = tiny_options().open(self.test_dir.copy());
+        let db = self.expected.origin().options().open(self.test_dir.copy());
         let db = expect_ok("opening the store", db).map_err(violated)?;
         let reopen_us = self.runtime.monotonic_us() - began;
         self.report.recoveries += u64::from(!db.recovery().clean);
@@ -455,12 +502,12 @@ impl RecoveryCheck<'_> {
         let in_flight = self.expected.check_recovered(&db, acked, u64::MAX).map_err(violated)?;
         let replayed_bytes = db.recovery().replayed_bytes;
         let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
-        self.check_reopen(db).map_err(violated)?;
-        if let Some(what) = tool_checks::damage_in(&OsVfs, &self.test_dir.copy())? {
-            return Err(violated(Violation::new(
-                "a store in which `check` finds no corruption",
-                what,
-            )));
+        if self.expected.origin() == StoreOrigin::New {
+            self.check_reopen(db).map_err(violated)?;
+            if let Some(what) = tool_checks::damage_in(&OsVfs, &self.test_dir.copy())? {
+                let expected = "a store in which `check` finds no corruption";
+                return Err(violated(Violation::new(expected, what)));
+            }
         }
 
         self.test_dir.wipe_checkpoints()?;

@@ -7,11 +7,10 @@
 //! must be exactly the result of these operations.
 
 use super::protocol::AckedOp;
+use super::store_origin::StoreOrigin;
 use super::workload::{StreamModel, Streams, WRITERS, counter_key, parse_counter};
 use crate::Db;
-use crate::lab::model::oracle::{
-    Pairs, Violation, content_of, ensure, expect_ok, first_difference,
-};
+use crate::lab::model::oracle::{Pairs, Violation, ensure, expect_ok, first_difference};
 
 /// The state that a store is expected to hold.
 #[derive(Clone, Debug)]
@@ -50,6 +49,10 @@ impl ExpectedState {
         state
     }
 
+    pub(super) fn origin(&self) -> StoreOrigin {
+        self.streams.origin
+    }
+
     /// The sequence number up to which everything is durable, according to the acknowledged operations.
     pub(crate) fn durable(&self, acked: &[AckedOp]) -> u64 {
         let synced = acked.iter().filter(|ack| self.streams.op(ack.stream, ack.n).is_durable());
@@ -64,7 +67,7 @@ impl ExpectedState {
         acked: &[AckedOp],
         kept: u64,
     ) -> Result<u64, Violation> {
-        let found = counters(db)?;
+        let found = counters(db, self.origin())?;
         let mut in_flight = 0;
         for (writer, (found, done)) in (0..).zip(found.iter().zip(self.model.done)) {
             let last = |kept| {
@@ -98,7 +101,7 @@ impl ExpectedState {
             "a last sequence number of at least {}, as at the previous check",
             self.seqno
         );
-        ensure(last >= self.seqno, expected, last)?;
+        ensure(last >= self.seqno || self.origin() == StoreOrigin::Copied, expected, last)?;
 
         self.model.advance(&found);
         self.check_content(db)?;
@@ -116,7 +119,7 @@ impl ExpectedState {
     /// Checks the store's content and last sequence number against the model.
     pub(super) fn check_content(&self, db: &Db) -> Result<(), Violation> {
         let last = db.stats().last_seqno.0;
-        let found = content_of(&db.snapshot())?;
+        let found = self.origin().content(&db.snapshot())?;
         if last == 0 && self.model.done == [0; WRITERS as usize] {
             // Killed before the bank was created.
             return first_difference(&Pairs::new(), &found).map_or(Ok(()), Err);
@@ -125,7 +128,10 @@ impl ExpectedState {
         let due = self.model.seqnos + self.skipped_seqnos;
         let expected =
             format_args!("{due} as the last sequence number, according to the writers' counters");
-        ensure(last == due || (last > due && self.model.ingests != self.ingests), expected, last)?;
+        // A copy has earlier operations, and records its time when their values expire.
+        let may_skip = self.model.ingests != self.ingests || self.origin() == StoreOrigin::Copied;
+        let due_min = if self.origin() == StoreOrigin::Copied { self.model.seqnos } else { due };
+        ensure(last == due || (last >= due_min && may_skip), expected, last)?;
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
     }
 
@@ -147,7 +153,7 @@ impl ExpectedState {
             last,
         )?;
 
-        let found = counters(db)?;
+        let found = counters(db, self.origin())?;
         for &AckedOp { stream, n, seqno, .. } in acked.iter().filter(|ack| ack.stream < WRITERS) {
             let is_present = n <= found[stream as usize];
             let expected = format_args!(
@@ -167,10 +173,11 @@ impl ExpectedState {
 }
 
 /// The values of the writers' counters.
-fn counters(db: &Db) -> Result<[u64; WRITERS as usize], Violation> {
+fn counters(db: &Db, origin: StoreOrigin) -> Result<[u64; WRITERS as usize], Violation> {
     let mut found = [0; WRITERS as usize];
     for (writer, found) in (0..).zip(&mut found) {
-        let value = expect_ok("reading a writer's counter", db.get(counter_key(writer)))?;
+        let value =
+            expect_ok("reading a writer's counter", db.get(origin.key(counter_key(writer))))?;
         *found = value.and_then(|value| parse_counter(&value)).unwrap_or(0);
     }
     Ok(found)

@@ -1,8 +1,9 @@
 //! Checks snapshots from inside the writing process.
 
+use super::store_origin::StoreOrigin;
 use super::workload::{WRITERS, counter_key, origin, owner, parse_counter};
 use crate::Db;
-use crate::lab::model::oracle::{Pairs, Violation, content_of, ensure};
+use crate::lab::model::oracle::{Pairs, Violation, ensure};
 
 /// The pairs written by one writer.
 pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
@@ -16,10 +17,14 @@ pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
 /// - two reads of it agree, by forward scan, reverse scan and gets;
 /// - if the caller is a writer, the snapshot holds exactly the pairs that `writer` has written;
 /// - no value comes from a later operation than its writer's counter shows.
-pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Violation> {
+pub(super) fn check_snapshot(
+    db: &Db,
+    store: StoreOrigin,
+    writer: Option<(u64, &Pairs)>,
+) -> Result<(), Violation> {
     let snapshot = db.snapshot();
-    let content = content_of(&snapshot)?;
-    let again = content_of(&snapshot)?;
+    let content = store.content(&snapshot)?;
+    let again = store.content(&snapshot)?;
     ensure(
         again == content,
         "the same pairs from two reads of a snapshot",
@@ -66,7 +71,10 @@ mod tests {
             }
         }
 
-        let look = || check_snapshot(&db, Some((1, &written))).map_err(|broken| broken.expected);
+        let look = || {
+            check_snapshot(&db, StoreOrigin::New, Some((1, &written)))
+                .map_err(|broken| broken.expected)
+        };
         assert_eq!(look(), Ok(()));
 
         let (key, value_of_it) = written.first_key_value().unwrap();

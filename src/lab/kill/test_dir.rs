@@ -9,11 +9,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::store_origin::{self, StoreOrigin};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{self, Access, Vfs};
-use crate::{Error, Options, Result};
+use crate::{Db, Error, Options, Result};
 
 /// The maximum size of a file to copy. The test stores have much smaller files.
 const COPY_MAX: u64 = 256 << 20;
@@ -57,6 +58,23 @@ impl TestDir {
 
     pub(crate) fn store(&self) -> PathBuf {
         self.dir.join("store")
+    }
+
+    /// The copy of the user's store that no worker opens.
+    pub(super) fn original(&self) -> PathBuf {
+        self.dir.join("copied-store")
+    }
+
+    pub(super) fn origin(&self) -> Result<StoreOrigin> {
+        let is_copy = self.has_current(&self.original())?;
+        Ok(if is_copy { StoreOrigin::Copied } else { StoreOrigin::New })
+    }
+
+    /// Copies the user's store. A hard link would let the test harm that store.
+    pub(super) fn import(&self, source: &Db) -> Result<()> {
+        source.checkpoint_without_links(&self.original())?;
+        Db::open_read_only(self.original())?.checkpoint(self.store())?;
+        store_origin::prepare(&self.store())
     }
 
     pub(crate) fn copy(&self) -> PathBuf {
@@ -115,13 +133,15 @@ impl TestDir {
     fn has_linked_store(&self) -> bool {
         let mut checkpoints = (0..CHECKPOINT_SLOTS).map(|slot| self.checkpoint(slot));
         self.store().is_symlink()
+            || self.original().is_symlink()
             || self.copy().is_symlink()
             || checkpoints.any(|checkpoint| checkpoint.is_symlink())
     }
 
-    /// Removes the store, its copy, and the checkpoints.
+    /// Removes the store, its copies, and the checkpoints.
     pub(super) fn wipe_all(&self) -> Result<()> {
         self.wipe(&self.store())?;
+        self.wipe(&self.original())?;
         self.wipe(&self.copy())?;
         self.wipe_checkpoints()
     }

@@ -16,12 +16,13 @@ use parking_lot::Mutex;
 use super::bank;
 use super::protocol::{self, AckedOp, WorkOrder, WorkerMessage};
 use super::snapshots;
-use super::test_dir::{CHECKPOINT_SLOTS, TestDir, tiny_options};
+use super::store_origin::StoreOrigin;
+use super::test_dir::{CHECKPOINT_SLOTS, TestDir};
 use super::workload::{
     MAINTENANCE_STREAM, Maintenance, StreamKind, StreamOp, Streams, Task, WriteVia, counter_key,
     parse_counter,
 };
-use crate::lab::model::oracle::{Batch, OpEffect, Pairs, Violation, ensure, owned};
+use crate::lab::model::oracle::{Batch, OpEffect, Pairs, Violation, ensure};
 use crate::lab::model::runner::{begin_ingest, durability};
 use crate::runtime::{Priority, Runtime, Step, Worker};
 use crate::vfs::Vfs;
@@ -70,7 +71,8 @@ pub fn work(
     output: Box<dyn Write + Send>,
 ) -> Result<()> {
     let test_dir = TestDir::new(&config.dir);
-    let db = tiny_options().vfs(Arc::clone(&config.vfs)).open(test_dir.store())?;
+    let origin = test_dir.origin()?;
+    let db = origin.options().vfs(Arc::clone(&config.vfs)).open(test_dir.store())?;
     if config.bank {
         bank::create_accounts(&db)?;
     }
@@ -90,12 +92,14 @@ pub fn work(
     };
     send(WorkerMessage::Open { replayed_bytes: db.recovery().replayed_bytes });
 
-    let streams = Streams::new(kind, order.seed, order.epoch);
+    let streams = Streams::new(kind, order.seed, order.epoch).with_origin(origin);
+    // The check of a checkpoint needs exact sequence numbers, which a copy does not have.
+    let slots = if origin == StoreOrigin::New { CHECKPOINT_SLOTS } else { 0 };
     let shared = WorkerContext {
         db,
         streams,
         runtime: Arc::clone(runtime),
-        checkpoints: (0..CHECKPOINT_SLOTS).map(|slot| test_dir.checkpoint(slot)).collect(),
+        checkpoints: (0..slots).map(|slot| test_dir.checkpoint(slot)).collect(),
         send: Box::new(send),
     };
     let threads = WriterThreads::start(
@@ -146,7 +150,7 @@ impl WriterThreads {
         readers: u64,
     ) -> Result<WriterThreads> {
         let context = Arc::new(context);
-        let pairs = context.db.everything().map(owned).collect::<Result<Pairs>>()?;
+        let pairs = context.streams.origin.pairs(&context.db.snapshot())?;
 
         let mut workers = Vec::new();
         let unfinished = Arc::<AtomicU64>::default();
@@ -231,7 +235,7 @@ impl WorkerContext {
         match self.streams.kind {
             StreamKind::Bank => bank::check_total(&self.db)?,
             StreamKind::Workload | StreamKind::Crowd => {
-                snapshots::check_snapshot(&self.db, writer)?
+                snapshots::check_snapshot(&self.db, self.streams.origin, writer)?
             }
         }
         (self.send)(WorkerMessage::Looked);
@@ -313,7 +317,8 @@ impl StreamRunner {
             return Ok(());
         }
 
-        let read = db.get(counter_key(stream))?.and_then(|value| parse_counter(&value));
+        let read =
+            db.get(op.origin.key(counter_key(stream)))?.and_then(|value| parse_counter(&value));
         let expected =
             format_args!("operation {n} of writer {stream} right after it was acknowledged");
         ensure(read == Some(n), expected, format_args!("{read:?}"))?;
@@ -356,7 +361,10 @@ fn ingest(db: &Db, op: &StreamOp) -> Result<SeqNo> {
     let mut effects = op.effects(&Pairs::new());
     effects.sort();
     let effect = |value: Option<_>| value.map_or(OpEffect::Deleted, OpEffect::Value);
-    let batch: Batch = effects.into_iter().map(|(key, value)| (key, effect(value))).collect();
+    let batch: Batch = effects
+        .into_iter()
+        .map(|(key, value)| (op.origin.key(key).into_stored(), effect(value)))
+        .collect();
     begin_ingest(db, &batch)?.commit()
 }
 
@@ -448,6 +456,8 @@ pub(crate) mod tests {
 
         assert!(last[..WRITERS as usize].iter().all(|n| *n > 50), "{last:?}");
         assert!(snapshots_checked > 3 && slots > 0, "{snapshots_checked} {slots}");
-        assert!(tiny_options().open(config.dir.join("store")).unwrap().recovery().clean);
+        assert!(
+            StoreOrigin::New.options().open(config.dir.join("store")).unwrap().recovery().clean
+        );
     }
 }

@@ -6,6 +6,7 @@
 //! *maintenance* stream writes no keys: it flushes, compacts, syncs, and creates checkpoints.
 
 use super::bank;
+use super::store_origin::StoreOrigin;
 use crate::lab::model::history::{KeyChange, key_bytes};
 use crate::lab::model::oracle::Pairs;
 use crate::lab::model::rng::SeededRng;
@@ -87,6 +88,7 @@ pub(crate) struct StreamOp {
     pub(super) via: WriteVia,
     /// What the operation does.
     pub(crate) task: Task,
+    pub(super) origin: StoreOrigin,
 }
 
 /// The key of a writer's counter, which holds the number of its last operation.
@@ -172,7 +174,7 @@ impl StreamOp {
     pub(crate) fn batch(&self, before: &Pairs) -> WriteBatch {
         let mut batch = WriteBatch::new();
         for (key, value) in self.effects(before) {
-            let key = StoredKey::from_stored(key);
+            let key = self.origin.key(key);
             match (value, self.n % 4) {
                 (Some(value), _) => batch.put(key, value),
                 // A range delete of exactly this key, so that it cannot affect another writer's
@@ -227,6 +229,7 @@ impl StreamKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Streams {
     pub(crate) kind: StreamKind,
+    pub(super) origin: StoreOrigin,
     seed: u64,
     /// The percentage of synced writes. It varies between stores, so that some kills leave much
     /// unsynced data and others leave little.
@@ -243,7 +246,12 @@ impl Streams {
             StreamKind::Bank => (10, SeededRng::new(seed, epoch).below(u64::MAX)),
             StreamKind::Crowd => (80, rng.0.next_u64()),
         };
-        Streams { kind, seed, synced }
+        Streams { kind, origin: StoreOrigin::New, seed, synced }
+    }
+
+    #[must_use]
+    pub(super) fn with_origin(self, origin: StoreOrigin) -> Streams {
+        Streams { origin, ..self }
     }
 
     /// Generates operation number `n` of a stream. Operations are numbered from 1.
@@ -257,7 +265,7 @@ impl Streams {
             StreamKind::Bank => bank::transfer(&mut rng),
             StreamKind::Workload | StreamKind::Crowd => self.write(&mut rng, stream),
         };
-        StreamOp { stream, n, via, task }
+        StreamOp { stream, n, via, task, origin: self.origin }
     }
 
     fn write(self, rng: &mut SeededRng, stream: u64) -> (WriteVia, Task) {

@@ -1,9 +1,10 @@
 //! Builds the contents that a failed fsync leaves on the disk.
 //!
 //! Linux marks the pages of a failed fsync as clean. They can still be read, and a later fsync
-//! succeeds, but they reach the disk only if the program writes to them again.
+//! succeeds, but the kernel may evict them at any time. So a byte is lost unless the program writes
+//! that byte again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::image::DiskState;
@@ -30,14 +31,14 @@ impl FailedSync {
         let is_own_write = |index: &usize| matches!(record.calls[*index].effect, Effect::Write { node: it, .. } if it == node);
 
         let later_writes = (call..record.calls.len()).filter(is_own_write);
-        let rewritten: BTreeSet<u64> =
-            later_writes.flat_map(|it| pages(&rules.written[it])).collect();
-        let is_lost = |page: u64| pages(range).contains(&page) && !rewritten.contains(&page);
+        let mut rewritten: Vec<_> = later_writes.map(|it| &rules.written[it]).collect();
+        rewritten.sort_by_key(|bytes| bytes.start);
+        let is_lost = |page: u64| pages(range).contains(&page);
 
         let mut kept_parts = BTreeMap::new();
         for index in (0..call).filter(is_own_write).filter(|it| rules.is_pending(*it, call)) {
             let written = &rules.written[index];
-            if pages(written).any(is_lost) {
+            if pages(written).any(is_lost) && !is_covered(written, &rewritten) {
                 let bound = |page: u64| (page * PAGE_SIZE).clamp(written.start, written.end);
                 let kept_pages = pages(written).filter(|page| !is_lost(*page));
                 kept_parts
@@ -48,6 +49,17 @@ impl FailedSync {
         let last_lost = kept_parts.keys().next_back().copied();
         Some((FailedSync { call, last_lost }, record.state_with_parts(&kept_parts)))
     }
+}
+
+/// Whether every byte lies in one of the ranges, which are sorted by their start.
+fn is_covered(bytes: &Range<u64>, ranges: &[&Range<u64>]) -> bool {
+    let mut covered_upto = bytes.start;
+    for range in ranges {
+        if range.contains(&covered_upto) {
+            covered_upto = range.end;
+        }
+    }
+    covered_upto >= bytes.end
 }
 
 /// Returns the numbers of the pages that a range of bytes touches.

@@ -280,18 +280,18 @@ fn differently_named_files_have_a_linear_number_of_selected_states() {
 }
 
 #[test]
-fn a_failed_sync_loses_its_pages_unless_they_are_written_again() {
+fn a_failed_sync_loses_its_bytes_unless_they_are_written_again() {
     let left = |script: &str, path: &str| {
         let (_, disk) = FailedSync::of(&record(START, script)).expect("a failed sync");
         runs(&disk, path)
     };
     assert_eq!(left("write a 0 8192; fail a; fsync a", "a"), [(OLD, 8192)]);
-    assert_eq!(left("write a 0 8192; fail a; write a 0 1", "a"), [(3, 1), (1, 4095), (OLD, 4096)]);
+    assert_eq!(left("write a 0 8192; fail a; write a 0 1", "a"), [(3, 1), (OLD, 8191)]);
     assert_eq!(left("write a 0 5; fsync a; write a 5 5; fail a", "a"), [(1, 5), (OLD, 8187)]);
     assert_eq!(left("write empty 0 5000; fail empty", "empty"), []);
     assert_eq!(
         left("write empty 0 5000; fail empty; write empty 5000 9", "empty"),
-        [(0, 4096), (1, 904), (3, 9)]
+        [(0, 5000), (3, 9)]
     );
     assert_eq!(left("write other 0 10; fail a", "other"), [(1, 10)]);
 }

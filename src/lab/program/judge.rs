@@ -50,7 +50,7 @@ impl<'a> Judge<'a> {
         };
 
         if let Method::Compare(source) = &judge.trial.method {
-            if parse(&record.printed)?.confirmed == 0 {
+            if parse(&record.printed, judge.trial.began_ms)?.confirmed == 0 {
                 let why = "the program confirmed no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
                 return Err(TestError::NoVerdict(why.to_owned()));
             }
@@ -128,7 +128,7 @@ impl<'a> Judge<'a> {
 
     /// Compares the cached reading of a state with the printed operations.
     fn compare(&mut self, hash: u128, printed: &[u8]) -> TestResult<Option<String>> {
-        let transcript = parse(printed)?;
+        let transcript = parse(printed, self.trial.began_ms)?;
         let reading = &self.readings[&hash];
         let empty = empty_contents();
         let found = match reading {
@@ -172,8 +172,8 @@ impl<'a> Judge<'a> {
     }
 }
 
-fn parse(printed: &[u8]) -> TestResult<Transcript> {
-    let mut transcript = Transcript::default();
+fn parse(printed: &[u8], began_ms: u64) -> TestResult<Transcript> {
+    let mut transcript = Transcript::since(began_ms);
     transcript.feed(printed).map_err(TestError::Usage)?;
     Ok(transcript)
 }

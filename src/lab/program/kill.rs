@@ -4,11 +4,12 @@
 //! all: a `--dump` or `--check` command may repair the data, and the program's own recovery would
 //! then never run. A store given by `--db` is opened read-only, so it is checked after every cycle.
 //!
-//! Two kinds of execution are not cycles. Before the cycles, the program is killed at each step of its
-//! first start, which no later execution repeats. After them, one more start may have to show that
-//! the program does not hang.
+//! Two kinds of execution are not cycles. Those of `first_start` come before the cycles. After the
+//! cycles, one more start may have to show that the program does not hang.
 
+mod controls;
 pub(crate) mod execution;
+mod first_start;
 pub(crate) mod judge;
 pub(crate) mod kill_point;
 mod place;
@@ -27,6 +28,8 @@ use super::server::ServerCommands;
 use super::transcript::Transcript;
 use crate::lab::SeededRng;
 use crate::lab::error::{Interrupt, TestError, TestResult};
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
 use execution::{Aim, KillPlan, OkWait, ProgramExecution, ProgramOutput};
 use judge::{CommandJudge, KeyJudge, ProgramFailure};
 use kill_point::{KillPoint, KillSite, KillTrigger};
@@ -67,7 +70,11 @@ impl KillOptions<'_> {
 /// The purpose of an execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Round {
+    /// Shows what the program does up to its first confirmation, if nothing disturbs it.
+    Learning,
     FirstStart,
+    /// Shows whether the program works after a kill of its first start.
+    Restart,
     /// The cycle with this number, counted from 1.
     Cycle(u64),
     /// Shows whether the program still works after the last cycle.
@@ -92,6 +99,11 @@ pub(crate) struct ProgramCounts {
     pub(crate) kills_at_calls: u64,
     /// The kills before the first cycle, which `kills` does not count.
     pub(crate) first_start_kills: u64,
+    #[serde(skip)]
+    pub(crate) first_start_kills_at_calls: u64,
+    /// The `ok` lines of the cycles.
+    #[serde(skip)]
+    oks: u64,
     pub(crate) operations: u64,
     /// The number of times that the data was checked after a cycle.
     pub(crate) states: u64,
@@ -129,11 +141,19 @@ pub(crate) struct KillTest<'a> {
     was_cut_short: bool,
     /// Whether the user's server, if there is one, has come up for an execution.
     has_server_run: bool,
+    /// Whether the last execution was killed. It is `None` for the starting contents.
+    was_killed: Option<bool>,
+    /// Whether the program has worked on the data of an execution that exited by itself.
+    has_started_twice: bool,
+    /// Whether the program has exited without any work after a kill, and has done none since.
+    pub(crate) has_stopped_working: bool,
+    /// Whether the first start was killed at every kind of step that it showed.
+    pub(crate) is_first_start_done: bool,
 }
 
 impl<'a> KillTest<'a> {
     pub(crate) fn begin(options: KillOptions<'a>) -> TestResult<KillTest<'a>> {
-        let Place { runner, method, words, dir } = Place::prepare(&options)?;
+        let Place { runner, method, words, mut dir } = Place::prepare(&options)?;
         let is_tracing = runner.supervisor.is_tracing;
         let names_call =
             options.kill_at.iter().any(|point| !matches!(point.trigger, KillTrigger::Delay(_)));
@@ -147,6 +167,11 @@ impl<'a> KillTest<'a> {
             Method::Check(command) => Judge::Command(CommandJudge::begin(command, &runner)?),
             Method::Compare(source) => Judge::Keys(KeyJudge::begin(source, &runner)?),
         };
+        // The check or the dump may have created the data, which is the program's own job.
+        if let Some(dir) = &mut dir {
+            dir.restore_start()?;
+        }
+
         let needs_oks = matches!(judge, Judge::Keys(_));
         let may_repair = options.server.is_some() || !matches!(options.criterion, Criterion::Db(_));
         Ok(KillTest {
@@ -166,6 +191,10 @@ impl<'a> KillTest<'a> {
             has_changed_file: false,
             was_cut_short: false,
             has_server_run: false,
+            was_killed: None,
+            has_started_twice: false,
+            has_stopped_working: false,
+            is_first_start_done: false,
         })
     }
 
@@ -180,12 +209,31 @@ impl<'a> KillTest<'a> {
         self.chooses_steps() && is_unproven && self.last_working.is_some()
     }
 
+    fn plan_from_start(&self, aim: Aim) -> KillPlan {
+        KillPlan {
+            aim,
+            ..KillPlan::at(KillPoint { oks: 0, trigger: NEXT_CALL }, self.options.wait)
+        }
+    }
+
+    fn new_output(&self) -> ProgramOutput {
+        match &self.judge {
+            Judge::Keys(_) => {
+                ProgramOutput::Operations(Transcript::since(ThreadRuntime::default().now_ms()))
+            }
+            Judge::Command(_) => ProgramOutput::Text(Vec::new()),
+        }
+    }
+
     fn plan(&self, round: Round, seed: u64) -> KillPlan {
         let KillOptions { kill_at, wait, .. } = self.options;
-        let from_start = KillPlan::at(KillPoint { oks: 0, trigger: NEXT_CALL }, wait);
         let cycle = match round {
-            Round::FirstStart => return KillPlan { aim: Aim::FirstStart, ..from_start },
-            Round::LastStart => return KillPlan { aim: Aim::Progress, ..from_start },
+            Round::FirstStart => return self.plan_from_start(Aim::FirstStart),
+            Round::Learning => return self.plan_from_start(Aim::Confirmation),
+            Round::Restart if self.planner.prints_lines == Some(true) => {
+                return self.plan_from_start(Aim::Confirmation);
+            }
+            Round::Restart | Round::LastStart => return self.plan_from_start(Aim::Progress),
             Round::Cycle(cycle) => cycle,
         };
         if kill_at.is_empty() {
@@ -201,7 +249,7 @@ impl<'a> KillTest<'a> {
     pub(crate) fn execute(&mut self, round: Round) -> TestResult<ProgramExecution> {
         let seed = self.options.seed.wrapping_add(match round {
             Round::Cycle(cycle) => cycle - 1,
-            Round::FirstStart | Round::LastStart => {
+            _ => {
                 self.extra_count += 1;
                 EXTRA_SEED_OFFSET + self.extra_count
             }
@@ -213,31 +261,32 @@ impl<'a> KillTest<'a> {
         }
 
         let command = self.runner.program(&self.words, seed)?;
-        let output = match &self.judge {
-            Judge::Keys(_) => ProgramOutput::Operations(Transcript::default()),
-            Judge::Command(_) => ProgramOutput::Text(Vec::new()),
-        };
+        let output = self.new_output();
         let wait = OkWait { time: self.options.wait, may_hang: self.last_working.is_some() };
         let plan = self.plan(round, seed);
         let coverage = match round {
-            Round::FirstStart => &mut self.first_steps,
+            Round::Learning | Round::FirstStart => &mut self.first_steps,
+            Round::Restart => &mut StepCoverage::default(),
             Round::Cycle(_) | Round::LastStart => &mut self.planner.coverage,
         };
         let execution = ProgramExecution::run(&self.runner, wait, command, plan, output, coverage)?;
 
         self.count(round, &execution);
         let site = execution.site.clone();
-        self.suspects.push(PastKill { round, seed, site, planned: plan.point });
+        // To repeat an execution that exited by itself, the test must let it get as far again.
+        let planned = KillPoint { oks: plan.point.oks.max(execution.oks + 1), ..plan.point };
+        self.suspects.push(PastKill { round, seed, site, planned });
         Ok(execution)
     }
 
     fn count(&mut self, round: Round, execution: &ProgramExecution) {
         self.has_changed_file |= execution.has_changed_file;
         let kills = u64::from(execution.site.is_some());
+        let kills_at_calls = u64::from(execution.site.as_ref().is_some_and(KillSite::is_at_call));
         match round {
-            Round::FirstStart => {
+            Round::Learning | Round::FirstStart | Round::Restart => {
                 self.counts.first_start_kills += kills;
-                self.planner.is_first_start_silent = execution.oks == 0;
+                self.counts.first_start_kills_at_calls += kills_at_calls;
                 if let Some(step) = execution.killed_step {
                     self.first_steps.kinds[step].is_tried = true;
                 }
@@ -245,9 +294,8 @@ impl<'a> KillTest<'a> {
             Round::Cycle(_) => {
                 self.counts.cycles += 1;
                 self.counts.kills += kills;
-                if execution.site.as_ref().is_some_and(KillSite::is_at_call) {
-                    self.counts.kills_at_calls += 1;
-                }
+                self.counts.kills_at_calls += kills_at_calls;
+                self.counts.oks += execution.oks;
                 self.counts.operations += execution.confirmed();
             }
             Round::LastStart => {}
@@ -289,14 +337,17 @@ impl<'a> KillTest<'a> {
 
         let (changed, unchanged) = self.key_changes();
         if let Some(last) = self.unchecked.last() {
-            if !matches!(last.plan.aim, Aim::FirstStart | Aim::Progress) {
+            if !matches!(last.plan.aim, Aim::FirstStart | Aim::Progress | Aim::Confirmation) {
                 let is_repeating = unchanged > changed / 4;
                 self.planner.learn(last, is_repeating);
             }
-            let is_violation = matches!(failure, Some(ProgramFailure::Violation(_)));
-            if last.site.is_none() && !last.status.success() && !is_violation {
-                let why = format!("the program failed ({}){}", last.status, last.errors);
-                failure = Some(ProgramFailure::Undecided(why));
+
+            let was_killed = self.was_killed.replace(last.site.is_some());
+            self.has_started_twice |=
+                was_killed == Some(false) && last.has_started && !last.has_failed();
+            if last.has_failed() && !matches!(failure, Some(ProgramFailure::Violation(_))) {
+                let how = format!("({}){}", last.status, last.errors);
+                failure = Some(self.judge_failed_start(&how, was_killed == Some(true))?);
             }
         }
 
@@ -313,19 +364,16 @@ impl<'a> KillTest<'a> {
         // A program that writes but never confirms has more likely forgotten to flush its output.
         let may_buffer =
             matches!(self.judge, Judge::Keys(_)) && !self.has_seen_ok && execution.has_changed_file;
-        if execution.has_stalled
-            && !may_buffer
-            && let Some(last_working) = &self.last_working
-        {
-            if self.suspects.iter().all(|it| it.seed != last_working.seed) {
-                self.suspects.insert(0, last_working.clone());
-                if let Some(dir) = &mut self.dir {
-                    dir.go_back_to_working();
-                }
-            }
+        if execution.has_stalled && !may_buffer && self.last_working.is_some() {
+            self.suspect_last_working();
             let is_tracing = self.runner.supervisor.is_tracing;
             return Some(ProgramFailure::hang(self.options.wait, is_tracing, &execution.errors));
         }
+
+        let is_tracing = self.runner.supervisor.is_tracing;
+        let has_worked = if is_tracing { execution.has_changed_file } else { execution.oks > 0 };
+        let has_given_up = execution.site.is_none() && self.was_killed == Some(true);
+        self.has_stopped_working = !has_worked && (has_given_up || self.has_stopped_working);
 
         self.has_seen_ok |= execution.oks > 0;
         self.was_cut_short = execution.site.is_some() && !execution.has_made_progress();
@@ -336,6 +384,18 @@ impl<'a> KillTest<'a> {
             }
         }
         None
+    }
+
+    /// Adds the last kill of a program that still worked to the suspects.
+    fn suspect_last_working(&mut self) {
+        if let Some(last_working) = &self.last_working
+            && self.suspects.iter().all(|it| it.seed != last_working.seed)
+        {
+            self.suspects.insert(0, last_working.clone());
+            if let Some(dir) = &mut self.dir {
+                dir.go_back_to_working();
+            }
+        }
     }
 
     /// With `--dir`, keeps the data from before the suspected kills and the data after them.

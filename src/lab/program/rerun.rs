@@ -34,6 +34,8 @@ pub(crate) struct Failure<C> {
 
 pub(crate) struct Reruns<'a> {
     pub(crate) judge: Judge<'a>,
+    /// Whether the check accepts the starting contents together with the program's whole output.
+    pub(crate) is_check_blind: bool,
     starting: DiskState,
     limits: RunLimits,
 }
@@ -60,7 +62,9 @@ impl<'a> Reruns<'a> {
             let what = "rejects the final contents, although no call failed";
             return Err(judge.trial.faulty_check(what, &complaint));
         }
-        Ok(Reruns { judge, starting, limits })
+        let is_check_blind = !record.printed.is_empty()
+            && judge.complaint(&starting, &record.printed, Some(0))?.is_none();
+        Ok(Reruns { judge, is_check_blind, starting, limits })
     }
 
     /// Runs the program on the starting contents, and then the check. `examine` returns the details of

@@ -97,7 +97,7 @@ fn shown(value: Option<&ValueDigest>) -> String {
 }
 
 /// What a store held when it was read.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StoreContents {
     pub(crate) pairs: BTreeMap<NamedKey, ValueDigest>,
     /// When the read ended, in milliseconds since 1970.
@@ -153,6 +153,8 @@ struct UnconfirmedOps {
 /// The parsed standard output of one execution, or of several consecutive executions.
 #[derive(Debug, Default)]
 pub(crate) struct Transcript {
+    /// A time before the program started. No TTL can have begun earlier.
+    began_ms: u64,
     operations: Vec<PrintedOp>,
     writers: HashMap<String, UnconfirmedOps>,
     /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
@@ -215,6 +217,10 @@ pub(crate) struct CheckResult {
 }
 
 impl Transcript {
+    pub(super) fn since(began_ms: u64) -> Transcript {
+        Transcript { began_ms, ..Transcript::default() }
+    }
+
     /// Parses the bytes of one read. Fails on a line that looks like an operation but is invalid.
     pub(crate) fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
         let earlier = self.operations.len();
@@ -312,7 +318,11 @@ impl Transcript {
 
         let single_key = |key: Vec<u8>| (key.clone(), Some([key, vec![0]].concat()));
         let (keyspace, (from, to), value) = match operation {
-            Operation::Put(record, _) => {
+            Operation::Put(mut record, ttl) => {
+                if let Some(ttl) = ttl {
+                    let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+                    record.attributes.expires_ms = Some(self.began_ms.saturating_add(ttl_ms));
+                }
                 let value = ValueDigest::new(&record.value, record.attributes);
                 (record.keyspace, single_key(record.key), Some(value))
             }

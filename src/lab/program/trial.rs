@@ -16,6 +16,8 @@ use super::server::ServerCommands;
 use super::workspace::Workspace;
 use crate::lab::error::{Interrupt, TestError, TestResult};
 use crate::lab::power_loss::DiskState;
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
 use crate::text::glob;
 
 /// The settings of a trial.
@@ -43,6 +45,8 @@ pub(crate) struct Trial<'a> {
     /// The directory in which `beach-crash` was started.
     pub(super) start_dir: PathBuf,
     pub(super) kept: KeptStates,
+    /// When the setup ended, in milliseconds since 1970.
+    pub(super) began_ms: u64,
     /// The program and its arguments, with the path of its script.
     pub(super) words: Vec<OsString>,
 }
@@ -88,7 +92,8 @@ impl<'a> Trial<'a> {
             })?;
         }
         let words = scripts.in_words(options.program);
-        Ok(Trial { options, runner, workspace, method, start_dir, kept, words })
+        let began_ms = ThreadRuntime::default().now_ms();
+        Ok(Trial { options, runner, workspace, method, start_dir, kept, began_ms, words })
     }
 
     /// Runs the program on the present contents of the directory, with plenty of space.

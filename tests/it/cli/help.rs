@@ -67,13 +67,10 @@ fn commands_are_grouped_and_the_other_programs_are_named() {
     let programs =
         ["\n  beach-walDump", "\n  beach-sstDump", "\n  beach-manifest", "\n  beach-crash"];
     assert_in_order(&help("beach --help"), &[&groups[..], &["\nLearn:"], &programs].concat());
-    let crash = [
-        "\nTest your own program:\n  run ",
-        "\n  power ",
-        "\nTest BeachDB itself:\n  run ",
-        "\n  faults ",
-    ];
+    let crash = ["\nTests:\n  run ", "\n  power ", "\nCampaigns that test the engine:\n  faults "];
     assert_in_order(&help("beach-crash --help"), &crash);
+    let short = help("beach-crash -h");
+    assert_eq!(listed_commands(&short), ["run", "power", "disk-full", "fsync-fails"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `beach-crash run` without a program, which kills BeachDB in a temporary directory.
+//! `beach-crash run` without a program, which kills BeachDB on a new store or on a copy.
 
 use std::fs;
 use std::path::PathBuf;
@@ -87,7 +87,7 @@ fn the_options_for_a_program_never_select_the_test_of_beachdb() {
     let place = TestDir::new();
     for words in [
         &["--"][..],
-        &["--db", "shop"],
+        &["--db", "shop", "--"],
         &["--check", "true"],
         &["--dump", "true"],
         &["--server", "true", "--ready", "true"],
@@ -97,5 +97,39 @@ fn the_options_for_a_program_never_select_the_test_of_beachdb() {
     ] {
         RunResult::of(&mut run(&place, words)).expect(2).prints("");
     }
+    assert!(leftovers(&place).is_empty());
+}
+
+#[test]
+fn a_store_that_is_in_use_is_tested_on_a_copy() -> beachdb::Result<()> {
+    let place = TestDir::with(&[("tide", "low"), ("wind", "west")]);
+    let db = beachdb::Db::open(place.db())?;
+    db.flush()?;
+    db.put("crab", "red")?;
+    db.wait_for_compactions()?;
+    let before = place.file_states();
+
+    let ran = RunResult::of(run(&place, &["--cycles", "8", "--db"]).arg(place.db())).expect(0);
+
+    assert!(ran.text().contains("the store's 3 keys, unchanged"), "{}", ran.text());
+    assert!(leftovers(&place).is_empty());
+    assert!(place.file_states() == before);
+    Ok(())
+}
+
+#[test]
+fn a_store_that_cannot_be_tested_gets_an_error() {
+    let place = TestDir::with(&[("tide", "low")]);
+    let store = place.db().display().to_string();
+    let foreign = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/rocksdb/base");
+    let test = |words: &[&str]| RunResult::of(&mut run(&place, words));
+
+    test(&[&store]).expect(2).stderr_has(&format!("beach-crash run --db {store}"));
+    RunResult::of(Command::new("beach-crash").arg(&store)).expect(2).stderr_has("run --db");
+    test(&["--db", "absent"]).expect(5).stderr_has("absent");
+    test(&["--db", foreign]).expect(5).stderr_has("RocksDB");
+    test(&["--db", &store, "--dir", &format!("{store}/test")]).expect(2);
+    fs::write(place.db().join("CURRENT"), "sand").expect("a file");
+    test(&["--db", &store]).expect(3).stderr_has("CURRENT");
     assert!(leftovers(&place).is_empty());
 }

@@ -2,6 +2,9 @@
 //! with scripts that lose them.
 #![allow(clippy::disallowed_methods, reason = "these tests look at the files of scripts")]
 
+#[cfg(target_os = "linux")]
+mod controls;
+
 use std::fs;
 
 use serde_json::Value;
@@ -93,10 +96,7 @@ fn the_examples_for_testing_your_program_work() {
     let blocks: Vec<&str> = blocks.collect();
     let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
     let (out, _) = yard.run(honest, 0);
-    assert!(
-        out.starts_with("12 cycles, 12 kills") && out.contains("power loss was not tested"),
-        "{out}"
-    );
+    assert!(out.starts_with("12 cycles, ") && out.contains("power loss was not tested"), "{out}");
     let (out, err) = yard.run(hasty, 7);
     assert!(out.starts_with("lost \"order:1\": expected"), "{out}");
     let (repeated, _) = yard.run(repeat_command(&err), 7);

@@ -3,7 +3,7 @@
 
 mod corruption;
 mod garbage;
-mod lost_manifest;
+pub(super) mod lost_manifest;
 mod machine;
 mod series;
 mod small_tables;

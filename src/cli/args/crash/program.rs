@@ -34,9 +34,9 @@ pub(crate) struct ProgramArgs {
     /// A shell command that creates the starting contents, before the first cycle
     #[arg(long, value_name = "COMMAND", requires = "program")]
     pub setup: Option<String>,
-    /// The store that the program writes to. The test only reads it, and passes its path to the
-    /// program in BEACH_DB [default: $BEACH_DB]
-    #[arg(long, value_name = "DIR", conflicts_with = "dump", requires = "program")]
+    /// Without a program: the store whose copy is tested. With a program: the store that it writes
+    /// to, whose path it gets in BEACH_DB [default with a program: $BEACH_DB]
+    #[arg(long, value_name = "DIR", conflicts_with = "dump", help_heading = None::<&str>)]
     pub db: Option<PathBuf>,
     /// To test another database: a shell command that prints all its keys and values in the format
     /// of `beach load`
@@ -132,7 +132,7 @@ pub(crate) struct PowerLossArgs {
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the test needs ptrace"))]
 pub(crate) struct FaultArgs {
     /// Start no further run of the program after SECS seconds [default: 60]
-    #[arg(long, value_name = "SECS")]
+    #[arg(long, value_name = "SECS", value_parser = super::parse_seconds)]
     pub duration: Option<u64>,
     #[command(flatten)]
     pub trial: TrialArgs,

@@ -13,7 +13,7 @@ pub(crate) struct ServerKillArgs {
     #[arg(long, value_name = "N", default_value = "50")]
     pub cycles: u64,
     /// Stop killing after SECS seconds
-    #[arg(long, value_name = "SECS")]
+    #[arg(long, value_name = "SECS", value_parser = super::parse_seconds)]
     pub duration: Option<u64>,
     /// The seed for the requests and the kill times [default: random]
     #[arg(long, value_name = "N")]
@@ -27,7 +27,7 @@ pub(crate) struct ClusterKillArgs {
     #[arg(long, required_unless_present = "history")]
     pub dir: Option<PathBuf>,
     /// How long to run, in seconds
-    #[arg(long, value_name = "SECS", default_value = "60")]
+    #[arg(long, value_name = "SECS", default_value = "60", value_parser = super::parse_seconds)]
     pub duration: u64,
     /// How many servers to run, 1 to 7
     #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u64).range(1..=7))]

@@ -5,8 +5,8 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::DEFAULT_WAIT;
-use crate::cli::crash::campaign;
 use crate::cli::crash::run::NOTHING_LOST;
+use crate::cli::crash::{BLIND_CHECK, campaign};
 use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::kill::execution::ProgramExecution;
@@ -36,7 +36,7 @@ pub(super) fn cycle(
 
 impl KillTest<'_> {
     /// Ends a run that found no violation. Fails if the run could not have detected a lost write.
-    pub(super) fn conclude(&self, out: &mut Output) -> CliResult {
+    pub(super) fn conclude(&mut self, out: &mut Output) -> CliResult {
         if let Some(why) = self.why_vacuous() {
             return Err(CommandError::Vacuous(format!("the run proves nothing: {why}")));
         }
@@ -44,6 +44,16 @@ impl KillTest<'_> {
         if unchanged > changed {
             out.warn(format_args!("most writes set a key to its existing value, so losing them could not be detected; {HOW_TO_VARY}"));
         }
+        if self.has_stopped_working {
+            out.warn("after a kill, the program exited without doing any work, so the later cycles tested nothing");
+        }
+        if self.is_check_blind()? {
+            out.warn(match self.options.dir {
+                Some(_) => BLIND_CHECK,
+                None => "the check does not read BEACH_PRINTED, so it probably cannot notice a lost write",
+            });
+        }
+
         self.summarize(0, out)?;
         out.line(match self.judge {
             Judge::Keys(_) => NOTHING_LOST,
@@ -99,11 +109,12 @@ impl KillTest<'_> {
     /// Returns the reason why a run without a violation has tested nothing, if there is a reason.
     fn why_vacuous(&self) -> Option<String> {
         let is_idle = self.runner.supervisor.is_tracing && !self.has_changed_file;
+        let is_start_covered = self.options.dir.is_some() && self.counts.first_start_kills > 0;
         Some(match &self.judge {
             Judge::Keys(_) if self.counts.operations == 0 => {
                 format!("no operation was confirmed; {HOW_TO_PRINT}")
             }
-            _ if self.counts.kills == 0 => {
+            _ if self.counts.kills == 0 && !is_start_covered => {
                 "the program always ended before it was killed; let it write for longer".to_owned()
             }
             Judge::Keys(judge) if judge.changed == 0 => format!(
@@ -112,6 +123,7 @@ impl KillTest<'_> {
             Judge::Command(_) if is_idle => {
                 "the program changed no file; if it needs longer to start, raise --wait".to_owned()
             }
+            _ if self.lacks_confirmations() => "the program confirmed nothing in any cycle, although it did in an undisturbed start".to_owned(),
             _ => return None,
         })
     }
@@ -155,8 +167,9 @@ impl KillTest<'_> {
     }
 
     fn summarize(&self, violations: u64, out: &mut Output) -> CliResult<()> {
-        let ProgramCounts { cycles, kills, kills_at_calls, first_start_kills, operations, states } =
-            self.counts;
+        let ProgramCounts { cycles, first_start_kills, operations, states, .. } = self.counts;
+        let kills = self.counts.kills + first_start_kills;
+        let kills_at_calls = self.counts.kills_at_calls + self.counts.first_start_kills_at_calls;
         let seed = self.options.seed;
         let traced = self.runner.supervisor.is_tracing;
         let (changed, unchanged) = self.key_changes();
@@ -191,9 +204,11 @@ impl KillTest<'_> {
                 plural(kinds, "kind")
             ))?;
         }
-        if first_start_kills > 0 {
-            let times = plural(first_start_kills, "time");
-            out.line(format_args!("before the cycles, the first start was killed {times}"))?;
+        if self.is_first_start_done && violations == 0 {
+            out.line(match self.options.dir {
+                Some(_) => "before the cycles, the first start was killed at each kind of step",
+                None => "before the cycles, the first start was killed too; only --dir can cover all its steps",
+            })?;
         }
         out.line("power loss was not tested: use `beach-crash power` to find a missing fsync")
     }
@@ -201,7 +216,9 @@ impl KillTest<'_> {
 
 fn describe(kill: &PastKill) -> String {
     let round = match kill.round {
+        Round::Learning => "the undisturbed start".to_owned(),
         Round::FirstStart => "the first start".to_owned(),
+        Round::Restart => "the next start".to_owned(),
         Round::Cycle(cycle) => format!("cycle {cycle}"),
         Round::LastStart => "one more start".to_owned(),
     };

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::shared::{MORE_CAUSES, print_forgiven};
 use super::time_limit::TimeLimit;
 use crate::cli::args::crash::TrialArgs;
+use crate::cli::crash::BLIND_CHECK;
 use crate::cli::{CliResult, Output, Status, counted, fields, plural};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::recorder::CallId;
@@ -183,6 +184,10 @@ impl<'a> FaultSearch<'a> {
         ))?;
         print_forgiven(forgiven, out)?;
         print_untried(counts, out)?;
+        if self.reruns.is_check_blind && counts.violations == 0 {
+            out.flush_stdout()?;
+            out.warn(BLIND_CHECK);
+        }
 
         match (counts.violations, is_complete) {
             (0, true) => {

@@ -46,6 +46,9 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
             NoVerdict::RejectsFirstState(complaint) => {
                 ("rejects the starting contents, before the program has run", complaint)
             }
+            NoVerdict::RejectsLastState(complaint) if args.trial.server.server.is_some() => {
+                ("rejects the final contents, perhaps because the final kill of the server lost data", complaint)
+            }
             NoVerdict::RejectsLastState(complaint) => {
                 ("rejects the final contents, although nothing was lost", complaint)
             }

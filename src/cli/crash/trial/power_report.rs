@@ -162,7 +162,7 @@ impl Report<'_> {
         print_limits(unchecked, unchecked_other, out)?;
         if search.is_check_blind {
             out.flush_stdout()?;
-            out.warn("the check accepts the starting contents together with everything that the program printed, so it cannot notice a lost write");
+            out.warn(crate::cli::crash::BLIND_CHECK);
         }
 
         // Without this qualification, the sentences would be false for the other causes.

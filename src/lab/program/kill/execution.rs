@@ -60,6 +60,10 @@ pub(crate) enum Aim {
     FirstStart,
     /// No call. The program is killed once it has printed a line, or has kept changing files.
     Progress,
+    /// No call. The program is killed once it has finished its start.
+    Confirmation,
+    /// No call. The program is killed only if it has not exited within the wait.
+    Exit,
 }
 
 /// The standard output of one execution.
@@ -103,6 +107,8 @@ pub(crate) struct ProgramExecution {
     pub(crate) printing_threads: usize,
     /// Whether the tracer saw the program change or map a file.
     pub(crate) has_changed_file: bool,
+    /// Whether the program confirmed an operation, or printed a line after changing a file.
+    pub(crate) has_started: bool,
     /// Whether the program was killed after it had printed no `ok` and changed no file for the whole
     /// wait.
     pub(crate) has_stalled: bool,
@@ -153,10 +159,15 @@ impl ProgramExecution {
     /// Whether the program was killed because its first `ok` did not arrive in time.
     pub(crate) fn has_timed_out(&self) -> bool {
         let has_waited = match self.plan.aim {
-            Aim::FirstStart => self.killed_step.is_none(),
+            Aim::FirstStart | Aim::Confirmation => self.killed_step.is_none(),
             _ => self.plan.point.oks > 0,
         };
         self.site.is_some() && self.oks == 0 && has_waited
+    }
+
+    /// Whether the program exited by itself with an error.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.site.is_none() && !self.status.success()
     }
 
     pub(crate) fn has_made_progress(&self) -> bool {
@@ -277,6 +288,7 @@ impl<'c> Monitor<'c> {
             errors: pipes.errors(),
             printing_threads: self.printing_threads.len(),
             has_changed_file: self.last_change.is_some(),
+            has_started: self.has_started,
             has_stalled: self.has_stalled,
             gaps: self.gaps,
             ok_span: self.last_ok - self.first_ok.unwrap_or(self.last_ok),
@@ -344,7 +356,9 @@ impl<'c> Monitor<'c> {
     fn time_left(&self) -> Duration {
         let (since, limit) = match (self.armed_at, self.plan.aim, self.plan.point.trigger) {
             (None, ..) => (self.last_ok, self.wait_from(self.last_ok)),
-            (Some(at), Aim::FirstStart | Aim::Progress, _) => (at, self.wait_from(at)),
+            (Some(at), Aim::FirstStart | Aim::Progress | Aim::Confirmation | Aim::Exit, _) => {
+                (at, self.wait_from(at))
+            }
             (Some(at), _, KillTrigger::Delay(delay)) => (at, delay),
             (Some(at), ..) => (at, self.plan.patience),
         };
@@ -355,7 +369,7 @@ impl<'c> Monitor<'c> {
     /// Whether the program has done what a plan without a call waits for.
     fn has_reached_aim(&self) -> bool {
         match self.plan.aim {
-            Aim::FirstStart => self.has_started,
+            Aim::FirstStart | Aim::Confirmation => self.has_started,
             Aim::Progress => {
                 // A program may write a log or a pid file before it hangs.
                 let changes = self.first_change.zip(self.last_change);
@@ -498,7 +512,8 @@ impl<'c> Monitor<'c> {
         let is_untried =
             self.plan.is_checked && step.is_some_and(|id| !self.coverage.kinds[id].is_tried);
         let (is_match, number) = match (self.plan.aim, self.plan.point.trigger) {
-            (Aim::Progress, _) | (Aim::Point, KillTrigger::Delay(_)) => return false,
+            (Aim::Progress | Aim::Confirmation | Aim::Exit, _)
+            | (Aim::Point, KillTrigger::Delay(_)) => return false,
             (Aim::Point, planned @ KillTrigger::Halfway(..)) => return place == planned,
             (Aim::Point, KillTrigger::Call(target, number)) => {
                 let KillTrigger::Call(name, _) = place else { return false };

@@ -3,16 +3,19 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::execution::{Aim, ProgramExecution, ProgramOutput};
+use crate::backup::{self, CheckOptions};
 use crate::lab::error::{TestError, TestResult};
+use crate::lab::model::tool_checks::damage_in;
 use crate::lab::program::commands::{CommandRunner, UserCommand};
 use crate::lab::program::contents::{self, ContentSource, Reading};
 use crate::lab::program::transcript::{StoreContents, Transcript, ValueHistory, WrongKey};
 use crate::runtime::scratch::ScratchDir;
 use crate::text::units::plural;
+use crate::vfs::os::OsVfs;
 
 pub(crate) const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
 
@@ -60,6 +63,8 @@ impl ProgramFailure {
 /// Compares the keys of a database with the operations that the program printed.
 pub(crate) struct KeyJudge {
     source: ContentSource,
+    /// The values of `contents` and `first_error` for the starting contents.
+    starting: (StoreContents, Option<String>),
     /// The contents at the last reading.
     contents: StoreContents,
     history: ValueHistory,
@@ -81,7 +86,13 @@ impl KeyJudge {
     /// may not have created the database yet.
     pub(crate) fn begin(source: ContentSource, runner: &CommandRunner) -> TestResult<KeyJudge> {
         let (contents, first_error) = match &source {
-            ContentSource::Store(dir) => (contents::read_store(dir)?.unwrap_or_default(), None),
+            ContentSource::Store(dir) => {
+                let contents = contents::read_store(dir)?;
+                if contents.is_some() {
+                    backup::verify(dir, &CheckOptions::default())?;
+                }
+                (contents.unwrap_or_default(), None)
+            }
             ContentSource::Command(..) => match source.read(runner)? {
                 Reading::Contents(contents) => (contents, None),
                 Reading::NoStore => (StoreContents::default(), None),
@@ -96,6 +107,7 @@ impl KeyJudge {
         Ok(KeyJudge {
             has_seen_key: !contents.pairs.is_empty(),
             has_server_run: source.is_dump() && first_error.is_none(),
+            starting: (contents.clone(), first_error.clone()),
             source,
             contents,
             history,
@@ -104,6 +116,11 @@ impl KeyJudge {
             changed: 0,
             unchanged: 0,
         })
+    }
+
+    /// Forgets the executions so far, because the starting contents were restored.
+    pub(super) fn reset(&mut self) {
+        (self.contents, self.first_error) = self.starting.clone();
     }
 
     /// Judges the database after the executions since the last reading, and takes their
@@ -184,7 +201,7 @@ impl KeyJudge {
         Ok(Some(ProgramFailure::Violation(Violation { what, keys: result.wrong, notes })))
     }
 
-    /// Reads the database. A dump that has worked before gets a second attempt.
+    /// Reads the database, and checks the files of a store. A dump that has worked before gets a second attempt.
     fn read(&self, runner: &CommandRunner, was_killed: bool) -> TestResult<Reading> {
         let is_dump = self.source.is_dump();
         let attempt = || match self.source.read(runner) {
@@ -194,14 +211,17 @@ impl KeyJudge {
             }
             reading => reading,
         };
-        match attempt()? {
-            Reading::Unreadable(_) if is_dump && self.first_error.is_none() => attempt(),
-            reading => Ok(reading),
+        match (attempt()?, &self.source) {
+            (Reading::Unreadable(_), _) if is_dump && self.first_error.is_none() => attempt(),
+            (reading @ Reading::Contents(_), ContentSource::Store(dir)) => {
+                Ok(damage_in(&OsVfs, dir)?.map_or(reading, Reading::Unreadable))
+            }
+            (reading, _) => Ok(reading),
         }
     }
 
     fn unreadable(&self, why: &str, was_killed: bool) -> ProgramFailure {
-        if self.first_error.is_some() {
+        if matches!(&self.source, ContentSource::Command(dump, _) if !dump.has_passed()) {
             return ProgramFailure::Undecided(format!(
                 "the dump has not worked in this run: {why}"
             ));
@@ -252,6 +272,9 @@ pub(crate) struct CommandJudge {
     /// The file that `BEACH_PRINTED` names. It holds the whole lines of all executions so far.
     printed: File,
     printed_path: PathBuf,
+    accepts_start: bool,
+    /// Whether the check has passed since the directory had its starting contents.
+    has_accepted_data: bool,
     _scratch: ScratchDir,
 }
 
@@ -262,9 +285,39 @@ impl CommandJudge {
         let scratch = ScratchDir::create("crash-run")?;
         let path = scratch.path().join("printed");
         let printed = File::create(&path).map_err(TestError::file("create", &path))?;
-        let judge = CommandJudge { command, printed, printed_path: path, _scratch: scratch };
-        judge.run(runner)?;
+        let mut judge = CommandJudge {
+            command,
+            printed,
+            printed_path: path,
+            accepts_start: false,
+            has_accepted_data: false,
+            _scratch: scratch,
+        };
+        judge.accepts_start = judge.passes(runner)?;
+        judge.has_accepted_data = judge.accepts_start;
         Ok(judge)
+    }
+
+    /// Forgets the executions so far, because the starting contents were restored.
+    pub(super) fn reset(&mut self) -> TestResult {
+        let path = &self.printed_path;
+        self.printed = File::create(path).map_err(TestError::file("create", path))?;
+        self.has_accepted_data = self.accepts_start;
+        Ok(())
+    }
+
+    /// Whether the check accepts the present contents together with the lines so far.
+    pub(super) fn passes(&self, runner: &CommandRunner) -> TestResult<bool> {
+        Ok(self.run(runner)?.is_none())
+    }
+
+    /// Whether the check is known to run without a look at the printed lines.
+    pub(super) fn ignores_lines(&self, runner: &CommandRunner) -> TestResult<bool> {
+        if self.command.text.contains("BEACH_PRINTED") {
+            return Ok(false);
+        }
+        let Some(was_opened) = watch_opens(&self.printed_path) else { return Ok(false) };
+        Ok(self.passes(runner)? && !was_opened())
     }
 
     /// Judges the data after the executions since the last check.
@@ -283,10 +336,18 @@ impl CommandJudge {
             }
         }
 
-        let Some(complaint) = self.run(runner)? else { return Ok(None) };
+        let Some(complaint) = self.run(runner)? else {
+            self.has_accepted_data = true;
+            return Ok(None);
+        };
         // The check may need files that the first start has not created yet.
-        let is_first_start = executions.iter().all(|it| matches!(it.plan.aim, Aim::FirstStart));
-        if is_first_start && !self.command.has_passed() {
+        let is_early = |it: &ProgramExecution| {
+            let has_finished_start = it.has_started || it.site.is_none();
+            let is_start =
+                matches!(it.plan.aim, Aim::FirstStart | Aim::Confirmation | Aim::Progress);
+            is_start && !(has_finished_start && self.command.has_passed())
+        };
+        if !self.has_accepted_data && executions.iter().all(is_early) {
             return Ok(None);
         }
 
@@ -312,4 +373,19 @@ impl CommandJudge {
 
 fn has_kill(executions: &[ProgramExecution]) -> bool {
     executions.iter().any(|execution| execution.site.is_some())
+}
+
+/// Returns a function that tells whether a file has been opened since, if the system can tell that.
+#[cfg(target_os = "linux")]
+fn watch_opens(path: &Path) -> Option<impl Fn() -> bool> {
+    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+    let events = inotify::init(CreateFlags::CLOEXEC).ok()?;
+    inotify::add_watch(&events, path, WatchFlags::OPEN).ok()?;
+    Some(move || crate::runtime::streams::is_ready(&events))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn watch_opens(_: &Path) -> Option<fn() -> bool> {
+    None
 }

@@ -22,6 +22,12 @@ pub(super) struct Place {
 
 /// The directory of `--dir`. Dropping it empties the directory.
 pub(super) trait OwnDir {
+    /// Restores the contents that the setup has left.
+    fn restore_start(&mut self) -> TestResult;
+
+    /// Runs `work` on the starting contents, and then puts the present contents back.
+    fn with_start(&mut self, work: &mut dyn FnMut() -> TestResult<bool>) -> TestResult<bool>;
+
     /// Remembers the present contents.
     fn remember(&mut self) -> TestResult;
 
@@ -88,7 +94,7 @@ fn in_own_dir(options: &KillOptions<'_>, dir: &Path) -> TestResult<Place> {
     if !options.wants_tracing {
         runner.supervisor = runner.supervisor.untraced();
     }
-    let dir = linux::ClaimedDir::new(workspace, kept);
+    let dir = linux::ClaimedDir::new(workspace, kept)?;
     Ok(Place { runner, method, words, dir: Some(Box::new(dir)) })
 }
 
@@ -105,22 +111,36 @@ mod linux {
     pub(super) struct ClaimedDir {
         workspace: Workspace,
         kept: KeptStates,
+        starting: DiskState,
         remembered: DiskState,
         working: DiskState,
     }
 
     impl ClaimedDir {
-        pub(super) fn new(workspace: Workspace, kept: KeptStates) -> ClaimedDir {
-            ClaimedDir {
+        pub(super) fn new(workspace: Workspace, kept: KeptStates) -> TestResult<ClaimedDir> {
+            Ok(ClaimedDir {
+                starting: read_contents(workspace.path())?,
                 workspace,
                 kept,
                 remembered: DiskState::default(),
                 working: DiskState::default(),
-            }
+            })
         }
     }
 
     impl super::OwnDir for ClaimedDir {
+        fn restore_start(&mut self) -> TestResult {
+            self.workspace.build(&self.starting)
+        }
+
+        fn with_start(&mut self, work: &mut dyn FnMut() -> TestResult<bool>) -> TestResult<bool> {
+            let present = read_contents(self.workspace.path())?;
+            self.restore_start()?;
+            let answer = work()?;
+            self.workspace.build(&present)?;
+            Ok(answer)
+        }
+
         fn remember(&mut self) -> TestResult {
             self.remembered = read_contents(self.workspace.path())?;
             Ok(())

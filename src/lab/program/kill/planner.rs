@@ -45,8 +45,8 @@ pub(crate) struct KillPlanner {
     /// Whether a check may repair the data, so that the next start would have nothing to recover.
     may_repair: bool,
     furthest: u64,
-    /// Whether the first start has already shown that the program prints no line.
-    pub(super) is_first_start_silent: bool,
+    /// Whether an undisturbed start has printed a line. It is `None` if there was no such start.
+    pub(super) prints_lines: Option<bool>,
     /// Whether an execution has lasted longer than `LONG_EXECUTION`.
     was_long: bool,
     /// Whether an execution has ended before its kill point.
@@ -80,7 +80,7 @@ impl KillPlanner {
             return self.at_point(self.furthest + 1, trigger);
         }
 
-        let oks = if (cycle > 1 || self.is_first_start_silent) && self.is_silent() {
+        let oks = if (cycle > 1 || self.prints_lines == Some(false)) && self.is_silent() {
             0
         } else if self.is_settled() {
             1 + rng.below(self.furthest.max(1))
@@ -120,7 +120,7 @@ impl KillPlanner {
 
         let is_at_call = execution.site.as_ref().is_some_and(KillSite::is_at_call);
         match plan.aim {
-            Aim::Point | Aim::FirstStart | Aim::Progress => {}
+            Aim::Point | Aim::FirstStart | Aim::Progress | Aim::Confirmation | Aim::Exit => {}
             Aim::Step(id, _) => {
                 if !is_at_call {
                     self.coverage.kinds[id].misses += 1;

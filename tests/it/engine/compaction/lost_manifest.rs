@@ -19,7 +19,7 @@ fn options(disk: &SimVfs, runtime: &InlineRuntime) -> Options {
 }
 
 /// Returns the disk after a kill and after some power losses, at each disk operation of `work`.
-pub(super) fn crashes_during(disk: &SimVfs, plan_count: usize, work: impl FnOnce()) -> Vec<SimVfs> {
+pub(crate) fn crashes_during(disk: &SimVfs, plan_count: usize, work: impl FnOnce()) -> Vec<SimVfs> {
     let images = Arc::new(Mutex::new(Vec::new()));
     let collected = Arc::clone(&images);
     disk.set_observer(Box::new(move |_, disk| {
