@@ -165,7 +165,7 @@ fn every_command_works_with_more_sstables_than_file_descriptors() {
         manifest check; check; check --coverage; backup b; backup b; backup b; backup b; \
         restore b -o restored; checkpoint copy; diff s copy; rewind --prefix o --to-seq 1 --with b; \
         repair; config; apply < /dev/null; flush; load rows; compact --from a; \
-        find --prefix o; rewind --prefix o --to-seq 1";
+        find --prefix o; rewind --prefix o --to-seq 1 --with b";
     for line in lines.split("; ") {
         let ran = shell(&place, &format!("ulimit -n 128; beach {line}"));
         assert!(ran.code == 0 && !ran.err.contains("warning"), "{line}: {}", ran.err);

@@ -164,12 +164,12 @@ fn the_command_after_a_repair_verifies_the_copy() {
 #[test]
 fn the_commands_of_the_sstable_dump_show_what_they_promise() {
     let store = AwkwardStore::compacted();
-    store.script("load rows\nflush\n");
+    store.script("put order:00017 birch\nflush\n");
     let list = store.run("beach-sstDump", &["--pretty", STORE]).expect(0);
     assert!(store.paste(&list, "for one SSTable, run:").expect(0).text().contains("order:00017"));
 
     let mut bytes = fs::read(store.file("sst")).expect("an SSTable");
-    bytes[100] ^= 1;
+    bytes[10] ^= 1;
     fs::write(store.file("sst"), bytes).expect("an SSTable");
     let list = store.run("beach-sstDump", &["--pretty", STORE]).expect(3);
     assert!(store.paste(&list, "the corruption, run:").expect(3).text().contains("BT005"));
@@ -237,7 +237,7 @@ fn the_commands_for_the_files_of_another_engine_work() {
 
     store.corrupt("log", "in the log");
     let dumped = store.run("beach-walDump", &[STORE]).expect(3);
-    assert!(store.paste(&dumped, "the lost data, run:").expect(6).text().contains("sandhe log"));
+    assert!(store.paste(&dumped, "the lost data, run:").expect(3).text().contains("sandhe log"));
 }
 
 #[test]
@@ -252,4 +252,29 @@ fn the_commands_for_a_mistaken_command_work() {
     store.beach(&["dump", "-o", "FILE"]).expect(0);
     store.beach(&["apply", "FILE"]).expect(2).stderr_has("run: beach load FILE");
     store.beach(&["load", "FILE"]).expect(0);
+}
+
+/// Only the port differs from the printed commands.
+#[cfg(feature = "server")]
+#[test]
+fn the_commands_for_a_new_certificate_connect_over_tls() {
+    use crate::support::skips::{Need, has};
+
+    if !has(Need::Redis, "redis-cli --tls --version") {
+        return;
+    }
+    let store = AwkwardStore(TestDir::new());
+    let made = store.run("beach", &["cert", "Ada's key"]).expect(0);
+    let printed =
+        |label| made.err.lines().find_map(|it| it.strip_prefix(label)).expect("a command");
+    let port = crate::server::free_port().to_string();
+    let serve = format!("exec {} --listen 127.0.0.1:{port}", printed("try: "));
+
+    let mut shell = Command::new("sh");
+    let mut server =
+        super::RunningProcess::start(shell.args(["-c", &serve]).current_dir(store.0.path("")));
+    server.read_line();
+    store.run("sh", &["-c", &printed("and: ").replace("7379", &port)]).prints("PONG\n");
+    server.signal(rustix::process::Signal::TERM);
+    server.wait().expect(0);
 }

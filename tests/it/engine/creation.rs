@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use beachdb::inspect::Finding;
 use beachdb::inspect::check::{CheckOptions, check};
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
@@ -17,12 +18,10 @@ fn open(disk: &SimVfs, seed: u64) -> Db {
     options.runtime(Arc::new(InlineRuntime::new(seed))).open(DIR).expect("a store")
 }
 
-fn corruption(disk: &SimVfs) -> Result<Vec<String>> {
+fn findings(disk: &SimVfs) -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     check(disk, Path::new(DIR), &CheckOptions::default(), &mut |finding| {
-        if finding.is_damage() {
-            found.push(finding.to_string());
-        }
+        found.push(finding.clone());
         Ok::<(), Error>(())
     })?;
     Ok(found)
@@ -38,9 +37,10 @@ fn two_crashes_at_any_pair_of_steps_leave_a_clean_store() -> Result<()> {
             db.put("tide", "low")?;
             db.close()?;
 
-            assert_eq!(corruption(&second)?, [""; 0]);
-            let paths = second.dump().into_keys();
-            assert_eq!(paths.filter(|it| it.to_string_lossy().contains("MANIFEST")).count(), 1);
+            for finding in findings(&second)? {
+                let is_left_over = finding.to_string().contains("interrupted creation");
+                assert!(!finding.is_damage() && !is_left_over, "{finding}");
+            }
             pair_count += 1;
         }
     }
@@ -60,7 +60,7 @@ fn the_manifest_of_an_earlier_attempt_is_no_corruption() -> Result<()> {
         {
             open(&image, 2).put("tide", "low")?;
             image.install(&manifest, &left)?;
-            assert_eq!(corruption(&image)?, [""; 0]);
+            assert!(!findings(&image)?.iter().any(Finding::is_damage));
             attempt_count += 1;
         }
     }

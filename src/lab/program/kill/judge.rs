@@ -316,8 +316,8 @@ impl CommandJudge {
         if self.command.text.contains("BEACH_PRINTED") {
             return Ok(false);
         }
-        let Some(was_opened) = watch_opens(&self.printed_path) else { return Ok(false) };
-        Ok(self.passes(runner)? && !was_opened())
+        let Some(was_read) = watch_reads(&self.printed_path) else { return Ok(false) };
+        Ok(self.passes(runner)? && !was_read())
     }
 
     /// Judges the data after the executions since the last check.
@@ -375,17 +375,14 @@ fn has_kill(executions: &[ProgramExecution]) -> bool {
     executions.iter().any(|execution| execution.site.is_some())
 }
 
-/// Returns a function that tells whether a file has been opened since, if the system can tell that.
+/// Returns a function that tells whether a file has been read since, if the system can tell that.
 #[cfg(target_os = "linux")]
-fn watch_opens(path: &Path) -> Option<impl Fn() -> bool> {
-    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
-
-    let events = inotify::init(CreateFlags::CLOEXEC).ok()?;
-    inotify::add_watch(&events, path, WatchFlags::OPEN).ok()?;
-    Some(move || crate::runtime::streams::is_ready(&events))
+fn watch_reads(path: &Path) -> Option<impl Fn() -> bool> {
+    let watch = crate::vfs::os::read_watch::ReadWatch::new()?;
+    watch.add(path).then_some(move || watch.take_event())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn watch_opens(_: &Path) -> Option<fn() -> bool> {
+fn watch_reads(_: &Path) -> Option<fn() -> bool> {
     None
 }

@@ -74,6 +74,19 @@ fn failover_segments_are_joined_and_losses_are_reported() {
     assert!(places.is_sorted(), "{dump}");
 }
 
+#[test]
+fn the_suggested_link_supplies_a_moved_wal_directory() {
+    let store = failed_over();
+    fs::rename(store.path("../second"), store.path("../moved")).expect("a directory");
+    let (_, _, said) = store.beach("get --raw z");
+    let (_, link) = said.lines().find_map(|line| line.split_once("run: ")).expect("a command");
+
+    let mut shell = crate::support::process::Command::new("sh");
+    shell.args(["-c", &link.replace("/PATH", "\"$PWD/moved\"")]).current_dir(store.path(".."));
+    assert!(shell.output().expect("a shell").status.success(), "{link}");
+    assert_eq!(store.beach("get --raw z").1, "pqrs");
+}
+
 /// Type 22 is Pebble's record of an ingested SSTable.
 #[test]
 fn unsupported_content_is_skipped_only_in_obsolete_files() {

@@ -129,6 +129,13 @@ fn passwords_that_others_could_get_around_get_a_warning() {
         let (status, _, err) =
             beach(&store, &["serve", "--check-config", "--users", users, "--listen", listen]);
         assert_eq!(status, 0, "{err}");
+        if let Some((_, chmod)) = err.lines().find_map(|line| line.split_once("them with: ")) {
+            crate::support::process::Command::new("sh")
+                .args(["-c", chmod])
+                .output()
+                .expect("a shell");
+            assert_eq!(store.metadata().expect("a store").permissions().mode() & 7, 0);
+        }
         [err.contains("unencrypted"), err.contains("chmod o-rwx")]
     };
     let is_open = |dir: &Path| dir.metadata().is_ok_and(|it| it.permissions().mode() & 1 == 1);
