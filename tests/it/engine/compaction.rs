@@ -302,11 +302,11 @@ fn the_marks_of_many_jobs_fit_in_the_preallocated_wal() {
     assert_eq!(Some(size), after.logs.map(|(_, bytes)| bytes), "the closes had no room");
 }
 
-/// During writes, the upper levels may hold a quarter as many bytes as the bottom level. A minute
-/// after the last flush, they may hold only a tenth.
+/// During writes, the upper levels may hold a quarter as many bytes as the bottom level. A pause merges
+/// nothing, because a slow writer would pay for that. `wait_for_compactions` leaves only a tenth.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn an_idle_store_becomes_smaller() {
+fn a_wait_for_compactions_merges_more_than_a_pause() {
     use beachdb::runtime::Runtime;
     let store = Store::with(TINY, |it| it.memtable_size(16 << 10).table_size(32 << 10));
     let (mut dice, db) = (beachdb::runtime::inline::SplitMix64::new(1), &store.db);
@@ -334,6 +334,8 @@ fn an_idle_store_becomes_smaller() {
         assert!(round < 500, "it is merged as if it were at rest");
     }
     store.runtime.sleep_us(61_000_000);
+    assert!(above() > 0.2, "{}", above());
+    db.wait_for_compactions().expect("no failure");
     assert!(above() < 0.11, "{}", above());
 }
 

@@ -274,9 +274,7 @@ fn many_short_handles_leave_little_to_replay_and_few_tables() -> Result<()> {
     Ok(())
 }
 
-/// Short-lived handles leave few SSTables even if large compactions are due, which no handle lives
-/// long enough to finish. A value with a TTL makes those compactions start as soon as the store
-/// opens.
+/// Short-lived handles leave few SSTables even if large compactions are due.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn many_short_handles_leave_few_tables_while_large_compactions_are_due() -> Result<()> {
@@ -298,7 +296,6 @@ fn many_short_handles_leave_few_tables_while_large_compactions_are_due() -> Resu
     write_with_many_handles(&sand)?;
     let db = Db::open_read_only(&sand)?;
     let left = table_numbers(&db);
-    assert!(left.intersection(&large).count() + 2 > large.len(), "these take too long to merge");
     assert!(left.len() < large.len() + 5, "{:?}", db.tables());
     assert_eq!(texts(db.iter()).len(), 401 + 90);
     Ok(())

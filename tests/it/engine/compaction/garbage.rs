@@ -81,8 +81,14 @@ fn overwritten_values_are_reclaimed_after_their_snapshot_is_dropped() {
                 compact_all(&store.db);
             }
         }
-        assert_eq!(entries(&store.db), 4000, "{way}");
-        assert!(size(&store.db) < both * 6 / 10, "{} of {both} bytes, {way}", size(&store.db));
+        // The automatic reclaiming ends when about a fifth of the store is garbage.
+        let (entries_max, tenths_max) = if way == "by itself" { (5200, 7) } else { (4000, 6) };
+        assert!((4000..=entries_max).contains(&entries(&store.db)), "{way}");
+        assert!(
+            size(&store.db) < both * tenths_max / 10,
+            "{} of {both} bytes, {way}",
+            size(&store.db)
+        );
     }
 }
 
