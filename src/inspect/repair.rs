@@ -369,6 +369,7 @@ impl RepairPlan {
 
         if !self.is_needed() {
             self.losses.clear();
+            self.build_plan.logs.retain(|part| !part.follows_torn_wal);
         }
         Ok(())
     }

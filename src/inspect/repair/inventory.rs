@@ -230,7 +230,12 @@ impl RepairInventory {
                 }
                 log.expect.end = self.history.log_ends.get(&log.number).copied();
             }
-            self.logs.push(LogPart { log, upto: None, is_contradicted: false });
+            self.logs.push(LogPart {
+                log,
+                upto: None,
+                is_contradicted: false,
+                follows_torn_wal: false,
+            });
         }
     }
 

@@ -1,7 +1,6 @@
 //! Surveys the WAL records that have not been flushed to SSTables.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use super::Loss;
@@ -23,6 +22,8 @@ pub(super) struct LogPart {
     pub(super) upto: Option<SeqNo>,
     /// Whether the WAL is truncated although a later WAL records that it was fsynced to its end.
     pub(super) is_contradicted: bool,
+    /// Whether recovery ignores the WAL, because a crash may have truncated an earlier one.
+    pub(super) follows_torn_wal: bool,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +89,12 @@ pub(super) fn resolve_overlaps(parts: &mut [LogPart]) -> Result<()> {
             matches!(record::continuity(&endings, index), LogContinuity::Contradicted(_));
         upto = totals.first_seqno.into_iter().chain(upto).min();
     }
+
+    let mut is_torn = false;
+    for (index, part) in parts.iter_mut().enumerate() {
+        part.follows_torn_wal = is_torn;
+        is_torn |= record::continuity(&endings, index) == LogContinuity::Last;
+    }
     Ok(())
 }
 
@@ -136,7 +143,7 @@ pub(super) fn survey(
                     let is_replayed =
                         first == payload.first && part.should_replay(first, in_tables);
                     if !is_next && is_replayed && !broken {
-                        survey.gap(path, offset, first);
+                        survey.gap(part, offset, first);
                     }
 
                     broken = false;
@@ -210,12 +217,13 @@ impl LogSurvey {
 
     /// Records a gap in the sequence numbers before the record at `offset`, where no unreadable
     /// region explains it.
-    fn gap(&mut self, path: &Path, offset: u64, first: SeqNo) {
+    fn gap(&mut self, part: &LogPart, offset: u64, first: SeqNo) {
+        let path = part.log.file.path();
         let next = self.next.unwrap_or(first);
         let what = format!("it continues with seqno {first}, expected {next}");
         let code = if self.ops == 0 { Code::LogsGap } else { Code::RecordOutOfOrder };
         let is_reported = self.findings.iter().any(|found| found.offset == Some(offset));
-        if !is_reported {
+        if !is_reported && !part.follows_torn_wal {
             self.findings.push(Finding::new(code, path, what).at(offset, 0));
         }
         let loss = Loss::new(path, "operations that are missing from all files").at(offset, 0);

@@ -490,3 +490,32 @@ fn a_tree_is_rebuilt_from_its_tables() {
     }
     assert!(merged > 16 && levels > 2 * 16, "{merged} merged, {levels} levels");
 }
+
+/// A power loss can keep the unsynced records of one WAL, and lose those of the WAL before it.
+#[test]
+fn a_gap_that_a_power_loss_explains_needs_no_repair() -> beachdb::Result<()> {
+    let vfs = SimVfs::new();
+    let db = tiny(vfs.clone(), &InlineRuntime::new(1)).memtable_size(4000).open(DIR)?;
+    db.put("tide", "low")?;
+
+    let first_wal = format!("{DIR}/000001.wal");
+    let synced = vfs.read_file(&first_wal)?;
+    for number in 0..300 {
+        let key = format!("key{number:03}");
+        db.write(single_put(&key), Durability::Buffered)?;
+        if !vfs.read_file(&first_wal)?.windows(key.len()).any(|it| it == key.as_bytes()) {
+            break;
+        }
+    }
+    let left = copy_after_kill(&vfs);
+    left.damage("000001.wal", |bytes| {
+        bytes.fill(0);
+        bytes[..synced.len()].copy_from_slice(&synced);
+    });
+
+    let checked = left.run(BEACH, &["--db", "sand", "check"]);
+    assert!(checked.out.contains("recovery ignores this WAL"), "{}{}", checked.out, checked.err);
+    let repaired = left.run(BEACH, &["--db", "sand", "repair"]);
+    assert_eq!((checked.code, repaired.code), (0, 0), "{}", repaired.out);
+    Ok(())
+}

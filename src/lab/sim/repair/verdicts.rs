@@ -31,7 +31,10 @@ pub(super) fn compare(disk: &dyn Vfs, plan: &RepairPlan) -> Result<(), Violation
     let is_corrupt = !corruption.is_empty();
     let says = |is_corrupt| if is_corrupt { "corruption" } else { "no corruption" };
     let expected = format!("{}, as `check` says", says(is_corrupt));
-    let found = format!("{}, according to `repair`", says(plan.is_needed()));
+    let found = match plan.findings.iter().find(|found| found.is_damage()) {
+        Some(finding) => format!("corruption, according to `repair`: {finding}"),
+        None => "no corruption, according to `repair`".to_owned(),
+    };
     ensure(plan.is_needed() == is_corrupt, &expected, found)?;
     ensure(is_corrupt || plan.losses.is_empty(), &expected, "a loss, according to `repair`")?;
 
