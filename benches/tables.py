@@ -30,7 +30,7 @@ class Table(NamedTuple):
 
 TABLES = {
     "shell": Table("benches/shell.py 500000 3", peer="sqlite3"),
-    "dumps": Table("benches/dumps.py", peer="ldb"),
+    "dumps": Table("benches/dumps.py 3", peer="ldb"),
     "lives": Table("benches/lives.py 1 10", peer="sqlite3"),
     "slow-writers": Table("cargo bench -q --no-default-features --bench slow_writers"),
     "orders": Table("benches/peers.py orders"),
