@@ -74,6 +74,11 @@ fn invalid_argument(why: impl std::fmt::Display) -> crate::Error {
     crate::Error::InvalidArgument(why.to_string())
 }
 
+/// Returns the command that messages suggest for removing a server from its cluster.
+fn removal_command(node: u64) -> String {
+    format!("beach --db RUNNING_MEMBER cluster remove {node}")
+}
+
 // These earlier names keep existing programs compiling.
 #[doc(hidden)]
 pub use self::{

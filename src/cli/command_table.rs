@@ -95,7 +95,7 @@ pub(crate) enum Platform {
     UnixOnly,
 }
 
-/// What a command does if the reader of its standard output leaves.
+/// Says what a command does if its standard output is a closed pipe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IfClosed {
     /// It is a listing, which ends quietly with the status of what it has read so far.

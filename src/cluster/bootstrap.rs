@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep};
 
 use super::duplicate::{Origin, duplicate_reason};
 use super::entry::{ClusterNode, Members, NodeIdentity, StoredLogId};
-use super::invalid_argument;
 use super::log::{RaftLog, dir_creation_time_in, origin_in, owner_in};
 use super::state_machine::{StateMachine, StoreSnapshot};
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTls, PeerTransport};
+use super::{invalid_argument, removal_command};
 use crate::backup::{creation_time_ns, remove, retire};
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
@@ -153,10 +153,10 @@ fn check_not_copied(me: &NodeIdentity, db: &Db, dir: &Path, recorded: Option<u64
         return Ok(());
     }
     Err(invalid_argument(format!(
-        "{} was restored or copied, and may lack writes that server {} has acknowledged: remove that server (beach cluster remove {}) and let a new server join; if all servers were copied, see: beach cluster recover --help",
+        "{} was restored or copied, and may lack writes that server {} has acknowledged: remove that server ({}) and let a new server join; if all servers were copied, see: beach cluster recover --help",
         dir.display(),
         me.node,
-        me.node
+        removal_command(me.node)
     )))
 }
 

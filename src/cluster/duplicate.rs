@@ -8,10 +8,10 @@
 use openraft::Instant;
 use serde::{Deserialize, Serialize};
 
-use super::blocking;
 use super::entry::ClusterNode;
 use super::shared::{ClusterEvent, NodeShared};
 use super::transport::Handshake;
+use super::{blocking, removal_command};
 
 /// How the cluster of a member began, if that member has bootstrapped it from a new store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,8 @@ pub(super) enum Origin {
 /// Returns the reason why the only member of a duplicate cluster does not run.
 pub(super) fn duplicate_reason(node: u64) -> String {
     format!(
-        "this server was started with --bootstrap on an empty directory, but a running cluster already has server {node} at this address; remove it there (beach cluster remove {node}) and join with a new store (beach cluster add); this store keeps what it was sent since, see: beach cluster recover --help"
+        "this server was started with --bootstrap on an empty directory, but a running cluster already has server {node} at this address; remove it there ({}) and join with a new store (beach --db RUNNING_MEMBER cluster add); this store keeps what it was sent since, see: beach cluster recover --help",
+        removal_command(node)
     )
 }
 

@@ -600,7 +600,7 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
     async fn truncate_after(&mut self, last: Option<LogIdOf<RaftTypes>>) -> io::Result<()> {
         if last.map_or(0, |last| last.index) < self.shared.applied.load(Ordering::Acquire) {
             return Err(io_error(
-                "the other servers have replaced writes that this server has already applied: replace this server with a new one (beach cluster remove)",
+                "the other servers have replaced writes that this server has already applied: replace this server with a new one",
             ));
         }
         self.delete_after(last)

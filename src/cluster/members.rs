@@ -93,7 +93,8 @@ impl NodeShared {
         let is_other = members.get(&number).is_some_and(|known| known.life != peer.life);
         if is_other || former.contains(&number) {
             return Err(PeerRejection::Refused(format!(
-                "node number {number} belongs or belonged to another server: choose a number that was never used. If that server has lost its disk, remove it: beach cluster remove {number}"
+                "node number {number} belongs or belonged to another server: choose a number that was never used. If that server has lost its disk, remove it: {}",
+                super::removal_command(number)
             )));
         }
 

@@ -191,8 +191,9 @@ impl NodeShared {
             return Ok(());
         }
         let why = format!(
-            "the server lacks writes that it had acknowledged, as if its directory was restored from a copy: remove server {} (beach cluster remove {}) and let a new server join",
-            self.me.node, self.me.node
+            "the server lacks writes that it had acknowledged, as if its directory was restored from a copy: remove server {} ({}) and let a new server join",
+            self.me.node,
+            super::removal_command(self.me.node)
         );
         // A creation time of 0 marks the log as unusable. If this write fails, the peers'
         // handshakes trigger the same check after a restart.
@@ -222,8 +223,9 @@ impl NodeShared {
         }
 
         let why = format!(
-            "this server's store has writes that the other servers have lost, as if one of them was restored from a copy: save the data that you need from this store, remove server {} (beach cluster remove {}) and let a new server join",
-            self.me.node, self.me.node
+            "this server's store has writes that the other servers have lost, as if one of them was restored from a copy: save the data that you need from this store, remove server {} ({}) and let a new server join",
+            self.me.node,
+            super::removal_command(self.me.node)
         );
         (self.on_event)(ClusterEvent::Ended(why.clone()));
         Err(io::Error::other(why))

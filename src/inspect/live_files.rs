@@ -13,6 +13,7 @@ use super::manifest::{ManifestTotals, read_totals};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Reason};
 use crate::format::filename::{self, FileName};
+use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::state::{LogState, State};
 use crate::format::table::TableMeta;
@@ -112,10 +113,23 @@ pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 /// Whether a manifest begins with the creation of a store. Any older manifest in its directory is
 /// left from an interrupted creation, and is no part of that store's history.
 pub(super) fn is_first_manifest(file: &dyn File) -> Result<bool> {
-    let header = record::none_if_damaged(record::read_header(file, FileKind::Manifest))?;
-    let Some(header) = header else { return Ok(false) };
-    let first = record::read_first_frame(file, header.id, |_, payload| Edit::decode(payload).ok())?;
+    let first = read_first_edit(file, |payload| Edit::decode(payload).ok())?;
     Ok(first.is_some_and(|edit| edit.reason == Reason::Create))
+}
+
+/// Passes the payload of a manifest's first edit to `read`. Returns `None` if that edit is corrupt.
+pub(super) fn read_first_edit<T>(
+    file: &dyn File,
+    read: impl FnOnce(&[u8]) -> Option<T>,
+) -> Result<Option<T>> {
+    let header = match record::read_header(file, FileKind::Manifest) {
+        Ok(header) => header,
+        Err(error @ Error::Io { .. }) => return Err(error),
+        Err(_) => return Ok(None),
+    };
+    record::read_first_frame(file, header.id, |kind, payload| {
+        if kind == FrameKind::Edit { read(payload) } else { None }
+    })
 }
 
 /// Parses the file name of `path`.
@@ -201,9 +215,10 @@ fn from_wals(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
 
     let live = from_manifest(vfs, dir, number, found)?;
     let owner = live.state.as_ref().and_then(|state| Some(state.store.as_ref()?.id));
-    let Some(file) = live.open_manifest(vfs)?.file.filter(|_| owner == Some(log.store)) else {
+    if owner != Some(log.store) {
         return Ok(None);
-    };
+    }
+    let Some(file) = live.open_manifest(vfs)?.file else { return Ok(None) };
     let (read, _) = read_totals(&*file, &live.manifest_expect)?;
     let is_last = log.closed == Some((number, read.state_end));
     Ok((is_last || (is_outdated && is_newest)).then_some(live))

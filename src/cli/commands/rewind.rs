@@ -193,7 +193,7 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
     if expired > 0 {
         let expired = plural(expired, "value");
         out.hint(format_args!(
-            "left out {expired} whose TTL has expired; see: beach find --values"
+            "left out {expired} whose TTL has expired; see: beach find --values KEY"
         ));
     }
 

@@ -17,13 +17,12 @@ use super::{ManifestItem, read_manifest};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Lineage, PastTree};
 use crate::format::filename;
-use crate::format::frame::FrameKind;
 use crate::format::header::FileKind;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{FileExpectation, read_header};
-use crate::inspect::live_files::{self, number_of};
+use crate::inspect::live_files::{self, number_of, read_first_edit};
 use crate::record;
 use crate::types::{FileNumber, Level, StoreId};
 use crate::vfs::{File, Vfs, open_if_exists};
@@ -245,13 +244,6 @@ fn owner(file: &dyn File) -> Option<StoreId> {
 
 fn lineage(file: &dyn File) -> Result<Option<Lineage>> {
     read_first_edit(file, |payload| Edit::decode(payload).ok()?.lineage)
-}
-
-fn read_first_edit<T>(file: &dyn File, read: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>> {
-    let Ok(header) = record::read_header(file, FileKind::Manifest) else { return Ok(None) };
-    record::read_first_frame(file, header.id, |kind, payload| {
-        if kind == FrameKind::Edit { read(payload) } else { None }
-    })
 }
 
 struct HistoryReader<'v, E> {

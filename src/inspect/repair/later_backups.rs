@@ -41,7 +41,10 @@ impl RepairPlan {
 
     fn add_lost_tail(&mut self, view: &StoreView, last_seqno: SeqNo, backup: &StoreView) {
         let is_known = self.losses.iter().any(|loss| is_in_wal(loss) && loss.seqnos.1.is_none());
-        let Some(log) = view.logs.last().filter(|_| !is_known) else { return };
+        if is_known {
+            return;
+        }
+        let Some(log) = view.logs.last() else { return };
 
         let path = log.file.path();
         let what = format!(

@@ -77,8 +77,10 @@ fn the_directory_is_kept_after_a_violation() {
     let mut attempts = std::iter::repeat_with(lose_writes).take(10);
     let (ran, artifact, _place) = attempts.find(|(ran, ..)| ran.code != 5).expect("a verdict");
 
-    ran.expect(7).stderr_has(&format!("beach-crash replay {}", artifact.display()));
-    assert!(artifact.exists() && artifact.with_file_name("store").is_dir());
+    let replay = format!("beach-crash replay {}", artifact.display());
+    ran.expect(7).stderr_has(&replay);
+    assert!(artifact.with_file_name("store").is_dir());
+    RunResult::of(Command::new("sh").args(["-c", &replay])).expect(7);
 }
 
 /// A script whose variable is empty must not get a verdict on BeachDB in place of its own program.

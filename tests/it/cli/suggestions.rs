@@ -1,11 +1,12 @@
 //! Every suggested command works when it is pasted into a shell. The store's path has a space and
-//! both kinds of quote.
+//! both kinds of quote. `tests/suggestions.txt` lists the messages that suggest a command.
 
 use std::fs;
 use std::path::PathBuf;
 
 use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
+use crate::support::skips::{Need, has};
 
 const STORE: &str = "Ada's \"new\" shop";
 
@@ -45,9 +46,13 @@ impl AwkwardStore {
     /// Runs the command that follows `marker` in the output, up to the end of its line.
     #[track_caller]
     fn paste(&self, ran: &RunResult, marker: &str) -> RunResult {
-        let all = format!("{}{}", ran.text(), ran.err);
-        let (_, rest) = all.split_once(marker).unwrap_or_else(|| panic!("no {marker:?} in {all}"));
-        self.run("sh", &["-c", rest.trim_start().lines().next().expect("a command")])
+        self.run("sh", &["-c", &between(ran, marker, "\n")])
+    }
+
+    /// Runs a command that names no store, for a user who has set `BEACH_DB`.
+    fn shell(&self, line: &str) -> RunResult {
+        let mut shell = Command::new("sh");
+        RunResult::of(shell.current_dir(self.0.path("")).env("BEACH_DB", STORE).args(["-c", line]))
     }
 
     fn file(&self, extension: &str) -> PathBuf {
@@ -67,6 +72,14 @@ impl AwkwardStore {
         bytes[at..at + 4].copy_from_slice(b"sand");
         fs::write(path, bytes).expect("a file");
     }
+}
+
+/// Returns the text between two markers in a program's output.
+#[track_caller]
+fn between(ran: &RunResult, start: &str, end: &str) -> String {
+    let all = format!("{}{}", ran.text(), ran.err);
+    let Some((_, rest)) = all.split_once(start) else { panic!("no {start:?} in {all}") };
+    rest.trim_start().split(end).next().expect("a command").to_owned()
 }
 
 #[test]
@@ -258,8 +271,6 @@ fn the_commands_for_a_mistaken_command_work() {
 #[cfg(feature = "server")]
 #[test]
 fn the_commands_for_a_new_certificate_connect_over_tls() {
-    use crate::support::skips::{Need, has};
-
     if !has(Need::Redis, "redis-cli --tls --version") {
         return;
     }
@@ -277,4 +288,144 @@ fn the_commands_for_a_new_certificate_connect_over_tls() {
     store.run("sh", &["-c", &printed("and: ").replace("7379", &port)]).prints("PONG\n");
     server.signal(rustix::process::Signal::TERM);
     server.wait().expect(0);
+}
+
+#[test]
+fn the_command_for_a_store_with_reserved_keys_converts_it() {
+    let store = AwkwardStore(TestDir::new());
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v1/reserved");
+    store.run("cp", &["-R", fixture, STORE]).expect(0);
+    store.paste(&store.beach(&["put", "a", "1"]), "run:").expect(0);
+    store.run("beach", &["--db", "NEW", "scan"]).prints(store.beach(&["scan"]).expect(0).out);
+    store.run("beach", &["--db", "NEW", "put", "a", "1"]).expect(0);
+}
+
+#[test]
+fn the_commands_that_find_data_elsewhere_find_it() {
+    let store = AwkwardStore::compacted();
+    store.script("put KEY birch --ttl 1ms\ndel KEY\n");
+
+    let absent = store.run("beach-sstDump", &["get", STORE, "KEY"]).expect(1);
+    let find = between(&absent, "and `", "`");
+    assert!(store.shell(&format!("{find} KEY")).expect(0).text().contains(".wal"));
+
+    let stats = store.beach(&["find", "KEY", "--json"]).objects();
+    let seqno = stats.iter().filter_map(|it| it["seqno"].as_u64()).min().expect("a version");
+    let rewound = store.beach(&["rewind", "--to-seq", &seqno.to_string()]);
+    assert!(store.shell(&between(&rewound, "see:", "\n")).expect(0).text().contains("birch"));
+
+    let gap = store.run("beach-walDump", &["--old", "--from-seq", "1", STORE]);
+    let find = between(&gap, "; `", "`");
+    assert!(store.shell(&format!("{find} order:00017")).expect(0).text().contains(".sst"));
+    store.shell(&between(&gap, "use `", "`").replace("SIZE", "3G")).expect(0);
+    assert!(store.beach(&["config", "old-logs"]).text().contains('3'));
+
+    store.beach(&["load", "--sorted", "rows"]).expect(0);
+    let refused = store.run("beach-sstDump", &["--op", "ingest", STORE]).expect(2);
+    assert!(store.shell(&between(&refused, "; `", "`")).expect(0).text().contains("ingest"));
+}
+
+#[test]
+fn the_command_of_du_frees_the_space() {
+    let store = AwkwardStore::compacted();
+    store.script("del --prefix order:\nflush\n");
+    let size = || super::file_states(&store.0.path(STORE)).values().map(|it| it.0.len()).sum();
+    let before: usize = size();
+    store.shell(&between(&store.beach(&["du"]), "\n`", "` would free")).expect(0);
+    assert!(size() < before / 2);
+}
+
+#[test]
+fn the_commands_that_lead_to_help_work() {
+    let store = AwkwardStore::compacted();
+    for (words, marker) in [(&["help", "sand"][..], "run:"), (&[], "see:")] {
+        assert!(store.paste(&store.beach(words), marker).expect(0).text().contains("Usage"));
+    }
+
+    let unknown = store.beach(&["explain", "XX999"]).expect(2);
+    assert!(store.shell(&between(&unknown, "run:", ";")).expect(0).text().contains("BT005"));
+    store.shell(&between(&unknown, "runs:", "\n").replace("KEY", "order:00017")).expect(0);
+
+    let mistaken = store.run("beach-crash", &[STORE]).expect(2);
+    let tested = store.shell(&format!("{} --cycles 3", between(&mistaken, ", run:", "\n")));
+    assert!(tested.text().contains("keys, unchanged"), "{}", tested.err);
+}
+
+#[test]
+fn the_last_commands_of_the_tour_read_its_store() {
+    let store = AwkwardStore(TestDir::new());
+    let tour = store.run("beach", &["tour", "--dir", "a b"]).expect(0);
+    for ending in ["scan --prefix 1F3", " lsm"] {
+        let line = tour.text().lines().rfind(|line| line.ends_with(ending)).expect("a command");
+        assert!(!store.shell(line).expect(0).out.is_empty(), "{line}");
+    }
+    assert!(store.paste(&tour, "at a time, run:").expect(0).text().contains("WAL"));
+}
+
+#[test]
+fn the_commands_for_a_browser_profile_print_its_data() {
+    if !has(Need::Sqlite, "sqlite3 --version") {
+        return;
+    }
+    let store = AwkwardStore(TestDir::new());
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/leveldb/indexeddb/chat.leveldb");
+    store.shell("mkdir -p old 'new profile'/IndexedDB/site").expect(0);
+    store.run("cp", &["-R", fixture, "old/chat.indexeddb.leveldb"]).expect(0);
+    let schema = "CREATE TABLE indexed_db_metadata (name BLOB)";
+    store.run("sqlite3", &["new profile/IndexedDB/site/ABC", schema]).expect(0);
+
+    for (profile, shown) in [("old", "Привет"), ("new profile", schema)] {
+        let refused = store.run("beach", &["--db", profile, "scan"]).expect(5);
+        assert!(store.paste(&refused, "run:").text().contains(shown), "{}", refused.err);
+    }
+}
+
+/// Only the port differs from the printed commands.
+#[cfg(feature = "server")]
+#[test]
+fn the_commands_for_the_files_of_redis_copy_its_keys() {
+    use crate::support::until;
+
+    if !has(Need::Redis, "redis-server --version") {
+        return;
+    }
+    let store = AwkwardStore::compacted();
+    let mut redis = Command::new("redis-server");
+    redis.args(["--port", "0", "--unixsocket", "redis.sock"]).current_dir(store.0.path(""));
+    let _redis = redis.spawn().expect("it starts");
+    let call = |words: &str| store.shell(&format!("redis-cli -s redis.sock {words}"));
+    until("Redis has the key", || (call("set tide low").text() == "OK\n").then_some(()));
+    call("save").prints("OK\n");
+
+    let refused = store.beach(&["load", "dump.rdb"]).expect(2);
+    for command in between(&refused, "instead (", ")").split(", then ") {
+        call(command).expect(0);
+    }
+    let copy = "cp appendonlydir/*.base.aof FILE || cp appendonly.aof FILE";
+    until("Redis has written its commands", || (store.shell(copy).code == 0).then_some(()));
+
+    let refused = store.beach(&["load", "FILE"]).expect(2);
+    let serve = format!("exec {} --listen 127.0.0.1:0 -q", between(&refused, ", run", ","));
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &serve]).env("BEACH_DB", STORE).current_dir(store.0.path(""));
+    let server = crate::server::ServerProcess::run(shell, false);
+    let pipe = between(&refused, ", then", "\n").replace("7379", &server.port.to_string());
+    store.shell(&pipe).expect(0);
+    store.beach(&["get", "tide"]).prints("low\n");
+}
+
+#[cfg(feature = "server")]
+#[test]
+fn the_commands_of_explain_get_show_the_servers_figures() {
+    if !has(Need::Redis, "redis-cli --version") {
+        return;
+    }
+    let store = AwkwardStore::compacted();
+    let server = crate::server::ServerProcess::start(&store.0.path(STORE), &[]);
+    server.connect().call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
+    let explained = store.beach(&["explain", "get", "order:00017"]).expect(0);
+
+    assert!(store.paste(&explained, "slow commands:").expect(0).text().contains("order:00017"));
+    let watch = between(&explained, "clients wait:", "\n");
+    assert_eq!(store.shell(&format!("{watch} | head -n 2")).text().lines().count(), 2);
 }

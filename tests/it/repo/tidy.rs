@@ -125,6 +125,16 @@ fn every_documented_guarantee_has_a_test() {
 }
 
 #[test]
+fn the_list_of_suggested_commands_names_existing_tests() {
+    let tree = Tree::repository();
+    let rows = tree.files["tests/suggestions.txt"].lines().filter_map(|line| line.split_once(": "));
+    for name in rows.flat_map(|(_, tests)| tests.split(' ')) {
+        let definition = format!("fn {name}(");
+        assert!(tree.under("tests/").any(|(_, text)| text.contains(&definition)), "{name}");
+    }
+}
+
+#[test]
 fn ci_runs_the_commands_of_the_readme() {
     let tree = Tree::repository();
     // A published package has no `.ci` directory.

@@ -10,6 +10,7 @@ mod mistakes;
 mod procedures;
 mod scripts;
 mod slow_disks;
+mod suggestions;
 
 use std::fs;
 use std::io::Write;
@@ -460,10 +461,13 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     restore_in_place(&copy, &dir);
     let own = format!("127.0.0.1:{}", servers.peer_ports[back - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
+    let mut messages = Vec::new();
     for wanted in [5, 2] {
         let (status, _, why) = servers.beach(back, &again);
         assert!(status == wanted && why.contains("cluster remove"), "{status}: {why}");
+        messages.push(why);
     }
+    servers.remove_as_advised(&messages[0], back, leader);
     assert_eq!(servers.call(leader, &["GET", "k"]), "$6\r\nnewest\r\n");
     // A server without a quorum returns an error instead of making its clients wait forever.
     for number in 1..=3 {
@@ -506,6 +510,7 @@ fn a_server_with_writes_that_the_others_lost_stops() {
     let (status, _, why) = servers.beach(leader, &again);
     assert!(status == 5 && why.contains("the other servers have lost"), "{status}: {why}");
     assert_eq!(servers.beach(leader, &["scan"]).1, "lost\t1\n");
+    servers.remove_as_advised(&why, leader, away);
 }
 
 /// The other servers find a server at its new address, even if it is the leader. A removed server

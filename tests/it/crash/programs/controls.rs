@@ -63,3 +63,11 @@ fn every_test_warns_of_a_check_that_cannot_notice_a_loss() {
         }
     }
 }
+
+#[test]
+fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
+    let script = "if [ -s log ]; then while sleep 0.02; do echo row >> log; done; fi
+        echo row >> log; echo saved; sleep 60";
+    let (_, err) = ShellDir::new().test("--dir d --wait 1 --cycles 3 --check true", script, 4);
+    assert!(err.contains("confirmed nothing in any cycle"), "{err}");
+}

@@ -37,6 +37,8 @@ fn a_corrupt_leader_hands_over_and_can_be_replaced() {
         servers.call(2, &["GET", "tide"]).contains(&value).then_some(())
     });
     servers.wait_for_log(1, "this server is unfit to lead");
+    let log = servers.log(1).replace(" error=", "\n");
+    assert!(servers.paste(&log, "replace it, see: ", 1).1.contains("cluster remove"));
     servers.wait_for_metric(1, "beachdb_raft_unfit{reason=\"corruption\"} 1");
     until("the others know", || {
         let (status, out, _) = servers.beach(2, &["cluster", "status", "--caught-up"]);

@@ -30,7 +30,7 @@ impl TestCluster {
         self.running[number - 1] = Some(ServerProcess::run(command, true));
     }
 
-    fn log(&self, number: usize) -> String {
+    pub(super) fn log(&self, number: usize) -> String {
         fs::read_to_string(self.dir(number).with_extension("log")).expect("a server log")
     }
 
@@ -73,6 +73,7 @@ fn a_follower_without_a_majority_reports_the_outage_everywhere() {
     assert!(servers.call(number, &["CHANGES"]).starts_with("-CLUSTERDOWN"));
     let (status, _, why) = servers.beach(number, &["changes"]);
     assert!(status == 5 && why.contains("may lack recent writes"), "{status}: {why}");
+    assert!(servers.paste(&why, "see: ", number).1.contains("no leader"));
     let backups = servers.home.path().join("backups");
     let (status, _, why) = servers.beach(number, &["backup", backups.to_str().expect("a name")]);
     assert!(status == 0 && why.contains("may lack recent writes"), "{status}: {why}");

@@ -24,6 +24,9 @@ fn a_wiped_member_that_is_bootstrapped_again_stops_and_keeps_its_data() {
     assert_eq!(servers.call(2, &["GET", "lock"]), "$4\r\nheld\r\n");
     let (status, _, why) = servers.beach(1, &["serve", "--listen", "0", "--peer-listen", "0"]);
     assert!(status == 2 && why.contains("a running cluster already has server 1"), "{why}");
+    servers.remove_as_advised(&why, 1, 2);
+    assert!(servers.paste(&why, "a new store (", 2).1.contains("serve --node 4"));
+    assert!(servers.paste(&why, "see: ", 1).1.contains("cluster recover"));
     assert_eq!(servers.beach(1, &["cluster", "recover"]).0, 0);
     assert_eq!(servers.beach(1, &["get", "stray"]).1, "kept\n");
 }

@@ -1,0 +1,94 @@
+//! The commands that a cluster's messages suggest. `tests/suggestions.txt` lists all such messages.
+
+use super::*;
+use crate::procedures::store::Contents;
+
+/// Returns the command that follows `marker` in a message.
+#[track_caller]
+fn command_after<'m>(message: &'m str, marker: &str) -> &'m str {
+    let Some((_, rest)) = message.split_once(marker) else { panic!("no {marker:?} in {message}") };
+    rest.split([')', ';', '\n']).next().expect("a command")
+}
+
+impl TestCluster {
+    /// Runs the command that follows `marker` in a message, on the store of this server. Returns its
+    /// exit status and its output.
+    #[track_caller]
+    pub(super) fn paste(&self, message: &str, marker: &str, number: usize) -> (i32, String) {
+        let line = command_after(message, marker).replace("RUNNING_MEMBER", "\"$BEACH_DB\"");
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &line]).env("BEACH_DB", self.dir(number));
+        let output = shell.output().expect("a shell");
+        (output.status.code().expect("an exit"), String::from_utf8(output.stdout).expect("text"))
+    }
+
+    /// Runs a message's first command through a running member, and requires that it removes `victim`.
+    #[track_caller]
+    pub(super) fn remove_as_advised(&self, message: &str, victim: usize, running: usize) {
+        let address = format!("127.0.0.1:{}", self.peer_ports[victim - 1]);
+        let is_listed = || self.beach(running, &["cluster", "status"]).1.contains(&address);
+        assert!(is_listed());
+
+        let advice = &message[message.find("beach --db").expect("a command")..];
+        until("the server is removed", || {
+            self.paste(advice, "", running);
+            (!is_listed()).then_some(())
+        });
+    }
+
+    /// Returns the message with which a server refuses to start.
+    fn refusal(&self, number: usize, options: &[&str]) -> String {
+        let serve = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
+        let (status, _, why) = self.beach(number, &[&serve[..], options].concat());
+        assert_ne!(status, 0);
+        why
+    }
+}
+
+#[test]
+fn the_command_for_a_used_node_number_removes_its_lost_server() {
+    let mut servers = TestCluster::stable(3);
+    servers.lose(3);
+    let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
+    let why = servers.refusal(3, &["--node", "3", "--join", &first]);
+    servers.remove_as_advised(&why, 3, 2);
+}
+
+#[test]
+fn the_commands_for_a_copied_and_a_removed_server_work() {
+    let mut servers = TestCluster::with_logs("5s");
+    copy_dir(&servers.dir(3), &servers.dir(4));
+    let why = servers.refusal(4, &[]);
+    assert!(servers.paste(&why, "see: ", 4).1.contains("cluster recover"));
+    servers.remove_as_advised(&why, 3, 1);
+
+    servers.wait_for_exit(3);
+    let log = servers.log(3);
+    let last_line = log.lines().last().expect("a message");
+    assert!(servers.paste(last_line, "alone, see: ", 3).1.contains("cluster recover"));
+}
+
+#[test]
+fn the_commands_for_a_stopped_member_lead_to_a_new_cluster_with_its_data() {
+    let mut servers = TestCluster::empty();
+    let mut expected = Contents::build(&servers.dir(1));
+    servers.join();
+    servers.write_more(1, &mut expected);
+    servers.kill(1);
+
+    let (_, _, why) = servers.beach(1, &["put", "tide", "low"]);
+    assert!(servers.paste(&why, "see: ", 1).1.contains("cluster recover"));
+
+    copy_dir(&servers.dir(1), &servers.dir(2));
+    fs::write(servers.dir(2).join("raft/CURRENT"), "sand").expect("a file");
+    let (_, out, err) = servers.beach(2, &["check"]);
+    assert!(servers.paste(&(out + &err), "run: ", 2).1.contains("cluster remove"));
+
+    let (_, _, said) = servers.beach(1, &["cluster", "recover"]);
+    let serve = command_after(&said, "from it with: ").replace("ADDRESS", "127.0.0.1:0");
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("exec {serve} --listen 127.0.0.1:0 -q")]);
+    servers.running[0] = Some(ServerProcess::run(shell, false));
+    servers.write_more(1, &mut expected);
+    servers.assert_all_hold(&expected);
+}
