@@ -3,6 +3,7 @@
 //!
 //! The test checks that:
 //! - the clients' history of each key is linearizable, with the change feed as one more reader;
+//! - keys with short TTLs expire between requests, never within one, and then stay expired;
 //! - two databases are swapped exactly if an odd number of `SWAPDB` commands has taken effect;
 //! - transfers between accounts never change the total;
 //! - a leader is elected within [`RECOVERY_TIMEOUT`] once all servers are back;
@@ -18,6 +19,7 @@
 mod availability;
 mod clients;
 mod feed;
+mod leases;
 pub(crate) mod local;
 mod network;
 mod reports;
@@ -107,6 +109,8 @@ pub(crate) struct ClusterReport {
     pub(crate) actions: u64,
     /// The number of requests with an unknown outcome.
     pub(crate) unknown: u64,
+    /// How often a client found that its key had expired.
+    pub(crate) expiries: u64,
     pub(crate) violation: Option<String>,
 }
 
@@ -153,12 +157,14 @@ pub(crate) fn run(
         Ok(())
     };
 
+    let mut expiries = 0;
     let played = std::thread::scope(|scope| {
         for client in 0..clients::CLIENTS {
             let workload = &workload;
             scope.spawn(move || workload.run_client(client, SeededRng::new(seed, client + 1)));
         }
         scope.spawn(|| feed::consume(&cluster, &workload));
+        scope.spawn(|| expiries = leases::run(&workload, dir, seed));
         let played = opened.and_then(|()| inject_and_check());
         workload.end();
         played
@@ -173,7 +179,13 @@ pub(crate) fn run(
         .and_then(|()| compare(&cluster))
         .err();
     let (actions, unknown) = workload.counts();
-    Ok(ClusterReport { faults, actions, unknown, violation: wrong.map(|it| it.to_string()) })
+    Ok(ClusterReport {
+        faults,
+        actions,
+        unknown,
+        expiries,
+        violation: wrong.map(|it| it.to_string()),
+    })
 }
 
 /// Injects the fault with this index, heals it, and lets the cluster run undisturbed for a while.

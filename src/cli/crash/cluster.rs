@@ -38,14 +38,16 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     let mut progress = out.count_bar("seconds", Some(args.duration));
     let report = cluster::run(&test, move |seconds| progress.set(seconds))?;
 
-    let ClusterReport { faults, actions, unknown, violation: wrong } = report;
+    let ClusterReport { faults, actions, unknown, expiries, violation: wrong } = report;
     print_faults(&faults, seed, out)?;
     out.line(format_args!(
         "the clients made {}; as faults allow, {} had an unknown outcome",
         counted(actions, "request"),
         HumanCount(unknown),
     ))?;
-    out.summary(fields!(seed, actions, unknown, ..faults, violations: u64::from(wrong.is_some())))?;
+    out.summary(
+        fields!(seed, actions, unknown, expiries, ..faults, violations: u64::from(wrong.is_some())),
+    )?;
 
     let dir = dir.display();
     let violation = wrong.map(|what| format!("{what}; the stores are kept in {dir}"));

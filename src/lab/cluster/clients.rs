@@ -76,7 +76,7 @@ pub(super) struct ClientWorkload {
     /// Whether a server has corrupt files, so that a request may fail.
     has_corruption: AtomicBool,
     /// Each client shares this lock during a request.
-    running: RwLock<()>,
+    pub(super) running: RwLock<()>,
     histories: Mutex<Histories>,
     /// The histories of the rounds before this one have been taken.
     first_open_round: AtomicU64,
@@ -119,7 +119,7 @@ impl ClientWorkload {
     }
 
     /// Nanoseconds since the workload began.
-    fn now(&self) -> u64 {
+    pub(super) fn now(&self) -> u64 {
         self.began.elapsed().as_nanos() as u64
     }
 
@@ -184,7 +184,7 @@ impl ClientWorkload {
         RespClient::connect_with_timeout(self.addresses[number as usize], REPLY_TIMEOUT).ok()
     }
 
-    fn connect(&self, rng: &mut SeededRng) -> Option<RespClient> {
+    pub(super) fn connect(&self, rng: &mut SeededRng) -> Option<RespClient> {
         let connection = self.connect_to(rng.below(self.addresses.len() as u64));
         if connection.is_none() {
             // This server is down. Pause only briefly: the caller retries, and another server may

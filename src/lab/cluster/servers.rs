@@ -12,6 +12,7 @@ use super::ClusterTestError;
 use super::local::{LocalCluster, free_addresses};
 use super::network::ServerNetworks;
 use crate::cluster::NodeOptions;
+use crate::format::batch::TIME_KEY;
 use crate::format::filename::CLUSTER_LOG;
 use crate::lab::model::oracle::owned;
 use crate::lab::tiny_options;
@@ -225,8 +226,9 @@ pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
         let db = Db::open_read_only(cluster.dir(number))?;
         let mut pairs = db.everything().map(owned).collect::<crate::Result<Vec<_>>>()?;
         // Ignore the Raft metadata, because the servers' log positions may differ.
+        // For the same reason, ignore the time, which even an idle leader may commit.
         let own = Keyspace::SYSTEM.key("raft ");
-        pairs.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
+        pairs.retain(|(key, _)| !key.starts_with(own.stored().as_ref()) && *key != TIME_KEY);
         Ok(pairs)
     };
 

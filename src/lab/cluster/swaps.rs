@@ -33,7 +33,10 @@ pub(super) fn check(workload: &ClientWorkload, connection: &mut RespClient) -> b
 }
 
 /// Runs commands in one transaction, and returns their replies if it has committed.
-fn transact(connection: &mut RespClient, commands: &[&[&str]]) -> Option<Vec<RespValue>> {
+pub(super) fn transact(
+    connection: &mut RespClient,
+    commands: &[&[&str]],
+) -> Option<Vec<RespValue>> {
     connection.add(&["MULTI"]);
     connection.add(&["ATOMIC"]);
     for command in commands {

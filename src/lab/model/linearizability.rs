@@ -5,6 +5,7 @@
 //! cache of visited states).
 
 use std::collections::HashSet;
+use std::hash::Hash;
 
 use serde::{Deserialize, Serialize};
 
@@ -55,29 +56,69 @@ impl KeyAction {
     }
 }
 
+/// An operation in a history, together with the model that judges its result.
+pub(crate) trait Operation {
+    /// The state of the model. Its default is the state before the first operation.
+    type State: Copy + Default + Eq + Hash;
+
+    /// When the request was sent.
+    fn began(&self) -> u64;
+    /// When the reply arrived, if it did.
+    fn ended(&self) -> Option<u64>;
+    /// Whether the operation only reads, and has returned exactly this state.
+    fn has_read(&self, state: Self::State) -> bool;
+    /// Returns the states that the operation can leave. There is none if its result is impossible.
+    fn states_after(&self, before: Self::State) -> impl Iterator<Item = Self::State>;
+}
+
+impl Operation for ClientAction {
+    type State = Option<i64>;
+
+    fn began(&self) -> u64 {
+        self.began
+    }
+
+    fn ended(&self) -> Option<u64> {
+        self.ended
+    }
+
+    fn has_read(&self, value: Option<i64>) -> bool {
+        self.action == KeyAction::Read(value)
+    }
+
+    fn states_after(&self, before: Option<i64>) -> impl Iterator<Item = Option<i64>> {
+        self.action.after(before).into_iter()
+    }
+}
+
 /// Whether these operations are linearizable, for a key that did not exist before.
 #[must_use]
 pub fn is_linearizable(actions: &[ClientAction]) -> bool {
-    let mut seen = HashSet::new();
-    let mut open = vec![(vec![false; actions.len()], None)];
-    while let Some((done, value)) = open.pop() {
-        let left = || actions.iter().enumerate().filter(|(index, _)| !done[*index]);
-        // The next operation must have begun before the earliest end of any remaining operation.
-        let Some(first_end) = left().filter_map(|(_, it)| it.ended).min() else { return true };
-        let mut candidates: Vec<_> = left().filter(|(_, it)| it.began <= first_end).collect();
+    has_valid_order(actions)
+}
 
-        // A read changes nothing, so a read of the current value never needs to be postponed.
-        let read = candidates.iter().find(|(_, it)| it.action == KeyAction::Read(value));
-        if let Some(&read) = read {
+/// Whether a history is linearizable with respect to the model of its operations.
+pub(crate) fn has_valid_order<O: Operation>(history: &[O]) -> bool {
+    let mut seen = HashSet::new();
+    let mut open = vec![(vec![false; history.len()], O::State::default())];
+    while let Some((done, state)) = open.pop() {
+        let left = || history.iter().enumerate().filter(|(index, _)| !done[*index]);
+        // The next operation must have begun before the earliest end of any remaining operation.
+        let Some(first_end) = left().filter_map(|(_, it)| it.ended()).min() else { return true };
+        let mut candidates: Vec<_> = left().filter(|(_, it)| it.began() <= first_end).collect();
+
+        // A read changes nothing, so a read of the current state never needs to be postponed.
+        if let Some(&read) = candidates.iter().find(|(_, it)| it.has_read(state)) {
             candidates = vec![read];
         }
 
-        for (index, action) in candidates {
-            let Some(after) = action.action.after(value) else { continue };
-            let mut done = done.clone();
-            done[index] = true;
-            if seen.insert((done.clone(), after)) {
-                open.push((done, after));
+        for (index, operation) in candidates {
+            for after in operation.states_after(state) {
+                let mut done = done.clone();
+                done[index] = true;
+                if seen.insert((done.clone(), after)) {
+                    open.push((done, after));
+                }
             }
         }
     }

@@ -764,7 +764,10 @@ fn clients_see_one_consistent_store_under_random_faults() {
     let summary: Value = serde_json::from_str(out.trim()).expect("a summary");
     assert!(output.status.success() && summary["violations"] == 0, "{out}{why}");
     assert!(summary["actions"].as_u64() > Some(100), "{out}");
-    assert!(["outages", "snapshots"].iter().all(|it| summary[*it].as_u64() > Some(0)), "{out}");
+    assert!(
+        ["outages", "snapshots", "expiries"].iter().all(|it| summary[*it].as_u64() > Some(0)),
+        "{out}"
+    );
 }
 
 /// With this seed, the campaign's first fault is a disk that stays full for three seconds, which stops that server.
