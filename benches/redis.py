@@ -107,8 +107,30 @@ def main():
                 server.wait()
 
 
+def wait_until_settled(ports: dict[str, str]) -> None:
+    """Waits until neither server compacts or rewrites its files, for at most a minute."""
+
+    def info(port: str) -> dict[str, str]:
+        lines = subprocess.check_output(["redis-cli", "-p", port, "info", "server", "persistence"], text=True).split()
+        return dict(line.split(":", 1) for line in lines if ":" in line)
+
+    def ticks(process: str) -> int:
+        return sum(map(int, pathlib.Path(f"/proc/{process}/stat").read_text().split()[13:15]))
+
+    processes = [info(port)["process_id"] for port in ports.values()]
+    for _ in range(200):
+        before = sum(map(ticks, processes))
+        time.sleep(0.3)
+        is_rewriting = any(info(port).get("aof_rewrite_in_progress") == "1" for port in ports.values())
+        if sum(map(ticks, processes)) - before <= 1 and not is_rewriting:
+            return
+
+
 def compare(ports, wanted):
-    ratios, columns = {100: [], 4096: []}, wanted.tests.upper().split(",")
+    tests = wanted.tests.split(",")
+    columns = [name for test in tests for name in (["GET after SET", "GET, settled"] if test == "get" else [test.upper()])]
+    # INCR ignores the size of a value.
+    ratios = {100: []} if tests == ["incr"] else {100: [], 4096: []}
     print(f"| Bytes in a value, clients, pipeline depth | {' | '.join(columns)} |\n" + "|---" * (len(columns) + 1) + "|")
     for size in ratios:
         for clients, pipeline, count in LOADS:
@@ -116,19 +138,22 @@ def compare(ports, wanted):
             seen = {}
             for round_number in range(wanted.rounds):
                 for name in sorted(ports, reverse=round_number % 2 == 1):
-                    for tests in wanted.tests.split(","):
+                    for column in columns:
+                        test = column.replace(",", " ").split()[0]
+                        if column == "GET, settled":
+                            wait_until_settled(ports)
                         # One MSET has ten pairs.
-                        requests = max(count // 5, 2 * clients * pipeline) if tests == "mset" else count
-                        for test, figures in measure(ports[name], clients, pipeline, requests, size, ["-t", tests], wanted.keys).items():
-                            seen.setdefault(test, {}).setdefault(name, []).append(figures)
+                        requests = max(count // 5, 2 * clients * pipeline) if test == "MSET" else count
+                        figures = measure(ports[name], clients, pipeline, requests, size, ["-t", test.lower()], wanted.keys)
+                        seen.setdefault(column, {}).setdefault(name, []).append(figures[test])
             cells = []
             for test in columns:
                 ours, theirs = (statistics.median(rate for rate, _ in seen[test][name]) for name in ("BeachDB", "Redis"))
                 ratios[size].append(ours / theirs)
                 cells.append(f"{round(ours, -2):,.0f} ({ours / theirs:.2f})")
             print(f"| {size}, {clients}, {pipeline} | {' | '.join(cells)} |", flush=True)
-    small, large = map(statistics.geometric_mean, ratios.values())
-    print(f"\nThe geometric mean of the ratios is {small:.2f} with the small values, and {large:.2f} with the large values.")
+    means = [f"{statistics.geometric_mean(found):.2f} with values of {size} bytes" for size, found in ratios.items()]
+    print(f"\nThe geometric mean of the ratios is {', and '.join(means)}.")
 
 
 def compare_after_writes(ports: dict[str, str], wanted: argparse.Namespace) -> None:

@@ -42,7 +42,8 @@ TABLES = {
     "strategies": Table("benches/strategies.py 300000"),
     "scale": Table("benches/sizes.py docs/images/sizes.svg 1 2 10 100"),
     "recovery": Table("benches/recovery.py"),
-    "server": Table("benches/redis.py --tests set,get,incr,mset --keys 100000 --memory 1G", peer="redis-server"),
+    "server": Table("benches/redis.py --tests set,get,mset --keys 100000 --memory 1G", peer="redis-server"),
+    "counters": Table("benches/redis.py --tests incr --keys 100000 --memory 1G", peer="redis-server"),
     "cluster": Table("benches/cluster.py --rounds 3", peer="etcd"),
 }
 

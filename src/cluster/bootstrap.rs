@@ -55,7 +55,8 @@ pub struct NodeOptions {
     /// Bytes of Raft log to keep for lagging servers. When the log grows beyond this, half of it is
     /// purged, and servers that need the purged entries get a full snapshot.
     pub log_size: u64,
-    /// Options for the store that holds the Raft log.
+    /// Options for the store that holds the Raft log. Its memory budget is at most that of the
+    /// server's store.
     pub log_options: Options,
 }
 
@@ -246,9 +247,9 @@ pub(super) fn open_raft_log(
     runtime: &Runtime,
 ) -> Result<(RaftLog, NodeIdentity)> {
     let log_path = log_dir(dir);
-    let open = |create| {
-        RaftLog::open(&log_path, options.log_options.clone().create(create).permissions_of(dir))
-    };
+    let memory_size = options.log_options.memory_size.min(db.stats().memory.budget);
+    let log_options = options.log_options.clone().memory_size(memory_size).permissions_of(dir);
+    let open = |create| RaftLog::open(&log_path, log_options.clone().create(create));
     let log = existing_log(open(false), dir, options)?;
     let mut known = None;
     if let Some(log) = &log {
@@ -376,7 +377,9 @@ async fn join(
             last_logged.clone_from(&why);
         }
         if began.elapsed() > transport.timing.scaled(JOIN_MAX) {
-            return Err(invalid_argument(format!("cannot join the cluster at {other}: {why}")));
+            // Unlike a wrong argument, this error makes a service manager try again.
+            let timeout = std::io::Error::new(ErrorKind::TimedOut, why);
+            return Err(Error::io("join the cluster at", other, timeout));
         }
         sleep(Duration::from_millis(100)).await;
     }

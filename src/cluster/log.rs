@@ -35,8 +35,8 @@ pub(crate) const NODE: &str = "node";
 const BIRTH: &str = "birth";
 const ORIGIN: &str = "origin";
 
-/// Bytes of recent entries that are kept in memory, for servers that are slightly behind.
-const CACHE_SIZE: usize = 16 << 20;
+/// The log's memory budget is divided by this number to give the size of its cache of recent entries.
+const CACHE_DIVISOR: u64 = 16;
 
 /// Bytes of entries that are read for one message.
 pub(super) const READ_SIZE: usize = 4 << 20;
@@ -126,6 +126,8 @@ struct LogEnds {
     /// cannot be read from the store yet.
     tail: VecDeque<(EntryOf<RaftTypes>, usize)>,
     tail_size: usize,
+    /// The bytes of written entries that stay in `tail`, for servers that are slightly behind.
+    cache_size: usize,
     /// The index after the last entry that has been written to the store.
     written: u64,
     /// The number of truncations so far. An append that was submitted before a truncation must not
@@ -144,7 +146,7 @@ struct StoredVote {
 
 impl LogEnds {
     fn shrink(&mut self) {
-        while self.tail_size > CACHE_SIZE
+        while self.tail_size > self.cache_size
             && let Some((entry, size)) = self.tail.front()
             && entry.log_id.index < self.written
         {
@@ -165,7 +167,8 @@ impl RaftLog {
         let db = options.clock(Clock::Written).open(dir)?;
         let no_log = |why: io::Error| Error::InvalidArgument(format!("{}: {why}", dir.display()));
 
-        let mut ends = LogEnds::default();
+        let cache_size = (db.stats().memory.budget / CACHE_DIVISOR) as usize;
+        let mut ends = LogEnds { cache_size, ..LogEnds::default() };
         if let Some(vote) = db.get(VOTE)? {
             let StoredVote { term, node, committed } = from_json(&vote).map_err(no_log)?;
             let mut vote = VoteOf::<RaftTypes>::new(term, node);

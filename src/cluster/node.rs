@@ -305,17 +305,25 @@ impl Replica {
     /// decreases, even when the leader changes.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
+        self.continued_ms().max(self.shared.clock.now_ms())
+    }
+
+    /// Returns the committed time, plus the time that has passed since this server first saw it.
+    fn continued_ms(&self) -> u64 {
+        let committed_ms = self.shared.db.now_ms();
         let ticks_ms = self.shared.clock.monotonic_ms();
-        let behind_ms = self.shared.db.now_ms().saturating_sub(ticks_ms);
+        let behind_ms = committed_ms.saturating_sub(ticks_ms);
         let behind_ms = self.behind_ms.fetch_max(behind_ms, Ordering::AcqRel).max(behind_ms);
-        self.shared.clock.now_ms().max(behind_ms + ticks_ms)
+        behind_ms + ticks_ms
     }
 
     /// Returns how many milliseconds [`Replica::now_ms`] is ahead of this server's system clock,
     /// or of the majority's if that overrules it. That happens when another server's clock was ahead.
     #[must_use]
     pub fn ahead_ms(&self) -> u64 {
-        self.now_ms().saturating_sub(self.shared.clock.now_ms())
+        let ahead_ms = self.continued_ms().saturating_sub(self.shared.clock.now_ms());
+        // The two clocks are rounded separately, which must not change an absolute expiry time.
+        if ahead_ms > 1 { ahead_ms } else { 0 }
     }
 
     /// Commits a proposal that was evaluated in `term`, and then calls `done` with the entry's

@@ -87,6 +87,7 @@ struct MemtableCounters {
     tombstones: AtomicU64,
     /// The number of values with attributes, which usually have a TTL.
     expiring: AtomicU64,
+    last_expiry_ms: AtomicU64,
     raw_key: AtomicU64,
     raw_value: AtomicU64,
     max_seqno: AtomicU64,
@@ -207,6 +208,11 @@ impl Memtable {
         let mut total = 0;
         self.for_each_live(now_ms, |size, _| total += size);
         total
+    }
+
+    /// Returns the latest expiry time of any value, or 0 if no value has a TTL.
+    pub(crate) fn last_expiry_ms(&self) -> u64 {
+        self.counters.last_expiry_ms.load(Ordering::Relaxed)
     }
 
     /// Returns the runs of deleted keys that scans can skip, if the memtable tracks them.
@@ -410,9 +416,13 @@ impl MemtableWriter {
         let newest = counters.max_seqno.load(Ordering::Relaxed).max(trailer.seqno().0);
         counters.max_seqno.store(newest, Ordering::Relaxed);
         add(&counters.tombstones, u64::from(trailer.is_tombstone()));
-        add(&counters.expiring, u64::from(trailer.kind() == Some(ValueKind::PutWith)));
         add(&counters.raw_key, user_key.len() as u64);
         add(&counters.raw_value, value.len() as u64);
+        if trailer.kind() == Some(ValueKind::PutWith) {
+            add(&counters.expiring, 1);
+            let last_ms = self.memtable.last_expiry_ms().max(expiry(trailer, value).unwrap_or(0));
+            counters.last_expiry_ms.store(last_ms, Ordering::Relaxed);
+        }
     }
 
     /// Inserts the operations of a batch, numbered from `first` on, and returns their count; see

@@ -114,6 +114,8 @@ pub(crate) struct EventLoop {
     reading: CommitGroup,
     /// Whether this server is already confirming its leadership for an earlier group of reads.
     is_confirming: bool,
+    /// In a cluster: whether the next commit must advance the time, because data has expired.
+    is_time_due: bool,
     /// The number of writing clients when the last commit finished: the clients in that commit plus
     /// those waiting for the next.
     writers: usize,
@@ -184,6 +186,7 @@ impl EventLoop {
             waiting: CommitGroup::new(),
             reading: CommitGroup::new(),
             is_confirming: false,
+            is_time_due: false,
             writers: 0,
             began_us: 0,
             run_ns: 0,
@@ -354,7 +357,7 @@ impl EventLoop {
     /// The writes of those other clients form the next commit. The loop waits for an fsync only if the
     /// replies need it, which is on a single server with `appendfsync always`.
     fn commit(&mut self) {
-        if self.is_committing || self.waiting.is_empty() {
+        if self.is_committing || (self.waiting.is_empty() && !self.is_time_due) {
             return;
         }
 
@@ -449,10 +452,12 @@ impl EventLoop {
             commands += client.unconfirmed.len() as u64;
             client.waits.add(Wait::Stall, stall_us);
             client.waits.add(if is_synced { Wait::Sync } else { Wait::Log }, log_us);
+            let needs_commit =
+                reason == BlockReason::Transaction || client.session.awaited_ms.is_some();
             match &why {
                 None => client.confirm(),
-                // The store rejected the transaction before this request ran.
-                Some(why) if reason == BlockReason::Transaction => {
+                // The commit failed before this request ran.
+                Some(why) if needs_commit => {
                     client.fail_unconfirmed(why);
                     reject_next(&mut client, &self.state, why);
                     reason = BlockReason::Yield;

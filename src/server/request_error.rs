@@ -19,6 +19,9 @@ pub(crate) enum RequestError {
     /// The command reads a large value, and other clients have claimed all the memory for large
     /// values. Nothing has changed.
     NeedsMemory,
+    /// In a cluster, the command has read a value that is past its deadline, but that has not
+    /// expired by the committed time. Nothing has changed.
+    NeedsCommittedTime,
     /// The store failed.
     Store(Error),
 }
@@ -32,6 +35,7 @@ impl RequestError {
             RequestError::NotInMemory
             | RequestError::TooExpensive
             | RequestError::NeedsPasswordCheck
+            | RequestError::NeedsCommittedTime
             | RequestError::NeedsMemory => Err(self),
         }
     }

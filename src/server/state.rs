@@ -125,8 +125,6 @@ pub(crate) struct ServerState {
     pub(crate) shared_options: OnceLock<Vec<(String, String)>>,
     /// The Raft log index of the last proposal known to this server.
     pub(crate) proposal: Arc<AtomicU64>,
-    /// In a cluster: the latest time at which a read found that a value had expired.
-    pub(crate) expiry_seen_ms: Arc<AtomicU64>,
     pub(crate) db: Arc<Db>,
     pub(crate) parameters: Parameters,
     pub(crate) users: UserFile,
@@ -219,7 +217,6 @@ impl ServerState {
             handover: Handover::default(),
             shared_options: OnceLock::new(),
             proposal: Arc::default(),
-            expiry_seen_ms: Arc::default(),
             databases: RwLock::new(Databases::load(&db)?),
             pending_databases: Mutex::default(),
             memory_max,
@@ -305,7 +302,7 @@ impl ServerState {
         self.node.get().is_none() || self.term.load(Ordering::Acquire) > 0
     }
 
-    /// The current time that is used to expire keys, in milliseconds since 1970.
+    /// Returns the time for a request that begins now, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> u64 {
         self.node.get().map_or_else(|| self.db.now_ms(), Replica::now_ms)
     }

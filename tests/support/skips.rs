@@ -38,6 +38,7 @@ pub(crate) enum Need {
     Root,
     SecondFileSystem,
     Shells,
+    OpenSsl,
     Sqlite,
     Strace,
     Systemd,
@@ -75,6 +76,7 @@ impl Need {
                 "put TMPDIR on another file system than /dev/shm or the build"
             }
             Need::Shells => "apt-get install elvish fish zsh, and install PowerShell as pwsh",
+            Need::OpenSsl => "apt-get install openssl",
             Need::Sqlite => "apt-get install sqlite3 python3",
             Need::Strace => "apt-get install strace, and allow ptrace",
             Need::Systemd => "apt-get install systemd",

@@ -67,6 +67,8 @@ pub(crate) struct GarbageState {
     pub(crate) smallest_size: Option<u64>,
     /// Whether they have doubled since, so that the check comes before the jobs that are due.
     pub(crate) has_doubled: bool,
+    /// By this time, so much data has expired that the last survey is out of date.
+    pub(crate) next_expiry_ms: u64,
     /// This is set if the last survey found the garbage within its limit.
     pub(crate) headroom: Option<Headroom>,
 }
@@ -79,8 +81,6 @@ pub(crate) struct Headroom {
     /// The writes after `seqno` may hide this many bytes.
     pub(crate) bytes: u64,
     pub(crate) seqno: SeqNo,
-    /// The time by which too many values have expired.
-    pub(crate) until_ms: u64,
     pub(crate) is_exact: bool,
 }
 

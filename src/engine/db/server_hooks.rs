@@ -3,10 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use super::Db;
-use crate::engine::read::clock::ReadPoint;
+use crate::engine::read::clock::{ReadPoint, UNKNOWN_MS};
 use crate::engine::read::snapshot::Snapshot;
 use crate::engine::read::staged::{self, StagedValues};
 use crate::engine::read::trace::Trace;
+use crate::engine::read::transaction_scope::TransactionScope;
 use crate::engine::read::value::Value;
 use crate::engine::write::ready::ReadyWriter;
 use crate::engine::write::transaction::Transaction;
@@ -98,6 +99,21 @@ impl Db {
         self.reader.counters.expired.get()
     }
 
+    /// Whether much data expires between the store's time and `until_ms`, so that advancing the time
+    /// would free space. This reads no file.
+    pub(crate) fn has_expiry_until(&self, until_ms: u64) -> bool {
+        let Ok(writer) = self.writer() else { return false };
+        let superversion = self.reader.superversion.load();
+        let tables = superversion.version.tables();
+        let in_tables = tables.flat_map(|file| file.meta.expiry.milestones_ms());
+        let in_memtables = superversion.memtables().map(|memtable| memtable.last_expiry_ms());
+        let surveyed = writer.compactions.state.try_lock().map(|it| it.garbage.next_expiry_ms);
+
+        let now_ms = self.now_ms();
+        let mut expiry_times = in_tables.chain(in_memtables).chain(surveyed);
+        expiry_times.any(|at_ms| now_ms < at_ms && at_ms <= until_ms)
+    }
+
     /// Takes the write lock, unless a buffered write of `size` bytes might have to wait.
     pub(crate) fn try_write(&self, size: usize) -> Option<ReadyWriter<'_>> {
         self.writer().ok()?.try_write(size)
@@ -139,5 +155,29 @@ impl Db {
             writer.warm_up.expects_reads.store(true, Ordering::Relaxed);
             writer.wake_compactor();
         }
+    }
+}
+
+impl Snapshot {
+    /// Returns the time at which the snapshot reads, unless the store's time was unreadable.
+    pub(crate) fn time_ms(&self) -> Option<u64> {
+        (self.at.now_ms != UNKNOWN_MS).then_some(self.at.now_ms)
+    }
+}
+
+impl Transaction {
+    /// Returns the time at which the transaction reads, unless the store's time was unreadable.
+    pub(crate) fn time_ms(&self) -> Option<u64> {
+        (self.now_ms != UNKNOWN_MS).then_some(self.now_ms)
+    }
+
+    /// Makes the transaction read at a later time than the store's. The caller must commit that time.
+    pub(crate) fn advance_time(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+    }
+
+    /// Whether the transaction has found a value expired that is still live at the store's time.
+    pub(crate) fn has_found_expiry(&self) -> bool {
+        TransactionScope::relied_on_ms() > 0
     }
 }

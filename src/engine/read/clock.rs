@@ -40,7 +40,7 @@ use crate::types::SeqNo;
 
 /// A placeholder for a read's time, used if the time stored in the database could not be loaded
 /// when the read began.
-pub(super) const UNKNOWN_MS: u64 = u64::MAX;
+pub(crate) const UNKNOWN_MS: u64 = u64::MAX;
 
 /// After a read finds an expired value, the next write also persists the store's time. If no write
 /// arrives within this many microseconds, the clock worker persists it.
@@ -393,8 +393,13 @@ impl StoreReader {
     /// Records that a read found `expires_ms` in the past, so that the value stays expired.
     fn record_expiry(&self, expires_ms: u64, now_ms: u64) {
         let clock = &self.clock;
-        let is_durable = expires_ms <= clock.durable_ms.load(Ordering::Acquire);
-        if is_durable || self.options.clock == Clock::Written {
+        if self.options.clock == Clock::Written {
+            if expires_ms > clock.written_ms.load(Ordering::Acquire) {
+                record_transaction_expiry(self, now_ms);
+            }
+            return;
+        }
+        if expires_ms <= clock.durable_ms.load(Ordering::Acquire) {
             return;
         }
 

@@ -114,7 +114,7 @@ impl SnapshotList {
 #[doc(alias("ReadTransaction", "begin_read", "read_tx", "mvcc"))]
 pub struct Snapshot {
     pub(crate) reader: Arc<StoreReader>,
-    at: ReadPoint,
+    pub(crate) at: ReadPoint,
     /// The superversion that this snapshot reads, if the pin alone does not keep its data. That is
     /// the case in three situations:
     /// - on a read-only handle, because the writing process cannot see the pin;

@@ -23,6 +23,7 @@ use super::request::{Durability, Evaluate, LocalWork, Request, Turn};
 use super::transaction::{Transaction, push_memtable};
 use super::writer::StoreWriter;
 use crate::engine::memtable::MemtableWriter;
+use crate::engine::options::Clock;
 use crate::engine::read::clock::ReadPoint;
 use crate::engine::read::reader::StoreReader;
 use crate::engine::read::transaction_scope::TransactionScope;
@@ -290,7 +291,7 @@ fn run<T, E: From<Error>>(
     let has_succeeded = matches!(done, Ok(Ok(_)));
     let mut batch = if has_succeeded { transaction.batch } else { WriteBatch::new() };
     let now_ms = TransactionScope::relied_on_ms();
-    if now_ms > 0 {
+    if now_ms > 0 && reader.options.clock == Clock::System {
         // The transaction found an expired value, so persist the time of that read. Do so even if
         // the transaction failed, because its error may reveal the expiry to the caller.
         reader.add_time_to_batch(&mut batch, now_ms);

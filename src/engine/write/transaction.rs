@@ -38,7 +38,7 @@ pub struct Transaction {
     base: Arc<SuperVersion>,
     /// The last sequence number before the transaction's first write.
     before: SeqNo,
-    now_ms: u64,
+    pub(in crate::engine) now_ms: u64,
     pub(crate) batch: WriteBatch,
     /// The position of the last savepoint in the batch.
     marked: BatchPosition,

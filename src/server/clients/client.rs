@@ -280,6 +280,8 @@ pub(crate) struct ClientSession {
     /// have been in a dry run, which only loads data into memory. This flag then prevents the real
     /// run too.
     pub(crate) is_script_killed: bool,
+    /// The time that the cluster must commit before the client's pending read runs again.
+    pub(crate) awaited_ms: Option<u64>,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) info: Arc<Mutex<ClientInfo>>,
 }
@@ -360,10 +362,10 @@ impl ClientSession {
     }
 
     /// Whether a watched key has changed or expired.
-    pub(crate) fn has_watched_key_changed(&self, server: &ServerState) -> bool {
+    pub(crate) fn has_watched_key_changed(&self, server: &ServerState, now_ms: u64) -> bool {
         self.watched.iter().any(|(key, watched)| {
             server.watches.has_changed(key, watched)
-                || watched.expires_ms.is_some_and(|at| at <= server.now_ms())
+                || watched.expires_ms.is_some_and(|at| at <= now_ms)
         })
     }
 
@@ -436,7 +438,8 @@ pub(crate) struct Client {
     /// The number of dry runs of the pending request so far. A dry run loads the request's data
     /// from disk and discards its writes.
     pub(crate) cold_tries: u32,
-    /// Whether the last command looked up a key. If so, the next ones probably will too.
+    /// Whether the last command looked up a key, and had a small reply. If so, the keys of the next
+    /// commands are prefetched.
     pub(crate) reads: bool,
     /// Whether the pending request was too large or too slow for a transaction on the event loop's
     /// thread.

@@ -213,7 +213,7 @@ impl BatchTransaction for CommandContext<'_, '_> {
         if self.data.is_inline {
             return Err(RequestError::TooExpensive);
         }
-        let pairs = self.data.range(self.session.database, from, to.unwrap_or_default());
+        let pairs = self.data.stored_range(self.session.database, from, to.unwrap_or_default());
         // The scan reads from disk inside the transaction, so a dry run would only repeat its work.
         let count_max = if self.data.is_dry_run { 0 } else { usize::MAX };
         Ok(Box::new(pairs.take(count_max).map(|pair| Ok(pair?.0))))

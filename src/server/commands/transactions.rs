@@ -63,7 +63,7 @@ fn run_queued(
     if queue.is_aborted {
         return refuse("EXECABORT Transaction discarded because of previous errors.");
     }
-    if call.session.has_watched_key_changed(call.data.server) {
+    if call.session.has_watched_key_changed(call.data.server, call.data.now_ms()) {
         return call.reply.null_array().finish();
     }
 

@@ -31,6 +31,19 @@ fn fail_stale_replies(group: &mut CommitGroup, term: u64) {
     }
 }
 
+/// Makes the reads that could not run inside a commit, such as scans, wait for that commit's time.
+/// Returns whether there are any.
+fn await_commit_time(group: &mut CommitGroup, now_ms: u64) -> bool {
+    let mut is_awaited = false;
+    for GroupMember { client, .. } in group {
+        if let Some(awaited_ms) = &mut client.session.awaited_ms {
+            *awaited_ms = now_ms;
+            is_awaited = true;
+        }
+    }
+    is_awaited
+}
+
 impl EventLoop {
     /// Detects a change of term and reloads the databases, which another leader may have changed.
     pub(super) fn refresh_term(&mut self) {
@@ -72,11 +85,22 @@ impl EventLoop {
                 }
             };
             if *connection.leaderless_ms.get_or_insert(now_ms) + timeout_ms < now_ms {
-                connection.leaderless_ms = None;
                 reject_next(client, &self.state, NO_LEADER_ERROR);
+                // Each further request of a pipeline would wait just as long.
+                client.session.close_after_reply = true;
                 self.flush_and_reschedule(index, BlockReason::Yield);
             }
         }
+    }
+
+    /// Commits the leader's time if data has expired since the last commit, so that the members of a
+    /// quiet cluster can free its space.
+    pub(super) fn commit_time_if_due(&mut self) {
+        let Some(node) = self.state.node.get() else { return };
+        self.is_time_due = self.state.is_leader()
+            && !self.state.handover.is_paused()
+            && self.state.db.has_expiry_until(node.now_ms());
+        self.commit();
     }
 
     /// Lets clients that wait for a leader try again, and lets forwarded clients move.
@@ -109,12 +133,6 @@ impl EventLoop {
             return;
         }
         let Some(node) = self.state.node.get() else { return };
-        if self.state.expiry_seen_ms.load(Ordering::Acquire) > self.state.db.now_ms() {
-            // A read saw a value as expired. Commit the current time, so that the value expires on
-            // every server.
-            self.waiting.append(&mut self.reading);
-            return self.commit();
-        }
 
         let term = self.state.term.load(Ordering::Acquire);
         let mut group = Vec::new();
@@ -173,6 +191,8 @@ impl EventLoop {
 
         // Run the requests, and turn their writes into a proposal instead of committing them.
         let state = Arc::clone(&self.state);
+        let shared_group = Arc::clone(&group);
+        let is_time_due = std::mem::take(&mut self.is_time_due);
         let evaluate = move |tx: &mut Transaction| {
             // Wait for the disk if necessary. Otherwise a cache miss would restart the transaction,
             // but a request must not be evaluated twice.
@@ -183,13 +203,17 @@ impl EventLoop {
                 state.watches.touch_all();
             }
 
+            let now_ms = state.now_ms();
+            tx.advance_time(now_ms);
             let run = work(tx)?;
+
             let mut batch = tx.take_batch();
-            let must_commit_time = state.expiry_seen_ms.load(Ordering::Acquire) > state.db.now_ms();
-            if batch.is_empty() && !must_commit_time {
+            let is_awaited = await_commit_time(&mut shared_group.lock(), now_ms);
+            let needs_time = is_time_due || is_awaited || tx.has_found_expiry();
+            if batch.is_empty() && !needs_time {
                 return Ok((GroupRun { has_written: false, ..run }, None));
             }
-            batch.set_time(state.now_ms());
+            batch.set_time(now_ms);
             batch.check().map_err(Error::InvalidArgument)?;
             Ok((run, Some(Proposal { after: Some(after), batch: Arc::new(batch) })))
         };

@@ -127,6 +127,7 @@ impl EventLoop {
 
         self.accept();
         self.time_out_leaderless(now_ms);
+        self.commit_time_if_due();
         self.state.check_disk_space();
 
         let wrote_ms = self.state.wrote_ms.load(Ordering::Acquire);

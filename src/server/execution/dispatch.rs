@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::prefetch;
+use crate::Db;
 use crate::runtime::Runtime;
 use crate::server::admin::log::Wait;
 use crate::server::clients::client::{Client, ClientSession, ReplyMode};
@@ -54,6 +55,11 @@ const COMMIT_SIZE: usize = 4 << 20;
 
 /// The fixed cost of a command, in bytes charged to the client's turn.
 const COMMAND_SIZE: usize = 512;
+
+/// After a larger reply than this, no keys are prefetched, because copying outweighs the lookups.
+const PREFETCHED_REPLY_SIZE_MAX: usize = 8 << 10;
+/// The bytes by which a turn may exceed its budget, to answer the requests that were prefetched.
+const PREFETCHED_SIZE_MAX: usize = Db::STAGED_KEYS * (PREFETCHED_REPLY_SIZE_MAX + COMMAND_SIZE);
 
 /// Commands that have together handled at most this many bytes are assumed to be fast, so they are
 /// not timed.
@@ -114,7 +120,9 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
             break BlockReason::Output;
         }
         let bytes = waiting - client.input.size() + client.output.len() - unread;
-        let is_over = bytes + answered * COMMAND_SIZE > data.turn_size;
+        // The end of a turn discards the prefetched values, so the turn goes on to use them.
+        let extra_size = if answered < prefetched { PREFETCHED_SIZE_MAX } else { 0 };
+        let is_over = bytes + answered * COMMAND_SIZE > data.turn_size + extra_size;
         if data.written_size > COMMIT_SIZE || is_over || began_us > ends_us {
             break BlockReason::Yield;
         }
@@ -136,10 +144,12 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         if client.reads && answered >= prefetched {
             prefetched = answered + prefetch::prefetch_keys(client, data);
         }
+        let reply_begin = client.output.len();
         if let Err(reason) = process_next(client, data) {
             break reason;
         }
-        client.reads = std::mem::take(&mut data.has_read);
+        let is_small = client.output.len() - reply_begin <= PREFETCHED_REPLY_SIZE_MAX;
+        client.reads = std::mem::take(&mut data.has_read) && is_small;
 
         // Reading the clock costs as much as a small command. So read it only if the command may
         // have blocked, much data was handled, or the slow log's threshold is very low.
@@ -161,6 +171,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         client.cold_tries = 0;
         client.needs_background_commit = false;
         client.session.claim.needed = 0;
+        client.session.awaited_ms = None;
         if std::mem::take(&mut data.had_dry_run) {
             // The next request must not wait for the disk here. If its data is not in memory, it
             // gets its own dry run.
@@ -261,6 +272,7 @@ pub(crate) fn reject_next(client: &mut Client, server: &ServerState, why: &str) 
     server.record_error(why);
     session.claim.needed = 0;
     session.is_script_killed = false;
+    session.awaited_ms = None;
     input.advance();
 }
 
@@ -280,7 +292,8 @@ fn run_now(
     if command.needs_leader() && (!data.server.is_leader() || is_paused) {
         return Err(BlockReason::Leader);
     }
-    if (command.is(WRITE | ORDERED) || runs_queue) && !data.is_writable() {
+    let awaits_time = session.awaited_ms.is_some_and(|at_ms| at_ms > data.server.db.now_ms());
+    if (command.is(WRITE | ORDERED) || runs_queue || awaits_time) && !data.is_writable() {
         return Err(BlockReason::Transaction);
     }
     // Slow commands do not run in a transaction. The transaction would block all writers, and
@@ -294,9 +307,13 @@ fn run_now(
 
     let reads_several =
         || command.is(SCRIPTED) || command.key_positions(args.count()).nth(1).is_some();
-    if !data.is_writable() && reads_several() {
+    // A read that has waited for a commit runs at its snapshot's time, so it never waits twice.
+    let has_waited = session.awaited_ms.is_some();
+    if !data.is_writable() && (has_waited || reads_several()) {
         data.snapshot = Some(data.server.db.snapshot());
     }
+    let is_on_leader = data.server.node.get().is_some() && command.needs_leader();
+    data.is_ahead_of_store = is_on_leader && !data.is_writable() && !has_waited;
 
     // Lend the client's memory claim to the dataset while the command runs.
     let may_block = data.may_block;
@@ -314,6 +331,10 @@ fn run_now(
         Err(RequestError::TooExpensive) => return Err(BlockReason::Slow),
         Err(RequestError::NeedsPasswordCheck) => return Err(BlockReason::Login),
         Err(RequestError::NeedsMemory) => return Err(BlockReason::Memory),
+        Err(RequestError::NeedsCommittedTime) => {
+            session.awaited_ms = Some(data.now_ms());
+            return Err(BlockReason::Transaction);
+        }
         Err(_) => return Err(BlockReason::Disk),
         Ok(()) if session.claim.is_in(&data.server.large_values.lookups) => {
             session.claim.shrink_to(0)
@@ -392,7 +413,7 @@ pub(crate) fn process_blocking(
 
     let reason = process_requests(client, &mut data);
     count(&server.stats.cold, 1);
-    if reason == BlockReason::Transaction {
+    if reason == BlockReason::Transaction && client.session.awaited_ms.is_none() {
         dry_run(client, server, data.allows_slow)
     } else {
         reason
@@ -409,6 +430,9 @@ fn dry_run(client: &mut Client, server: &ServerState, allows_slow: bool) -> Bloc
     let Ok(command) = commands::find(args, &mut None) else { return BlockReason::Transaction };
 
     let done = server.db.dry_run(|tx| {
+        if let Some(node) = server.node.get() {
+            tx.advance_time(node.now_ms());
+        }
         let mut data = Dataset::in_transaction(server, tx);
         data.is_dry_run = true;
         data.may_block = true;

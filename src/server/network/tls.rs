@@ -141,7 +141,7 @@ impl TlsFiles {
         let now = UnixTime::now();
         let rejected = |error: tokio_rustls::rustls::Error| {
             Error::InvalidArgument(format!(
-                "the other servers would reject {} ({error}): it must be in {} or be signed by a certificate there, be valid for {}, and allow both serverAuth and clientAuth",
+                "the other servers would reject {} ({error}): it must be signed by a certificate in {} (which may be itself), be valid for {}, allow both serverAuth and clientAuth, and not be a CA certificate (for openssl req, add: -addext basicConstraints=CA:FALSE)",
                 self.certificate.display(),
                 peers.trusted.display(),
                 name.to_str()

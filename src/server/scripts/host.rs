@@ -115,7 +115,6 @@ pub(super) fn run(
     let (keys, others) = interpreter.checked(interpreter.with_relaxed_limit(size, both))?;
 
     let selection = call.session.selection();
-    call.data.frozen_ms = Some(call.data.now_ms());
     let mut host = ScriptHost {
         may_write: !call.command.is(READ) && script.writes != Some(false),
         written_max: call.data.written_size + MEMORY_MAX,
@@ -129,7 +128,6 @@ pub(super) fn run(
     let result = lend(&mut host, || interpreter.run(script, keys, others));
     let ScriptHost { error, is_resp3: has_booleans, .. } = host;
     call.session.restore(selection);
-    call.data.frozen_ms = None;
     if let Some(error) = error {
         return Err(error);
     }

@@ -1,15 +1,17 @@
 //! The data access layer for commands: read-write inside a transaction, read-only outside.
 
+mod time;
 mod undo;
 
+use std::cell::OnceCell;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
+use time::check_deadline;
 use undo::Effects;
 
 use super::databases::Databases;
-use crate::cluster::Replica;
 use crate::format::keyspace::Key;
 use crate::server::clients::memory_pool::MemoryClaim;
 use crate::server::execution::prefetch::PrefetchedKeys;
@@ -71,9 +73,10 @@ pub(crate) struct Dataset<'a> {
     pub(crate) had_dry_run: bool,
     /// When the request's first script began, by the monotonic clock.
     pub(crate) scripts_began_us: Option<u64>,
-    /// The time used for expiry checks while a script runs, so that no key expires during the
-    /// script.
-    pub(crate) frozen_ms: Option<u64>,
+    /// The instant at which the current request runs; see [`Dataset::now_ms`].
+    instant_ms: OnceCell<u64>,
+    /// Whether that instant may be later than the time at which the store is read.
+    pub(crate) is_ahead_of_store: bool,
     effects: Effects,
     pub(crate) databases: Databases,
     /// How many bytes of requests and replies one client may process before it yields to other
@@ -107,7 +110,8 @@ impl<'a> Dataset<'a> {
             is_dry_run: false,
             had_dry_run: false,
             scripts_began_us: None,
-            frozen_ms: None,
+            instant_ms: OnceCell::new(),
+            is_ahead_of_store: false,
             effects: Effects::default(),
             databases,
             turn_size: TURN_SIZE,
@@ -221,7 +225,8 @@ impl<'a> Dataset<'a> {
             }
         };
 
-        let found = found?.filter(|value| !self.has_expired(value));
+        let found = found?;
+        self.check_found(found.as_ref())?;
         let size = found.as_ref().map_or(0, |value| value.len());
         self.count_value(size)?;
         self.handled_size += OPERATION_SIZE + size;
@@ -267,7 +272,9 @@ impl<'a> Dataset<'a> {
         let keyspace = self.keyspace(database).unwrap_or(Keyspace::NONEXISTENT);
         let key = keyspace.key_ref(key);
         let (trace, value) = self.server.db.get_traced(key);
-        Ok(trace_line(&key.stored(), None, &trace, Some(value?.as_deref())))
+        let value = value?;
+        self.check_found(value.as_ref())?;
+        Ok(trace_line(&key.stored(), None, &trace, Some(value.as_deref())))
     }
 
     /// Stores a pair.
@@ -463,6 +470,24 @@ impl<'a> Dataset<'a> {
         database: usize,
         from: &[u8],
         to: &[u8],
+    ) -> impl DoubleEndedIterator<Item = Result<(Vec<u8>, Value), RequestError>> + use<> {
+        let instant_ms = self.is_ahead_of_store.then(|| self.now_ms());
+        self.stored_range(database, from, to).map(move |pair| {
+            let (key, value) = pair?;
+            if let Some(instant_ms) = instant_ms {
+                check_deadline(&value, || instant_ms)?;
+            }
+            Ok((key, value))
+        })
+    }
+
+    /// Like [`Dataset::range`], for a request that runs in a transaction and needs no check of
+    /// deadlines.
+    pub(crate) fn stored_range(
+        &mut self,
+        database: usize,
+        from: &[u8],
+        to: &[u8],
     ) -> impl DoubleEndedIterator<Item = Result<(Vec<u8>, Value)>> + use<> {
         let found = self.keyspace(database).map(|keyspace| {
             let from = Bound::Included(keyspace.key(from));
@@ -476,15 +501,7 @@ impl<'a> Dataset<'a> {
         });
 
         let is_drained = Arc::clone(&self.server.is_drained);
-        let expiry_seen_ms = Arc::clone(&self.server.expiry_seen_ms);
-        // Only in a cluster does the store return expired values.
-        let now_ms = self.server.node.get().is_some().then(|| self.now_ms());
-        let is_unexpired = move |pair: &Result<(Vec<u8>, Value)>| match (now_ms, pair) {
-            (Some(now_ms), Ok((_, value))) => !expired_by(value, now_ms, &expiry_seen_ms),
-            _ => true,
-        };
-        let pairs = found.into_iter().flatten().filter(is_unexpired);
-        pairs.map(move |pair| {
+        found.into_iter().flatten().map(move |pair| {
             if is_drained.load(Ordering::Relaxed) {
                 return Err(Error::InvalidArgument("the server has stopped".to_owned()));
             }
@@ -498,36 +515,9 @@ impl<'a> Dataset<'a> {
         (0..DATABASES).filter(move |database| known[*database].is_some())
     }
 
-    /// The current time used for expiry checks, in milliseconds since 1970.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.frozen_ms.unwrap_or_else(|| self.server.now_ms())
-    }
-
-    /// How many milliseconds the time used for expiry checks is ahead of the system clock.
-    pub(crate) fn ahead_ms(&self) -> u64 {
-        self.server.node.get().map_or_else(|| self.server.db.ahead_ms(), Replica::ahead_ms)
-    }
-
-    /// Whether a value has expired although the store still returns it. In a cluster, the store
-    /// expires values by the last committed time, but the leader uses its own clock. The leader's
-    /// time is committed before any client gets the reply.
-    fn has_expired(&self, value: &Value) -> bool {
-        self.server.node.get().is_some()
-            && value.attributes().expires_ms.is_some()
-            && expired_by(value, self.now_ms(), &self.server.expiry_seen_ms)
-    }
-
     fn writer(&mut self) -> &mut Transaction {
         self.transaction
             .as_deref_mut()
             .expect("a command that writes must be flagged to run in a transaction")
     }
-}
-
-fn expired_by(value: &Value, now_ms: u64, expiry_seen_ms: &AtomicU64) -> bool {
-    let is_expired = value.attributes().expires_ms.is_some_and(|at| at <= now_ms);
-    if is_expired {
-        expiry_seen_ms.fetch_max(now_ms, Ordering::AcqRel);
-    }
-    is_expired
 }

@@ -15,7 +15,8 @@ fn replies(server: &ServerState, client: &mut Client, requests: &[u8]) -> Vec<u8
     client.input.space()[..requests.len()].copy_from_slice(requests);
     client.input.filled(requests.len());
     while client.input.size() > 0 {
-        if process_requests(client, &mut Dataset::read_only(server, false)) == BlockReason::Disk {
+        let mut data = Dataset::read_only(server, /* may_block */ false).shared_by(800);
+        if process_requests(client, &mut data) == BlockReason::Disk {
             process_blocking(client, server, BlockReason::Disk);
         }
     }
@@ -80,4 +81,25 @@ fn a_prefetched_value_is_not_used_after_a_write_or_its_expiry() {
     prefetch_more(&mut data, 0, [&b"order"[..], b"session"].into_iter());
     db.put("order", "new").unwrap();
     assert_eq!(data.get(0, b"order").unwrap().unwrap(), "new");
+}
+
+/// A turn among 800 clients has room for only one or two of these replies.
+#[test]
+fn a_pipelined_get_is_looked_up_once_among_many_clients() {
+    for value_size in [4096, 20_000] {
+        let server = server_of(open(&SimVfs::new()));
+        let mut gets = Vec::new();
+        for number in 0..32 {
+            let key = format!("order:{number:02}");
+            server.db.put(&key, vec![b'v'; value_size]).unwrap();
+            gets.extend(request(&["GET", &key]));
+        }
+        server.db.compact::<&str, _>(..).unwrap();
+        let mut client = Client::new(ClientInfo::default());
+        replies(&server, &mut client, &gets);
+
+        let before = server.db.stats().reads.cache_hits;
+        replies(&server, &mut client, &gets);
+        assert_eq!(server.db.stats().reads.cache_hits - before, 32);
+    }
 }

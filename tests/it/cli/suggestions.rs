@@ -309,16 +309,16 @@ fn the_commands_that_find_data_elsewhere_find_it() {
     let find = between(&absent, "and `", "`");
     assert!(store.shell(&format!("{find} KEY")).expect(0).text().contains(".wal"));
 
-    let stats = store.beach(&["find", "KEY", "--json"]).objects();
-    let seqno = stats.iter().filter_map(|it| it["seqno"].as_u64()).min().expect("a version");
-    let rewound = store.beach(&["rewind", "--to-seq", &seqno.to_string()]);
+    let versions = store.beach(&["find", "KEY", "--json"]).objects();
+    let seqno = versions.iter().filter_map(|it| it["seqno"].as_u64()).min().expect("a version");
+    let rewound = store.beach(&["rewind", "KEY", "--to-seq", &seqno.to_string()]);
     assert!(store.shell(&between(&rewound, "see:", "\n")).expect(0).text().contains("birch"));
 
     let gap = store.run("beach-walDump", &["--old", "--from-seq", "1", STORE]);
     let find = between(&gap, "; `", "`");
     assert!(store.shell(&format!("{find} order:00017")).expect(0).text().contains(".sst"));
     store.shell(&between(&gap, "use `", "`").replace("SIZE", "3G")).expect(0);
-    assert!(store.beach(&["config", "old-logs"]).text().contains('3'));
+    assert!(store.beach(&["config"]).text().contains("3 GiB"));
 
     store.beach(&["load", "--sorted", "rows"]).expect(0);
     let refused = store.run("beach-sstDump", &["--op", "ingest", STORE]).expect(2);
@@ -338,7 +338,7 @@ fn the_command_of_du_frees_the_space() {
 #[test]
 fn the_commands_that_lead_to_help_work() {
     let store = AwkwardStore::compacted();
-    for (words, marker) in [(&["help", "sand"][..], "run:"), (&[], "see:")] {
+    for (words, marker) in [(&["man", "sand"][..], "run:"), (&[], "see:")] {
         assert!(store.paste(&store.beach(words), marker).expect(0).text().contains("Usage"));
     }
 
@@ -397,14 +397,14 @@ fn the_commands_for_the_files_of_redis_copy_its_keys() {
     until("Redis has the key", || (call("set tide low").text() == "OK\n").then_some(()));
     call("save").prints("OK\n");
 
-    let refused = store.beach(&["load", "dump.rdb"]).expect(2);
+    let refused = store.beach(&["load", "dump.rdb"]).expect(5);
     for command in between(&refused, "instead (", ")").split(", then ") {
         call(command).expect(0);
     }
     let copy = "cp appendonlydir/*.base.aof FILE || cp appendonly.aof FILE";
     until("Redis has written its commands", || (store.shell(copy).code == 0).then_some(()));
 
-    let refused = store.beach(&["load", "FILE"]).expect(2);
+    let refused = store.beach(&["load", "FILE"]).expect(5);
     let serve = format!("exec {} --listen 127.0.0.1:0 -q", between(&refused, ", run", ","));
     let mut shell = Command::new("sh");
     shell.args(["-c", &serve]).env("BEACH_DB", STORE).current_dir(store.0.path(""));

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
 mod commands;
+mod expiry;
 mod fitness;
 mod handover;
 mod health;
@@ -33,7 +34,7 @@ use crate::support::process::Command;
 const PATIENT: [&str; 2] = ["--election-timeout", "5s"];
 
 /// A cluster whose stores are `n1`, `n2` and so on, in one temporary directory.
-struct TestCluster {
+pub(super) struct TestCluster {
     home: tempfile::TempDir,
     peer_ports: Vec<u16>,
     running: Vec<Option<ServerProcess>>,
@@ -50,7 +51,7 @@ impl TestCluster {
     }
 
     /// Like [`TestCluster::new`], but the leader does not change by itself, even on a busy machine.
-    fn stable(count: usize) -> TestCluster {
+    pub(super) fn stable(count: usize) -> TestCluster {
         let mut servers = TestCluster::empty();
         for _ in 0..count {
             servers.join_with(&PATIENT);
@@ -100,7 +101,7 @@ impl TestCluster {
         self.running[number - 1] = None;
     }
 
-    fn connect(&self, number: usize) -> Connection {
+    pub(super) fn connect(&self, number: usize) -> Connection {
         self.running[number - 1].as_ref().expect("it runs").connect()
     }
 
@@ -230,44 +231,6 @@ fn a_client_keeps_its_keyspace_across_a_leader_change() {
     };
     assert_eq!(answer(&mut tide), "$-1\r\n");
     assert_eq!(answer(&mut moon), "$4\r\nfull\r\n");
-}
-
-/// A key that has expired for one client stays expired for all clients, even under a new leader.
-#[test]
-fn an_expired_key_stays_expired_after_a_failover() {
-    let mut servers = TestCluster::new(3);
-    assert_eq!(servers.call(1, &["SET", "tide", "low", "PX", "300"]), "+OK\r\n");
-    assert_eq!(servers.call(1, &["SET", "moon", "full", "EX", "1000"]), "+OK\r\n");
-    until("it expires", || (servers.call(2, &["GET", "tide"]) == "$-1\r\n").then_some(()));
-    let leader = servers.leader();
-    servers.kill(leader);
-    let other = leader % 3 + 1;
-    assert_eq!(servers.call(other, &["MGET", "tide", "moon"]), "*2\r\n$-1\r\n$4\r\nfull\r\n");
-    assert_eq!(servers.call(other, &["SET", "tide", "high", "NX"]), "+OK\r\n");
-}
-
-/// The previous leader's clock was a day ahead. Absolute expiry times are still interpreted by the
-/// current leader's system clock.
-#[test]
-fn expiry_times_use_the_clock_of_the_current_leader() {
-    let mut servers = TestCluster::empty();
-    let db = Db::open(servers.dir(1)).expect("a store");
-    let now_ms = db.now_ms();
-    let ahead = WriteBatch::new().set_time(now_ms + 86_400_000).clone();
-    db.write(ahead, Durability::Sync).expect("a write");
-    db.close().expect("a store");
-    servers.join();
-    let soon_s = now_ms / 1000 + 3600;
-    let soon = soon_s.to_string();
-    assert_eq!(servers.call(1, &["SET", "at", "v", "EXAT", &soon]), "+OK\r\n");
-    assert_eq!(servers.call(1, &["SET", "plain", "v"]), "+OK\r\n");
-    assert_eq!(servers.call(1, &["EXPIREAT", "plain", &soon]), ":1\r\n");
-    assert_eq!(servers.call(1, &["MGET", "at", "plain"]), "*2\r\n$1\r\nv\r\n$1\r\nv\r\n");
-    for key in ["at", "plain"] {
-        let told = servers.call(1, &["EXPIRETIME", key]);
-        let told_s: u64 = told.trim().trim_start_matches(':').parse().expect("a time");
-        assert!(told_s.abs_diff(soon_s) < 60, "{told_s}, not {soon_s}");
-    }
 }
 
 /// Each mistake that an administrator can make with a cluster's store is refused with advice.
@@ -474,8 +437,10 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
         servers.kill(number);
     }
     servers.start(leader, &[]);
-    let answer = servers.connect(leader).call(&["GET", "k"]);
+    let mut client = servers.connect(leader);
+    let answer = client.call(&["GET", "k"]);
     assert!(answer.starts_with("-CLUSTERDOWN there is no leader"), "{answer}");
+    assert_eq!(client.try_call(&["GET", "k"]), "", "the next request must not wait again");
 }
 
 /// If no running server can detect that a directory was restored, the cluster continues without

@@ -1,4 +1,5 @@
-//! The same commands sent to this server and to Redis get the same replies, byte for byte.
+//! The same commands sent to BeachDB and to Redis get the same replies, byte for byte. That holds for
+//! a single server, and for the leader and a follower of a cluster.
 //!
 //! `BEACH_COMPARED` sets the number of commands, and `BEACH_SEED` seeds their generator. If
 //! `redis-server` is not installed, the tests report that they are skipped. `BEACH_MODELS` is a
@@ -12,6 +13,7 @@ use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::SplitMix64;
 use beachdb::runtime::threads::ThreadRuntime;
 
+use super::cluster::TestCluster;
 use super::{Connection, ServerProcess, free_port, read_reply, request, start_listener};
 use crate::support::by_tier;
 use crate::support::process::{Child, Command};
@@ -427,13 +429,27 @@ fn compare(generate: fn(&mut CommandGenerator) -> Words, count: u64) {
         skip(Need::OtherRedisVersions);
     }
     let further = further.iter().flat_map(std::env::split_paths);
-    compare_with(Path::new("redis-server"), false, generate, count);
+    let home = tempfile::tempdir().expect("a directory");
+    let server = ServerProcess::start(&home.path().join("sand"), &["--durability", "none"]);
+    compare_with(&|| server.connect(), Path::new("redis-server"), false, generate, count);
     for program in further {
-        compare_with(&program, true, generate, count);
+        compare_with(&|| server.connect(), &program, true, generate, count);
+    }
+}
+
+#[test]
+fn replies_of_a_leader_and_a_follower_match_redis() {
+    let servers = TestCluster::stable(3);
+    let redis = Path::new("redis-server");
+    for number in [1, 2] {
+        let connect = || servers.connect(number);
+        compare_with(&connect, redis, false, CommandGenerator::words, by_tier(3000, 50_000));
+        compare_with(&connect, redis, false, CommandGenerator::script, by_tier(300, 5000));
     }
 }
 
 fn compare_with(
+    connect: &dyn Fn() -> Connection,
     program: &Path,
     is_later: bool,
     generate: fn(&mut CommandGenerator) -> Words,
@@ -445,11 +461,10 @@ fn compare_with(
         std::env::var(name).ok().map_or(or, |text| text.parse().expect("a number"))
     };
     let (count, seed) = (number("BEACH_COMPARED", count), number("BEACH_SEED", 1));
-    let server = ServerProcess::start(&home.path().join("sand"), &["--durability", "none"]);
+    assert_eq!(connect().call(&["FLUSHALL"]), "+OK\r\n");
     let now_ms = ThreadRuntime::default().now_ms();
     let mut generator = CommandGenerator { random: SplitMix64::new(seed), now_ms };
-    let connect =
-        |_| Pair { ours: server.connect(), theirs: Connection::to(redis.1), queued: Vec::new() };
+    let connect = |_| Pair { ours: connect(), theirs: Connection::to(redis.1), queued: Vec::new() };
     let mut clients: Vec<_> = (0..3).map(connect).collect();
     for pair in &mut clients[2..] {
         pair.ours.call(&["HELLO", "3"]);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::picker::reclaim::{self, Survey};
 use crate::engine::compaction::state::Headroom;
+use crate::engine::options::Clock;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
@@ -27,6 +28,10 @@ const SURVEY_BLOCKS: [u64; 3] = [32, 128, 512];
 /// A closing handle looks up at most this many of its writes.
 const CLOSING_LOOKUPS: u64 = 32;
 
+/// While writes arrive, the flushed time may lag this far behind the written time. Otherwise very
+/// short TTLs would cause one flush after another.
+const FLUSHED_TIME_LAG_MS: u64 = 10_000;
+
 impl StoreWriter {
     /// Plans the reclaiming jobs, and starts a flush if the store needs one.
     pub(super) fn check_garbage(&self) -> Result<()> {
@@ -39,13 +44,14 @@ impl StoreWriter {
         let is_quiet = state.garbage.checked_upto.replace(seqno) == Some(seqno);
         let is_exact = state.closing_work.is_none() && (is_quiet || !state.waits.is_empty());
         let last = state.garbage.headroom.take();
+        let has_much_expired = state.garbage.next_expiry_ms <= self.reader.now_ms();
         drop(state);
 
         // Step 1: keep the result of the last survey, unless too much has changed since.
         if let Some(last) = last
             && (last.is_exact || !is_exact)
             && last.generation == generation
-            && horizon.now_ms() < last.until_ms
+            && !has_much_expired
             && superversion.immutables.is_empty()
             && superversion.memtable.range_deletes.lock().are_all_before(last.seqno)
         {
@@ -66,7 +72,6 @@ impl StoreWriter {
             unflushed: None,
         };
         let survey = self.survey(&surveyor, is_exact)?;
-        let needs_flush = survey.needs_flush() || self.range_deletes_free_much(&surveyor);
         let is_held = survey.tables.iter().any(|table| table.is_held)
             || (superversion.memtable.ranges().is_some() && limits.oldest_snapshot < seqno);
 
@@ -74,12 +79,17 @@ impl StoreWriter {
         // again for every few writes.
         let bytes_min = superversion.version.size() / if is_exact { 64 } else { 8 };
         let bytes = (survey.headroom() / 2.0).max(bytes_min as f64);
-        let until_ms = survey.expiry_of(bytes);
-        let headroom = Headroom { generation, bytes: bytes as u64, seqno, until_ms, is_exact };
+        let next_expiry_ms = survey.expiry_of(bytes);
+        let headroom = Headroom { generation, bytes: bytes as u64, seqno, is_exact };
+
+        let needs_flush = survey.needs_flush()
+            || self.range_deletes_free_much(&surveyor)
+            || self.expiry_awaits_flush(horizon.now_ms(), next_expiry_ms, is_exact);
 
         let mut state = self.compactions.state.lock();
         let is_within_limit = survey.headroom() >= 0.0 && !needs_flush;
         state.garbage.headroom = (is_within_limit && !is_held).then_some(headroom);
+        state.garbage.next_expiry_ms = next_expiry_ms;
         state.garbage.needs_flush = needs_flush;
         // A waiting caller flushes the memtable itself.
         let is_awaited = !state.waits.is_empty() || state.closing_work.is_some();
@@ -116,6 +126,17 @@ impl StoreWriter {
             }
         }
         Ok(survey)
+    }
+
+    /// Whether the written time has passed `expiry_ms`, while compactions still use the earlier time
+    /// `flushed_ms` (guarantee S68).
+    fn expiry_awaits_flush(&self, flushed_ms: u64, expiry_ms: u64, is_exact: bool) -> bool {
+        if self.reader.options.clock != Clock::Written {
+            return false;
+        }
+        let written_ms = self.reader.now_ms();
+        let lag_ms_max = if is_exact { 0 } else { FLUSHED_TIME_LAG_MS };
+        expiry_ms <= written_ms && written_ms.saturating_sub(flushed_ms) > lag_ms_max
     }
 
     /// Whether a flush would free far more than it writes, without any rewrite: the range deletes of

@@ -108,12 +108,14 @@ impl StoreWriter {
     /// Returns the time until the next check for garbage, which comes early if many values expire.
     fn until_check_us(&self, state: &CompactionState, now_us: u64) -> u64 {
         let periodic = state.garbage.check_at_us.saturating_sub(now_us);
-        let Some(headroom) = state.garbage.headroom else { return periodic };
+        if state.garbage.headroom.is_none() {
+            return periodic;
+        }
         let horizon = self.reader.horizon();
-        if horizon.expired_by(SeqNo::ZERO) >= headroom.until_ms {
+        if horizon.expired_by(SeqNo::ZERO) >= state.garbage.next_expiry_ms {
             return 0;
         }
-        let until_expiry_ms = headroom.until_ms.saturating_sub(horizon.now_ms());
+        let until_expiry_ms = state.garbage.next_expiry_ms.saturating_sub(horizon.now_ms());
         periodic.min(until_expiry_ms.saturating_mul(1000).max(POLL_US))
     }
 

@@ -65,6 +65,7 @@ impl Dataset<'_> {
             transaction.mark();
         }
         self.scripts_began_us = None;
+        self.instant_ms.take();
     }
 
     #[inline]

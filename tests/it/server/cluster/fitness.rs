@@ -98,3 +98,17 @@ fn a_refused_join_leaves_the_directory_usable() {
     servers.join_with(&PATIENT);
     servers.wait_for_voters(2);
 }
+
+/// With the default budget, the Raft log's memtable would hold all of these writes.
+#[test]
+fn the_raft_log_follows_the_memory_budget() {
+    let mut servers = TestCluster::empty();
+    servers.join_with(&["--memory", "16M"]);
+    for _ in 0..12 {
+        assert_eq!(servers.call(1, &["SET", "tide", &"low".repeat(200_000)]), "+OK\r\n");
+    }
+    until("the Raft log is flushed", || {
+        let mut files = fs::read_dir(servers.dir(1).join("raft")).ok()?.flatten();
+        files.find(|file| file.path().extension().is_some_and(|it| it == "sst"))
+    });
+}

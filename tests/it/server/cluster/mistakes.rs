@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
+use crate::support::skips::{Need, has};
 
 #[test]
 fn a_wiped_member_that_is_bootstrapped_again_stops_and_keeps_its_data() {
@@ -225,4 +226,35 @@ fn forwarded_clients_count_towards_the_limit_on_descriptors() {
     until("a client is admitted", || {
         (follower.connect().try_call(&["GET", "k"]) == "$-1\r\n").then_some(())
     });
+}
+
+#[test]
+fn the_advice_for_a_certificate_from_openssl_makes_it_valid() {
+    if !has(Need::OpenSsl, "openssl version") {
+        return;
+    }
+    let home = tempfile::tempdir().expect("a directory");
+    let check = |options: &str| {
+        let script = format!(
+            "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out pem -subj /CN=db \
+                -addext subjectAltName=IP:127.0.0.1 {options}
+            beach --db n1 serve --node 1 --peer-listen 127.0.0.1:7381 --bootstrap --check-config \
+                --tls-cert pem --tls-key key --peer-ca pem"
+        );
+        Command::new("sh").args(["-c", &script]).current_dir(&home).output().expect("a shell")
+    };
+
+    let why = String::from_utf8(check("-addext basicConstraints=CA:TRUE").stderr).expect("text");
+    let (_, advice) = why.split_once("add: ").expect(&why);
+    assert!(check(advice.trim_end().trim_end_matches(')')).status.success());
+}
+
+/// The systemd unit restarts a server after any status except 2 and 3.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_join_that_times_out_is_an_io_error() {
+    let absent = format!("127.0.0.1:{}", free_port());
+    let words = ["serve", "--listen", "0", "--peer-listen", "0", "--node", "2", "--join", &absent];
+    let (status, _, why) = TestCluster::empty().beach(2, &words);
+    assert!(status == 5 && why.contains("could not join the cluster"), "{status}: {why}");
 }
