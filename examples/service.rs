@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
-use beachdb::{Changes, Db, Durability, Error, Keyspace, Op, Result, Value, WriteBatch};
+use beachdb::{
+    Changes, Db, Durability, Error, Keyspace, KeyspaceHandle, Op, Result, Value, WriteBatch,
+};
 use tokio::task::{JoinSet, spawn_blocking};
 
 /// Runs a call that may wait for the disk on tokio's blocking thread pool.
@@ -15,21 +17,22 @@ async fn blocking<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) 
 }
 
 /// Reads directly if the data is in memory, and on the blocking pool otherwise.
-async fn get(db: &Db, key: &str) -> Result<Option<Value>> {
-    match db.get_in_memory(key) {
+async fn get(sessions: &KeyspaceHandle, key: &str) -> Result<Option<Value>> {
+    match sessions.get_in_memory(key) {
         Err(Error::NotInMemory) => {
-            let (db, key) = (db.clone(), key.to_owned());
-            blocking(move || db.get(key)).await
+            let sessions = sessions.clone();
+            let key = key.to_owned();
+            blocking(move || sessions.get(key)).await
         }
         found => found,
     }
 }
 
 /// Writes durably without blocking a thread. Concurrent writes share one fsync.
-async fn put(db: &Db, key: &str, value: &str, lifetime: Duration) -> Result<()> {
+async fn put(sessions: &KeyspaceHandle, key: &str, value: &str, lifetime: Duration) -> Result<()> {
     let mut batch = WriteBatch::new();
-    batch.put_with(key, value, db.expiring_in(lifetime));
-    db.write_async(batch, Durability::Sync).await?;
+    sessions.within(&mut batch).put_with(key, value, sessions.expiring_in(lifetime));
+    sessions.db().write_async(batch, Durability::Sync).await?;
     Ok(())
 }
 
@@ -57,20 +60,22 @@ async fn count_sessions(db: Db, mut changes: Changes) -> Result<usize> {
 
 /// Opens 100 sessions, and returns how many of them the change feed's consumer counted.
 pub(crate) async fn serve(dir: std::path::PathBuf) -> Result<usize> {
-    let (db, changes) = blocking(|| {
+    let (sessions, changes) = blocking(|| {
         let db = Db::open(dir)?;
-        db.changes_since(db.position()?).map(|changes| (db, changes))
+        let sessions = db.open_keyspace("sessions")?;
+        db.changes_since(db.position()?).map(|changes| (sessions, changes))
     })
     .await?;
+    let db = sessions.db().clone();
     let counter = tokio::spawn(count_sessions(db.clone(), changes));
 
     let mut requests = JoinSet::new();
     for user in 0..100 {
-        let db = db.clone();
+        let sessions = sessions.clone();
         requests.spawn(async move {
             let key = format!("session {user}");
-            put(&db, &key, "open", Duration::from_secs(3600)).await?;
-            get(&db, &key).await
+            put(&sessions, &key, "open", Duration::from_secs(3600)).await?;
+            get(&sessions, &key).await
         });
     }
     for found in requests.join_all().await {

@@ -9,23 +9,24 @@ use beachdb::Db;
 fn main() -> beachdb::Result<()> {
     let dir = std::env::temp_dir().join(format!("beachdb-snapshot-{}", std::process::id()));
     let db = Db::open(&dir)?;
+    let shore = db.open_keyspace("shore")?;
     for (key, value) in [("castle", "standing"), ("moat", "dry"), ("tide", "low")] {
-        db.put(key, value)?;
+        shore.put(key, value)?;
     }
 
     let before = db.snapshot();
-    db.delete("castle")?;
-    db.put("moat", "full")?;
-    db.put("tide", "high")?;
+    shore.delete("castle")?;
+    shore.put("moat", "full")?;
+    shore.put("tide", "high")?;
     db.flush()?;
 
     println!("then, as of operation {}:", before.seqno());
-    for item in before.iter() {
+    for item in shore.at(&before).iter() {
         let (key, value) = item?;
         println!("  {} = {}", key.escape_ascii(), value.escape_ascii());
     }
     println!("now:");
-    for item in db.iter().rev() {
+    for item in shore.iter().rev() {
         let (key, value) = item?;
         println!("  {} = {}", key.escape_ascii(), value.escape_ascii());
     }

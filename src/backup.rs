@@ -1,7 +1,20 @@
 //! Backups: a directory of checkpoints of one store, each named by its time.
 //!
 //! An SSTable that is also in the previous backup is hard-linked, so a backup only takes space for
-//! new SSTables.
+//! new SSTables. **On the store's own file system, a backup also shares its SSTables with the store**,
+//! and any corruption in them. Keep backups on another disk as well.
+//!
+//! ```
+//! use beachdb::backup::{self, BackupDir, CheckOptions};
+//!
+//! # fn main() -> beachdb::Result<()> {
+//! # let home = tempfile::tempdir().unwrap();
+//! # let [shop, backups, restored] = ["shop", "backups", "new"].map(|it| home.path().join(it));
+//! let db = beachdb::Db::open(&shop)?;
+//! BackupDir::open(&backups, &shop)?.make(&db, Some(&CheckOptions::default()))?;
+//! backup::restore(&backup::newest(&backups)?, &restored, &CheckOptions::default())?;
+//! # Ok(()) }
+//! ```
 //!
 //! Invariants:
 //! - A backup gets its final name only when it is complete, verified and durable. It is renamed
@@ -12,8 +25,7 @@
 //! - Names sort in the order in which the backups were made, even if the clock was changed.
 //! - A directory is removed only if it contains nothing but store files and the metadata files that
 //!   desktop file managers create.
-//! - Rotation removes only backups that come from the same store as the newest backup; see
-//!   `series`.
+//! - Rotation removes only backups that come from the same store as the newest backup.
 #![allow(clippy::disallowed_methods, reason = "a backup that is removed is no open store")]
 
 mod series;
@@ -344,6 +356,8 @@ pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {
 
 /// Verifies a backup and restores it to `target`, which must be missing or empty. The restored
 /// store shares no files with the backup, so nothing that happens to the store affects the backup.
+///
+/// `backup` is a single backup. [`newest`] finds one in a directory of backups.
 ///
 /// # Errors
 /// [`Error::Corruption`] if the backup is corrupt, in which case nothing is restored. Otherwise as

@@ -48,6 +48,7 @@ pub(crate) use forward::{Handback, relay_to_event_loop};
 pub(crate) use log::{NODE as RAFT_LOG_KEY, is_raft_log_owner};
 pub use log::{RaftLog, is_raft_log};
 pub use members::MemberChange;
+pub(crate) use members::{NO_SUCH_MEMBER, REMOVED};
 pub use node::{CommitFailure, Replica};
 pub use shared::{ClusterEvent, ClusterEventSink};
 pub use state_machine::{StateMachine, StoreSnapshot, last_proposal};

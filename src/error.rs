@@ -36,7 +36,7 @@ pub enum Error {
     Corruption(Corruption),
 
     /// Another process, or this process, has the store open for writing. A closed store stays
-    /// locked until its last iterator, cursor and snapshot are dropped.
+    /// locked until its last clone, keyspace handle, iterator, cursor and snapshot are dropped.
     #[error("{} is locked by {}", path.display(), holder(path, *pid))]
     Locked {
         /// The lock file.

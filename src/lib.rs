@@ -44,7 +44,7 @@
 //! | Change several keys atomically | [`WriteBatch`], [`Db::transaction`] |
 //! | Read a fixed view | [`Db::snapshot`], [`KeyspaceHandle::at`] |
 //! | Write without an fsync | [`Durability`], [`Db::sync`] |
-//! | Give a value a TTL | [`Db::expiring_in`] |
+//! | Give a value a TTL | [`KeyspaceHandle::put_with`] |
 //! | Write from async code | [`Db::write_async`] |
 //! | Follow the change feed | [`Db::changes`] |
 //! | Make backups | [`Db::checkpoint`], [`backup`] |
@@ -96,12 +96,13 @@ pub mod record;
 #[doc(hidden)]
 pub mod table;
 
+// The handles for keyspaces, with byte keys or typed keys. This layer lies on top of the engine. It is
+// declared first, so that `open_keyspace` is at the top of the API page of `Db`.
+mod keyspace;
+
 // The LSM tree: writes, reads, flushes, compactions and recovery.
 #[doc(hidden)]
 pub mod engine;
-
-// The handles for keyspaces, with byte keys or typed keys.
-mod keyspace;
 
 // Reports on files and stores, their check and their repair, and readers for other engines' stores.
 #[doc(hidden)]
@@ -178,8 +179,10 @@ pub use format::batch::{Op, WriteBatch};
 pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 #[cfg(feature = "cli")]
 pub(crate) use format::keyspace::DEFAULT_NAME;
+#[doc(hidden)]
+pub use format::keyspace::KeyRef;
 #[doc(inline)]
-pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
+pub use format::keyspace::{Key, Keyspace, StoredKey};
 #[doc(inline)]
 pub use format::tuple::{KeyReader, KeyWriter};
 #[doc(inline)]

@@ -93,8 +93,8 @@ pub trait File: Send + Sync + fmt::Debug {
     }
 
     /// Writes all of `bytes` at `offset`, extending the file if necessary. After an error, some of
-    /// the bytes may have been written. If [`is_refusal`] is true for the error, nothing was
-    /// written.
+    /// the bytes may have been written. If the error's kind is `StorageFull`, `QuotaExceeded` or
+    /// `FileTooLarge`, nothing was written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()>;
 
     /// Like [`File::write_at`], for bytes in several buffers (a vectored write).
@@ -195,8 +195,8 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// exists until both are removed.
     ///
     /// # Errors
-    /// If linking fails. If it is not possible here at all ([`cannot_link`]), for example across
-    /// file systems, make a copy instead.
+    /// If linking fails. The store makes a copy instead if the error's kind is `CrossesDevices`,
+    /// `PermissionDenied`, `TooManyLinks` or `Unsupported`.
     fn link(&self, from: &Path, to: &Path) -> Result<()>;
 
     /// Removes a file.
@@ -237,6 +237,7 @@ pub trait Vfs: Send + Sync + fmt::Debug {
 /// Whether a call failed for lack of space: the disk is full, a quota is used up, or the file would
 /// become larger than allowed. A [`File::write_at`] that failed like this has changed nothing.
 #[must_use]
+#[doc(hidden)]
 pub fn is_refusal(error: &Error) -> bool {
     use ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.io_kind(), Some(StorageFull | QuotaExceeded | FileTooLarge))
@@ -263,6 +264,7 @@ fn partial_write_error(error: io::Error) -> io::Error {
 /// Whether a failed [`Vfs::link`] means that links are not possible here, rather than that
 /// something went wrong.
 #[must_use]
+#[doc(hidden)]
 pub fn cannot_link(error: &Error) -> bool {
     use ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
     let kind = error.io_kind();

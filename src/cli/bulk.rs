@@ -531,10 +531,9 @@ fn detect(line: &[u8]) -> Option<Format> {
 
 /// Whether the line starts a JSON object that continues on the next line.
 fn is_unfinished_object(line: &[u8]) -> bool {
-    // serde_json reports an unfinished object as "EOF while parsing ...". A line that ends inside a
-    // string is invalid instead, because a JSON string cannot span lines.
-    let is_unfinished = |why: String| why.contains("EOF while") && !why.ends_with("a string");
-    RawFields::parse(line).is_err_and(is_unfinished)
+    // A JSON string cannot span lines, so the line feed makes an unfinished string a syntax error.
+    let parsed = serde_json::from_slice::<serde::de::IgnoredAny>(&[line, b"\n"].concat());
+    line.trim_ascii_start().starts_with(b"{") && parsed.is_err_and(|error| error.is_eof())
 }
 
 /// If the input starts with a comment or a Markdown fence that is followed by JSON, returns the

@@ -12,15 +12,39 @@ const WRAPPED_MIN: usize = 16;
 /// A human-readable table. A column that contains only numbers is right-aligned.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TextTable {
-    header: Vec<String>,
+    header: Vec<Column>,
     rows: Vec<Vec<String>>,
 }
 
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    name: String,
+    is_optional: bool,
+}
+
+impl Column {
+    pub(crate) fn always(name: &str) -> Column {
+        Column { name: name.to_owned(), is_optional: false }
+    }
+
+    /// Returns a column that is hidden if the terminal is too narrow.
+    pub(crate) fn optional(name: &str) -> Column {
+        Column { name: name.to_owned(), is_optional: true }
+    }
+}
+
 impl TextTable {
+    pub(crate) fn with_columns(columns: impl IntoIterator<Item = Column>) -> TextTable {
+        TextTable { header: columns.into_iter().collect(), rows: Vec::new() }
+    }
+
     /// Creates a table from tab-separated column names. A column whose name ends in `?` is
     /// optional, and is hidden if the terminal is too narrow.
     pub(crate) fn new(header: &str) -> TextTable {
-        TextTable { header: cells(header), rows: Vec::new() }
+        TextTable::with_columns(cells(header).iter().map(|name| match name.strip_suffix('?') {
+            Some(name) => Column::optional(name),
+            None => Column::always(name),
+        }))
     }
 
     /// Adds a row of tab-separated cells. Encoded keys and values never contain tabs.
@@ -41,9 +65,9 @@ impl TextTable {
         // Hide optional columns, from left to right, until the table fits.
         let mut hidden = Vec::new();
         while width(&shown) > limit
-            && let Some(at) = shown.iter().position(|index| self.header[*index].ends_with('?'))
+            && let Some(at) = shown.iter().position(|index| self.header[*index].is_optional)
         {
-            hidden.push(self.header[shown.remove(at)].trim_end_matches('?'));
+            hidden.push(self.header[shown.remove(at)].name.as_str());
         }
 
         let mut table = comfy_table::Table::new();
@@ -52,7 +76,7 @@ impl TextTable {
         table.force_no_tty();
         table.set_content_arrangement(ContentArrangement::Disabled);
         let header = |index: &usize| {
-            let cell = Cell::new(self.header[*index].trim_end_matches('?'));
+            let cell = Cell::new(self.header[*index].name.as_str());
             match color {
                 #[cfg(not(target_family = "wasm"))]
                 true => cell.add_attribute(comfy_table::Attribute::Bold),
@@ -95,7 +119,7 @@ impl TextTable {
 
     fn column_width(&self, index: usize) -> usize {
         let cells = self.rows.iter().filter_map(|row| row.get(index)).map(|cell| &cell[..]);
-        let cells = cells.chain([self.header[index].trim_end_matches('?')]);
+        let cells = cells.chain([self.header[index].name.as_str()]);
         cells.map(textwrap::core::display_width).max().unwrap_or_default()
     }
 

@@ -22,7 +22,10 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) const CAUGHT_UP: u64 = 100;
 
 /// The reason why a removed server stops.
-pub(super) const REMOVED: &str = "this server was removed from the cluster; to add the machine again, join with a new store; to use this store alone, see: beach cluster recover --help";
+pub(crate) const REMOVED: &str = "this server was removed from the cluster; to add the machine again, join with a new store; to use this store alone, see: beach cluster recover --help";
+
+/// The start of the error for an unknown node number.
+pub(crate) const NO_SUCH_MEMBER: &str = "no server has the number";
 
 /// How long to wait for a membership change.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
@@ -155,7 +158,7 @@ impl NodeShared {
         | MemberChange::Remove(node)
         | MemberChange::Transfer(node)) = change;
         if !members.contains_key(&node) {
-            return Err(format!("no server has the number {node}"));
+            return Err(format!("{NO_SUCH_MEMBER} {node}"));
         }
 
         let mut voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();

@@ -77,7 +77,10 @@ pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     opened
 }
 
+/// Opens or creates a store. The numbered steps are those of "Recovery" in
+/// docs/internals/architecture.md.
 fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
+    // Step 1: lock the directory, and read CURRENT.
     let (vfs, lock) = lock_dir(dir, &options)?;
     #[cfg(all(feature = "server", unix))]
     let (vfs, disk_calls) = crate::vfs::progress::count_calls(vfs);
@@ -85,8 +88,11 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     // CURRENT can be relied on only while the lock is held.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
+            // Steps 2 and 3: apply the manifest's edits, and replay the live WALs.
             let loaded = load::load(&*vfs, dir, number, Access::ReadWrite, None)?;
             let saved = loaded.settings(&*vfs, dir)?;
+
+            // Steps 4 and 5: make the replayed writes durable, and remove the orphan files.
             let writer = resume(&vfs, dir, options.with_saved(saved), loaded, lock)?;
             if saved.bottom_compression.is_some() {
                 // The manifest records the compression now.

@@ -27,7 +27,7 @@ fn default_table_size(memory_size: u64) -> u64 {
     (memory_size / 8).clamp(2 << 20, 32 << 20)
 }
 
-/// How a store is opened. Each open may choose differently, and the store remembers only
+/// How a store is opened. Each open may choose differently. The only option that an open saves is
 /// [`bottom_compression`](Options::bottom_compression).
 ///
 /// An option that you do not set comes from the store's saved [`Settings`], if they have it. Otherwise
@@ -83,6 +83,7 @@ impl Default for Options {
     }
 }
 
+/// # Settings
 impl Options {
     /// The defaults for this memory budget, in bytes. This does not look up a container's limit.
     pub(crate) fn with_memory(memory_size: u64) -> Options {

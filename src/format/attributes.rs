@@ -50,6 +50,7 @@ impl Attributes {
 
     /// The entry kind and the stored value for a value with these attributes.
     #[must_use]
+    #[doc(hidden)]
     pub fn stored(self, value: &[u8]) -> (ValueKind, Cow<'_, [u8]>) {
         if self == Attributes::default() {
             return (ValueKind::Put, Cow::Borrowed(value));
@@ -59,6 +60,7 @@ impl Attributes {
 
     /// The stored value with these attributes in front, even if they are the defaults.
     #[must_use]
+    #[doc(hidden)]
     pub fn before(self, value: &[u8]) -> Vec<u8> {
         let expiry = self.expires_ms.unwrap_or(u64::MAX).to_le_bytes();
         [&[self.tag], &expiry[..], value].concat()
@@ -85,6 +87,7 @@ impl Attributes {
     /// Like [`Attributes::split`], for a stored value that is known to be valid.
     #[must_use]
     #[inline]
+    #[doc(hidden)]
     pub fn of(kind: ValueKind, stored: &[u8]) -> (Attributes, &[u8]) {
         Attributes::split(kind, stored).unwrap_or((Attributes::default(), stored))
     }

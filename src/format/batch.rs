@@ -42,12 +42,15 @@ const OP_OVERHEAD_MAX: usize = 11;
 
 /// Operations that are written atomically: they become visible all together or not at all, even after a crash.
 ///
+/// [`handle.within(&mut batch)`](crate::KeyspaceHandle::within) adds any write of a keyspace, and
+/// [`Db::write`](crate::Db::write) commits the batch.
+///
 /// Later operations on a key override earlier ones. The batch is kept in its encoded form, so
 /// writing it only copies bytes. An operation that exceeds a limit is left out, and the whole batch
 /// is then refused:
 ///
 /// ```
-/// use beachdb::format::batch::WriteBatch;
+/// use beachdb::WriteBatch;
 ///
 /// let mut batch = WriteBatch::new();
 /// batch.put("apple", "red").put("plum", "blue").delete("pear");
@@ -169,11 +172,15 @@ impl WriteBatch {
     }
 
     /// Sets a key's value. The key may have at most 65,535 bytes and the value at most 256 MiB.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::within`](crate::KeyspaceHandle::within).
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> &mut WriteBatch {
         self.add_origin(key.origin()).push(ValueKind::Put, &key.stored(), value.as_ref())
     }
 
     /// Sets a key's value, with attributes. They count 9 bytes towards the value's size limit.
+    #[doc(hidden)]
     pub fn put_with(
         &mut self,
         key: impl Key,
@@ -204,16 +211,21 @@ impl WriteBatch {
     }
 
     /// Deletes a key, whether or not it exists.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::within`](crate::KeyspaceHandle::within).
     pub fn delete(&mut self, key: impl Key) -> &mut WriteBatch {
         self.add_origin(key.origin()).push(ValueKind::Delete, &key.stored(), &[])
     }
 
     /// Deletes all keys in a range with a single operation, however many there are.
+    #[doc(hidden)]
     pub fn delete_range<K: Key, R: RangeBounds<K>>(&mut self, range: R) -> &mut WriteBatch {
         self.delete_within(&KeyBounds::range(range))
     }
 
     /// Deletes all keys that begin with `prefix` with a single operation, however many there are.
+    #[doc(hidden)]
     pub fn delete_prefix(&mut self, prefix: impl Key) -> &mut WriteBatch {
         self.delete_within(&KeyBounds::prefix(prefix))
     }

@@ -26,26 +26,9 @@ pub const STORE_ORDER: &str = "bytewise in keyspaces";
 
 /// The number of a keyspace, which is a named set of keys in a store.
 ///
-/// Most programs should use a [`KeyspaceHandle`](crate::KeyspaceHandle) instead. A number does not
-/// remember its store, and an iterator over it yields keys without their keyspace.
-///
-/// Wherever a key is expected, `users.key("ada")` is the key `ada` in the keyspace `users`. A
-/// keyspace can itself be used as a key. It then means its empty key, which is a prefix of all its
-/// other keys, so `db.prefix(users)` returns the whole keyspace.
-///
-/// ```
-/// # fn main() -> beachdb::Result<()> {
-/// # let dir = tempfile::tempdir().unwrap();
-/// # let db = beachdb::Db::open(dir.path())?;
-/// let users = db.keyspace("users")?;
-/// db.put(users.key("ada"), "1")?;
-/// assert!(db.get("ada")?.is_none() && db.get(users.key("ada"))?.is_some());
-/// assert_eq!(db.prefix(users).try_count()?, 1);
-/// db.delete_prefix(users)?;                         // all of it at once, however large
-/// # Ok(()) }
-/// ```
+/// A number identifies a keyspace in listings and in the change feed. To read and write, use the
+/// handle that [`Db::open_keyspace`](crate::Db::open_keyspace) returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[doc(alias("column family", "namespace"))]
 pub struct Keyspace(pub(crate) u32);
 
 impl Keyspace {
@@ -58,12 +41,14 @@ impl Keyspace {
 
     /// A key in this keyspace.
     #[must_use]
+    #[doc(hidden)]
     pub fn key(self, key: impl AsRef<[u8]>) -> StoredKey {
         StoredKey(self.stored(key.as_ref()).into_owned())
     }
 
     /// Like [`Keyspace::key`], but borrows the key and copies it only if necessary.
     #[must_use]
+    #[doc(hidden)]
     pub fn key_ref(self, key: &[u8]) -> KeyRef<'_> {
         KeyRef(self, key)
     }
@@ -73,6 +58,7 @@ impl Keyspace {
     ///
     /// # Errors
     /// Why the name is invalid.
+    #[doc(hidden)]
     pub fn check_name(name: &str) -> Result<(), String> {
         if name.starts_with('#') {
             return name.parse::<Keyspace>().map(drop);
@@ -90,7 +76,7 @@ impl Keyspace {
     pub(crate) fn check_exists(stored: &[u8]) -> Result<(), &'static str> {
         match Keyspace::split(stored).0 {
             Keyspace::NONEXISTENT => {
-                Err("the keyspace does not exist: create it with Db::keyspace")
+                Err("the keyspace does not exist: create it with Db::open_keyspace")
             }
             _ => Ok(()),
         }
@@ -120,6 +106,7 @@ impl Keyspace {
 
     /// Shortens a stored key to its keyspace prefix and at most `size` bytes of the user key.
     #[must_use]
+    #[doc(hidden)]
     pub fn first_bytes(stored: &[u8], size: usize) -> &[u8] {
         let prefix_size = stored.len() - Keyspace::split(stored).1.len();
         &stored[..prefix_size.saturating_add(size).min(stored.len())]
@@ -128,6 +115,7 @@ impl Keyspace {
     /// Converts `to`, the stored end key of a range delete, to a user key. Returns `None` if the
     /// range extends to the end of its keyspace.
     #[must_use]
+    #[doc(hidden)]
     pub fn split_end<'k>(from: &[u8], to: &'k [u8]) -> Option<&'k [u8]> {
         let is_open = to.is_empty() || to >= Keyspace::split(from).0.end().as_slice();
         (!is_open).then(|| Keyspace::split(to).1)
@@ -135,6 +123,7 @@ impl Keyspace {
 
     /// Whether this stored key has a keyspace prefix. If so, every greater key also has one.
     #[must_use]
+    #[doc(hidden)]
     pub fn has_prefix(stored: &[u8]) -> bool {
         stored >= &LEAD[..]
     }
@@ -156,6 +145,7 @@ impl Keyspace {
 
     /// The first stored key after this keyspace.
     #[must_use]
+    #[doc(hidden)]
     pub fn end(self) -> Vec<u8> {
         after_prefix(&self.prefix()).unwrap_or_default()
     }
@@ -204,7 +194,8 @@ impl fmt::Display for Keyspace {
     }
 }
 
-/// A key with its keyspace, in its stored form. Created by [`Keyspace::key`].
+/// A key with its keyspace, in the stored form that the change feed and
+/// [`Db::everything`](crate::Db::everything) yield.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoredKey(Vec<u8>);
 
@@ -222,7 +213,8 @@ impl StoredKey {
     }
 }
 
-/// Anything that identifies a key: plain bytes for the default keyspace, or the result of [`Keyspace::key`].
+/// Anything that identifies a key: plain bytes for the default keyspace, or a
+/// [`HandleKey`](crate::HandleKey) for any keyspace.
 pub trait Key {
     /// The key in its stored form.
     fn stored(&self) -> Cow<'_, [u8]>;

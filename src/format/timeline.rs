@@ -16,6 +16,10 @@ pub const MARK_MS: u64 = 1000;
 /// It merges them when it reaches twice this number.
 const RUNS_KEPT: usize = 1024;
 
+/// Each pass of [`Timeline::thin`] allows runs that are this many times as long. A larger factor would
+/// need fewer passes, but the last pass would merge more runs than necessary.
+const THINNING_GROWTH: f64 = 1.4;
+
 /// An inclusive time interval, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Period {
@@ -157,23 +161,32 @@ impl Timeline {
     /// limited to a fraction of its age, and the fraction is the same for all runs.
     pub fn thin(&mut self, count: usize) {
         let now_ms = self.0.last().map_or(0, |it| it.period.to_ms);
-        let mut part = 1.0 / count as f64;
-        while self.0.len() > count && part < u64::MAX as f64 {
-            self.0.dedup_by(|next, kept| {
-                let period = kept.period.with(next.period);
-                let age_ms = now_ms.abs_diff(period.to_ms).max(1);
-                let is_short = (period.to_ms - period.from_ms) as f64 <= part * age_ms as f64;
-                let joins = is_short && kept.last.plus(1) == next.first;
-                if joins {
-                    kept.last = next.last;
-                    kept.period = period;
-                }
-                joins
-            });
-            part *= 1.4;
+        let mut fraction = 1.0 / count as f64;
+        while self.0.len() > count && fraction < u64::MAX as f64 {
+            self.merge_short_runs(now_ms, fraction);
+            fraction *= THINNING_GROWTH;
         }
         // Runs with gaps between them cannot be merged, so drop the oldest if too many remain.
         self.0.drain(..self.0.len().saturating_sub(count));
+    }
+
+    /// Merges neighbouring runs that together last at most `fraction` of their age.
+    fn merge_short_runs(&mut self, now_ms: u64, fraction: f64) {
+        let is_short = |period: Period| {
+            let age_ms = now_ms.abs_diff(period.to_ms).max(1);
+            (period.to_ms - period.from_ms) as f64 <= fraction * age_ms as f64
+        };
+        for run in std::mem::take(&mut self.0) {
+            if let Some(previous) = self.0.last_mut()
+                && previous.last.plus(1) == run.first
+                && is_short(previous.period.with(run.period))
+            {
+                previous.last = run.last;
+                previous.period = previous.period.with(run.period);
+            } else {
+                self.0.push(run);
+            }
+        }
     }
 
     /// The indexes of the runs that contain any operation from `first` to `last`.

@@ -36,7 +36,7 @@ use crate::record;
 use crate::types::FileNumber;
 use crate::vfs::{Vfs, open_if_exists};
 
-/// Options for [`check`].
+/// Options for the verification of a store or a backup.
 #[derive(Clone, Copy, Default)]
 pub struct CheckOptions<'p> {
     /// The number of SSTables to read in parallel, one thread each; at least 1.

@@ -7,7 +7,7 @@ use crate::engine::{Cursor, Db, Readable, Trace, Value};
 use crate::error::Result;
 use crate::format::keyspace::Keyspace;
 
-/// One keyspace of an open store, with the reads and writes of [`Db`].
+/// One keyspace of an open store, with all its reads and writes.
 ///
 /// [`Db::open_keyspace`] returns a handle. It is cheap to clone, can be used from any thread, and
 /// keeps the store open like a clone of the `Db`. [`at`](Self::at) directs the same reads to a
@@ -34,6 +34,7 @@ pub struct KeyspaceHandle<S = Db> {
     pub(super) scope: Scope,
 }
 
+/// # Opening a keyspace
 impl Db {
     /// Returns a handle to the keyspace with this name, and creates the keyspace if it is missing.
     /// A name has 1 to 255 bytes and no control characters. `default` is the keyspace that the
@@ -44,7 +45,8 @@ impl Db {
     /// stays empty: open it again after a [`Db::refresh`].
     ///
     /// # Errors
-    /// As [`Db::keyspace`].
+    /// [`crate::Error::InvalidArgument`] for an invalid name, and for a number that no keyspace has;
+    /// otherwise as [`Db::get`] and [`Db::write`].
     #[doc(alias("open_tree", "open_table", "open_partition", "cf_handle", "create_cf"))]
     pub fn open_keyspace(&self, name: &str) -> Result<KeyspaceHandle> {
         let scope = Scope { keyspace: self.keyspace(name)?, origin: self.origin() };
@@ -52,6 +54,7 @@ impl Db {
     }
 }
 
+/// # Snapshots, batches and transactions
 impl<S> KeyspaceHandle<S> {
     /// Returns a key of this keyspace, for the methods of a [`Db`], a batch, a snapshot or a
     /// transaction.
@@ -95,7 +98,9 @@ impl<S> KeyspaceHandle<S> {
     }
 }
 
-/// The reads, which work in the store, at a snapshot and in a transaction. They fail as
+/// # Reading
+///
+/// These reads work in the store, at a snapshot and in a transaction. They fail as
 /// [`Db::get`] does.
 impl<S: Readable> KeyspaceHandle<S> {
     /// Returns the value of `key`, or `None` if the key is absent.
@@ -165,7 +170,9 @@ impl<S: Readable> IntoIterator for &KeyspaceHandle<S> {
     }
 }
 
-/// The reads that go directly to the store. Each fails as the method of [`Db`] with the same name.
+/// # Special reads
+///
+/// These reads go directly to the store, and fail as [`Db::get`] does.
 impl KeyspaceHandle {
     /// The store that this keyspace belongs to.
     #[must_use]
@@ -173,7 +180,8 @@ impl KeyspaceHandle {
         &self.source
     }
 
-    /// Passes the borrowed value of `key` to `read`; see [`Db::get_with`].
+    /// Passes the value of `key` to `read`, and returns the result. The value is only borrowed, which
+    /// is cheaper than `get` for a value that is copied or looked at once.
     pub fn get_with<R>(
         &self,
         key: impl UserKey,
@@ -182,17 +190,19 @@ impl KeyspaceHandle {
         self.source.get_with(self.scope.borrowed(&key), read)
     }
 
-    /// Like `get`, but never reads from disk; see [`Db::get_in_memory`].
+    /// Like `get`, but fails with [`crate::Error::NotInMemory`] instead of reading from disk.
     pub fn get_in_memory(&self, key: impl UserKey) -> Result<Option<Value>> {
         self.source.get_in_memory(self.scope.borrowed(&key))
     }
 
-    /// Like `get`, with a trace of the search; see [`Db::get_traced`].
+    /// Like `get`, with a trace of every memtable and SSTable that was searched or skipped. If the
+    /// read fails, the trace ends where it failed.
     pub fn get_traced(&self, key: impl UserKey) -> (Trace, Result<Option<Value>>) {
         self.source.get_traced(self.scope.borrowed(&key))
     }
 
-    /// Returns the values of `keys` from one snapshot; see [`Db::multi_get`].
+    /// Returns the values of `keys` from one snapshot, in the same order. Keys that need the disk are
+    /// read concurrently.
     pub fn multi_get<K: UserKey>(
         &self,
         keys: impl IntoIterator<Item = K>,

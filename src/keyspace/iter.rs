@@ -31,7 +31,8 @@ impl FromPair<true> for HandleKey {
 /// backwards.
 ///
 /// A read error is yielded once, as an `Err`, and ends the iterator. A typed pair that cannot be
-/// decoded is yielded as an `Err` too, but the iterator continues after it.
+/// decoded is yielded as an `Err` too, but the iterator continues after it. Apply `?` to each item,
+/// because `flatten` would hide these errors.
 #[derive(Debug)]
 #[must_use = "an iterator reads nothing until it is used"]
 pub struct KeyspaceIter<T = (HandleKey, Value), const KEYS_ONLY: bool = false> {
@@ -62,6 +63,9 @@ impl KeyspaceIter {
 impl<T: FromPair<KEYS_ONLY>, const KEYS_ONLY: bool> KeyspaceIter<T, KEYS_ONLY> {
     /// Counts the remaining pairs without decoding them. This method takes the place of
     /// [`Iterator::count`], which would count a read error as a pair.
+    ///
+    /// An adapter such as `rev` or `filter` brings the standard method back. After one, count in a
+    /// `for` loop that applies `?` to each item.
     ///
     /// # Errors
     /// As [`Db::get`](crate::Db::get).

@@ -68,11 +68,8 @@ impl Key for BorrowedKey<'_> {
 /// keys. If you pass one to a [`Db`](crate::Db), a batch, a snapshot or a transaction, the call acts
 /// on the key's own keyspace. Any other store rejects the key.
 ///
-/// The iterators of a `Db`, a snapshot or a transaction always yield plain bytes, even if a
-/// `HandleKey` selected their range. So iterate through the handle.
-///
-/// Two keys are equal only if they belong to the same keyspace. To compare the keys of two
-/// keyspaces, convert them with `to_vec`.
+/// Two keys are equal only if they belong to the same keyspace of the same store. To compare other
+/// keys, convert them with `to_vec`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HandleKey {
     scope: Scope,

@@ -19,8 +19,10 @@ use crate::types::SeqNo;
 
 /// A keyspace with keys of type `K` and values of type `V`. The keys sort as `K` does.
 ///
-/// The store does not record the types. A stored pair of other types is reported as
-/// [`Error::Codec`] when it is read. Otherwise each method behaves and fails like the method of
+/// **The store does not record the types**, so always open a keyspace with the same ones. A pair
+/// that cannot be decoded gives [`Error::Codec`], but a number, for example, is also a valid string.
+///
+/// Otherwise each method behaves and fails like the method of
 /// [`KeyspaceHandle`] with the same name.
 ///
 /// ```
@@ -42,6 +44,7 @@ pub struct TypedKeyspace<K, V, S = Db> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
+/// # Typed keys and values
 impl<S> KeyspaceHandle<S> {
     /// Converts this handle to one with typed keys and values.
     #[must_use]
@@ -50,6 +53,7 @@ impl<S> KeyspaceHandle<S> {
     }
 }
 
+/// # Snapshots, batches and transactions
 impl<K: TypedKey, V: TypedValue, S> TypedKeyspace<K, V, S> {
     /// The same keyspace with keys and values as bytes.
     #[must_use]
@@ -74,7 +78,9 @@ impl<K: TypedKey, V: TypedValue, S> TypedKeyspace<K, V, S> {
     }
 }
 
-/// The reads, which work in the store, at a snapshot and in a transaction.
+/// # Reading
+///
+/// These reads work in the store, at a snapshot and in a transaction.
 impl<K: TypedKey, V: TypedValue, S: Readable> TypedKeyspace<K, V, S> {
     /// Returns the value of `key`, or `None` if the key is absent.
     pub fn get(&self, key: impl EncodeKey<K>) -> Result<Option<V>> {
@@ -144,6 +150,7 @@ impl<K: TypedKey, V: TypedValue, S: Readable> TypedKeyspace<K, V, S> {
     }
 }
 
+/// # Special reads and TTLs
 impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
     /// Returns the values of `keys` from one snapshot, in the same order.
     pub fn multi_get<Q: EncodeKey<K>>(
@@ -168,7 +175,9 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
     }
 }
 
-/// The writes that go directly to the store. Each is durable when it returns, unless its name says
+/// # Writing
+///
+/// These writes go directly to the store. Each is durable when it returns, unless its name says
 /// otherwise.
 impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
     /// Stores a key-value pair.
@@ -191,7 +200,7 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
         self.raw.put_buffered(key.to_key_bytes(), encode_value(value)?)
     }
 
-    /// Stores a key-value pair without blocking; see [`Db::put_async`].
+    /// Stores a key-value pair without blocking; see [`crate::KeyspaceHandle::put_async`].
     pub fn put_async(&self, key: impl EncodeKey<K>, value: &V) -> WriteFuture {
         match encode_value(value) {
             Ok(value) => self.raw.put_async(key.to_key_bytes(), value),
@@ -265,7 +274,7 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
         self.raw.put_if_absent(key.to_key_bytes(), encode_value(value)?)
     }
 
-    /// Adds `by` to an integer value, and returns the sum; see [`Db::increment`]. If the sum does
+    /// Adds `by` to an integer value, and returns the sum; see [`crate::KeyspaceHandle::increment`]. If the sum does
     /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`].
     pub fn increment(&self, key: impl EncodeKey<K>, by: i64) -> Result<V>
     where
@@ -275,7 +284,7 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
     }
 
     /// Like `increment`, but a counter that this call creates gets `attributes`; see
-    /// [`Db::increment_with`].
+    /// [`crate::KeyspaceHandle::increment_with`].
     pub fn increment_with(
         &self,
         key: impl EncodeKey<K>,
@@ -289,6 +298,7 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
     }
 }
 
+/// # Writing text
 impl<K: TypedKey> TypedKeyspace<K, String> {
     /// Like `put`, for a value that is not a `String` yet.
     pub fn put_str(&self, key: impl EncodeKey<K>, value: &str) -> Result<SeqNo> {
@@ -296,6 +306,7 @@ impl<K: TypedKey> TypedKeyspace<K, String> {
     }
 }
 
+/// # Writing text within a batch or a transaction
 impl<K: TypedKey, W: Writable> TypedKeyspace<K, String, &mut W> {
     /// Like `put`, for a value that is not a `String` yet.
     pub fn put_str(&mut self, key: impl EncodeKey<K>, value: &str) -> &mut Self {
@@ -304,7 +315,7 @@ impl<K: TypedKey, W: Writable> TypedKeyspace<K, String, &mut W> {
     }
 }
 
-/// The writes that go to a batch or a transaction.
+/// # Writing within a batch or a transaction
 impl<K: TypedKey, V: TypedValue, W: Writable> TypedKeyspace<K, V, &mut W> {
     /// Stores a key-value pair.
     pub fn put(&mut self, key: impl EncodeKey<K>, value: &V) -> Result<&mut Self> {
@@ -348,6 +359,7 @@ impl<K: TypedKey, V: TypedValue, W: Writable> TypedKeyspace<K, V, &mut W> {
     }
 }
 
+/// # Updating within a transaction
 impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
     /// Removes and returns the pair with the smallest key. A pair that cannot be decoded is not
     /// removed.
@@ -364,7 +376,7 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
         Ok(Some((key, value)))
     }
 
-    /// Adds `by` to an integer value, and returns the sum; see [`Db::increment`]. If the sum does
+    /// Adds `by` to an integer value, and returns the sum; see [`crate::KeyspaceHandle::increment`]. If the sum does
     /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`].
     pub fn increment(&mut self, key: impl EncodeKey<K>, by: i64) -> Result<V>
     where
@@ -374,7 +386,7 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
     }
 
     /// Like `increment`, but a counter that this call creates gets `attributes`; see
-    /// [`Db::increment_with`].
+    /// [`crate::KeyspaceHandle::increment_with`].
     pub fn increment_with(
         &mut self,
         key: impl EncodeKey<K>,

@@ -36,16 +36,22 @@ mod sealed {
     }
 }
 
-/// The writes that go directly to the store. Each is durable when it returns, unless its name says
+/// # Writing
+///
+/// These writes go directly to the store. Each is durable when it returns, unless its name says
 /// otherwise. They fail as [`Db::write`](crate::Db::write) does.
 impl KeyspaceHandle {
-    /// Stores a key-value pair.
+    /// Stores a key-value pair without a TTL. To keep the TTL of a [`Value`], pass its
+    /// [`attributes`](Value::attributes) to [`Self::put_with`].
     #[doc(alias("insert", "set", "put_cf"))]
     pub fn put(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> Result<SeqNo> {
         self.source.put(self.scope.borrowed(&key), value)
     }
 
-    /// Stores a key-value pair with attributes, such as those of [`Self::expiring_in`].
+    /// Stores a key-value pair with attributes, such as the TTL from [`Self::expiring_in`].
+    ///
+    /// The key is absent for every read that begins at or after its expiry time. A later `put` removes
+    /// the TTL. [`Value::attributes`] returns the attributes.
     #[doc(alias("ttl", "expire"))]
     pub fn put_with(
         &self,
@@ -67,7 +73,8 @@ impl KeyspaceHandle {
         self.source.put_buffered(self.scope.borrowed(&key), value)
     }
 
-    /// Stores a key-value pair without blocking; see [`Db::put_async`](crate::Db::put_async).
+    /// Stores a key-value pair without blocking. The future is ready once the pair is durable; see
+    /// [`Db::write_async`](crate::Db::write_async).
     pub fn put_async(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> WriteFuture {
         self.source.put_async(self.scope.borrowed(&key), value)
     }
@@ -99,8 +106,8 @@ impl KeyspaceHandle {
         self.delete_range(..)
     }
 
-    /// Sets `key` to `new` if its value is `old`; see
-    /// [`Db::compare_and_swap`](crate::Db::compare_and_swap).
+    /// Sets `key` to `new` if its value is `old`, and returns whether the value matched. `None` stands
+    /// for an absent key. As with `put`, the new value has no TTL.
     #[doc(alias("cas"))]
     pub fn compare_and_swap<V: AsRef<[u8]>>(
         &self,
@@ -116,13 +123,18 @@ impl KeyspaceHandle {
         self.source.put_if_absent(self.scope.borrowed(&key), value)
     }
 
-    /// Adds `by` to a decimal counter; see [`Db::increment`](crate::Db::increment).
+    /// Adds `by` to the decimal number under `key`, and returns the sum. An absent key counts as 0.
+    /// The counter keeps its expiry time and tag.
+    ///
+    /// # Errors
+    /// [`crate::Error::InvalidArgument`] if the value is not an `i64` in canonical form, or if the sum
+    /// is out of range. Nothing is changed then.
     pub fn increment(&self, key: impl UserKey, by: i64) -> Result<i64> {
         self.source.increment(self.scope.borrowed(&key), by)
     }
 
-    /// Like `increment`, but a counter that this call creates gets `attributes`; see
-    /// [`Db::increment_with`](crate::Db::increment_with).
+    /// Like `increment`, but a counter that is absent or has expired is created with `attributes`. An
+    /// existing counter keeps its own expiry time and tag, even if it has neither.
     pub fn increment_with(
         &self,
         key: impl UserKey,
@@ -150,13 +162,17 @@ impl KeyspaceHandle {
         self.source.transaction(|tx| self.within(tx).pop_last())
     }
 
-    /// Compacts `range`; see [`Db::compact`](crate::Db::compact).
+    /// Compacts everything in `range` into one sorted run, and returns when that is done. It drops
+    /// the tombstones and old versions that no snapshot needs. It works and fails as
+    /// [`Db::compact_all`](crate::Db::compact_all) does for the whole store.
     pub fn compact(&self, range: impl KeyRange<Key: UserKey>) -> Result<()> {
         self.source.compact(self.scope.range(&range))
     }
 }
 
-/// The writes that go to a batch or a transaction. An invalid write makes the commit fail.
+/// # Writing within a batch or a transaction
+///
+/// An invalid write makes the commit fail.
 impl<W: Writable> KeyspaceHandle<&mut W> {
     /// Stores a key-value pair.
     pub fn put(&mut self, key: impl UserKey, value: impl AsRef<[u8]>) -> &mut Self {
@@ -199,16 +215,17 @@ impl<W: Writable> KeyspaceHandle<&mut W> {
     }
 }
 
-/// The writes that read first, and therefore need a transaction. They fail as
+/// # Updating within a transaction
+///
+/// These writes read first, and therefore need a transaction. They fail as
 /// [`Transaction::get`] does.
 impl KeyspaceHandle<&mut Transaction> {
-    /// Adds `by` to a decimal counter; see [`Db::increment`](crate::Db::increment).
+    /// Adds `by` to a decimal counter; see [`KeyspaceHandle::increment`].
     pub fn increment(&mut self, key: impl UserKey, by: i64) -> Result<i64> {
         self.source.increment(self.scope.borrowed(&key), by)
     }
 
-    /// Like `increment`, but a counter that this call creates gets `attributes`; see
-    /// [`Db::increment_with`](crate::Db::increment_with).
+    /// Like `increment`, but a counter that this call creates gets `attributes`.
     pub fn increment_with(
         &mut self,
         key: impl UserKey,

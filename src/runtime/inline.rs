@@ -261,6 +261,7 @@ impl Drop for InlineWorker {
 
 /// The SplitMix64 random generator: small, fast, and deterministic for a given seed.
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub struct SplitMix64 {
     state: u64,
 }

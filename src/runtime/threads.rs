@@ -28,6 +28,7 @@ use crate::runtime::{Priority, Runtime, Step, StepFn, Worker};
 
 /// Microseconds of the system's monotonic clock, which is the same for all processes on a machine.
 #[must_use]
+#[doc(hidden)]
 pub fn system_monotonic_us() -> u64 {
     cfg_select! {
         windows => windows::monotonic_us(),
@@ -107,11 +108,13 @@ impl Runtime for ThreadRuntime {
 
 /// The name of the calling thread: `main`, or the name of its worker.
 #[must_use]
+#[doc(hidden)]
 pub fn thread_name() -> String {
     thread::current().name().unwrap_or_default().to_owned()
 }
 
 /// Kills this process immediately, like an external SIGKILL.
+#[doc(hidden)]
 pub fn kill_this_process() -> ! {
     #[cfg(windows)]
     windows::kill_this_process();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{RespClient, RespValue};
 use crate::cluster::{DetailedStatus, ELECTION_TIMEOUT, MemberHealth};
 use crate::runtime::waiting;
+use crate::server::request_error::OUTCOME_UNKNOWN;
 
 /// Parses the answer to `RAFT STATUS`.
 pub(crate) fn parse_status(answer: &RespValue) -> Option<DetailedStatus> {
@@ -38,7 +39,7 @@ impl RequestOutcome {
             {
                 RequestOutcome::Refused
             }
-            Ok(RespValue::Refusal(why)) if why.starts_with("ERR the outcome is unknown") => {
+            Ok(RespValue::Refusal(why)) if why.starts_with(OUTCOME_UNKNOWN) => {
                 RequestOutcome::Unknown
             }
             Ok(answer) => RequestOutcome::Replied(answer),

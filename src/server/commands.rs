@@ -238,6 +238,19 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
 /// The maximum length of a command name, in bytes.
 const COMMAND_NAME_SIZE_MAX: usize = 24;
 
+/// Says why a request is no valid call of a command.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LookupError {
+    #[error("{0}")]
+    UnknownCommand(String),
+    #[error("unknown subcommand '{requested}'. Try {group} HELP.")]
+    UnknownSubcommand { requested: String, group: String },
+    #[error("wrong number of arguments for '{0}' command")]
+    WrongArity(&'static str),
+    #[error("a key is longer than {NAME_SIZE_MAX} bytes")]
+    KeyTooLong,
+}
+
 /// Looks up the command of a request, and checks its arity and key sizes. `last` caches the
 /// previous command, which usually repeats.
 ///
@@ -246,7 +259,7 @@ const COMMAND_NAME_SIZE_MAX: usize = 24;
 pub(crate) fn find(
     args: Arguments<'_>,
     last: &mut Option<&'static Command>,
-) -> Result<&'static Command, String> {
+) -> Result<&'static Command, LookupError> {
     let name = args.get(0).unwrap_or_default();
     let command = match *last {
         Some(previous)
@@ -261,18 +274,21 @@ pub(crate) fn find(
     let arity = command.arity;
     let count = args.count() as i64;
     if (arity > 0 && count != arity) || count < -arity {
-        return Err(format!("wrong number of arguments for '{}' command", command.name));
+        return Err(LookupError::WrongArity(command.name));
     }
     if command.key_positions(args.count()).any(|position| args[position].len() > NAME_SIZE_MAX) {
-        return Err(format!("a key is longer than {NAME_SIZE_MAX} bytes"));
+        return Err(LookupError::KeyTooLong);
     }
     Ok(command)
 }
 
 /// Looks up a command or subcommand by name, without checking its arguments.
-pub(crate) fn look_up(requested: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
+pub(crate) fn look_up(
+    requested: &[u8],
+    args: Arguments<'_>,
+) -> Result<&'static Command, LookupError> {
     let Some(command) = command_named(requested) else {
-        return Err(unknown_command(requested, args));
+        return Err(LookupError::UnknownCommand(unknown_command(requested, args)));
     };
     if command.subcommands.is_empty() {
         return Ok(command);
@@ -286,7 +302,7 @@ pub(crate) fn look_up(requested: &[u8], args: Arguments<'_>) -> Result<&'static 
     command.subcommands.iter().find(is_requested).ok_or_else(|| {
         let requested = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
         let group = command.name.to_uppercase();
-        format!("unknown subcommand '{requested}'. Try {group} HELP.")
+        LookupError::UnknownSubcommand { requested: requested.into_owned(), group }
     })
 }
 

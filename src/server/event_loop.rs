@@ -39,6 +39,7 @@ use super::execution::dispatch::{BlockReason, process_requests, reject_next};
 use super::execution::prefetch::prefetch_from_disk;
 use super::execution::worker_pool::{BlockingTask, LoopEvent, LoopNotifier, WorkerPool};
 use super::limits::{LARGE_SIZE, sockets_max};
+use super::request_error::OUTCOME_UNKNOWN;
 use super::state::{ClientInfo, ServerState, count};
 use super::store::dataset::Dataset;
 use super::store::reopening::{Reopening, StateSlot};
@@ -505,7 +506,7 @@ impl EventLoop {
                 return format!("TRYAGAIN nothing was written: {why}");
             }
             CommitError::Cluster(CommitFailure::Unknown(why)) => {
-                return format!("ERR the outcome is unknown: {why}");
+                return format!("{OUTCOME_UNKNOWN}: {why}");
             }
         };
 
@@ -515,7 +516,7 @@ impl EventLoop {
                     "MISCONF nothing was written: an earlier write failed ({why}), and the store has not been reopened yet"
                 );
             }
-            let text = format!("ERR the outcome is unknown: {error}");
+            let text = format!("{OUTCOME_UNKNOWN}: {error}");
             self.reopen_or_stop(error);
             return text;
         }

@@ -66,3 +66,9 @@ pub(crate) const WRONG_TYPE: &str =
 
 /// The error for a write that exceeds the transaction's size limit.
 pub(crate) const TRANSACTION_TOO_LARGE: &str = "ERR the transaction exceeds the write size limit";
+
+/// The start of the error for a write that may have taken effect. It is part of the protocol.
+pub(crate) const OUTCOME_UNKNOWN: &str = "ERR the outcome is unknown";
+
+/// Redis's complete reply to a client beyond `maxclients`.
+pub(crate) const TOO_MANY_CLIENTS: &str = "-ERR max number of clients reached\r\n";

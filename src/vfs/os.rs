@@ -5,7 +5,7 @@
 //! - Opening for reading does not even update the access time, if the system allows that.
 //! - A held directory ([`Vfs::hold_dir`]) is accessed through its descriptor, even if the process
 //!   changes its current directory or the directory is renamed.
-//! - Files opened before a `fork` cannot be changed by the child: see `fork`.
+//! - Files opened before a `fork` cannot be changed by the child.
 //! - A file that root creates is given to the owner of its directory, so that a service can still
 //!   use its store after root has compacted it.
 #![expect(clippy::disallowed_methods, reason = "this module is what the others go through")]

@@ -11,6 +11,7 @@ mod corners;
 mod corruption;
 mod cpu_contention;
 mod creation;
+mod disguised_vfs;
 #[cfg(unix)]
 mod environment;
 mod expiry;

@@ -83,53 +83,75 @@ impl Args {
 /// Returns the options that a command of `beach` ignores, whatever its store.
 pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
     let Some(verb) = &args.verb else { return Vec::new() };
-    let row = Command::of(verb).row();
-    let name = row.name;
-    let has_store = row.route != Route::NoStore;
-    let context = |option: GlobalOption| match (option, verb) {
-        // `explain tide` fails, and its error suggests `explain get`, which does use the options.
-        (_, Verb::Explain(ExplainArgs { code: Some(code), .. }))
-            if code.parse::<Code>().is_err() =>
-        {
-            None
-        }
-        (GlobalOption::Enc, Verb::Load(_) | Verb::Apply(_)) => {
-            Some(format!("on the input of `{name}`, whose format defines how bytes are written"))
-        }
-        (GlobalOption::Enc, Verb::Dump(dump)) => {
-            let context = "on the output of `dump`, whose format defines how bytes are written";
-            (!dump.keys.is_given()).then(|| context.to_owned())
-        }
-        (_, Verb::Dump(dump))
-            if dump.keys.pattern.is_some()
-                && args.common.for_keys(option) == GlobalOption::DecodeKeys =>
-        {
-            None
-        }
-        (GlobalOption::OldLogs, Verb::Config { .. }) => {
-            Some("on the saved settings; to save it, use `config old-logs=SIZE`".to_owned())
-        }
-        (GlobalOption::DecodeKeys, Verb::Get(_)) if !args.common.json => {
-            Some("on `get` without --json; to give a binary key, use --enc hex".to_owned())
-        }
-        (GlobalOption::Decode, Verb::Scan(scan))
-            if scan.keys_only && args.common.for_keys(option) == option =>
-        {
-            Some("on a listing without values; for keys, use --decode-keys".to_owned())
-        }
-        // In a browser's storage, `exists --decode` accepts a key as it is listed.
-        (GlobalOption::Decode, Verb::Exists(_)) if args.common.for_keys(option) != option => None,
-        _ if row.uses(option) || row.uses(args.common.for_keys(option)) => None,
-        // A command refuses to run with a keyspace that it cannot use.
-        (GlobalOption::Keyspace, _) => None,
-        // These two options are limits. A command that never waits or creates a store keeps them.
-        (GlobalOption::Wait, _) if has_store => None,
-        (GlobalOption::NoCreate, _) if has_store && row.access != Access::Creates => None,
-        _ => Some(format!("on `{name}`")),
-    };
-
     let given = GlobalOption::VARIANTS.iter().copied().filter(|option| args.gives(*option));
-    given.filter_map(|option| Some(IgnoredOption::new(option, context(option)?))).collect()
+    let ignored = given.filter(|option| is_ignored(*option, verb, &args.common));
+    ignored.map(|option| IgnoredOption::new(option, context(option, verb))).collect()
+}
+
+/// Whether an option deserves a warning. The command's row decides that, unless it depends on the
+/// command's other arguments.
+fn is_ignored(option: GlobalOption, verb: &Verb, common: &Common) -> bool {
+    // `explain tide` fails, and its error suggests `explain get`, which does use the options.
+    if let Verb::Explain(ExplainArgs { code: Some(code), .. }) = verb
+        && code.parse::<Code>().is_err()
+    {
+        return false;
+    }
+
+    let decodes_keys = common.for_keys(option) == GlobalOption::DecodeKeys;
+    match (verb, option) {
+        (Verb::Load(_) | Verb::Apply(_), GlobalOption::Enc) => true,
+        (Verb::Config { .. }, GlobalOption::OldLogs) => true,
+        (Verb::Get(_), GlobalOption::DecodeKeys) if !common.json => true,
+        (Verb::Scan(scan), GlobalOption::Decode) if scan.keys_only && !decodes_keys => true,
+
+        // These commands use the option only to select keys.
+        (Verb::Dump(dump), GlobalOption::Enc) => !dump.keys.is_given(),
+        (Verb::Dump(dump), _) if dump.keys.pattern.is_some() && decodes_keys => false,
+        (Verb::Exists(_), GlobalOption::Decode) if decodes_keys => false,
+
+        _ => is_ignored_by_row(option, verb, common),
+    }
+}
+
+fn is_ignored_by_row(option: GlobalOption, verb: &Verb, common: &Common) -> bool {
+    let row = Command::of(verb).row();
+    if row.uses(option) || row.uses(common.for_keys(option)) {
+        return false;
+    }
+
+    let has_store = row.route != Route::NoStore;
+    match option {
+        // A command refuses to run with a keyspace that it cannot use.
+        GlobalOption::Keyspace => false,
+        // These two options are limits. A command that never waits or creates a store keeps them.
+        GlobalOption::Wait => !has_store,
+        GlobalOption::NoCreate => !has_store || row.access == Access::Creates,
+        _ => true,
+    }
+}
+
+/// Returns the end of the warning about an ignored option.
+fn context(option: GlobalOption, verb: &Verb) -> String {
+    let name = Command::of(verb).row().name;
+    match (verb, option) {
+        (Verb::Load(_) | Verb::Apply(_), GlobalOption::Enc) => {
+            format!("on the input of `{name}`, whose format defines how bytes are written")
+        }
+        (Verb::Dump(_), GlobalOption::Enc) => {
+            "on the output of `dump`, whose format defines how bytes are written".to_owned()
+        }
+        (Verb::Config { .. }, GlobalOption::OldLogs) => {
+            "on the saved settings; to save it, use `config old-logs=SIZE`".to_owned()
+        }
+        (Verb::Get(_), GlobalOption::DecodeKeys) => {
+            "on `get` without --json; to give a binary key, use --enc hex".to_owned()
+        }
+        (Verb::Scan(_), GlobalOption::Decode) => {
+            "on a listing without values; for keys, use --decode-keys".to_owned()
+        }
+        _ => format!("on `{name}`"),
+    }
 }
 
 /// Returns the merge options that were given, for a command that reads only BeachDB stores.

@@ -121,18 +121,13 @@ impl Sheet {
             return Err(rows::cell_count_error(cells, columns));
         }
         if is_horizontal_rule(&row) {
-            return Err(
-                "this is a separator line, not a row; --lenient skips such lines".to_owned()
-            );
+            return Err("this is a separator line, not a row".to_owned());
         }
         if columns > 1 && matches!(&row[..], [only] if is_footer(only)) {
-            return Err(
-                "this is a footer, such as a row count, not a row; --lenient skips such lines"
-                    .to_owned(),
-            );
+            return Err("this is a footer, such as a row count, not a row".to_owned());
         }
         if self.repeats_header(&row) {
-            return Err("this line repeats the header; --lenient skips such lines".to_owned());
+            return Err("this line repeats the header".to_owned());
         }
 
         row.truncate(columns);

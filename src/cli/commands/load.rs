@@ -272,9 +272,7 @@ impl Loader<'_> {
                 Some(number)
             }
             InputError::Damaged(_) if self.options.lenient => None,
-            InputError::Line { ref why, .. }
-                if self.options.table.key.is_some() && !why.contains("--lenient") =>
-            {
+            InputError::Line { .. } if self.options.table.key.is_some() => {
                 let text = to_command_error(&self.options.file, problem);
                 return Err(CommandError::Usage(format!("{text} (--lenient skips such rows)")));
             }

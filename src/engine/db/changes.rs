@@ -116,6 +116,7 @@ enum TableChunks {
     },
 }
 
+/// # The change feed
 impl Db {
     /// Returns a feed of every durable write after `position`, including ingests, complete and in
     /// order. A buffered write appears once it has been synced or flushed. Also works on a

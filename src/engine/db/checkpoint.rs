@@ -84,6 +84,7 @@ struct CheckpointBuilder<'a> {
     checkpoint: Checkpoint,
 }
 
+/// # Checkpoints
 impl Db {
     /// Creates a checkpoint in `dir`, which must be missing or empty. The checkpoint is an
     /// independent store with its own identity. It holds every write acknowledged or queued so far, in whole

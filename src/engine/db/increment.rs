@@ -22,6 +22,7 @@ const NUMBER_END: u64 = 10_000_000_000_000_000;
 /// written without `append`.
 const NEIGHBOURS_MAX: usize = 16;
 
+/// # Append logs
 impl Transaction {
     /// The number of digits that [`Transaction::append`] adds to a prefix.
     pub(crate) const DIGITS: usize = 20;
@@ -29,11 +30,14 @@ impl Transaction {
     /// Stores a value under the next key of an append log, and returns that key: `prefix` followed
     /// by a 20-digit number that starts at 1.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
+    ///
     /// Entries become visible in key order, so a reader that resumes after the last key it saw
     /// misses no entry. No key is used twice, even if entries were deleted or have expired.
     ///
     /// End the prefix with a separator, as in `room1:`. The first four digits of every number are
-    /// zeros, so `db.prefix("room1:0000")` then reads this append log without its neighbours, such
+    /// zeros, so `handle.prefix("room1:0000")` then reads this append log without its neighbours, such
     /// as `room10:` and `room1:dead:`.
     ///
     /// ```
@@ -121,6 +125,7 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Db::increment`](crate::Db::increment) and [`Transaction::get`].
+    #[doc(hidden)]
     pub fn increment(&mut self, key: impl Key, by: i64) -> Result<i64> {
         self.increment_with(key, by, Attributes::default())
     }
@@ -130,6 +135,7 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Transaction::increment`].
+    #[doc(hidden)]
     pub fn increment_with(
         &mut self,
         key: impl Key,

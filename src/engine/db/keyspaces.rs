@@ -30,10 +30,14 @@ use crate::types::SeqNo;
 /// The prefix of the keys that hold names; the values are the numbers, in decimal.
 const NAME: &str = "keyspace ";
 
+/// # Listing and naming keyspaces
 impl Db {
     /// Returns the keyspace with this name: 1 to 255 bytes, no control characters. An unknown name
     /// is assigned a number now, and is listed once it has a key. On a read-only handle, an unknown
     /// name returns a keyspace that stays empty: call this again after a [`Db::refresh`].
+    ///
+    /// **Use [`Db::open_keyspace`] instead.** A scan by this number yields plain bytes, and a write
+    /// with such a key acts on the default keyspace.
     ///
     /// `default` is the keyspace of plain keys. `#7` is the keyspace with the number 7, whatever
     /// its name.
@@ -41,6 +45,7 @@ impl Db {
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid name, and for a number that no keyspace has; otherwise as [`Db::get`]
     /// and [`Db::write`].
+    #[doc(hidden)]
     pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
         let found = self.snapshot().keyspace(name)?;
         if found != Keyspace::NONEXISTENT || self.writer.is_none() {
@@ -98,6 +103,7 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Db::keyspace`].
+    #[doc(hidden)]
     pub fn keyspace(&mut self, name: &str) -> Result<Keyspace> {
         Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
         match name.parse() {
@@ -121,12 +127,14 @@ impl Transaction {
     }
 }
 
+/// # Listing keyspaces
 impl Snapshot {
     /// Returns the keyspace with this name; see [`Db::keyspace`]. A keyspace that did not exist at
     /// this snapshot is empty.
     ///
     /// # Errors
     /// As [`Db::keyspace`].
+    #[doc(hidden)]
     pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
         Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
         if let Ok(keyspace) = name.parse() {

@@ -10,8 +10,8 @@ use crate::engine::write::transaction::Transaction;
 use crate::error::Result;
 use crate::format::keyspace::{Key, KeyBounds};
 
-/// The reads of a [`Db`], a [`Snapshot`] and a [`Transaction`], so that one function serves all
-/// three. The methods without a key cover the default keyspace. All fail as [`Db::get`] does.
+/// A [`Db`], a [`Snapshot`] or a [`Transaction`]: the views that
+/// [`KeyspaceHandle::at`](crate::KeyspaceHandle::at) accepts. One function can thus serve all three.
 ///
 /// Each call on a `Db` sees the latest state. Pass a snapshot if several reads must agree.
 ///
@@ -34,54 +34,64 @@ use crate::format::keyspace::{Key, KeyBounds};
 #[doc(alias("ReadableTable", "ReadOps"))]
 pub trait Readable: sealed::Sealed {
     /// Returns the value of `key`, or `None` if the key is absent.
+    #[doc(hidden)]
     fn get(&self, key: impl Key) -> Result<Option<Value>>;
 
     /// Returns whether `key` has a value.
     #[doc(alias("exists"))]
+    #[doc(hidden)]
     fn contains_key(&self, key: impl Key) -> Result<bool> {
         Ok(self.get(key)?.is_some())
     }
 
     /// Every pair in key order.
     #[must_use]
+    #[doc(hidden)]
     fn iter(&self) -> Iter {
         self.iter_bounds(KeyBounds::all())
     }
 
     /// The pairs with a key in `range`.
     #[must_use]
+    #[doc(hidden)]
     fn range<K: Key, R: RangeBounds<K>>(&self, range: R) -> Iter {
         self.iter_bounds(KeyBounds::range(range))
     }
 
     /// The pairs whose key begins with `prefix`.
     #[must_use]
+    #[doc(hidden)]
     fn prefix(&self, prefix: impl Key) -> Iter {
         self.iter_bounds(KeyBounds::prefix(prefix))
     }
 
     /// Every key in order.
+    #[doc(hidden)]
     fn keys(&self) -> impl DoubleEndedIterator<Item = Result<Vec<u8>>> + Send + 'static {
         self.iter().keys()
     }
 
     /// Returns the pair with the smallest key.
+    #[doc(hidden)]
     fn first(&self) -> Result<Option<(Vec<u8>, Value)>> {
         self.iter().next().transpose()
     }
 
     /// Returns the pair with the greatest key.
+    #[doc(hidden)]
     fn last(&self) -> Result<Option<(Vec<u8>, Value)>> {
         self.iter().next_back().transpose()
     }
 
     /// Counts the keys exactly, by reading all of them.
     #[doc(alias("count"))]
+    #[doc(hidden)]
     fn len(&self) -> Result<usize> {
         self.iter().try_count()
     }
 
     /// Returns whether there is no key. It reads at most one pair.
+    #[doc(hidden)]
     fn is_empty(&self) -> Result<bool> {
         Ok(self.first()?.is_none())
     }

@@ -5,6 +5,7 @@ use crate::engine::settings::Settings;
 use crate::error::{Error, Result};
 use crate::format::BottomCompression;
 
+/// # Saved settings
 impl Db {
     /// Returns the settings that are saved in the store now. This handle may use others: those of
     /// its [`Options`](crate::Options), and those that were saved when it was opened.

@@ -29,6 +29,7 @@ struct DeletedRange {
     seqno: SeqNo,
 }
 
+/// # Statistics
 impl Db {
     /// Returns statistics on levels, memory, WALs and syncs. In a forked child, where nothing can
     /// be read, all values are 0.
@@ -54,6 +55,9 @@ impl Db {
     /// Returns the approximate size in bytes of the keys in `range` in the SSTables; `..` is the
     /// whole store. Counts whole blocks, including old versions and tombstones, but not the
     /// memtables.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::approximate_size`](crate::KeyspaceHandle::approximate_size).
     ///
     /// # Errors
     /// As [`Db::get`], when the index of an SSTable at the edge of the range cannot be read.
@@ -93,6 +97,7 @@ impl Db {
     }
 
     /// Reserves part of [`memory_size`](crate::Options::memory_size) for the program itself, at the expense of the block cache.
+    #[doc(hidden)]
     pub fn leave_memory(&self, bytes: u64) {
         self.reader.tables.budget.reserve(bytes);
     }

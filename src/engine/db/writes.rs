@@ -1,4 +1,5 @@
-//! The methods of [`Db`] that need a writing handle.
+//! The methods of [`Db`] that need a writing handle. The API pages show the hidden ones as methods
+//! of a keyspace handle.
 
 use std::ops::RangeBounds;
 use std::path::Path;
@@ -16,6 +17,10 @@ use crate::format::batch::WriteBatch;
 use crate::format::keyspace::{Key, KeyBounds, StoredKey};
 use crate::types::SeqNo;
 
+/// # Writing
+///
+/// TTLs, counters, range deletes and compare-and-swap are methods of
+/// [`KeyspaceHandle`](crate::KeyspaceHandle).
 impl Db {
     /// Returns the writer. Every call that may wait for other writers must get the writer through
     /// this method.
@@ -33,6 +38,9 @@ impl Db {
 
     /// Stores a key-value pair; durable ([`Durability::Sync`]) when it returns.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::put`](crate::KeyspaceHandle::put).
+    ///
     /// # Errors
     /// As [`Db::write`].
     pub fn put(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<SeqNo> {
@@ -46,6 +54,7 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`].
+    #[doc(hidden)]
     pub fn put_with(
         &self,
         key: impl Key,
@@ -56,6 +65,9 @@ impl Db {
     }
 
     /// Deletes a key, whether or not it exists; durable when it returns.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::delete`](crate::KeyspaceHandle::delete).
     ///
     /// # Errors
     /// As [`Db::write`].
@@ -70,6 +82,7 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`].
+    #[doc(hidden)]
     pub fn delete_range<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<SeqNo> {
         self.write_one(|batch| batch.delete_range(range))
     }
@@ -78,6 +91,7 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`].
+    #[doc(hidden)]
     pub fn delete_prefix(&self, prefix: impl Key) -> Result<SeqNo> {
         self.write_one(|batch| batch.delete_prefix(prefix))
     }
@@ -87,6 +101,7 @@ impl Db {
     /// # Errors
     /// As [`Db::write`].
     #[doc(alias("no_sync", "nosync"))]
+    #[doc(hidden)]
     pub fn put_buffered(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<SeqNo> {
         self.write(batch_of(|batch| batch.put(key, value)), Durability::Buffered)
     }
@@ -95,12 +110,14 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`].
+    #[doc(hidden)]
     pub fn delete_buffered(&self, key: impl Key) -> Result<SeqNo> {
         self.write(batch_of(|batch| batch.delete(key)), Durability::Buffered)
     }
 
     /// Stores a key-value pair without blocking. The future is ready once the pair is durable; see
     /// [`Db::write_async`].
+    #[doc(hidden)]
     pub fn put_async(&self, key: impl Key, value: impl AsRef<[u8]>) -> WriteFuture {
         self.write_async(batch_of(|batch| batch.put(key, value)), Durability::Sync)
     }
@@ -157,6 +174,52 @@ impl Db {
         self.submit(durability, work, done)
     }
 
+    /// Returns a handle for waiting until the next write. Writers pay no cost while there is no
+    /// waiter. To avoid missing a write, get the handle first, then read, and wait only if the read
+    /// found nothing.
+    ///
+    /// The wait ends once a write or an ingest is visible to reads; a synced write is durable by
+    /// then. It also ends after a sync or a flush, and when the store is closed.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let db = beachdb::Db::open(dir.path())?;
+    /// use std::time::Duration;
+    ///
+    /// let next = db.next_write()?;
+    /// assert!(db.get("job")?.is_none() && !next.wait(Duration::ZERO));
+    /// std::thread::scope(|scope| {
+    ///     scope.spawn(|| db.put("job", "dig"));
+    ///     assert!(next.wait(Duration::MAX));          // in async code: next.await
+    ///     assert!(db.get("job").unwrap().is_some());
+    /// });
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::ReadOnly`] and [`Error::Closed`].
+    pub fn next_write(&self) -> Result<NextWrite> {
+        let notifier = &self.writer()?.notifier;
+        if notifier.is_closed() { Err(Error::Closed) } else { Ok(notifier.subscribe()) }
+    }
+
+    /// Makes everything written so far durable. That includes the writes that
+    /// [`Db::write_async`] and [`Db::submit`] have queued, unless they fail: each reports its own
+    /// result. Inside a callback of `submit`, the call does not wait for later requests.
+    ///
+    /// # Errors
+    /// As [`Db::write`]; a failed sync poisons the store.
+    #[doc(alias("fsync", "persist", "flush_wal"))]
+    pub fn sync(&self) -> Result<()> {
+        self.writer_after_queue()?.sync()
+    }
+}
+
+/// # Transactions
+///
+/// Start with [`Db::transaction`]. The other forms avoid waiting, and restrict the closure in return.
+impl Db {
     /// Runs a serializable transaction. If `work` returns `Ok`, its writes are committed atomically
     /// and durably. If it returns an error or panics, nothing changes.
     ///
@@ -168,8 +231,8 @@ impl Db {
     /// lets other writers proceed during those reads.
     ///
     /// `work` must read and write only through the transaction. A direct write fails, and so does a
-    /// direct read through a keyspace handle. A direct read of a plain key succeeds, but misses the
-    /// writes that are queued just before this transaction.
+    /// direct read through a keyspace handle. Open the keyspaces first, and then use
+    /// [`within`](crate::KeyspaceHandle::within).
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -178,7 +241,7 @@ impl Db {
     /// let mut names = vec!["ada", "bob"];
     /// db.transaction(|tx| -> beachdb::Result<()> {
     ///     while let Some(name) = names.pop() {
-    ///         tx.put(carts.key(name), "empty");
+    ///         carts.within(tx).put(name, "empty");
     ///     }
     ///     Ok(())
     /// })?;
@@ -216,6 +279,7 @@ impl Db {
     /// [`Error::NotInMemory`], the writes of that attempt are discarded, and `work` runs again once
     /// the data is in memory. A small test rarely triggers this. So `work` must not change what it
     /// captures, and must have no other side effects. It may run on another writer's thread.
+    /// Choose [`Db::transaction`] unless disk reads or many contending threads slow your writers down.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -259,7 +323,7 @@ impl Db {
 
     /// Runs a transaction for a caller that must never block, such as an event loop: returns immediately, and
     /// calls `done` with the result, on another thread, once everything is durable. `done` may submit more
-    /// transactions; a blocking write in it fails.
+    /// transactions; a blocking write in it fails. A caller that may block should use [`Db::transaction`].
     ///
     /// All data that the transaction reads must be in memory. Otherwise `done` gets
     /// [`Error::NotInMemory`] and nothing has changed. In that case, read the keys on a thread that
@@ -290,6 +354,7 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`].
+    #[doc(hidden)]
     pub fn compare_and_set(
         &self,
         key: impl Key,
@@ -324,6 +389,7 @@ impl Db {
     /// # Errors
     /// As [`Db::write`].
     #[doc(alias("cas"))]
+    #[doc(hidden)]
     pub fn compare_and_swap<V: AsRef<[u8]>>(
         &self,
         key: impl Key,
@@ -337,6 +403,7 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`].
+    #[doc(hidden)]
     pub fn put_if_absent(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<bool> {
         self.compare_and_set(key, None, Some(value.as_ref()))
     }
@@ -347,6 +414,7 @@ impl Db {
     /// # Errors
     /// [`Error::InvalidArgument`] when the value is not an integer from −2⁶³ to 2⁶³ − 1 in canonical form, or the sum is
     /// out of range; nothing is changed then. Otherwise as [`Db::write`].
+    #[doc(hidden)]
     pub fn increment(&self, key: impl Key, by: i64) -> Result<i64> {
         self.increment_with(key, by, Attributes::default())
     }
@@ -368,6 +436,7 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::increment`].
+    #[doc(hidden)]
     pub fn increment_with(&self, key: impl Key, by: i64, attributes: Attributes) -> Result<i64> {
         let key = StoredKey::from_stored(self.reader.stored(&key)?);
         self.transact(move |tx| tx.increment_with(&key, by, attributes))
@@ -378,53 +447,18 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`].
+    #[doc(hidden)]
     pub fn append(&self, prefix: impl Key, value: impl AsRef<[u8]>) -> Result<Vec<u8>> {
         let prefix = StoredKey::from_stored(self.reader.stored(&prefix)?);
         let value = value.as_ref().to_vec();
         self.transact(move |tx| tx.append(&prefix, &value, Attributes::default()))
     }
+}
 
-    /// Returns a handle for waiting until the next write. Writers pay no cost while there is no
-    /// waiter. To avoid missing a write, get the handle first, then read, and wait only if the read
-    /// found nothing.
-    ///
-    /// The wait ends once a write or an ingest is visible to reads; a synced write is durable by
-    /// then. It also ends after a sync or a flush, and when the store is closed.
-    ///
-    /// ```
-    /// # fn main() -> beachdb::Result<()> {
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// # let db = beachdb::Db::open(dir.path())?;
-    /// use std::time::Duration;
-    ///
-    /// let next = db.next_write()?;
-    /// assert!(db.get("job")?.is_none() && !next.wait(Duration::ZERO));
-    /// std::thread::scope(|scope| {
-    ///     scope.spawn(|| db.put("job", "dig"));
-    ///     assert!(next.wait(Duration::MAX));          // in async code: next.await
-    ///     assert!(db.get("job").unwrap().is_some());
-    /// });
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// [`Error::ReadOnly`] and [`Error::Closed`].
-    pub fn next_write(&self) -> Result<NextWrite> {
-        let notifier = &self.writer()?.notifier;
-        if notifier.is_closed() { Err(Error::Closed) } else { Ok(notifier.subscribe()) }
-    }
-
-    /// Makes everything written so far durable. That includes the writes that
-    /// [`Db::write_async`] and [`Db::submit`] have queued, unless they fail: each reports its own
-    /// result. Inside a callback of `submit`, the call does not wait for later requests.
-    ///
-    /// # Errors
-    /// As [`Db::write`]; a failed sync poisons the store.
-    #[doc(alias("fsync", "persist", "flush_wal"))]
-    pub fn sync(&self) -> Result<()> {
-        self.writer_after_queue()?.sync()
-    }
-
+/// # Flushes and compactions
+///
+/// The store does this work by itself, so most programs need none of these methods.
+impl Db {
     /// Flushes all memtables to SSTables, and returns when that is done. Like [`Db::sync`], it
     /// includes the queued writes.
     ///
@@ -434,16 +468,8 @@ impl Db {
         self.writer_after_queue()?.flush()
     }
 
-    /// Compacts everything in `range` into one sorted run, dropping the tombstones and old versions
-    /// that no snapshot needs, and returns when that is done. [`Db::compact_all`] does this for all
-    /// keyspaces. Memtables are flushed first. Data written during the call may not be compacted.
-    ///
-    /// Takes as long as reading and rewriting the range, and needs as much free space as the input
-    /// SSTables. After a crash, each compaction job has taken effect completely or not at all.
-    ///
-    /// # Errors
-    /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable in the range is corrupt.
-    /// That SSTable is left unchanged.
+    /// Like [`Db::compact_all`], for a range of keys.
+    #[doc(hidden)]
     pub fn compact<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<()> {
         let bounds = KeyBounds::range_or_everything(range);
         self.reader.check_origin(bounds.origin)?;
@@ -451,21 +477,28 @@ impl Db {
         self.writer_after_queue()?.compact(from, to)
     }
 
-    /// Compacts the whole store, as [`Db::compact`] does for a range. Also removes the retained
-    /// WALs, and the old manifests if they contain a deleted key.
+    /// Compacts the whole store into one sorted run, and returns when that is done. It drops the
+    /// tombstones and old versions that no snapshot needs. It also removes the retained WALs, and the
+    /// old manifests if they contain a deleted key. [A handle](crate::KeyspaceHandle::compact)
+    /// compacts only a range.
+    ///
+    /// The memtables are flushed first, but data written during the call may not be compacted. The
+    /// call needs as much free space as its input SSTables. After a crash, each compaction job has
+    /// taken effect completely or not at all.
     ///
     /// # Errors
-    /// As [`Db::compact`].
+    /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable is corrupt. That SSTable is
+    /// left unchanged.
     pub fn compact_all(&self) -> Result<()> {
         self.compact::<&str, _>(..)
     }
 
     /// Waits for the flushes and compactions that the earlier writes have made necessary. Later writes
-    /// do not prolong the wait. Like [`Db::compact`], it frees the space of recent range deletes,
+    /// do not prolong the wait. Like [`Db::compact_all`], it frees the space of recent range deletes,
     /// which can then no longer be undone.
     ///
     /// # Errors
-    /// As [`Db::compact`].
+    /// As [`Db::compact_all`].
     pub fn wait_for_compactions(&self) -> Result<()> {
         self.writer_after_queue()?.wait_for_compactions()
     }
@@ -473,7 +506,7 @@ impl Db {
     /// Cancels the running compaction, which leaves the tree as it was before that job. This handle
     /// starts no further compactions. Reads, writes and flushes continue.
     ///
-    /// Use this when a program has to exit while another thread is in [`Db::compact`] or
+    /// Use this when a program has to exit while another thread is in [`Db::compact_all`] or
     /// [`Db::wait_for_compactions`]. Those calls then return [`crate::Error::Poisoned`], and the
     /// store can be closed.
     pub fn stop_compactions(&self) {
@@ -487,7 +520,10 @@ impl Db {
     pub(crate) fn has_compaction_found_corruption(&self) -> bool {
         self.writer.as_ref().is_some_and(|writer| writer.has_compaction_found_corruption())
     }
+}
 
+/// # Bulk loading
+impl Db {
     /// Begins an ingest: ascending keys are written directly to SSTables, bypassing the WAL, and
     /// become part of the store atomically.
     ///

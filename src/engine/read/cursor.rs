@@ -27,12 +27,15 @@ use crate::types::{SeqNo, ValueKind};
 /// The cheapest way to read many pairs: key and value are borrowed, nothing is copied or allocated
 /// from pair to pair, and a cursor can be repositioned any number of times.
 ///
+/// **Its keys are plain bytes.** Pass them only to the [handle](crate::KeyspaceHandle) of their
+/// keyspace, because a `Db` or a batch would take them for keys of the keyspace `default`.
+///
 /// ```
 /// # fn main() -> beachdb::Result<()> {
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let db = beachdb::Db::open(dir.path().join("sand"))?;
 /// # db.put(b"shell", b"white")?;
-/// let mut cursor = db.cursor();
+/// let mut cursor = db.open_keyspace("default")?.cursor();
 /// cursor.seek(b"s")?;
 /// while cursor.valid() {
 ///     println!("{:?} = {:?}", cursor.key(), cursor.value());

@@ -231,7 +231,8 @@ pub(super) fn unless_deleted(
     Ok(is_value.then_some(PinnedValue { location, kind }))
 }
 
-/// The newest version of `key` that is visible at `seqno`, a value or a tombstone.
+/// The newest version of `key` that is visible at `seqno`, a value or a tombstone. The numbered
+/// steps are those of "Reads" in docs/internals/architecture.md.
 #[inline]
 fn find(
     superversion: &SuperVersion,
@@ -239,11 +240,12 @@ fn find(
     seqno: SeqNo,
     observer: &mut impl ReadObserver,
 ) -> Result<Option<(Trailer, ValueLocation)>> {
+    // Step 1: search the memtables, newest first.
     if let Some(found) = find_in_memtables(superversion, key, seqno, observer) {
         return Ok(Some(found));
     }
 
-    // The key is hashed at most once, for the Bloom filters of all SSTables.
+    // Step 2: visit the SSTables whose key range holds the key, newest first.
     let mut hash = None;
     for file in superversion.version.candidates(key) {
         let is_too_new = file.meta.min_seqno > seqno;
@@ -252,6 +254,7 @@ fn find(
             continue;
         }
 
+        // Step 3: ask the Bloom filter, the index and a data block. All filters share one hash.
         let hash = *hash.get_or_insert_with(|| bloom_filter::hash(key));
         let guard = file.table_guard()?;
         let Some(table) = guard.as_ref() else { continue };

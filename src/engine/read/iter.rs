@@ -23,6 +23,9 @@ use crate::format::keyspace::{Key, KeyBounds};
 /// remain are those between its front and its back. Taking a pair moves one of these ends, and
 /// [`Iter::seek`] moves the front. A read error is yielded once, as an `Err`, and ends the
 /// iterator.
+///
+/// [`Db::everything`](crate::Db::everything) returns this iterator. Its keys are plain bytes, and it is
+/// counted with [`Iter::try_count`]. A handle returns a [`KeyspaceIter`](crate::KeyspaceIter) instead.
 pub struct Iter {
     _pins: Vec<ReadPin<Arc<StoreReader>>>,
     superversion: Arc<SuperVersion>,

@@ -110,6 +110,7 @@ impl SnapshotList {
 ///
 /// A snapshot sees only whole batches, and only values that had not expired when it was taken.
 /// Compaction keeps every version that it can see.
+/// [`handle.at(&snapshot)`](crate::KeyspaceHandle::at) reads and scans a keyspace.
 #[derive(Debug)]
 #[doc(alias("ReadTransaction", "begin_read", "read_tx", "mvcc"))]
 pub struct Snapshot {
@@ -124,6 +125,7 @@ pub struct Snapshot {
     _pins: Vec<ReadPin<Arc<StoreReader>>>,
 }
 
+/// # Reading
 impl Snapshot {
     pub(crate) fn new(reader: &Arc<StoreReader>) -> Snapshot {
         let of = |at, superversion, _pins| Snapshot {
@@ -168,6 +170,9 @@ impl Snapshot {
 
     /// Returns the value of `key` at this snapshot, or `None`.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::at`](crate::KeyspaceHandle::at).
+    ///
     /// # Errors
     /// As [`crate::Db::get`].
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
@@ -176,16 +181,22 @@ impl Snapshot {
 
     /// Passes the value of `key` at this snapshot to `read` and returns the result, or `None`.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
+    ///
     /// # Errors
-    /// As [`crate::Db::get_with`].
+    /// As [`crate::KeyspaceHandle::get_with`].
     pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
         Ok(self.find(&self.reader.stored(&key)?)?.map(|found| read(found.bytes())))
     }
 
     /// Like [`Snapshot::get`], but never reads from disk.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
+    ///
     /// # Errors
-    /// As [`crate::Db::get_in_memory`].
+    /// As [`crate::KeyspaceHandle::get_in_memory`].
     pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
         table::from_memory(|| self.get(key)).0
     }
@@ -200,6 +211,9 @@ impl Snapshot {
 
     /// Returns the values of `keys` at this snapshot, in the same order. Keys that need a disk read
     /// are read concurrently.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
     ///
     /// # Errors
     /// As [`crate::Db::get`].
@@ -283,18 +297,21 @@ impl Snapshot {
 
     /// Every pair of the default keyspace, in key order.
     #[must_use]
+    #[doc(hidden)]
     pub fn iter(&self) -> Iter {
         self.iter_within(KeyBounds::all())
     }
 
     /// The pairs with a key in `range`.
     #[must_use]
+    #[doc(hidden)]
     pub fn range<K: Key, R: RangeBounds<K>>(&self, range: R) -> Iter {
         self.iter_within(KeyBounds::range(range))
     }
 
     /// The pairs whose key begins with `prefix`.
     #[must_use]
+    #[doc(hidden)]
     pub fn prefix(&self, prefix: impl Key) -> Iter {
         self.iter_within(KeyBounds::prefix(prefix))
     }
@@ -307,11 +324,15 @@ impl Snapshot {
 
     /// A cursor over every pair of the default keyspace; not yet positioned. The cheapest way to read many pairs.
     #[must_use]
+    #[doc(hidden)]
     pub fn cursor(&self) -> Cursor {
         self.cursor_of(KeyBounds::all())
     }
 
     /// A cursor over the pairs with a key in `range`.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
     #[must_use]
     pub fn cursor_within<K: Key, R: RangeBounds<K>>(&self, range: R) -> Cursor {
         self.cursor_of(KeyBounds::range(range))

@@ -115,6 +115,9 @@ impl<'a> IngestWriter<'a> {
 
     /// Adds a key-value pair. Keys must be added in ascending order.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
+    ///
     /// # Errors
     /// [`Error::InvalidArgument`] when the key is out of order or a limit is exceeded: the pair is rejected,
     /// and the writer can be used further. After [`Error::Io`] nothing more can be added or committed.
@@ -123,6 +126,9 @@ impl<'a> IngestWriter<'a> {
     }
 
     /// Adds a key-value pair with attributes.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
     ///
     /// # Errors
     /// As [`IngestWriter::put`].
@@ -137,6 +143,9 @@ impl<'a> IngestWriter<'a> {
     }
 
     /// Deletes a key, whether or not it exists. Keys must come in ascending order.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
     ///
     /// # Errors
     /// As [`IngestWriter::put`].

@@ -30,7 +30,8 @@ use crate::types::{SeqNo, ValueKind};
 /// The handle through which a transaction reads and writes; see [`crate::Db::transaction`].
 ///
 /// Reads see the latest state and the transaction's own writes, which reach the store only when the
-/// transaction returns `Ok`.
+/// transaction returns `Ok`. [`handle.within(tx)`](crate::KeyspaceHandle::within) has all reads and
+/// writes of a keyspace.
 #[doc(alias("WriteTransaction", "txn"))]
 pub struct Transaction {
     pub(crate) reader: Arc<StoreReader>,
@@ -106,6 +107,7 @@ impl OwnWrites {
     }
 }
 
+/// # Reading, writing and savepoints
 impl Transaction {
     /// Gives the transaction an undo point, as if it had a range delete. The WAL does not record that
     /// point, so it outlives this handle only through a flush.
@@ -135,6 +137,9 @@ impl Transaction {
 
     /// Returns the value of `key`, or `None`.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::within`](crate::KeyspaceHandle::within).
+    ///
     /// # Errors
     /// As [`crate::Db::get`]. In [`crate::Db::transact`], a read that needs the disk fails with
     /// [`crate::Error::NotInMemory`]. Return that error from the closure, and the transaction runs
@@ -154,6 +159,9 @@ impl Transaction {
     /// Like [`Transaction::get`], but the transaction may continue without the value if a disk read
     /// would be needed.
     ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key).
+    ///
     /// # Errors
     /// [`crate::Error::NotInMemory`] if a disk read is needed; otherwise as [`crate::Db::get`].
     pub fn get_in_memory(&mut self, key: impl Key) -> Result<Option<Value>> {
@@ -163,16 +171,19 @@ impl Transaction {
 
     /// Lets `work` read from disk while all other writers wait. The transaction keeps its place in
     /// the commit queue, and is not retried.
+    #[doc(hidden)]
     pub fn without_giving_way<T>(&mut self, work: impl FnOnce(&mut Transaction) -> T) -> T {
         table::from_disk(|| work(self))
     }
 
     /// The pairs with a key in `range`, as they are now.
+    #[doc(hidden)]
     pub fn range<K: Key, R: RangeBounds<K>>(&mut self, range: R) -> Iter {
         self.iter_within(KeyBounds::range(range))
     }
 
     /// The pairs whose key begins with `prefix`, as they are now.
+    #[doc(hidden)]
     pub fn prefix(&mut self, prefix: impl Key) -> Iter {
         self.iter_within(KeyBounds::prefix(prefix))
     }
@@ -184,12 +195,16 @@ impl Transaction {
     }
 
     /// Stores a key-value pair.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::within`](crate::KeyspaceHandle::within).
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> &mut Transaction {
         self.batch.put(key, value);
         self
     }
 
     /// Stores a key-value pair with attributes.
+    #[doc(hidden)]
     pub fn put_with(
         &mut self,
         key: impl Key,
@@ -201,18 +216,23 @@ impl Transaction {
     }
 
     /// Deletes a key, whether or not it exists.
+    ///
+    /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
+    /// [`KeyspaceHandle::within`](crate::KeyspaceHandle::within).
     pub fn delete(&mut self, key: impl Key) -> &mut Transaction {
         self.batch.delete(key);
         self
     }
 
     /// Deletes all keys in a range.
+    #[doc(hidden)]
     pub fn delete_range<K: Key, R: RangeBounds<K>>(&mut self, range: R) -> &mut Transaction {
         self.batch.delete_range(range);
         self
     }
 
     /// Deletes all keys that begin with `prefix`.
+    #[doc(hidden)]
     pub fn delete_prefix(&mut self, prefix: impl Key) -> &mut Transaction {
         self.batch.delete_prefix(prefix);
         self
@@ -299,7 +319,8 @@ impl Transaction {
     }
 
     /// Returns the attributes for a value with a TTL of `lifetime`, like
-    /// [`Db::expiring_in`](crate::Db::expiring_in).
+    /// [`Db::expiring_in`](crate::Db::expiring_in). Call it before `within(tx)` borrows the
+    /// transaction, or use [the handle's method](crate::KeyspaceHandle::expiring_in).
     #[must_use]
     pub fn expiring_in(&self, lifetime: std::time::Duration) -> Attributes {
         Attributes::expiring_after(self.now_ms, lifetime.as_millis())

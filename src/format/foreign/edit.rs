@@ -1,8 +1,11 @@
 //! Decodes the version edits in a foreign manifest, and builds the state that results from applying
 //! them.
 
+mod tags;
+
 use std::collections::BTreeMap;
 
+use self::tags::*;
 use super::content::ForeignDecodeError::{self, Malformed, Unknown};
 use super::content::{NamedTable, family, number, sized, split_key};
 use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
@@ -97,24 +100,29 @@ impl ForeignEdit {
         catalog: &mut BlobCatalog,
     ) -> Result<(), ForeignDecodeError> {
         match (dialect, tag) {
-            (_, 1) => self.comparator = Some(name(reader)?),
-            (_, 2) => self.log = Some(number(reader)?),
-            (_, 3) => self.next_file = Some(number(reader)?),
-            (_, 4) => self.last_seqno = Some(number(reader)?),
-            (_, 5) => {
+            (_, COMPARATOR) => self.comparator = Some(name(reader)?),
+            (_, LOG_NUMBER) => self.log = Some(number(reader)?),
+            (_, NEXT_FILE_NUMBER) => self.next_file = Some(number(reader)?),
+            (_, LAST_SEQUENCE) => self.last_seqno = Some(number(reader)?),
+            (_, COMPACT_POINTER) => {
                 level(reader)?;
                 sized(reader)?;
                 self.other_tags.push(tag);
             }
-            (_, 6) => self.tables_removed.push((level(reader)?, number(reader)?)),
-            (_, 7) | (RocksDb | Pebble, 100 | 102 | 103) | (Pebble, 104) => {
+            (_, DELETED_FILE) => self.tables_removed.push((level(reader)?, number(reader)?)),
+            (_, NEW_FILE)
+            | (
+                RocksDb | Pebble,
+                NEW_FILE_WITH_SEQNOS | NEW_FILE_WITH_PATH | NEW_FILE_WITH_FIELDS,
+            )
+            | (Pebble, NEW_FILE_WITH_RANGE_KEYS) => {
                 self.table(dialect, tag, reader, catalog)?;
             }
-            (_, 9) => self.previous_log = Some(number(reader)?),
+            (_, PREVIOUS_LOG_NUMBER) => self.previous_log = Some(number(reader)?),
             (LevelDb, _) => {
                 return Err(Unknown(format!("a RocksDB or Pebble version edit (tag {tag})")));
             }
-            (Pebble, 10) => {
+            (Pebble, EXCISED_RANGE) => {
                 // An excised range: two keys and two numbers. The edit lists the affected SSTables
                 // separately.
                 sized(reader)?;
@@ -123,36 +131,43 @@ impl ForeignEdit {
                 number(reader)?;
                 self.other_tags.push(tag);
             }
-            (Pebble, 105 | 106) => return Err(Unknown(VIRTUAL.into())),
-            (Pebble, 107) => {
+            (Pebble, BACKING_TABLE_CREATED | BACKING_TABLE_REMOVED) => {
+                return Err(Unknown(VIRTUAL.into()));
+            }
+            (Pebble, NEW_BLOB_FILE) => {
                 catalog.read_added(reader)?;
                 self.other_tags.push(tag);
             }
-            (Pebble, 108) => {
+            (Pebble, DELETED_BLOB_FILE) => {
                 catalog.read_removed(reader)?;
                 self.other_tags.push(tag);
             }
-            (Pebble, 11) => {
+            (Pebble, MARKED_FOR_COMPACTION) => {
                 level(reader)?;
                 number(reader)?;
                 self.other_tags.push(tag);
             }
-            (RocksDb, 10) => self.log_to_keep = Some(number(reader)?),
-            (RocksDb, 200) => self.family = family(reader)?,
-            (RocksDb, 201) => self.family_added = Some(name(reader)?),
-            (RocksDb, 202) => self.is_family_dropped = true,
-            (RocksDb, 203) => {
+            (RocksDb, MIN_LOG_TO_KEEP) => self.log_to_keep = Some(number(reader)?),
+            (RocksDb, COLUMN_FAMILY) => self.family = family(reader)?,
+            (RocksDb, COLUMN_FAMILY_ADDED) => self.family_added = Some(name(reader)?),
+            (RocksDb, COLUMN_FAMILY_DROPPED) => self.is_family_dropped = true,
+            (RocksDb, MAX_COLUMN_FAMILY) => {
                 number(reader)?;
                 self.other_tags.push(tag);
             }
-            (RocksDb, 300) => self.group_rest = Some(number(reader)?),
-            (RocksDb, 400 | 8194) => self.blobs_added.push(blobs(reader, 2)?),
-            (RocksDb, 401 | 8195) => self.garbage.push(blobs(reader, 0)?),
-            (RocksDb, 8193) => self.id = Some(name(reader)?),
-            (RocksDb, 8196) => self.logs_tracked.push(tracked_log(reader)?),
-            (RocksDb, 8197) => self.logs_tracked_from = Some(number(reader)?),
-            (RocksDb, 8199 | 8200) => {
-                self.read(dialect, tag - 3, &mut ByteReader::new(sized(reader)?), catalog)?
+            (RocksDb, IN_ATOMIC_GROUP) => self.group_rest = Some(number(reader)?),
+            (RocksDb, BLOB_FILE_ADDED | OLD_BLOB_FILE_ADDED) => {
+                self.blobs_added.push(blobs(reader, 2)?)
+            }
+            (RocksDb, BLOB_GARBAGE | OLD_BLOB_GARBAGE) => self.garbage.push(blobs(reader, 0)?),
+            (RocksDb, DB_ID) => self.id = Some(name(reader)?),
+            (RocksDb, WAL_ADDED) => self.logs_tracked.push(tracked_log(reader)?),
+            (RocksDb, WALS_DELETED) => self.logs_tracked_from = Some(number(reader)?),
+            (RocksDb, SIZED_WAL_ADDED) => {
+                self.logs_tracked.push(tracked_log(&mut ByteReader::new(sized(reader)?))?);
+            }
+            (RocksDb, SIZED_WALS_DELETED) => {
+                self.logs_tracked_from = Some(number(&mut ByteReader::new(sized(reader)?))?);
             }
             (RocksDb, _) if tag & SKIPPABLE_TAG != 0 => {
                 sized(reader)?;
@@ -172,10 +187,10 @@ impl ForeignEdit {
     ) -> Result<(), ForeignDecodeError> {
         let table_level = level(reader)?;
         let file_number = number(reader)?;
-        let path = if tag == 102 { number(reader)? } else { 0 };
+        let path = if tag == NEW_FILE_WITH_PATH { number(reader)? } else { 0 };
         let size = number(reader)?;
 
-        let has_range_keys = tag == 104;
+        let has_range_keys = tag == NEW_FILE_WITH_RANGE_KEYS;
         let has_four_keys = has_range_keys && reader.u8().ok_or(Malformed)? & 1 == 1;
         let mut key = || split_key(sized(reader)?).ok_or(Malformed);
         let (first, _) = key()?;
@@ -185,7 +200,7 @@ impl ForeignEdit {
             key()?;
         }
 
-        let seqnos = if tag == 7 { None } else { Some((number(reader)?, number(reader)?)) };
+        let seqnos = if tag == NEW_FILE { None } else { Some((number(reader)?, number(reader)?)) };
         let mut table = NamedTable {
             size,
             keys: (first.to_vec(), last.to_vec()),
@@ -197,20 +212,28 @@ impl ForeignEdit {
         };
 
         // The newer tags have custom fields, which end with field 1.
-        while tag >= 103
+        while tag >= NEW_FILE_WITH_FIELDS
             && let field @ (0 | 2..) = number(reader)?
         {
             let mut content = || sized(reader).map(ByteReader::new);
             match (dialect, field) {
-                (RocksDb, 3) => self.log_to_keep = Some(content()?.u64().ok_or(Malformed)?),
-                (RocksDb, 4) => {
+                (RocksDb, FIELD_MIN_LOG_TO_KEEP) => {
+                    self.log_to_keep = Some(content()?.u64().ok_or(Malformed)?)
+                }
+                (RocksDb, FIELD_OLDEST_BLOB_FILE) => {
                     table.oldest_blob = Some(number(&mut content()?)?).filter(|it| *it > 0)
                 }
-                (RocksDb, 16) => table.lacks_times = content()?.u8() == Some(0),
-                (RocksDb, 65) => table.path = number(&mut content()?)?,
-                (Pebble, 66..=68 | 71) => return Err(Unknown(VIRTUAL.into())),
-                (Pebble, 69) => catalog.read_references(file_number, 1, reader)?,
-                (Pebble, 70) => catalog.read_references(file_number, 2, reader)?,
+                (RocksDb, FIELD_HAS_TIMESTAMPS) => table.lacks_times = content()?.u8() == Some(0),
+                (RocksDb, FIELD_PATH) => table.path = number(&mut content()?)?,
+                (Pebble, _) if VIRTUAL_FIELDS.contains(&field) => {
+                    return Err(Unknown(VIRTUAL.into()));
+                }
+                (Pebble, FIELD_BLOB_REFERENCES) => {
+                    catalog.read_references(file_number, 1, reader)?
+                }
+                (Pebble, FIELD_BLOB_REFERENCES_2) => {
+                    catalog.read_references(file_number, 2, reader)?
+                }
                 _ => skip(field, reader)?,
             }
         }

@@ -51,6 +51,7 @@ pub struct TableMeta {
     pub expiry: TableExpiry,
 }
 
+#[doc(hidden)]
 impl TableMeta {
     /// Whether the key ranges of two SSTables overlap.
     #[must_use]

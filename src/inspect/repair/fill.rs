@@ -200,6 +200,13 @@ struct Filler<'a> {
 }
 
 impl<'a> Filler<'a> {
+    /// Decides the state of one key, writes it if it differs from the saved state, and lists the key
+    /// if that state is uncertain.
+    ///
+    /// For example, a lost block held the sequence numbers 40 to 60, and the store still has `tide=low`
+    /// at 10. A backup that was made at 55 has `tide=high` at 50. Step 1 chooses `high`, and step 3
+    /// writes it. The block may also have held a write of `tide` after 55, so the gap stays open, and
+    /// step 4 lists the key. Retained WALs that reach from 56 to the last flush would close the gap.
     fn fill_key<E: From<Error>>(
         &mut self,
         evidence: &KeyEvidence<'_>,
@@ -210,6 +217,7 @@ impl<'a> Filler<'a> {
         let gaps = self.gaps_of(evidence);
         let Some(floor) = gaps.iter().map(|gap| gap.floor).min() else { return Ok(()) };
 
+        // Step 1: choose the source that reaches furthest, and find the gaps that it leaves open.
         let usable = evidence.others.iter().filter(|it| it.until >= floor && it.until > kept.until);
         let best = *usable.max_by_key(|it| (it.until, it.is_proven)).unwrap_or(&kept);
         let is_changed = best.value != kept.value;
@@ -217,13 +225,15 @@ impl<'a> Filler<'a> {
         let open: Vec<_> =
             gaps.iter().filter(|gap| !self.is_closed(gap, &best, is_restored, evidence)).collect();
 
-        // No loss can have contained this value. So the store had dropped it before the corruption.
+        // Step 2: leave out a value that no loss can have contained. The store had dropped it before
+        // the corruption.
         let is_too_new = gaps.iter().all(|gap| best.seqno > gap.newest);
         let is_too_old = open.is_empty() && gaps.iter().all(|gap| best.seqno < gap.oldest);
         if is_restored && best.is_proven && (is_too_new || is_too_old) && kept.value.is_none() {
             return Ok(());
         }
 
+        // Step 3: write the chosen state.
         self.uncertain.extend(open.iter().map(|gap| gap.loss));
         let is_users = Keyspace::split(key).0 != Keyspace::SYSTEM;
         // After a loss that may concern any key, only the keys that the fill changes are listed.
@@ -237,6 +247,7 @@ impl<'a> Filler<'a> {
             self.filled.deleted += u64::from(is_users && best.value.is_none());
         }
 
+        // Step 4: list the key if a gap is still open.
         if is_listed {
             visit(UncertainKey {
                 key,

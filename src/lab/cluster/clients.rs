@@ -356,7 +356,7 @@ impl ClientWorkload {
             reply = self.retry_until_reply(&["RAFT", "REMOVE", &node]).ok();
             match &reply {
                 // An earlier attempt has succeeded, but its reply was lost.
-                Some(RespValue::Refusal(why)) => why.contains("no server has the number"),
+                Some(RespValue::Refusal(why)) => why.contains(crate::cluster::NO_SUCH_MEMBER),
                 other => matches!(other, Some(RespValue::Word(_))),
             }
         });

@@ -188,7 +188,7 @@ impl TestMember {
         match self.server.run() {
             Err(_) if self.was_full.load(Ordering::Acquire) => Ok(false),
             Err(_) if read_fault(&self.fault_file) == Some(MachineFault::Corruption) => Ok(false),
-            Err(error) if error.to_string().contains("was removed from the cluster") => Ok(false),
+            Err(error) if error.to_string().contains(crate::cluster::REMOVED) => Ok(false),
             stopped => stopped.map(|()| true),
         }
     }

@@ -1,6 +1,7 @@
 //! Accepts and closes client connections.
 
 use super::*;
+use crate::server::request_error::TOO_MANY_CLIENTS;
 use crate::server::store::databases::HeldDatabases;
 
 impl EventLoop {
@@ -57,7 +58,7 @@ impl EventLoop {
         count(&state.stats.connections, 1);
         if !is_owner && !self.has_room_for_client() {
             count(&state.stats.rejected, 1);
-            return io::Write::write_all(&mut socket, b"-ERR max number of clients reached\r\n");
+            return io::Write::write_all(&mut socket, TOO_MANY_CLIENTS.as_bytes());
         }
 
         let mut held = HeldDatabases::new();

@@ -9,6 +9,7 @@ use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
 
+use crate::server::request_error::{OUTCOME_UNKNOWN, TOO_MANY_CLIENTS};
 use crate::text::{fields, json};
 
 /// A response whose body is complete, or streamed.
@@ -82,8 +83,10 @@ fn status_of(why: &str) -> StatusCode {
         "NOPERM" => StatusCode::FORBIDDEN,
         // Nothing was written, and a retry may succeed.
         "MISCONF" | "TRYAGAIN" | "CLUSTERDOWN" => StatusCode::SERVICE_UNAVAILABLE,
-        _ if why.starts_with("ERR max number of clients") => StatusCode::SERVICE_UNAVAILABLE,
-        _ if why.starts_with("ERR the outcome is unknown") => StatusCode::INTERNAL_SERVER_ERROR,
+        _ if why == TOO_MANY_CLIENTS.trim_matches(['-', '\r', '\n']) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+        _ if why.starts_with(OUTCOME_UNKNOWN) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::BAD_REQUEST,
     }
 }

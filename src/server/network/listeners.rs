@@ -28,6 +28,7 @@ use crate::runtime::sockets::keep_alive;
 use crate::server::execution::worker_pool::LoopNotifier;
 use crate::server::http::HttpClient;
 use crate::server::limits::IDLE_TIMEOUT;
+use crate::server::request_error::TOO_MANY_CLIENTS;
 use crate::server::state::count;
 use crate::server::store::reopening::StateSlot;
 use crate::{Error, Result};
@@ -166,7 +167,7 @@ async fn handle_connection(
 /// Replies that there are too many clients, and closes the connection.
 async fn reject(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: ListenerProtocol) {
     let text = match protocol {
-        ListenerProtocol::Redis => "-ERR max number of clients reached\r\n",
+        ListenerProtocol::Redis => TOO_MANY_CLIENTS,
         ListenerProtocol::Http => {
             "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n"
         }

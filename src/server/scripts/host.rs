@@ -15,7 +15,8 @@ use super::interpreter::{Interpreter, MEMORY_MAX};
 use super::replies::{ReplyWriter, read_reply};
 use super::{LuaScript, name_of};
 use crate::server::commands::{
-    self, ADMIN, Command, CommandContext, LOCAL, NO_SCRIPT, READ, REDIS_VERSION, SLOW, WRITE,
+    self, ADMIN, Command, CommandContext, LOCAL, LookupError, NO_SCRIPT, READ, REDIS_VERSION, SLOW,
+    WRITE,
 };
 use crate::server::execution::dispatch::{DISK_FULL, check_allowed};
 use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, native};
@@ -232,11 +233,13 @@ impl ScriptHost<'_, '_, '_> {
         self.request(call, |this, args| {
             let command = match commands::find(args, &mut None) {
                 Ok(command) => command,
-                Err(why) if why.starts_with("unknown") => {
-                    let word_count = if why.starts_with("unknown subcommand") { 2 } else { 1 };
-                    return failure(call, &unknown_command(args, word_count));
+                Err(LookupError::UnknownCommand(_)) => {
+                    return failure(call, &unknown_command(args, /* word_count */ 1));
                 }
-                Err(why) if why.starts_with("wrong number") => {
+                Err(LookupError::UnknownSubcommand { .. }) => {
+                    return failure(call, &unknown_command(args, /* word_count */ 2));
+                }
+                Err(LookupError::WrongArity(_)) => {
                     return failure(
                         call,
                         "ERR Wrong number of args calling Redis command from script",

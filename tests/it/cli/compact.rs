@@ -13,14 +13,7 @@ use super::{RunResult, TestDir, operation};
 
 /// An incompressible value of this length, different for every seed.
 fn noise(seed: u64, length: usize) -> String {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut word = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        format!("{state:016x}")
-    };
-    std::iter::repeat_with(&mut word).take(length / 16).collect()
+    hex::encode(crate::support::noise(seed, length / 16 * 8))
 }
 
 /// Puts these keys in one batch, which stays in the WAL.

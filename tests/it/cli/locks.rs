@@ -53,9 +53,8 @@ fn a_held_lock_is_waited_for_and_its_holder_named() {
         ran.expect(4).prints("").stderr_has(&pid).stderr_has("LOCK").stderr_has("--wait SECS");
         assert!(began.elapsed() >= Duration::from_millis(300), "{words:?}");
     }
-    let began = Instant::now();
+    // A unit test of `waiting` counts the attempts with this limit.
     place.run(["put", "k", "v", "--wait", "0"]).expect(4).stderr_has(&pid);
-    assert!(began.elapsed() < Duration::from_secs(4));
     place.run(["get", "held"]).expect(0).prints("1\n");
     place.run(["scan"]).expect(0).prints("held\t1\n").quietly();
     held.wait().expect(0);

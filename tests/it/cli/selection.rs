@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use beachdb::runtime::inline::SplitMix64;
 use beachdb::{Db, Durability, Options, Result, WriteBatch};
 use serde_json::Value;
 
@@ -33,34 +34,24 @@ pub(super) fn seqnos(objects: &[Value]) -> Vec<u64> {
     objects.iter().map(|object| object["seqno"].as_u64().expect("a seqno")).collect()
 }
 
-/// A seeded generator of small numbers.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.0 >> 33) % end
-    }
-
-    fn key(&mut self) -> String {
-        format!("tenant/{}/{:03}", ["acme", "globex"][self.below(2) as usize], self.below(300))
-    }
+fn random_key(rng: &mut SplitMix64) -> String {
+    format!("tenant/{}/{:03}", ["acme", "globex"][rng.below(2) as usize], rng.below(300))
 }
 
 /// Writes a history with two keyspaces, range deletes, flushes and a compaction.
-fn random_store(dice: &mut Dice) -> Result<TestDir> {
+fn random_store(rng: &mut SplitMix64) -> Result<TestDir> {
     let place = TestDir::new();
     let db = Options::new().table_size(32 << 10).open(place.db())?;
     let keyspaces = [db.keyspace("default")?, db.keyspace("users")?];
     for step in 1..=1400 {
-        let keyspace = keyspaces[dice.below(2) as usize];
-        let key = dice.key();
+        let keyspace = keyspaces[rng.below(2) as usize];
+        let key = random_key(rng);
         let mut batch = WriteBatch::new();
-        match dice.below(100) {
+        match rng.below(100) {
             0 => batch.delete_range(keyspace.key(&key[..key.len() - 1])..keyspace.key(key + "~")),
             1 => batch.delete_range(keyspace.key("tenant/acme/1")..keyspace.key("tenant/acme/25")),
             2..20 => batch.delete(keyspace.key(key)),
-            _ => batch.put(keyspace.key(key), format!("{:0200}", dice.below(1000))),
+            _ => batch.put(keyspace.key(key), format!("{:0200}", rng.below(1000))),
         };
         db.write(batch, Durability::Buffered)?;
         match step {
@@ -99,8 +90,8 @@ impl Range {
 
 #[test]
 fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
-    let mut dice = Dice(1);
-    let place = random_store(&mut dice)?;
+    let mut rng = SplitMix64::new(1);
+    let place = random_store(&mut rng)?;
     let dir = place.0.path();
     let mut tombstones = 0;
     for (program, kind) in
@@ -108,9 +99,9 @@ fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
     {
         let all = objects(dir, &format!("{program} db"), kind);
         for round in 0..9 {
-            let key = dice.key();
+            let key = random_key(&mut rng);
             let prefix = key[..key.len() - 1].to_owned();
-            let keyspace = [None, Some("default"), Some("users")][dice.below(3) as usize];
+            let keyspace = [None, Some("default"), Some("users")][rng.below(3) as usize];
             let (mut options, to) = match round % 3 {
                 0 => (format!("--prefix {prefix}"), format!("{prefix}~")),
                 1 => (format!("--match {prefix}?"), format!("{prefix}~")),
@@ -138,13 +129,13 @@ fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
 
 #[test]
 fn the_dumps_show_every_version_and_range_delete_that_find_shows() -> Result<()> {
-    let mut dice = Dice(2);
-    let place = random_store(&mut dice)?;
+    let mut rng = SplitMix64::new(2);
+    let place = random_store(&mut rng)?;
     let dir = place.0.path();
     let mut covered = 0;
     for _ in 0..12 {
-        let key = format!("tenant/acme/{:03}", 90 + dice.below(170));
-        let keyspace = ["default", "users"][dice.below(2) as usize];
+        let key = format!("tenant/acme/{:03}", 90 + rng.below(170));
+        let keyspace = ["default", "users"][rng.below(2) as usize];
         let found = objects(dir, &format!("beach --db db --in {keyspace} find {key}"), "found");
         let logged =
             objects(dir, &format!("beach-walDump --old --in {keyspace} --key {key} db"), "op");
@@ -173,7 +164,7 @@ fn the_dumps_show_every_version_and_range_delete_that_find_shows() -> Result<()>
 
 #[test]
 fn the_last_operations_are_counted_across_retained_wals() -> Result<()> {
-    let place = random_store(&mut Dice(3))?;
+    let place = random_store(&mut SplitMix64::new(3))?;
     let dir = place.0.path();
     for (options, count) in
         [("", 5), ("", 150), (" --op del --in users", 40), (" --op del-range", 999)]

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use beachdb::vfs::os::OsVfs;
-use beachdb::vfs::{Access, File, Lock, Vfs};
 use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 use tempfile::TempDir;
 
-use crate::support::child;
+use super::disguised_vfs::DisguisedVfs;
 #[cfg(target_os = "linux")]
 use crate::support::process::Command;
 #[cfg(target_os = "linux")]
 use crate::support::skips::{Need, require};
+use crate::support::{child, copy_dir};
 
 fn scratch() -> TempDir {
     tempfile::tempdir().expect("a directory")
@@ -53,14 +53,6 @@ fn buffered(db: &Db, key: String, value: &[u8]) -> Result<()> {
     let mut batch = WriteBatch::new();
     batch.put(key, value);
     db.write(batch, Durability::Buffered).map(drop)
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("a listing") {
-        let entry = entry.expect("an entry");
-        fs::copy(entry.path(), to.join(entry.file_name())).expect("copied");
-    }
 }
 
 fn file_contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
@@ -419,56 +411,13 @@ fn a_full_disk_only_refuses_writes() -> Result<()> {
     Ok(())
 }
 
-/// A wrapper around the real file system that reports itself as NFS.
-#[derive(Debug)]
-struct Remote(Arc<dyn Vfs>);
-
-impl Vfs for Remote {
-    fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
-        Ok(Arc::new(Remote(self.0.hold_dir(dir)?)))
-    }
-    fn network_name(&self, _: &Path) -> Option<&'static str> {
-        Some("nfs")
-    }
-    fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
-        self.0.create(path)
-    }
-    fn open(&self, path: &Path, access: Access) -> Result<Arc<dyn File>> {
-        self.0.open(path, access)
-    }
-    fn exists(&self, path: &Path) -> Result<bool> {
-        self.0.exists(path)
-    }
-    fn list(&self, dir: &Path) -> Result<Vec<String>> {
-        self.0.list(dir)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.0.rename(from, to)
-    }
-    fn link(&self, from: &Path, to: &Path) -> Result<()> {
-        self.0.link(from, to)
-    }
-    fn remove(&self, path: &Path) -> Result<()> {
-        self.0.remove(path)
-    }
-    fn create_dir_all(&self, path: &Path) -> Result<bool> {
-        self.0.create_dir_all(path)
-    }
-    fn sync_dir(&self, path: &Path) -> Result<()> {
-        self.0.sync_dir(path)
-    }
-    fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {
-        self.0.lock(path, content)
-    }
-}
-
 /// On a network file system the store opens, and `recovery().network` names the file system. On a
 /// local file system, that field is `None`.
 #[test]
 fn a_network_file_system_is_reported() -> Result<()> {
     let dir = scratch();
-    let remote =
-        Options::new().vfs(Arc::new(Remote(Arc::new(OsVfs)))).open(dir.path().join("far"))?;
+    let nfs = DisguisedVfs { inner: Arc::new(OsVfs), free_size: None, network_name: Some("nfs") };
+    let remote = Options::new().vfs(Arc::new(nfs)).open(dir.path().join("far"))?;
     assert_eq!(remote.recovery().network, Some("nfs"));
     let local = Db::open(dir.path().join("near"))?;
     assert_eq!(local.recovery().network, None);

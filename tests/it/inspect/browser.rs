@@ -122,14 +122,9 @@ fn a_large_store_is_inspected_with_little_memory() {
         std::env::var("BEACH_SITE_MB").map_or(300, |it| it.parse().expect("a number"));
     let report = visit_with("large", |home| {
         let db = Db::open(home.join("large")).expect("a store");
-        let (mut writer, mut state) = (db.ingest_writer().expect("a writer"), 1_u64);
-        for number in 0..megabytes * 1000 {
-            // Digits that do not compress.
-            let mut next = || {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                hex::encode(state.to_be_bytes())
-            };
-            let value: String = (0..62).map(|_| next()).collect();
+        let mut writer = db.ingest_writer().expect("a writer");
+        for (seed, number) in (0..).zip(0..megabytes * 1000) {
+            let value = hex::encode(crate::support::noise(seed, 496));
             writer.put(format!("{number:010}"), value).expect("it is written");
         }
         writer.put("last", "The Needle").expect("it is written");

@@ -28,6 +28,7 @@ use crate::inspect::schema::assert_valid;
 use crate::server::append_logs::{append, entry, follow};
 use crate::server::http::http_call;
 use crate::server::{Connection, ServerProcess, free_port, until};
+use crate::support::copy_dir;
 use crate::support::process::Command;
 
 /// An election timeout that a busy machine does not reach.
@@ -665,19 +666,6 @@ fn restore_in_place(copy: &Path, dir: &Path) {
         }
         for file in files(copy).filter(is_file) {
             fs::copy(file.path(), dir.join(place).join(file.file_name())).expect("a copy");
-        }
-    }
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a directory");
-    for file in fs::read_dir(from).expect("files") {
-        let file = file.expect("a file");
-        let (kind, target) = (file.file_type().expect("a kind"), to.join(file.file_name()));
-        if kind.is_dir() {
-            copy_dir(&file.path(), &target);
-        } else if kind.is_file() {
-            fs::copy(file.path(), target).expect("copied");
         }
     }
 }

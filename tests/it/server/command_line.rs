@@ -92,8 +92,8 @@ fn a_short_listing_asks_the_server_and_falls_back_to_the_files() {
     assert_eq!(beach(&dir, short[0]), alone[0]);
 }
 
-/// A client reads throughout the delete. If the delete blocked the server, one read would take
-/// nearly as long as the whole command.
+/// One client writes a key again and again, and another reads it until it sees each write. The write
+/// that waits behind the delete must be overtaken by many reads.
 #[test]
 fn del_match_deletes_many_keys_while_other_clients_read() {
     let home = tempfile::tempdir().expect("a directory");
@@ -102,21 +102,25 @@ fn del_match_deletes_many_keys_while_other_clients_read() {
     create_store(&dir, count);
     let server = ServerProcess::start(&dir, &[]);
     let mut client = server.connect();
-    let mut waits = Vec::new();
+    let mut writer = server.connect();
+    let mut most_reads = 0;
     let (status, _, hint) = thread::scope(|scope| {
         let delete = scope.spawn(|| beach(&dir, &["del", "--match", "cache:*"]));
-        while !delete.is_finished() {
-            let began = std::time::Instant::now();
-            let reply = client.call(&["APPLY", "GET", "default", "cache:page:000000000", "absent"]);
-            assert!(reply.starts_with("*4"), "{reply}");
-            waits.push(began.elapsed());
+        for round in (0..u64::MAX).take_while(|_| !delete.is_finished()) {
+            let value = format!("round {round}");
+            writer.send(&super::request(&["SET", "probe", &value]));
+            let mut reads = 0;
+            while !client.call(&["APPLY", "GET", "default", "probe", "absent"]).contains(&value) {
+                reads += 1;
+            }
+            assert_eq!(writer.read_reply(), b"+OK\r\n");
+            most_reads = most_reads.max(reads);
         }
         delete.join().expect("the command")
     });
     assert!(status == 0 && hint.contains(&format!("\ndeleted {count} keys")), "{hint}");
-    let longest = *waits.iter().max().expect("a read");
-    assert!(2 * longest < waits.iter().sum::<std::time::Duration>(), "a read took {longest:?}");
-    assert_eq!(beach(&dir, &["scan", "--count"]).1, "0\n");
+    assert!(most_reads > 10, "only {most_reads} reads overtook a write");
+    assert_eq!(beach(&dir, &["scan", "--keys-only"]).1, "probe\n");
 }
 
 #[test]

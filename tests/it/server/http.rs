@@ -309,11 +309,16 @@ fn small_requests_overtake_stalled_large_ones() {
         stream.write_all(rest).expect("sent");
     }
     std::thread::sleep(std::time::Duration::from_millis(300));
-    let began = std::time::Instant::now();
     assert_eq!(http_call(&server, "GET /v1/keys/small", "").body, "1");
     let batch = r#"{"op":"put","key":"small","value":"2"}"#;
     assert_eq!(http_call(&server, "POST /v1/batch", batch).status, 200);
-    assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
+
+    // The small requests have not waited until the server gave up on the large ones.
+    for stream in half {
+        stream.set_nonblocking(true).expect("an option");
+        let unanswered = stream.peek(&mut [0]).map_err(|error| error.kind());
+        assert_eq!(unanswered, Err(std::io::ErrorKind::WouldBlock));
+    }
 }
 
 /// Together the batches exceed the memory for requests, and none is complete before the others have

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
+use beachdb::runtime::inline::SplitMix64;
+
 use super::http::http_call;
 use super::{Connection, ServerProcess, request};
 use crate::support::by_tier;
@@ -82,12 +84,8 @@ fn no_command_bypasses_permissions() {
     let before = others();
     let commands = all_commands(&mut log_in(&server, "root", &admin));
     assert!(commands.len() > 100, "{commands:?}");
-    let mut drawn = 1_u64;
-    let mut draw = |below: usize| {
-        drawn =
-            drawn.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (drawn >> 33) as usize % below
-    };
+    let mut random = SplitMix64::new(1);
+    let mut draw = |below: usize| random.below(below as u64) as usize;
     for (name, password) in [("shop", &shop), ("reader", &reader)] {
         let mut client = log_in(&server, name, password);
         for command in &commands {

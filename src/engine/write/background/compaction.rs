@@ -138,6 +138,8 @@ impl StoreWriter {
         Step::After(wait)
     }
 
+    /// Runs one compaction. The numbered steps are those of "Compaction" in
+    /// docs/internals/architecture.md.
     fn run_job(
         &self,
         job: &Job,
@@ -158,7 +160,7 @@ impl StoreWriter {
             output: job.output,
         });
 
-        // Do the job's file work, and find the SSTables that replace the inputs.
+        // Step 1: merge the inputs into new, durable SSTables, unless they only move or are dropped.
         let merged = match job.action {
             Action::Merge => {
                 // Replace a broken manifest before creating files that an edit will refer to.
@@ -186,6 +188,7 @@ impl StoreWriter {
             (None, _) => Vec::new(),
         };
 
+        // Step 2: replace the inputs with the outputs, in one manifest edit.
         let tables: Vec<_> = added.iter().map(|table| table.number).collect();
         let edit = Edit {
             reason: if job.action == Action::Move { Reason::Move } else { Reason::Compaction },
@@ -204,6 +207,7 @@ impl StoreWriter {
         self.install(edit, applied_deletes, count, None, || {})?;
         self.note_size_after_job();
 
+        // Step 3: retire the inputs. Their files are removed after their last reader has finished.
         if job.action != Action::Move {
             self.reader.tables.retire(&inputs);
             let mut state = self.compactions.state.lock();

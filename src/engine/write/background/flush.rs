@@ -42,6 +42,15 @@ const MARK_RETRY_US: u64 = 2000;
 /// neighbouring runs until there are at most this many.
 const TIMED_RUNS_MAX: usize = 128;
 
+/// The choices for one flush.
+struct FlushPlan {
+    job: u64,
+    started_us: u64,
+    /// On a full disk, this filter leaves out the entries that later writes have deleted.
+    filter: Option<FullDiskFilter>,
+    series: SeriesPlan,
+}
+
 impl StoreWriter {
     /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
     /// retried after a while, or as soon as a write has reported the failure.
@@ -104,26 +113,54 @@ impl StoreWriter {
         self.reader.report(&Event::JobFailed { error: error.to_string() });
     }
 
+    /// Flushes one memtable. The numbered steps are those of "Flushes" in
+    /// docs/internals/architecture.md.
     fn flush_one(&self, immutable: &Arc<Immutable>) -> Result<(), WriteFailure> {
+        let flush = self.plan_flush(immutable);
+
+        // Steps 1 and 2: write the SSTables, and fsync them and the directory.
+        let mut tables = Vec::new();
+        if !immutable.memtable.is_empty() {
+            // Replace a broken manifest before creating a file that an edit will refer to.
+            self.manifest.lock().roll_over_after_failure()?;
+            tables = self.write_tables(immutable, &flush).map_err(WriteFailure::Refused)?;
+        }
+
+        // Steps 3 and 4: append the edit to the manifest, and publish the new superversion.
+        let rename_guard = self.retained_wals.rename_lock.lock();
+        self.install_flush(immutable, flush, &tables)?;
+
+        // Step 5: keep the memtable's WALs as retained WALs, which recovery never replays.
+        self.retained_wals.keep(&self.reader.files, &immutable.logs, self.queue.is_closed());
+        if let Some(log) = immutable.logs.last() {
+            self.retained_wals.trim_when_closed(*log, immutable.log_size);
+        }
+        drop(rename_guard);
+
+        self.after_flush(&tables)
+    }
+
+    /// Reports the start of a flush, and decides what it writes.
+    fn plan_flush(&self, immutable: &Immutable) -> FlushPlan {
         let job = self.next_job.fetch_add(1, Ordering::Relaxed);
-        let started = self.reader.files.runtime.monotonic_us();
-        let entries = immutable.memtable.entries();
-        self.reader.report(&Event::FlushBegun { job, entries });
+        let started_us = self.reader.files.runtime.monotonic_us();
+        self.reader.report(&Event::FlushBegun { job, entries: immutable.memtable.entries() });
 
         self.reader.save_undo_points(&immutable.memtable);
         let is_short_of_space =
             self.full_disk.was_full() || self.failed_flushes.load(Ordering::Relaxed) > 0;
         let filter = is_short_of_space.then(|| self.full_disk_filter());
-        let series = self.plan_series(immutable);
-        let mut tables = Vec::new();
-        if entries > 0 {
-            // Replace a broken manifest before creating a file that an edit will refer to.
-            self.manifest.lock().roll_over_after_failure()?;
-            tables = self
-                .write_tables(job, immutable, &series, filter.as_ref())
-                .map_err(WriteFailure::Refused)?;
-        }
+        FlushPlan { job, started_us, filter, series: self.plan_series(immutable) }
+    }
 
+    /// Replaces the memtable with its SSTables, first in the manifest and then for readers.
+    fn install_flush(
+        &self,
+        immutable: &Arc<Immutable>,
+        flush: FlushPlan,
+        tables: &[TableMeta],
+    ) -> Result<(), WriteFailure> {
+        let FlushPlan { job, started_us, filter, series } = flush;
         let mut timeline = immutable.memtable.timeline(immutable.last_seqno);
         timeline.thin(TIMED_RUNS_MAX);
         let edit = Edit {
@@ -136,39 +173,30 @@ impl StoreWriter {
             tables_added: tables.iter().map(|table| (Level(0), table.clone())).collect(),
             ..Edit::default()
         };
-        let count = |counters: &mut Counters| count_flush(counters, &tables);
+
+        let count = |counters: &mut Counters| count_flush(counters, tables);
         let applied_deletes = filter.and_then(|filter| filter.deletes.hint());
-
-        // A listener may read the new SSTable, so report it before a compaction can remove it.
-        let report = || {
-            if tables.len() > 1 {
-                let tables = tables.iter().map(|table| table.number).collect();
-                self.reader.report(&Event::FlushSplit { job, tables });
-            }
-            let largest = tables.iter().max_by_key(|table| table.size);
-            self.reader.report(&Event::FlushEnded {
-                job,
-                table: largest.map(|table| (table.number, table.size)),
-                us: self.reader.files.runtime.monotonic_us().saturating_sub(started),
-            });
-        };
-
         let flushed = Flushed { immutable, growing_ends: &series.growing_ends };
-        let rename_guard = self.retained_wals.rename_lock.lock();
+        // A listener may read the new SSTable, so report it before a compaction can remove it.
+        let report = || self.report_flush(job, started_us, tables);
+
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, applied_deletes, count, Some(flushed), report)?;
         self.reader.clock.flushed(&immutable.memtable);
-        self.retained_wals.keep(&self.reader.files, &immutable.logs, self.queue.is_closed());
-        if let Some(log) = immutable.logs.last() {
-            self.retained_wals.trim_when_closed(*log, immutable.log_size);
-        }
-        drop(rename_guard);
+        Ok(())
+    }
 
-        self.notifier.notify_all();
-        for table in &tables {
-            self.queue_warm_up(&[table.number]);
+    fn report_flush(&self, job: u64, started_us: u64, tables: &[TableMeta]) {
+        if tables.len() > 1 {
+            let tables = tables.iter().map(|table| table.number).collect();
+            self.reader.report(&Event::FlushSplit { job, tables });
         }
-        self.after_flush()
+        let largest = tables.iter().max_by_key(|table| table.size);
+        self.reader.report(&Event::FlushEnded {
+            job,
+            table: largest.map(|table| (table.number, table.size)),
+            us: self.reader.files.runtime.monotonic_us().saturating_sub(started_us),
+        });
     }
 
     fn plan_series(&self, immutable: &Immutable) -> SeriesPlan {
@@ -181,13 +209,7 @@ impl StoreWriter {
     }
 
     /// Writes the SSTables, and makes the files and their names durable.
-    fn write_tables(
-        &self,
-        job: u64,
-        immutable: &Immutable,
-        series: &SeriesPlan,
-        filter: Option<&FullDiskFilter>,
-    ) -> Result<Vec<TableMeta>> {
+    fn write_tables(&self, immutable: &Immutable, flush: &FlushPlan) -> Result<Vec<TableMeta>> {
         // Rule 13: versions that a snapshot sees are kept. Later snapshots see everything in the memtable.
         let mut snapshot_seqnos = self.reader.kept_seqnos();
         snapshot_seqnos.retain(|seqno| *seqno < immutable.last_seqno);
@@ -197,11 +219,11 @@ impl StoreWriter {
         let output = MemtableOutput {
             memtable,
             readers: &snapshot_seqnos,
-            job,
+            job: flush.job,
             logs: &immutable.logs,
-            compression: self.flush_compression(immutable, series),
-            filter,
-            split_keys: &series.split_keys,
+            compression: self.flush_compression(immutable, &flush.series),
+            filter: flush.filter.as_ref(),
+            split_keys: &flush.series.split_keys,
         };
         let tables = output.write(&self.reader.files)?;
         let kept_entries = tables.iter().map(|table| table.entries).sum();
@@ -241,8 +263,14 @@ impl StoreWriter {
         }
     }
 
-    /// Runs [`StoreWriter::complete_flush`] now, or leaves it to a later step of the flush worker.
-    fn after_flush(&self) -> Result<(), WriteFailure> {
+    /// Announces the new SSTables. Then runs [`StoreWriter::complete_flush`], or leaves that to a
+    /// later step of the flush worker.
+    fn after_flush(&self, tables: &[TableMeta]) -> Result<(), WriteFailure> {
+        self.notifier.notify_all();
+        for table in tables {
+            self.queue_warm_up(&[table.number]);
+        }
+
         // Do not block: a writer that holds the write lock may be waiting for this very flush.
         let Some(mut write_state) = self.write_state.try_lock() else {
             self.has_pending_mark.store(true, Ordering::Relaxed);

@@ -136,6 +136,7 @@ fn earlier_failure_error() -> Error {
     Error::InvalidArgument("an earlier write to this SSTable failed".to_owned())
 }
 
+/// # Building SSTables
 impl Options {
     /// Starts a standalone SSTable, using the compression and the file system of these options.
     ///

@@ -5,18 +5,12 @@ use beachdb::Keyspace;
 use beachdb::runtime::Runtime;
 
 use super::*;
+use crate::support::noise;
 
 /// Writes the keys `log 000000` and so on, in a keyspace, with values of a kilobyte that do not compress.
 fn fill_in(db: &Db, keyspace: Keyspace, numbers: std::ops::Range<u64>, round: u64) {
     for n in numbers {
-        let mut state = (n << 8 | round).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        let mut word = || {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state.to_le_bytes()
-        };
-        let value: Vec<u8> = (0..128).flat_map(|_| word()).collect();
+        let value = noise(n << 8 | round, 1024);
         let mut batch = WriteBatch::new();
         batch.put(keyspace.key(format!("log {n:06}")), value);
         db.write(batch, Durability::Buffered).expect("write");

@@ -8,6 +8,7 @@ use beachdb::runtime::Runtime;
 use beachdb::vfs::fault::{FaultVfs, OpKind};
 
 use super::*;
+use crate::support::noise;
 
 pub(super) const TABLE_SIZE: u64 = 128 << 10;
 
@@ -52,20 +53,6 @@ impl Machine {
             self.runtime.run_until_idle();
         }
     }
-}
-
-/// Returns bytes that do not compress.
-pub(super) fn noise(seed: u64, size: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut bytes = Vec::with_capacity(size + 8);
-    while bytes.len() < size {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        bytes.extend_from_slice(&state.to_le_bytes());
-    }
-    bytes.truncate(size);
-    bytes
 }
 
 pub(super) fn put(db: &Db, number: u64, size: usize) {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use beachdb::Attributes;
 use beachdb::runtime::Runtime;
 
-use super::machine::{Machine, TABLE_SIZE, noise, put, size};
+use super::machine::{Machine, TABLE_SIZE, put, size};
 use super::*;
+use crate::support::noise;
 
 /// Compares the store's size with the size that a full compaction leaves.
 fn assert_is_small(db: &Db, case: &str) {

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use beachdb::runtime::Runtime;
 
-use super::machine::{Machine, noise, put, size};
+use super::machine::{Machine, put, size};
 use super::*;
+use crate::support::noise;
 
 /// Returns the keys that the command with this number writes, each with the size of its value. The
 /// size 0 deletes the key.

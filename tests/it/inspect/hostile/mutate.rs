@@ -2,6 +2,8 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use beachdb::runtime::inline::SplitMix64;
+
 /// Boundary values to write over a length or an offset.
 const BOUNDARY_VALUES: [u64; 12] = [
     0,
@@ -23,21 +25,18 @@ const SIZE_MAX: usize = 1 << 16;
 
 pub(super) struct Mutator<'e> {
     examples: &'e [Vec<u8>],
-    state: u64,
+    random: SplitMix64,
 }
 
 impl<'e> Mutator<'e> {
     pub(super) fn new(target: &str, examples: &'e [Vec<u8>]) -> Mutator<'e> {
         let mut hasher = DefaultHasher::new();
         target.hash(&mut hasher);
-        Mutator { examples, state: hasher.finish() | 1 }
+        Mutator { examples, random: SplitMix64::new(hasher.finish()) }
     }
 
     fn below(&mut self, limit: usize) -> usize {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        (self.state >> 16) as usize % limit.max(1)
+        self.random.below(limit.max(1) as u64) as usize
     }
 
     fn example(&mut self) -> &'e [u8] {

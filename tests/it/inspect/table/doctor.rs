@@ -9,19 +9,12 @@ use beachdb::vfs::{Access, Vfs};
 
 use super::builders::{MemoryFile, Part, read, small, table};
 use crate::support::by_tier;
+use crate::support::noise;
 
 /// Builds an SSTable with pseudo-random values, in blocks of at least 4 KiB.
 fn large(id: u64, first: u64) -> Vec<u8> {
-    let mut state = id | 1;
-    let entries = (first..first + 300).map(|n| {
-        let value = std::iter::repeat_with(|| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            (state >> 56) as u8
-        });
-        (format!("key{n:06}").into_bytes(), n, Some(value.take(100).collect()))
-    });
+    let entries = (first..first + 300)
+        .map(|n| (format!("key{n:06}").into_bytes(), n, Some(noise(id << 32 | n, 100))));
     table(id, 4096, Compression::None, entries.collect::<Vec<_>>())
 }
 

@@ -101,11 +101,7 @@ fn batch(seqno: u64) -> Vec<u8> {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn reading_a_crafted_wal_takes_linear_time() -> Result<()> {
     let mut noise = header();
-    let mut state = 1u64;
-    while noise.len() < SIZE {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        noise.extend_from_slice(&state.to_be_bytes());
-    }
+    noise.extend(crate::support::noise(1, SIZE - noise.len()));
     read(&noise, "noise")?;
 
     let mut magics = header();
