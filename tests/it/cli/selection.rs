@@ -133,7 +133,10 @@ fn the_dumps_show_every_version_and_range_delete_that_find_shows() -> Result<()>
     let place = random_store(&mut rng)?;
     let dir = place.0.path();
     let mut covered = 0;
-    for _ in 0..12 {
+    for round in 0..200 {
+        if round >= 12 && covered > 0 {
+            break;
+        }
         let key = format!("tenant/acme/{:03}", 90 + rng.below(170));
         let keyspace = ["default", "users"][rng.below(2) as usize];
         let found = objects(dir, &format!("beach --db db --in {keyspace} find {key}"), "found");

@@ -455,10 +455,11 @@ fn a_compaction_relies_only_on_a_durable_time() -> Result<()> {
     db.flush()?;
     db.write(WriteBatch::new().set_time(200).clone(), Durability::Buffered)?;
     assert_eq!(db.iter().count(), 0);
+
+    // The store flushes its time before it drops the values. Otherwise the time would be 0 here.
     db.wait_for_compactions()?;
     let left = open(&sim.crash(&CrashPlan::LOSE_ALL), Clock::Written);
-    assert_eq!((left.now_ms(), left.iter().count()), (0, 100));
-    // Once the time is flushed too, the expired values are dropped.
+    assert_eq!((left.now_ms(), left.iter().count()), (200, 0));
     db.flush()?;
     db.wait_for_compactions()?;
     assert!(db.stats().levels.iter().map(|level| level.tables).sum::<u64>() <= 1);
