@@ -17,7 +17,7 @@ fn the_example_with_tokio_runs() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     assert_eq!(runtime.block_on(service::serve(dir.path().to_owned()))?, 100);
-    assert_eq!(Db::open(dir.path())?.iter().count(), 100);
+    assert_eq!(Db::open(dir.path())?.open_keyspace("sessions")?.len()?, 100);
     Ok(())
 }
 
