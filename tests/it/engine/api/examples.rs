@@ -51,10 +51,10 @@ fn the_examples_run() {
         run("quickstart"),
         "tide is Some(b\"low\")\ncrab = walks sideways\ncastle = standing\n"
     );
-    assert_eq!(run("batch"), "1003 operations, 3 log syncs\npebbles/ben = 10\n");
+    assert_eq!(run("batch"), "1004 operations, 3 log syncs\npebbles/ben = 10\n");
     assert_eq!(
         run("snapshot"),
-        "then, as of operation 3:\n  castle = standing\n  moat = dry\n  tide = low\n\
+        "then, as of operation 4:\n  castle = standing\n  moat = dry\n  tide = low\n\
          now:\n  tide = high\n  moat = full\n"
     );
     assert_eq!(run("typed_table"), "1 user\n");
