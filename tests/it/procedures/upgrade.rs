@@ -1,4 +1,4 @@
-//! The upgrades and rollbacks of `docs/install.md`.
+//! The upgrades and rollbacks of `docs/upgrading.md`.
 
 use super::Shop;
 use super::store::Contents;
