@@ -11,8 +11,7 @@
 //! - `compaction` and `memtable`, which do not depend on a store.
 //!
 //! A comment that starts with "Rule" and a number refers to that rule in
-//! `docs/internals/durability.md`. `docs/glossary.md` defines terms such as promise, mark and dead
-//! run.
+//! `docs/internals/durability.md`. `docs/glossary.md` defines terms such as promise and mark.
 
 pub mod compaction;
 mod counters;
