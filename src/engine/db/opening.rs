@@ -109,7 +109,7 @@ impl Db {
         self.reader.refresh(&mut self.clones.last_loaded.lock())
     }
 
-    /// What recovery found when the store was opened.
+    /// Returns the report of the recovery that ran when the store was opened.
     #[must_use]
     pub fn recovery(&self) -> &Recovery {
         &self.reader.recovery

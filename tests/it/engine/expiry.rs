@@ -10,7 +10,9 @@ use beachdb::runtime::inline::InlineRuntime;
 use beachdb::runtime::{Priority, Runtime, StepFn, Worker};
 use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
-use beachdb::{Attributes, Clock, Db, Durability, Error, Options, Result, Transaction, WriteBatch};
+use beachdb::{
+    Attributes, Clock, Db, Durability, Error, Options, Result, Strategy, Transaction, WriteBatch,
+};
 
 use super::movable_clock::MovableClock;
 use crate::engine::history::{DIR, tiny};
@@ -447,6 +449,37 @@ fn a_manual_compaction_ends_while_values_expire() -> Result<()> {
 /// never drops a value that would be unexpired after a power failure.
 #[test]
 fn a_compaction_relies_only_on_a_durable_time() -> Result<()> {
+    let sim = SimVfs::new();
+    let runtime = InlineRuntime::new(1);
+    let options = || tiny(sim.clone(), &runtime).clock(Clock::Written);
+
+    // This strategy leaves several SSTables to the next handle.
+    let db = options().strategy(Strategy::Fifo { size_max: 1 << 30 }).open(DIR)?;
+    for _ in 0..8 {
+        for key in ["crab", "tide"] {
+            db.put_with(key, "1", Attributes::expiring(100))?;
+        }
+        db.flush()?;
+    }
+    db.close()?;
+
+    let db = options().strategy(Strategy::Leveled).open(DIR)?;
+    db.put("wave", "1")?;
+    db.flush()?;
+    db.write(WriteBatch::new().set_time(200).clone(), Durability::Buffered)?;
+    let before = db.stats();
+    runtime.run_until_idle();
+    assert!(db.stats().compactions > before.compactions);
+    assert_eq!(db.stats().flushes, before.flushes);
+
+    let left = open(&sim.crash(&CrashPlan::LOSE_ALL), Clock::Written);
+    assert_eq!((left.now_ms(), keys(left.iter()).as_str()), (0, "crabtidewave"));
+    Ok(())
+}
+
+/// The store flushes a written time by itself, if expired data waits for that.
+#[test]
+fn a_written_time_is_flushed_to_free_expired_data() -> Result<()> {
     let sim = SimVfs::new();
     let db = open(&sim, Clock::Written);
     for n in 0..100u32 {

@@ -177,13 +177,15 @@ impl StoreWriter {
         let count = |counters: &mut Counters| count_flush(counters, tables);
         let applied_deletes = filter.and_then(|filter| filter.deletes.hint());
         let flushed = Flushed { immutable, growing_ends: &series.growing_ends };
-        // A listener may read the new SSTable, so report it before a compaction can remove it.
-        let report = || self.report_flush(job, started_us, tables);
+        // This runs before the compaction worker wakes. That worker may be waiting for the flushed
+        // time, and it may remove the new SSTable, which a listener must be able to read.
+        let on_published = || {
+            self.reader.clock.flushed(&immutable.memtable);
+            self.report_flush(job, started_us, tables);
+        };
 
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
-        self.install(edit, applied_deletes, count, Some(flushed), report)?;
-        self.reader.clock.flushed(&immutable.memtable);
-        Ok(())
+        self.install(edit, applied_deletes, count, Some(flushed), on_published)
     }
 
     fn report_flush(&self, job: u64, started_us: u64, tables: &[TableMeta]) {
