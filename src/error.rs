@@ -9,6 +9,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+/// The reason in [`Error::BeginAgain`] for a position that is not part of the store's history.
+pub(crate) const FOREIGN_POSITION: &str =
+    "this position is from another store or server, or from before a restore";
+
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 

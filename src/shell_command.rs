@@ -5,6 +5,9 @@ use std::ffi::OsStr;
 use std::fmt;
 use std::path::Path;
 
+/// These words end a message and introduce its suggested command, where other code must find that command.
+pub(crate) const BEFORE_COMMAND: &str = "; run: ";
+
 /// A command line with the quoting of this platform.
 #[derive(Clone, Debug)]
 pub(crate) struct ShellCommand(String);

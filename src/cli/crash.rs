@@ -20,7 +20,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::cli::args::crash::{CrashArgs, CrashVerb};
-use crate::cli::{CommandError, run_program, signals};
+use crate::cli::{CliResult, CommandError, Output, run_program, signals};
 use crate::lab::error::{Interrupt, TestError};
 
 /// Tells a test about the signal that a `ShutdownGuard` has deferred.
@@ -48,39 +48,43 @@ impl From<TestError> for CommandError {
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.into_iter().collect();
     let has_separator = words.iter().any(|word| word == "--");
-    run_program::<CrashArgs>(
-        words,
-        |args| &args.common,
-        |args, out| match &args.verb {
-            CrashVerb::Power { campaign, own, .. } if !own.trial.program.is_empty() => {
-                trial::power(own, campaign.extent.duration, out)
-            }
-            CrashVerb::Power { campaign, length, .. } => power::power(campaign, *length, out),
-            CrashVerb::DiskFull(options) => trial::disk_full(options, out),
-            CrashVerb::FsyncFails(options) => trial::fsync_fails(options, out),
-            CrashVerb::WithServer(options) => user_commands::with_server(options),
-            CrashVerb::Faults(options) => power::faults(options, out),
-            CrashVerb::Variants(options) => power::variants(options, out),
-            CrashVerb::Mixed(options) => power::mixed(options, out),
-            CrashVerb::Damage { campaign, every_bit } => damage::damage(campaign, *every_bit, out),
-            CrashVerb::Repair(options) => damage::repair(options, out),
-            CrashVerb::Crowd(options) => damage::crowd(options, out),
-            #[cfg(unix)]
-            CrashVerb::Mutants(options) => mutants::mutants(options, out),
-            CrashVerb::Replay(options) => artifacts::replay(options, out),
-            CrashVerb::Minimize(options) => artifacts::minimize(options, out),
-            CrashVerb::List { paths } => artifacts::list(paths, out),
-            CrashVerb::Run(options) => run::run(options, has_separator, out),
-            CrashVerb::Bank(options) => run::bank(options, out),
-            #[cfg(all(feature = "server", unix))]
-            CrashVerb::Server(options) => server::kill_servers(options, out),
-            #[cfg(all(feature = "server", unix))]
-            CrashVerb::Cluster(options) => cluster::run(options, out),
-            #[cfg(all(feature = "server", unix))]
-            CrashVerb::Member(options) => cluster::run_member(options),
-            #[cfg(all(feature = "server", unix))]
-            CrashVerb::Serve { dir } => server::serve(dir),
-            CrashVerb::Worker { dir, bank } => run::work(dir, *bank),
-        },
-    )
+    let work = |args: &CrashArgs, out: &mut Output| run_verb(&args.verb, has_separator, out);
+    run_program(words, |args| &args.common, work)
 }
+
+fn run_verb(verb: &CrashVerb, has_separator: bool, out: &mut Output) -> CliResult {
+    match verb {
+        CrashVerb::Power { campaign, own, .. } if !own.trial.program.is_empty() => {
+            trial::power(own, campaign.extent.duration, out)
+        }
+        CrashVerb::Power { campaign, length, .. } => power::power(campaign, *length, out),
+        CrashVerb::DiskFull(options) => trial::disk_full(options, out),
+        CrashVerb::FsyncFails(options) => trial::fsync_fails(options, out),
+        CrashVerb::WithServer(options) => user_commands::with_server(options),
+        CrashVerb::Faults(options) => power::faults(options, out),
+        CrashVerb::Variants(options) => power::variants(options, out),
+        CrashVerb::Mixed(options) => power::mixed(options, out),
+        CrashVerb::Damage { campaign, every_bit } => damage::damage(campaign, *every_bit, out),
+        CrashVerb::Repair(options) => damage::repair(options, out),
+        CrashVerb::Crowd(options) => damage::crowd(options, out),
+        #[cfg(unix)]
+        CrashVerb::Mutants(options) => mutants::mutants(options, out),
+        CrashVerb::Replay(options) => artifacts::replay(options, out),
+        CrashVerb::Minimize(options) => artifacts::minimize(options, out),
+        CrashVerb::List { paths } => artifacts::list(paths, out),
+        CrashVerb::Run(options) => run::run(options, has_separator, out),
+        CrashVerb::Bank(options) => run::bank(options, out),
+        #[cfg(all(feature = "server", unix))]
+        CrashVerb::Server(options) => server::kill_servers(options, out),
+        #[cfg(all(feature = "server", unix))]
+        CrashVerb::Cluster(options) => cluster::run(options, out),
+        #[cfg(all(feature = "server", unix))]
+        CrashVerb::Member(options) => cluster::run_member(options),
+        #[cfg(all(feature = "server", unix))]
+        CrashVerb::Serve { dir } => server::serve(dir),
+        CrashVerb::Worker { dir, bank } => run::work(dir, *bank),
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests;

@@ -8,7 +8,7 @@ use crate::cli::output::{RED, YELLOW};
 use crate::cli::{CliResult, Output, Status, fields, plural};
 use crate::inspect::foreign::unverified;
 use crate::inspect::{Code, Finding, Severity};
-use crate::shell_command::ShellCommand;
+use crate::shell_command::{BEFORE_COMMAND, ShellCommand};
 use crate::{DEFAULT_NAME, SeqNo};
 
 /// The smallest torn tail for which `--unverified` is suggested. Smaller ones are common after a
@@ -68,7 +68,7 @@ pub(crate) fn line(out: &Output, found: &Finding) -> String {
         line += &format!(" [\"{}\" .. \"{}\"]", out.data.key(first), out.data.key(last));
     }
     if let Some(next) = next_step(found) {
-        line += &format!("; run: {next}");
+        line += &format!("{BEFORE_COMMAND}{next}");
     }
     line
 }

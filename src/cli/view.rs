@@ -19,6 +19,7 @@ use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
 use crate::cli::output::{BOLD, PLAIN};
 use crate::cli::{CliResult, Output, store, waiting};
 use crate::inspect::{live_files, utc};
+use crate::shell_command::BEFORE_COMMAND;
 use crate::text::encode::printable;
 use crate::vfs::os::OsVfs;
 use crate::{DEFAULT_NAME, Keyspace, Options, ReadPlan};
@@ -128,12 +129,14 @@ pub(crate) fn wrapping(width: usize) -> textwrap::Options<'static> {
 pub(crate) fn print_wrapped(out: &mut Output, color: &str, text: &str) -> CliResult<()> {
     let text = printable(text);
     // A suggested command gets a line of its own, because a wrapped command cannot be pasted.
-    let (text, command) = match text.split_once("; run: ") {
-        Some((text, command)) => (format!("{text}; run:"), Some(format!("{GAP}{command}"))),
+    let (text, command) = match text.split_once(BEFORE_COMMAND) {
+        Some((text, command)) => {
+            (format!("{text}{BEFORE_COMMAND}"), Some(format!("{GAP}{command}")))
+        }
         None => (text.into_owned(), None),
     };
     let options = wrapping(out.view_width()).subsequent_indent(GAP);
-    for line in textwrap::wrap(&text, options) {
+    for line in textwrap::wrap(text.trim_end(), options) {
         out.spans(&[(color, &line)])?;
     }
     if let Some(command) = command {

@@ -36,7 +36,7 @@ use super::error::{Interrupt, TestError, TestResult};
 use super::model::linearizability::{ClientAction, is_linearizable};
 use crate::runtime::processes::ProcessSignal;
 use crate::runtime::waiting;
-use crate::shell_command::ShellCommand;
+use crate::shell_command::{BEFORE_COMMAND, ShellCommand};
 use clients::{ClientWorkload, RoundKey};
 use local::LocalCluster;
 use network::ServerNetworks;
@@ -330,18 +330,21 @@ fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), Cluste
     for ((key, mut history), last) in histories.into_iter().zip(last) {
         history.push(last);
         if !is_linearizable(&history) {
-            let file = dir.join("history.json");
-            let replay_hint = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
-                Ok(()) => {
-                    ShellCommand::new("beach-crash cluster").option("--history", &file).to_string()
-                }
-                Err(error) => format!("the history could not be saved: {error}"),
-            };
-            return Err(format!(
-                "the clients' history of key {key} is not linearizable ({replay_hint})"
-            )
-            .into());
+            let advice = save_history(dir, &history);
+            let what = format!("the clients' history of key {key} is not linearizable{advice}");
+            return Err(what.into());
         }
     }
     Ok(())
+}
+
+/// Saves a history in `dir`, and returns the end of the message that reports it.
+pub(crate) fn save_history(dir: &Path, history: &[ClientAction]) -> String {
+    let file = dir.join("history.json");
+    let json = serde_json::to_vec_pretty(history).map_err(std::io::Error::from);
+    if let Err(error) = json.and_then(|json| std::fs::write(&file, json)) {
+        return format!("; the history could not be saved: {error}");
+    }
+    let command = ShellCommand::new("beach-crash cluster").option("--history", &file);
+    format!("{BEFORE_COMMAND}{command}")
 }

@@ -16,7 +16,7 @@ use crate::lab::sim::artifact::{Artifact, FaultScenario};
 use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
-use crate::shell_command::ShellCommand;
+use crate::shell_command::{BEFORE_COMMAND, ShellCommand};
 
 /// A campaign that runs at least this many histories fails if any kind of event that it should test
 /// never occurred.
@@ -170,7 +170,7 @@ pub(super) fn conclude<T>(
     let path = artifacts::write(&args.artifacts, artifact)?;
     let Artifact { cause, broken, .. } = &**artifact;
     let replay = ShellCommand::new("beach-crash replay").path(&path);
-    verdict(Some(format!("{cause}: {broken}; run: {replay}")), out)
+    verdict(Some(format!("{cause}: {broken}{BEFORE_COMMAND}{replay}")), out)
 }
 
 /// Fails a campaign in which these events never occurred.

@@ -21,8 +21,10 @@ use crate::cli::scratch::ScratchDir;
 use crate::cli::{
     CliResult, CommandError, Output, ShutdownGuard, Status, TextTable, fields, plural, waiting,
 };
+use crate::lab::model::oracle::NO_PANIC;
 use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, insert_mutants};
 use crate::runtime::processes::ChildProcess;
+use crate::shell_command::BEFORE_COMMAND;
 
 /// With a mutant, a campaign may take this many times as long as it took without one. The limit is
 /// relative, because the same campaign takes longer on a slow machine.
@@ -81,7 +83,7 @@ impl CampaignFailure {
     /// Returns the kind of failure: `violation`, `panic` or `failure`.
     fn kind(&self) -> &'static str {
         match self.status {
-            _ if self.message.contains("expected no panic") => "panic",
+            _ if self.message.contains(NO_PANIC) => "panic",
             7 => "violation",
             101 => "panic",
             _ => "failure",
@@ -421,7 +423,7 @@ fn last_line(path: &Path) -> String {
     let line = text.lines().rfind(|line| line.starts_with("error: "));
     let line = line.or_else(|| text.lines().rfind(|line| !line.is_empty())).unwrap_or_default();
     let line = line.trim_start_matches("error: ");
-    line.split("; run: ").next().unwrap_or_default().to_owned()
+    line.split(BEFORE_COMMAND).next().unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]

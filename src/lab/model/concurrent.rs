@@ -217,9 +217,9 @@ impl Drop for HistoryThread {
         let mut records = self.records.lock();
         records.held.append(&mut self.held);
         if !self.is_done {
-            records
-                .violation
-                .get_or_insert_with(|| Violation::new("no panic", "a panic in a thread"));
+            records.violation.get_or_insert_with(|| {
+                Violation::new(super::oracle::NO_PANIC, "a panic in a thread")
+            });
         }
     }
 }

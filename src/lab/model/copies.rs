@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::oracle::Violation;
+use crate::error::FOREIGN_POSITION;
 use crate::runtime::inline::{InlineRuntime, SplitMix64};
 use crate::runtime::{Priority, Runtime, StepFn, Worker};
 use crate::vfs::Vfs;
@@ -334,7 +335,7 @@ impl World {
         let result = self.catch_up(&mut consumer, db);
         let must_resync = match &result {
             Err(StepError::Engine(Error::BeginAgain(reason))) => {
-                was_replaced || (has_lost_wals && !reason.contains("restore"))
+                was_replaced || (has_lost_wals && *reason != FOREIGN_POSITION)
             }
             Err(StepError::Engine(Error::InvalidArgument(_))) => has_own_keyspace,
             // Guarantee S75 allows a wrong copy only if the directory was replaced and WALs were

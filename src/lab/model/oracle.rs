@@ -60,6 +60,9 @@ pub(crate) fn ensure(
     if holds { Ok(()) } else { Err(Violation::new(expected.to_string(), found.to_string())) }
 }
 
+/// A violation expects this text if it stands for a panic.
+pub(crate) const NO_PANIC: &str = "no panic";
+
 /// Runs a task, and converts a panic into a violation.
 pub(crate) fn catch_panic<T, F>(
     task: impl FnOnce() -> Result<T, F>,
@@ -68,7 +71,7 @@ pub(crate) fn catch_panic<T, F>(
     catch_unwind(AssertUnwindSafe(task)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
-        Err(failure(Violation::new("no panic", text)))
+        Err(failure(Violation::new(NO_PANIC, text)))
     })
 }
 

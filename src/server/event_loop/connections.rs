@@ -58,7 +58,8 @@ impl EventLoop {
         count(&state.stats.connections, 1);
         if !is_owner && !self.has_room_for_client() {
             count(&state.stats.rejected, 1);
-            return io::Write::write_all(&mut socket, TOO_MANY_CLIENTS.as_bytes());
+            let reply = format!("-{TOO_MANY_CLIENTS}\r\n");
+            return io::Write::write_all(&mut socket, reply.as_bytes());
         }
 
         let mut held = HeldDatabases::new();

@@ -83,9 +83,7 @@ fn status_of(why: &str) -> StatusCode {
         "NOPERM" => StatusCode::FORBIDDEN,
         // Nothing was written, and a retry may succeed.
         "MISCONF" | "TRYAGAIN" | "CLUSTERDOWN" => StatusCode::SERVICE_UNAVAILABLE,
-        _ if why == TOO_MANY_CLIENTS.trim_matches(['-', '\r', '\n']) => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        _ if why == TOO_MANY_CLIENTS => StatusCode::SERVICE_UNAVAILABLE,
         _ if why.starts_with(OUTCOME_UNKNOWN) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::BAD_REQUEST,
     }

@@ -167,7 +167,7 @@ async fn handle_connection(
 /// Replies that there are too many clients, and closes the connection.
 async fn reject(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: ListenerProtocol) {
     let text = match protocol {
-        ListenerProtocol::Redis => TOO_MANY_CLIENTS,
+        ListenerProtocol::Redis => &format!("-{TOO_MANY_CLIENTS}\r\n"),
         ListenerProtocol::Http => {
             "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n"
         }

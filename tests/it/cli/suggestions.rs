@@ -129,6 +129,20 @@ fn the_commands_for_other_corrupt_files_work() {
 }
 
 #[test]
+fn the_command_for_a_corrupt_wal_saves_its_intact_records() {
+    let store = AwkwardStore::compacted();
+    store.script("put a alder\nput b birch\nput c cedar\n");
+    store.corrupt("wal", "birch");
+    let checked = store.beach(&["check"]).expect(3);
+    store.paste(&checked, "run:").expect(6);
+
+    let salvaged = store.file("salvaged").display().to_string();
+    let saved = store.run("beach-walDump", &["--ops", &salvaged]).expect(0);
+    let has_value = ["alder", "sandh", "cedar"].map(|value| saved.text().contains(value));
+    assert_eq!(has_value, [true, false, true], "{}", saved.text());
+}
+
+#[test]
 fn the_commands_for_a_mistaken_path_work() {
     let store = AwkwardStore(TestDir::new());
     store.paste(&store.beach(&["get", "k"]).expect(5), "run:").expect(0);
@@ -360,6 +374,26 @@ fn the_last_commands_of_the_tour_read_its_store() {
         assert!(!store.shell(line).expect(0).out.is_empty(), "{line}");
     }
     assert!(store.paste(&tour, "at a time, run:").expect(0).text().contains("WAL"));
+}
+
+/// The test only adds the option that keeps the user's browser closed.
+#[cfg(feature = "server")]
+#[test]
+fn the_last_command_of_the_tour_serves_the_web_ui() {
+    let store = AwkwardStore(TestDir::new());
+    let tour = store.run("beach", &["tour"]).expect(0);
+    let play = format!("exec {} --no-browser", between(&tour, "in your browser, run:", "\n"));
+
+    let mut shell = Command::new("sh");
+    let mut server =
+        super::RunningProcess::start(shell.args(["-c", &play]).env("TMPDIR", store.0.path("")));
+    let line = server.read_line();
+    let address = line.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.split_once('/'));
+    let port = address.expect("an address").0.parse().expect("a port");
+    let page = crate::server::http::http_call_port(port, "GET /", "").expect("a response");
+    assert!(page.body.contains("<title>BeachDB"), "{}", page.status);
+    server.signal(rustix::process::Signal::TERM);
+    server.wait().expect(0);
 }
 
 #[test]

@@ -130,7 +130,8 @@ fn the_list_of_suggested_commands_names_existing_tests() {
     let rows = tree.files["tests/suggestions.txt"].lines().filter_map(|line| line.split_once(": "));
     for name in rows.flat_map(|(_, tests)| tests.split(' ')) {
         let definition = format!("fn {name}(");
-        assert!(tree.under("tests/").any(|(_, text)| text.contains(&definition)), "{name}");
+        let mut files = tree.under("tests/").chain(tree.under("src/"));
+        assert!(files.any(|(_, text)| text.contains(&definition)), "{name}");
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use super::frames::{FeedDir, FeedFile, Trail};
 use crate::engine::tree::log_history::LogHistory;
-use crate::error::{Error, Result};
+use crate::error::{Error, FOREIGN_POSITION, Result};
 use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
 use crate::format::filename::{self, FileName};
 use crate::format::frame::{FrameKind, LogRecord};
@@ -387,5 +387,5 @@ pub(super) fn too_old() -> Error {
 }
 
 pub(super) fn replaced() -> Error {
-    Error::BeginAgain("this position is from another store or server, or from before a restore")
+    Error::BeginAgain(FOREIGN_POSITION)
 }
