@@ -9,6 +9,7 @@ use super::entry::{HEADER_SIZE, MemEntry};
 use super::node::{InnerNode, Node, NodeKeys};
 use super::tree::skip_between;
 use super::*;
+use crate::runtime::inline::SplitMix64;
 use crate::support::by_tier;
 
 type Key = (Vec<u8>, Reverse<Trailer>);
@@ -403,13 +404,12 @@ fn concurrent_readers_see_every_published_entry() {
 
         let read_until_done = |reader: u64| {
             barrier.wait();
-            let mut random = reader + 1 + 10 * round as u64;
+            let mut random = SplitMix64::new(reader + 10 * round as u64);
             while !done.load(Ordering::Acquire) {
                 let seqno = SeqNo(visible.load(Ordering::Acquire));
-                random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(99);
                 match reader {
                     0 => {
-                        read_points(&memtable, seqno, encode, random);
+                        read_points(&memtable, seqno, encode, random.next_u64());
                         read_latest(&memtable, &visible, encode);
                     }
                     1 => read_forwards(&memtable, seqno),

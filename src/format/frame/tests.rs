@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::runtime::inline::SplitMix64;
 use crate::types::{FileNumber, SeqNo};
 
 const ID: FileId = FileId(0x0123_4567_89ab_cdef);
@@ -146,17 +147,17 @@ fn a_zeroed_tail_never_looks_like_a_flipped_bit() {
 /// last eight bytes. (If only one byte were random, one case in 32 would look like a flipped bit.)
 #[test]
 fn garbage_in_a_last_sector_never_looks_like_a_flipped_bit() {
-    let mut random = 1u64;
+    let mut random = SplitMix64::new(1);
     for size in 0..64 {
         let mut bytes = frame(&vec![0; size]);
         assert_eq!(bytes.len() % FRAME_ALIGN, 0);
         let last = bytes.len() - FRAME_ALIGN;
         for _ in 0..500 {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            bytes[last..].copy_from_slice(&(random ^ random >> 29).to_le_bytes());
+            let word = random.next_u64();
+            bytes[last..].copy_from_slice(&word.to_le_bytes());
             match decode(&bytes, ID, OFFSET) {
                 Decoded::Damaged { flipped: None, .. } => {}
-                other => panic!("{size} bytes, {random:x}: {other:?}"),
+                other => panic!("{size} bytes, {word:x}: {other:?}"),
             }
         }
     }

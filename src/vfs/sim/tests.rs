@@ -2,6 +2,7 @@
 //! One long random test checks the general rule: synced data is never lost under any crash plan.
 
 use super::*;
+use crate::runtime::inline::SplitMix64;
 use crate::support::by_tier;
 use crate::vfs::read_all;
 
@@ -591,9 +592,6 @@ fn synced_data_survives_every_plan() -> Result<()> {
 
 /// Returns a seeded generator. Each call returns a pseudo-random number below its argument.
 fn random_below(seed: u64) -> impl FnMut(usize) -> usize {
-    let mut count = 0;
-    move |bound| {
-        count += 1;
-        (content::mix(seed, count) % bound as u64) as usize
-    }
+    let mut random = SplitMix64::new(seed);
+    move |bound| random.below(bound as u64) as usize
 }

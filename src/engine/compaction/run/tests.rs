@@ -8,6 +8,7 @@ use proptest::test_runner::{Config, TestRunner};
 use super::*;
 use crate::format::filename;
 use crate::format::table::Origin;
+use crate::runtime::inline::SplitMix64;
 use crate::support::by_tier;
 use crate::table::{Compression, TableIter, TableOrigin, WriterOptions};
 use crate::types::ValueKind;
@@ -335,11 +336,8 @@ fn a_merge_keeps_exactly_the_versions_that_readers_need() {
 /// Returns `count` entries with ascending keys, starting at `from`. Each value has 100 bytes, half
 /// of which are compressible.
 fn sequential_entries(from: u64, count: u64) -> Vec<Entry> {
-    let mut random = from;
-    let mut byte = |_| {
-        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (random >> 56) as u8
-    };
+    let mut random = SplitMix64::new(from);
+    let mut byte = |_| random.next_u64() as u8;
     (from..from + count)
         .map(|i| {
             let value = (0..50).map(&mut byte).chain([b'v'; 50]).collect();

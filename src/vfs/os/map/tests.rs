@@ -1,6 +1,7 @@
 use std::os::unix::fs::{FileExt, MetadataExt};
 
 use super::*;
+use crate::runtime::inline::SplitMix64;
 use crate::support::skips::{Need, require};
 
 /// Returns a temporary directory and an open file of `size` zeros in it.
@@ -46,11 +47,8 @@ fn the_bytes_are_those_that_pwrite_would_leave() {
     let other = fs::File::open(dir.path().join("f")).expect("a reader");
     let mapped = streaming();
     let mut model = vec![0; SIZE];
-    let mut random = 1u64;
-    let mut next = |below: usize| {
-        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (random >> 33) as usize % below
-    };
+    let mut random = SplitMix64::new(1);
+    let mut next = |bound: usize| random.below(bound as u64) as usize;
 
     let mut end = 0;
     // The number of writes through `pwrite`, and through the mapping.
