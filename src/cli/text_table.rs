@@ -14,6 +14,7 @@ const WRAPPED_MIN: usize = 16;
 pub(crate) struct TextTable {
     header: Vec<Column>,
     rows: Vec<Vec<String>>,
+    hides_from_right: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -35,7 +36,7 @@ impl Column {
 
 impl TextTable {
     pub(crate) fn with_columns(columns: impl IntoIterator<Item = Column>) -> TextTable {
-        TextTable { header: columns.into_iter().collect(), rows: Vec::new() }
+        TextTable { header: columns.into_iter().collect(), ..TextTable::default() }
     }
 
     /// Creates a table from tab-separated column names. A column whose name ends in `?` is
@@ -45,6 +46,11 @@ impl TextTable {
             Some(name) => Column::optional(name),
             None => Column::always(name),
         }))
+    }
+
+    /// Makes the rightmost optional column the first to be hidden, instead of the leftmost.
+    pub(crate) fn hiding_from_right(self) -> TextTable {
+        TextTable { hides_from_right: true, ..self }
     }
 
     /// Adds a row of tab-separated cells. Encoded keys and values never contain tabs.
@@ -62,10 +68,10 @@ impl TextTable {
             |shown: &[usize]| shown.iter().map(|index| widths[*index] + 2).sum::<usize>() - 2;
         let limit = terminal.unwrap_or(usize::MAX / 2);
 
-        // Hide optional columns, from left to right, until the table fits.
+        // Hide optional columns until the table fits.
         let mut hidden = Vec::new();
         while width(&shown) > limit
-            && let Some(at) = shown.iter().position(|index| self.header[*index].is_optional)
+            && let Some(at) = self.next_to_hide(&shown)
         {
             hidden.push(self.header[shown.remove(at)].name.as_str());
         }
@@ -115,6 +121,16 @@ impl TextTable {
             table.enforce_styling();
         }
         (table.trim_fmt(), hidden)
+    }
+
+    /// Returns the position in `shown` of the optional column that is hidden next.
+    fn next_to_hide(&self, shown: &[usize]) -> Option<usize> {
+        let is_optional = |index: &usize| self.header[*index].is_optional;
+        if self.hides_from_right {
+            shown.iter().rposition(is_optional)
+        } else {
+            shown.iter().position(is_optional)
+        }
     }
 
     fn column_width(&self, index: usize) -> usize {

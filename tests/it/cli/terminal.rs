@@ -124,6 +124,25 @@ fn text_wraps_at_the_width_in_columns() {
     assert!(lines.all(|line| line.trim_end().chars().count() <= 60), "{help}");
 }
 
+/// The block is the answer that a reader of a trace looks for, so its column is hidden last.
+#[test]
+fn a_narrow_terminal_hides_the_times_of_a_get_first() {
+    if !is_available() {
+        return;
+    }
+    let (_place, db) = store();
+    for (columns, header) in [
+        ("100", "step where outcome block from read µs"),
+        ("72", "step where outcome block from read"),
+        ("66", "step where outcome block read"),
+    ] {
+        let variables = [("COLUMNS", columns), ("TERM", "dumb")];
+        let text = shown(&["--db", &db, "explain", "get", "apple"], &variables);
+        let names: Vec<&str> = text.lines().next().expect("a header").split_whitespace().collect();
+        assert_eq!(names.join(" "), header, "{text}");
+    }
+}
+
 /// Keys are printed as they are, in any locale.
 #[test]
 fn output_falls_back_to_ascii_without_a_utf8_locale() {
