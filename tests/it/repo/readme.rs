@@ -13,8 +13,7 @@
 //!
 //! After a session, `beach check` must find every BeachDB store in its directory intact. The comment
 //! `<!-- corrupts PATH... -->` names the stores that the session corrupts on purpose, and the check
-//! must report corruption in each of them. A path may also name a directory of such stores, because
-//! the name of a backup depends on the time.
+//! must report corruption in each of them.
 //!
 //! The quick tier checks only the README, unless `BEACH_MANUAL` is set. `UPDATE_GOLDEN=1` rewrites
 //! each wrong output, but an abridged output has to be corrected by hand.
@@ -257,14 +256,11 @@ fn check_stores(name: &str, session: &str, dir: &Path) -> Vec<String> {
     let relative = |store: &Path| store.strip_prefix(dir).unwrap_or(store).display().to_string();
 
     let mut failures = Vec::new();
-    for path in &corrupted {
-        if !stores.iter().any(|store| store.starts_with(path)) {
-            failures.push(format!("{name}: the session left no store {}", relative(path)));
-        }
+    for missing in corrupted.iter().filter(|store| !stores.contains(store)) {
+        failures.push(format!("{name}: the session left no store {}", relative(missing)));
     }
     for store in &stores {
-        let is_named = corrupted.iter().any(|path| store.starts_with(path));
-        let expected = if is_named { CORRUPT } else { 0 };
+        let expected = if corrupted.contains(store) { CORRUPT } else { 0 };
         let output = Command::new("beach").arg("check").arg(store).output().expect("the program");
         if output.status.code() != Some(expected) {
             failures.push(format!(
@@ -426,7 +422,6 @@ fn a_session_leaves_only_the_corrupt_stores_that_it_names() {
         outcome.failures
     };
     assert_eq!(failures("<!-- corrupts old/bad -->"), [""; 0]);
-    assert_eq!(failures("<!-- corrupts old -->"), [""; 0]);
 
     let unnamed = failures("");
     assert!(unnamed.len() == 1 && unnamed[0].contains("check old/bad ended"), "{unnamed:?}");
