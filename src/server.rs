@@ -287,6 +287,13 @@ impl Server {
         })
     }
 
+    /// Makes `DEL` write a tombstone even for an absent key, as [`Db::delete`] does. Its reply stays
+    /// the same. The practice store needs this, because it teaches that every delete is a write.
+    pub(crate) fn delete_absent_keys(&self) {
+        let slot = self.event_loop.state_slot();
+        slot.with(|state| state.deletes_absent_keys.store(true, Ordering::Relaxed));
+    }
+
     /// The address for HTTP.
     #[must_use]
     pub fn http_address(&self) -> Option<SocketAddr> {

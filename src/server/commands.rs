@@ -402,7 +402,7 @@ impl<'a, 'd> CommandContext<'a, 'd> {
         self.data.put(self.session.database, self.arg(index), value, attributes)
     }
 
-    /// Deletes an existing key.
+    /// Writes a tombstone for a key.
     fn delete(&mut self, index: usize) {
         self.data.delete(self.session.database, self.arg(index));
     }

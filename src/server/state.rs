@@ -132,6 +132,8 @@ pub(crate) struct ServerState {
     pub(crate) feed: Arc<EventFeed>,
     /// Flush a memtable after this many entries.
     pub(crate) memtable_entries: Option<u64>,
+    /// Whether `DEL` writes a tombstone even for an absent key.
+    pub(crate) deletes_absent_keys: AtomicBool,
     pub(crate) page_writes: bool,
     pub(crate) databases: RwLock<Databases>,
     /// While a change of `databases` is pending: the sequence number at which that table was right.
@@ -225,6 +227,7 @@ impl ServerState {
             users,
             feed: Arc::default(),
             memtable_entries: None,
+            deletes_absent_keys: AtomicBool::new(false),
             page_writes: false,
             watches: Watches::default(),
             scripts: Scripts::default(),

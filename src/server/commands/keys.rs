@@ -1,5 +1,7 @@
 //! Commands that work on keys with any type of value: `DEL`, `EXISTS`, `RENAME`, `COPY` and others.
 
+use std::sync::atomic::Ordering;
+
 use super::*;
 use crate::server::limits::DATABASES;
 
@@ -29,10 +31,11 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn delete(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut count = 0;
     for index in 1..call.args.count() {
-        if call.lookup(index)?.is_some() {
+        let exists = call.lookup(index)?.is_some();
+        if exists || call.data.server.deletes_absent_keys.load(Ordering::Relaxed) {
             call.delete(index);
-            count += 1;
         }
+        count += i64::from(exists);
     }
     call.reply.integer(count).finish()
 }

@@ -29,6 +29,7 @@ pub(super) fn serve(dir: &Path, out: &mut Output) -> CliResult {
     let opened_us = began.elapsed().as_micros();
 
     let server = Server::bind(db, dir, &options)?;
+    server.delete_absent_keys();
     let port = server.http_address().map_or(0, |it| it.port());
     stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
     out.line(format_args!("{port} {opened_us}"))?;
