@@ -41,6 +41,9 @@ pub(crate) struct DrawnTable<'a> {
     size: u64,
     entries: u64,
     tombstones: u64,
+    /// The lowest and the highest sequence number, by which L0 is ordered.
+    min_seq: u64,
+    max_seq: u64,
     first: ByteString<'a>,
     last: ByteString<'a>,
     /// The keyspace of `first`; `None` for the default keyspace.
@@ -117,6 +120,8 @@ impl KeyAxis {
             size: table.size,
             entries: table.entries,
             tombstones: table.tombstones,
+            min_seq: table.min_seqno.0,
+            max_seq: table.max_seqno.0,
             first: ByteString(Keyspace::split(first).1),
             last: ByteString(Keyspace::split(last).1),
             first_in: keyspace_of(first),
@@ -167,16 +172,26 @@ pub(super) fn keyspace_of(stored: &[u8]) -> Option<String> {
 /// Returns how far `key` lies between `from` and `to`, from 0 to 1. Each key is converted to a
 /// number, whose digits are the first bytes after the common prefix of `from` and `to`. The base is
 /// the number of byte values between the smallest and largest digit of these two keys, so that
-/// decimal keys are spaced evenly.
+/// decimal keys are spaced evenly. A greater key never gets a smaller fraction.
 fn fraction(from: &[u8], to: &[u8], key: &[u8]) -> f64 {
     let same = from.iter().zip(to).take_while(|(a, b)| a == b).count();
     let both = || from.iter().skip(same).take(8).chain(to.iter().skip(same).take(8));
     let least = *both().min().unwrap_or(&0);
     let most = *both().max().unwrap_or(&0);
     let number = |key: &[u8]| {
-        let digits = key.iter().skip(same).map(|digit| digit.clamp(&least, &most) - least);
-        let eight = digits.chain(std::iter::repeat(0)).take(8);
-        eight.fold(0.0, |number, digit| number * (f64::from(most - least) + 1.0) + f64::from(digit))
+        let mut number = 0_u64;
+        // A byte outside the digits' range decides all later digits too. Otherwise, the later bytes
+        // could put two keys in the wrong order.
+        let mut saturated: Option<u8> = None;
+        for index in same..same + 8 {
+            let byte = saturated.or(key.get(index).copied()).unwrap_or(least);
+            let digit = byte.clamp(least, most);
+            if digit != byte {
+                saturated = Some(digit);
+            }
+            number = number * (u64::from(most - least) + 1) + u64::from(digit - least);
+        }
+        number as f64
     };
 
     let from = number(from);
@@ -199,5 +214,20 @@ mod tests {
         assert_eq!(KeyAxis::default().position(b"a"), 1.0);
         let place = fraction(b"key:0995393", b"key:1499910", b"key:1335454");
         assert!((place - 0.674).abs() < 0.001, "{place}");
+    }
+
+    /// Most of these keys have digits that the keys of the axis lack.
+    #[test]
+    fn a_greater_key_never_lies_further_left() {
+        let weights = [("key072", 0), ("key154", 100), ("key155", 0), ("key863", 100)];
+        let axis = KeyAxis::of_weights(weights.map(|(key, bytes)| (key.into(), bytes)).to_vec());
+        let mut keys: Vec<_> = (0..1000).map(|number| format!("key{number:03}")).collect();
+        keys.extend(["key", "key1", "key1!9", "key1~0", "key2", "z"].map(String::from));
+        keys.sort();
+        for pair in keys.windows(2) {
+            let left = axis.position(pair[0].as_bytes());
+            let right = axis.position(pair[1].as_bytes());
+            assert!(left <= right, "{pair:?} lie at {left} and {right}");
+        }
     }
 }

@@ -1,14 +1,14 @@
 //! `beach-manifest html`: writes a self-contained HTML page that animates the manifest history.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, IsTerminal, Read};
 use std::path::Path;
 
 use serde::Serialize;
 
 use super::{gap_text, read_history};
-use crate::Level;
+use crate::cli::view::{keyspace_names, store_of};
 use crate::cli::{CliResult, CommandError, Dump, fields, plural};
 use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, MissingEdits};
 use crate::inspect::{Edit, State, TableMeta};
@@ -17,6 +17,7 @@ use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::web_ui::live::KeyAxis;
 use crate::web_ui::page;
+use crate::{Keyspace, Level};
 
 /// The first bytes of every generated page.
 const DOCTYPE: &str = "<!doctype html>";
@@ -33,7 +34,8 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &Path, out: Option<&Path>) -> Cl
     let mut film = Animation::default();
     let end = read_history(dump, target, &mut |event| film.add_event(event))?;
     let name = target.display().to_string();
-    let page = page::film(&film.events(&name, &end.state));
+    let keyspaces = keyspace_names(store_of(target));
+    let page = page::film(&film.events(&name, &keyspaces, &end.state));
     match out {
         Some(path) => {
             write(path, &page, target)?;
@@ -134,13 +136,17 @@ impl Animation {
 
     /// Serializes the edits as a JSON array of events for the page. Each event lists, by level, the
     /// SSTables that the edit added. Edits that change no SSTable are left out.
-    fn events(&self, name: &str, end: &State) -> String {
+    fn events(&self, name: &str, keyspaces: &BTreeMap<Keyspace, String>, end: &State) -> String {
         let left: Vec<_> = end.tables().collect();
         let all = self.edits.iter().flat_map(|edit| &edit.added).map(|(level, it)| (*level, it));
         // The key axis is derived from the final tree's SSTables. If that tree is empty, use the
         // largest SSTable in the history instead.
         let largest = all.max_by_key(|(_, table)| table.size).map(|(_, table)| (Level(0), table));
         let axis = KeyAxis::of(if left.is_empty() { largest.as_slice() } else { &left });
+
+        let named = keyspaces.iter().filter(|(keyspace, _)| **keyspace != Keyspace::DEFAULT);
+        let keyspaces: Vec<_> =
+            named.map(|(keyspace, name)| fields!(keyspace: keyspace.to_string(), name)).collect();
 
         let mut events = Vec::new();
         // A gap is mentioned with the next edit that is shown.
@@ -160,6 +166,7 @@ impl Animation {
             events.push(line(&fields!(
                 "changed",
                 name: events.is_empty().then_some(name),
+                keyspaces: events.is_empty().then_some(&keyspaces),
                 number,
                 ms: time_ms,
                 kind: reason,
