@@ -9,7 +9,7 @@ export const [, , what, address, home] = process.argv;
 export const launch = (options, flags = []) => puppeteer.launch({...options, executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', ...flags], protocolTimeout: 3_600_000});
 export const browser = await launch();
 export const page = await browser.newPage(), complaints = [], report = {};
-page.on('console', (m) => ['error', 'warn'].includes(m.type()) && complaints.push(m.text()));
+page.on('console', (m) => ['error', 'warn'].includes(m.type()) && !page.expectedErrors?.test(m.text()) && complaints.push(m.text()));
 page.on('response', async (answer) => answer.status() >= 500 && complaints.push(`${answer.request().method()} ${answer.url()}: ${await answer.text()}`));
 page.on('pageerror', (error) => complaints.push(String(error.stack ?? error)));
 page.on('dialog', (dialog) => complaints.push(`a dialog: ${dialog.message()}`));

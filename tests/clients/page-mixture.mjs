@@ -7,7 +7,7 @@ const STEPS = 100;
 const KEYS = 'apple banana cherry date fig grape kiwi lemon mango melon orange papaya peach pear plum quince'.split(' ');
 
 /** Returns a function that draws numbers below its argument, the same ones in every run. */
-function seeded(seed) {
+export function seeded(seed) {
   let state = seed;
   return (bound) => {
     state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
@@ -79,9 +79,9 @@ async function watchEveryEvent() {
     if (event.t === 'compaction_ended') window.watched.outputs.push(event.output);
     if (player.state.down || !isListed(player.state)) return;
 
-    const drawn = new Set(layout(player.state, view).items.map((item) => item.id));
+    const drawn = new Set(layout(player.state, view).items.map((item) => item.seq));
     for (const {key, value, seq} of newest.values()) {
-      if (value !== null && !drawn.has(`v${seq}`)) window.watched.missing.push(`${key} #${seq} after ${event.t}`);
+      if (value !== null && !drawn.has(seq)) window.watched.missing.push(`${key} #${seq} after ${event.t}`);
     }
     window.watched.events++;
   };

@@ -4,8 +4,11 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
+import {embedded} from './page-embedded.mjs';
 import {facts, memory} from './page-facts.mjs';
 import {keyspaces, newKeyspace} from './page-keyspaces.mjs';
+import {lessonVisits} from './page-lessons.mjs';
+import {edits} from './page-manifest.mjs';
 import {mixture} from './page-mixture.mjs';
 import {writeProfile} from './profile.mjs';
 import {siteVisits} from './site.mjs';
@@ -42,30 +45,6 @@ async function checkPicture() {
   if (wrong.length) throw new Error(`not so: ${wrong.join('; ')}`);
 }
 
-/** What a lesson is about must be in the window, and uncovered: its text, the caption, the answer, and the whole tree. */
-async function checkLesson() {
-  const hidden = await page.evaluate(() => [...document.querySelectorAll('#explained > *, #say, #play, #step, #calls li:first-child, #scene > :is(.bar, .label)')].filter((e) => {
-    const r = e.getBoundingClientRect(), part = e.closest('#tree, #panel, footer');
-    return !e.inert && r.height && [r.top + 1, r.bottom - 1].some((y) => !part.contains(document.elementFromPoint(r.left + 2, y)));
-  }).map((e) => e.ariaLabel || e.textContent));
-  if (hidden.length) throw new Error(`out of sight in "${await text('#panel h2')}": ${hidden.join('; ')}`);
-}
-
-/** The data passes through L5, and the path of the same get first grows and then shrinks. */
-async function followCompactionLesson() {
-  await says('merges them into L5');
-  await says('of L5 with \\d+ of L6');
-  await until('three gets', () => document.querySelector('#tally b')?.textContent === '3 → 4 → 1');
-}
-
-/** The lesson about deletes points to two older versions of pear. */
-async function checkOlderVersions() {
-  await until('two older versions that are not faded', () => {
-    const older = [...document.querySelectorAll('#scene .v.old')].filter((e) => e.ariaLabel.includes('put pear='));
-    return older.length === 2 && older.every((e) => getComputedStyle(e).opacity === '1');
-  });
-}
-
 const visits = {
   mixture,
   writeProfile,
@@ -73,6 +52,9 @@ const visits = {
   memory,
   keyspaces,
   newKeyspace,
+  edits,
+  embedded,
+  ...lessonVisits,
   ...siteVisits,
 
   async practice() {
@@ -127,23 +109,9 @@ const visits = {
     await click('#play');
     await until('the present', () => document.getElementById('play').textContent !== 'To now');
 
-    // The lessons on a phone, each with what its button does. They ask before they replace what was put.
-    await page.setViewport({width: 390, height: 664});
+    // The list of lessons warns that they replace what was put.
     await click('#learn');
     await until('a warning', () => document.getElementById('explained').textContent.includes('what you have put will be gone'));
-    await click('#panel [data-lesson]');
-    for (const [i, end] of ['put kiwi=29 would survive', 'is safe on disk', 'fig is 9', 'pear is absent', null, 'and all are there'].entries()) {
-      await until(`lesson ${i + 1}`, (n) => document.querySelectorAll('.steps .on').length === n, i + 1);
-      await says(i === 0 ? 'An empty store' : 'Memory is above the line');
-      await click('#panel [data-do]');
-      if (end) await says(end);
-      else await followCompactionLesson();
-      if (i === 3) await checkOlderVersions();
-      await until('a still picture', () => !document.getAnimations().some((it) => it.playState === 'running'));
-      await checkLesson();
-      if (i < 5) await click('#panel [data-lesson]');
-    }
-    await showAll('lesson');
     await click('#reset');
     await says('An empty store');
     await click('#demo');
@@ -196,6 +164,9 @@ const visits = {
     await type('dune', '');
     await click('#delete');
     await says('The WAL is fsynced: delete dune');
+    await type('ghost', '');
+    await click('#delete');
+    await says('ghost is absent, so the server wrote no tombstone');
     await show('write');
   },
 
@@ -231,7 +202,7 @@ const visits = {
 
 try {
   await page.setViewport({width: 1280, height: 800});
-  if (what !== 'facts' && what !== 'writeProfile' && !(what in siteVisits)) await open(address);
+  if (what !== 'facts' && what !== 'embedded' && what !== 'writeProfile' && !(what in siteVisits) && !(what in lessonVisits)) await open(address);
   await visits[what]();
   if (complaints.length) throw new Error(complaints.join('\n'));
   console.log(JSON.stringify(report));

@@ -62,11 +62,12 @@ export function draw(s, view, motion) {
   return p;
 }
 
-/** A new version comes from the client, a replayed one from the log; what is flushed falls through the line. */
+/** A new version comes from the client, a replayed one from the log, and a copy from its original; what is flushed falls through the line. */
 function appear(element, i, p, speed) {
   const from = i.isAgain ? [p.slim ? p.left : 60, p.logs] : i.isFrame || i.isVersion ? p.slim ? [p.width / 2, -30] : [118, 91] : null;
   const to = `translate(${i.x}px,${i.y}px)`;
-  if (from) element.animate([{transform: `translate(${from[0]}px,${from[1]}px) scale(.3)`, opacity: .4}, {transform: to, opacity: 1}], {duration: 480 / speed, easing: EASE});
+  if (i.original) element.animate([{transform: `translate(${i.original.x}px,${i.original.y}px)`}, {transform: to}], {duration: 520 / speed, easing: EASE});
+  else if (from) element.animate([{transform: `translate(${from[0]}px,${from[1]}px) scale(.3)`, opacity: .4}, {transform: to, opacity: 1}], {duration: 480 / speed, easing: EASE});
   else if (i.isFlushed && !p.hasCells) element.animate([{transform: `translate(${i.x}px,${p.shelves[1]}px)`}, {transform: to}], {duration: 500 / speed, easing: 'ease-in'});
   else element.animate([{opacity: 0}, {}], 250);
 }
@@ -102,12 +103,13 @@ function words(p, view) {
   for (const l of p.labels) {
     const element = one(`label ${l.id}`, l.what ? 'button' : 'div');
     element.what = l.what;
-    put(element, `transform:translate(${l.x ?? (p.slim ? 8 : 250)}px,${l.y}px)`, `label ${l.isMemory ? 'memlabel' : ''}`, html`${l.heading && html`<b>${l.heading}</b>`}${l.note}`);
+    put(element, `transform:translate(${l.x ?? (p.slim ? 8 : 250)}px,${l.y}px)`, `label ${l.isMemory ? 'memlabel' : ''} ${p.hasGutter ? 'beside' : ''}`, html`${l.heading && html`<b>${l.heading}</b>`}${l.note}`);
   }
-  const isTall = p.hasCells && p.head > 30, {trace} = p.s;
+  const isTall = p.keyStyle === 'sideways', {trace} = p.s;
   const keys = heads(p, view.zoom);
-  for (const h of keys) {
-    const css = `transform:translate(${h.x}px,2px);width:${h.w}px;text-align:${h.align ?? 'center'}${isTall ? `;writing-mode:vertical-rl;height:48px;line-height:${h.w}px` : ''}`;
+  for (const [i, h] of keys.entries()) {
+    const css = p.keyStyle === 'staggered' ? `transform:translate(${h.x - h.w / 2}px,${2 + i % 2 * 15}px);width:${2 * h.w}px;height:15px;line-height:15px`
+      : `transform:translate(${h.x}px,2px);width:${h.w}px;text-align:${h.align ?? 'center'}${isTall ? `;writing-mode:vertical-rl;height:48px;line-height:${h.w}px` : ''}`;
     const element = one(h.id, 'button');
     put(element, css, `key ${p.hasCells && h.w < 46 && !isTall ? 'tight' : ''} ${h.key === undefined ? 'prefix' : trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
     element.what = {ask: h.key, prefix: h.prefix};
@@ -122,7 +124,7 @@ function words(p, view) {
     side('below', p.left, p.water + 4, html`<b>Disk</b> stays`);
   }
   if (p.s.logs.length) side('log', 16, p.water + 10, html`<b>WAL</b> (write-ahead log)<br>every write, in order of arrival`);
-  const edits = p.s.edits.slice(0, 5).map((e) => html`<button data-job="${e.job}" title="Go back to it">${e.job ? `job ${e.job}: ` : ''}${e.text}</button>`);
+  const edits = p.s.edits.slice(0, 5).map((e) => html`<button data-job="${e.number ?? e.job}" title="Go back to it">${e.number === undefined ? `job ${e.job}` : `edit ${e.number}`}: ${e.text}</button>`);
   side('manifest', 16, p.logs + (p.s.logs.length ? 158 : -30), html`<div id="edits"><button data-manifest><b>Manifest</b></button>${edits.length ? 'what changed the tree, newest first' : 'no change since it was opened'}${edits}</div>`);
   put(one('legend'), `left:${p.left}px;top:auto;bottom:9px`, 'side', p.hasCells ? CELLS : BARS(p, view));
 }
@@ -139,7 +141,7 @@ function trace(p, view) {
   const {trace: t, trace: {steps}} = p.s, x = p.hasCells ? p.at(t.key) + p.cell / 2 : p.at(t.p), isLeft = x < p.left + p.width / 2, room = (isLeft ? view.width - x : x - p.left) - 10, gap = 6;
   let end = p.head;
   steps.forEach((step, i) => {
-    const item = step.n && p.items.find((it) => it.id === `t${step.n}`), goal = step.outcome === 'found' && p.items.find((it) => it.id === `v${step.seq}`);
+    const item = step.n && p.items.find((it) => it.id === `t${step.n}`), goal = step.outcome === 'found' && p.items.find((it) => it.seq === step.seq);
     const shelf = p.shelves[{memtable: 0, immutable: 1}[step.place]], row = item?.y ?? shelf ?? p.rows[step.level] ?? p.end;
     // Among cells, it has a line of its own above them.
     const y = p.hasCells ? row + TAG / 2 : row + (item?.h ?? p.u) / 2;

@@ -5,11 +5,13 @@ import {Film, recording} from './film.js';
 import {showGauges} from './gauges.js';
 import {neighbour} from './keyboard.js';
 import {KeyspaceSelector, keysPage, readKeys, turned} from './keys.js';
+import {Lesson, lessonLink, linkedLesson} from './lesson.js';
+import {lessonList, showLesson} from './lesson_view.js';
 import {explain, partsShown, summary} from './panels.js';
 import {Parts} from './parts.js';
 import {Player} from './player.js';
 import {PLUG, plugPage} from './plug.js';
-import {LESSONS, Script, run} from './practice.js';
+import {Script, run} from './practice.js';
 import {TICKS_KEPT, contents, isListed} from './state.js';
 import * as store from './store.js';
 import {showTimeline} from './timeline.js';
@@ -28,42 +30,37 @@ const parts = new Parts(store.regions, recorded?.parts);
 const keyspace = new KeyspaceSelector($('keyspace'), $('new-keyspace'), canWrite);
 if (recorded) document.documentElement.dataset.mode = 'recording';
 
-/** What is explained beside the picture: something in it, or a lesson. `opener` has had the focus before. */
+/** What is explained beside the picture: something in it, or the list of lessons. `opener` has had the focus before. */
 let chosen = null, opener = null, plan = null;
 
-/** The number of SSTables on the path of each get since the lesson's button was pressed. */
-let pathLengths = [];
+/** The open lesson. It takes the place of the player, which gets no events meanwhile. */
+let lesson = null;
+
+/** A page that another page embeds must not scroll that page, take its focus or add to its history. */
+const isEmbedded = window.top !== window;
+document.body.classList.toggle('embedded', isEmbedded);
 
 // ── Showing ──────────────────────────────────────────────────────────────────────────────────────
 
 /** The size of the window that the practice page is designed for. In a larger window, the whole page is enlarged. */
 const DESIGN = {width: 1280, height: 720};
 
-const isLesson = () => chosen?.lesson !== undefined;
-
 function measure() {
   view.scale = view.entries ? Math.max(1, Math.min(innerWidth / DESIGN.width, innerHeight / DESIGN.height)) : 1;
   document.body.style.zoom = view.scale;
   document.body.classList.toggle('scaled', view.scale > 1);
-  view.slim = matchMedia('(max-width: 760px)').matches;
-
-  // During a lesson, the narration follows the instruction. In a narrow window, the footer does so already.
-  const isBeside = isLesson() && !matchMedia('(max-width: 1060px)').matches;
-  const isInPanel = $('panel').contains($('say'));
-  if (isBeside && !isInPanel) $('explained').after($('say'));
-  if (!isBeside && isInPanel) $('bottom').before($('say'));
-
+  view.slim = matchMedia(`(max-width: ${lesson ? 1060 : 760}px)`).matches;
   view.width = $('tree').clientWidth;
-  view.isTight = !!chosen;
+  view.isTight = !!chosen || !!lesson;
   view.height = $('tree').clientHeight - (view.slim ? $('client').offsetHeight : 0);
   view.time = $('time').clientWidth;
 }
 
 /** Whether the picture is paused on a get, so that its steps can be read. */
-const isHeld = () => !isFilm && player.isFrozen && player.position === null && !!player.state.trace?.holds;
+const isHeld = () => !isFilm && !lesson && player.isFrozen && player.position === null && !!player.state.trace?.holds;
 
 /** The state that is shown. While the picture is paused on a get, it still has the newest figures for the gauges. */
-const withLiveGauges = () => (isHeld() ? {...player.state, ticks: [...player.state.ticks, ...player.waitingTicks].slice(-TICKS_KEPT)} : player.current);
+const withLiveGauges = () => (isHeld() ? {...player.state, ticks: [...player.state.ticks, ...player.waitingTicks].slice(-TICKS_KEPT)} : lesson?.frame.state ?? player.current);
 
 function show(motion = 0) {
   const s = withLiveGauges();
@@ -71,7 +68,8 @@ function show(motion = 0) {
   keyspace.show((isFilm ? s : player.state).keyspaces);
   $('held').hidden = !isHeld();
   plan = draw(s, view, motion);
-  if ($('say').textContent !== s.say) $('say').textContent = s.say;
+  const caption = lesson?.step.caption ?? s.say;
+  if ($('say').textContent !== caption) $('say').textContent = caption;
   $('store').textContent = `${recorded ? 'a recording of ' : ''}${view.entries ? 'a practice store' : s.name}`;
   fill($('holds'), summary(s, view));
   if (view.hasMemory) showGauges($('gauges'), s);
@@ -82,6 +80,7 @@ function show(motion = 0) {
   $('time').lastElementChild.ariaValueText = s.say;
   $('play').textContent = player.position !== null && !isFilm ? 'To now' : player.isFrozen ? 'Play' : 'Pause';
   $('demo').ariaPressed = isBusy;
+  if (lesson) showLesson(lesson);
   refresh();
 }
 
@@ -94,14 +93,14 @@ function callLine(call, index) {
 function refresh() {
   if (!chosen) return;
   const hadFocus = $('explained').contains(document.activeElement);
-  fill($('explained'), chosen.isWarning ? WARNING : chosen.plug ? plugPage(chosen.plug) : chosen.keys ? keysPage(chosen.keys) : chosen.value ? valuePage(chosen) : chosen.lesson === undefined ? explain(withLiveGauges(), chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
-  if (hadFocus && !$('explained').contains(document.activeElement)) $('panel').focus();
+  fill($('explained'), chosen.lessons ? lessonList(lesson?.number, !!sessionStorage.wrote) : chosen.plug ? plugPage(chosen.plug) : chosen.keys ? keysPage(chosen.keys) : chosen.value ? valuePage(chosen) : explain(withLiveGauges(), chosen, view.hasMemory && read));
+  if (hadFocus && !$('explained').contains(document.activeElement)) $('panel').focus({preventScroll: isEmbedded});
 }
 
 /** The regions of a part of a file. Those of an earlier practice store, and those of a film, are known or lost. */
 function read(name, query) {
-  const s = player.current, known = parts.get(s, name, query);
-  if (known || isFilm || s.name !== player.state.name) return known ?? null;
+  const s = withLiveGauges(), known = parts.get(s, name, query);
+  if (known || isFilm || !lesson && s.name !== player.state.name) return known ?? null;
   parts.read(s, name, query).then(refresh);
   return undefined;
 }
@@ -113,13 +112,11 @@ function choose(what) {
   if (what?.value || linkedKey(location.hash) !== null) history.replaceState(null, '', what?.value ? linkTo(what.key) : location.pathname + location.search);
   $('panel').hidden = !what;
   document.body.classList.toggle('explaining', !!what);
-  document.body.classList.toggle('lesson', isLesson());
-  player.isPatient = isLesson();
   refresh();
   measure();
   show();
-  if (what) ($('explained').querySelector('.main') ?? $('panel')).focus();
-  else if (hadFocus) opener?.focus();
+  if (what) ($('explained').querySelector('.main') ?? $('panel')).focus({preventScroll: isEmbedded});
+  else if (hadFocus) opener?.focus({preventScroll: isEmbedded});
 }
 
 // ── Time ─────────────────────────────────────────────────────────────────────────────────────────
@@ -141,9 +138,6 @@ function goOn() {
 
 /** Redraws the page after events were played, at most once a frame. */
 function redraw(played) {
-  for (const event of isLesson() ? played : []) {
-    if (event.asked) pathLengths.push(event.steps.filter((step) => step.n).length);
-  }
   const {trace} = player.current, isHere = !trace || plan?.hasCells || trace.p >= view.zoom[0] && trace.p <= view.zoom[1];
   if (!isHere) view.zoom = [0, 1];
   if (isWelcome && player.current.name) {
@@ -160,10 +154,16 @@ function redraw(played) {
 
 let before = performance.now(), retry = 0;
 requestAnimationFrame(function frame(now) { // hidden pages get no frames, so they cost nothing
-  const played = player.pass(Math.min(60, now - before));
-  if (isPractice) practise(now - before);
+  const passed = now - before;
   before = now;
   requestAnimationFrame(frame);
+  if (lesson) {
+    // A lesson waits while the learner reads an explanation.
+    if (!chosen && lesson.pass(Math.min(250, passed) * player.speed)) animateLesson();
+    return;
+  }
+  const played = player.pass(Math.min(60, passed));
+  if (isPractice) practise(passed);
   if (played.length) redraw(played);
   if (!isFilm && !player.isFrozen && hasEnded() && now > retry) connect();
 });
@@ -171,19 +171,20 @@ requestAnimationFrame(function frame(now) { // hidden pages get no frames, so th
 // ── The store ────────────────────────────────────────────────────────────────────────────────────
 
 const RETRY_MS = 3000;
-let hasEnded = null;
+let hasEnded = () => true, watching = null;
 
 /** Subscribes to the store's events. A page that was hidden for long, or refused, starts over. */
 function connect() {
+  if (lesson) return;
   retry = performance.now() + RETRY_MS;
+  watching = new AbortController();
   hasEnded = store.watch(hear, ({error}) => {
     if (isHeld()) player.goOn();
     player.take({t: 'silent', why: error?.message});
-  });
+  }, watching.signal);
 }
 
 function hear(event) {
-  if (event.t === 'hello') greeted?.();
   const isTaken = player.take(event);
   if (!isHeld()) return isTaken;
   // Too many events are waiting. The page reconnects only while it plays, and the gauges would stop until then.
@@ -195,11 +196,16 @@ function hear(event) {
   return isTaken;
 }
 
+/** Settles when the requests so far have been answered. A lesson waits for it, so that none of them reaches the lesson's store. */
+let answered = Promise.resolve();
+
 /** Runs a request to the store, and says so if it fails. */
 async function act(what) {
   goOn();
   try {
-    const trace = await what();
+    const request = what();
+    answered = Promise.allSettled([answered, request]).then(() => {});
+    const trace = await request;
     if (trace?.steps) player.take(trace);
   } catch (error) {
     player.show({t: 'note', say: `That did not work: ${error.message}.`});
@@ -208,7 +214,7 @@ async function act(what) {
 
 /** A get that somebody has asked for. The picture waits with it, unless nothing else is going to happen. */
 function get(key) {
-  if (!view.canAsk) return isListed(player.current) && choose({key});
+  if (!view.canAsk) return isListed(withLiveGauges()) && choose({key});
   isBusy = false;
   if (isInternal(key)) return act(() => player.show({t: 'note', say: `${name(key)} is the store's own metadata, which clients cannot get.`}));
   return act(() => store.get(key, !isPractice));
@@ -216,8 +222,10 @@ function get(key) {
 
 const showValue = (key) => act(async () => choose({key, value: await store.value(key)}));
 
-/** Shows the value of the key that the address names. */
+/** Opens the lesson, or shows the value of the key, that the address names. */
 function followLink() {
+  const number = isPractice ? linkedLesson(location.hash) : null;
+  if (number !== null || lesson) setLesson(number);
   const key = linkedKey(location.hash);
   if (key !== null && view.canAsk) showValue(key);
 }
@@ -242,94 +250,111 @@ function ask(what) {
   if (document.activeElement === $('value')) $('key').focus();
   player.expect((event) => event.t === 'write' && partsOf(event.key).bytes === typed(key));
   return act(async () => {
+    // Only a practice store writes a tombstone for an absent key. If this get fails, the delete reports its own outcome.
+    const isAbsent = what === 'remove' && !isPractice && await store.get(bytes, false).then((it) => it.value === undefined, () => false);
     await (what === 'put' ? store.put(bytes, value) : store.remove(bytes)).catch((error) => {
       if (!$('key').value) [$('key').value, $('value').value] = [key, value];
       throw error;
     });
+    if (isAbsent) player.show({t: 'note', say: `${name(bytes)} is absent, so the server wrote no tombstone for it.`});
     // The picture of a large store does not show each write.
-    if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${what === 'put' ? `put ${name(bytes)}=${value}` : `delete ${name(bytes)}`}.`});
+    else if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${what === 'put' ? `put ${name(bytes)}=${value}` : `delete ${name(bytes)}`}.`});
   });
 }
 
 // ── The practice store ───────────────────────────────────────────────────────────────────────────
 
 const script = new Script();
-let pause = 6000, isAsking = false, lines = [];
+let pause = 6000, isAsking = false;
 
 /** Whether somebody has written to this practice store, also before a reload. */
 const noteOwnWrites = (has) => { sessionStorage.wrote = has || ''; };
 if (DISK) noteOwnWrites(false); // a store in the browser does not outlast its page
 
-/** Settles when the newest store is in the picture; `greeted` is called with its first event. */
-let beginning = null, greeted = null;
 const WELCOME = {t: 'note', say: `This is a small database at work${DISK ? ' in your browser, on a simulated disk' : ': every write, file and byte of it is real'}. Watch it, try it, or begin with the lessons.`};
-const WARNING = html`<h2>Six lessons</h2><p class="plain">Each lesson begins with a fresh store, so what you have put will be gone. The timeline and <i>Save</i> will still have it.</p>
-  <p><button class="main" data-lesson="0">Begin</button> <button data-close>Not now</button></p>`;
 let isWelcome = isPractice;
 
 /** Sends the next request as soon as the picture has room for it. */
 async function practise(ms) {
   pause -= player.isFrozen ? 0 : ms * player.speed;
   const s = player.state, hasRoom = player.isIdle && !s.down && !s.waiting.length && (s.mem.list?.length ?? 0) < view.entries;
-  if (pause > 0 || isAsking || !hasRoom || !(lines.length || isBusy && player.position === null)) return;
-  await send(lines.shift() ?? script.line());
-}
-
-async function send(line) {
+  if (pause > 0 || isAsking || !hasRoom || !isBusy || player.position !== null) return;
+  const line = script.line();
   isAsking = true;
   await act(() => run(line));
   pause = line.startsWith('get') ? 2300 : 700;
   isAsking = false;
 }
 
-function begin(which) {
-  [lines, isBusy] = [[], false];
+function reset() {
+  isBusy = false;
   noteOwnWrites(false);
   script.again();
   player.finish();
   player.show({t: 'note', say: 'A new store is being created …'});
-  const before = beginning;
-  beginning = act(async () => {
-    await before;
-    const isThere = new Promise((resolve) => { greeted = resolve; });
-    player.expect((event) => event.t === 'hello');
-    await store.begin(which);
-    await isThere;
-  });
-}
-
-function lessonPage(i) {
-  const l = LESSONS[i], next = (i + 1) % LESSONS.length;
-  return html`<h2>${l.title}</h2><p class="plain">${l.text}</p><div class="steps">${LESSONS.map((_, j) => html`<i class="${j <= i ? 'on' : ''}"></i>`)}</div>
-    <p><button class="main" data-do>${l.button}</button> <button data-lesson="${next}">${next ? 'Next lesson' : 'First lesson'}</button></p><p class="dim watch">${l.watch}</p>
-    ${l.tally && pathLengths.length > 0 && html`<p id="tally">${l.tally}: <b>${pathLengths.join(' → ')}</b></p>`}
-    <p class="dim chapter">In the course: <cite>${l.chapter.title}</cite>, docs/learn/${l.chapter.file}</p>`;
-}
-
-function lesson(i) {
-  pathLengths = [];
-  choose({lesson: i});
-  begin(LESSONS[i].store ?? 'shop');
-}
-
-/** Does what a lesson's button says: the first line at once, the others when it has been seen. */
-async function perform([first, ...others]) {
-  const begun = beginning;
-  await begun;
-  if (begun !== beginning) return;
-  if (!first.startsWith('get')) player.expect((event) => event.t === 'write');
-  pathLengths = [];
-  lines = others;
-  await send(first);
+  player.expect((event) => event.t === 'hello');
+  act(() => store.begin('empty'));
 }
 
 async function pullThePlug() {
   const plug = Object.fromEntries([...$('cut').querySelectorAll('select')].map((it) => [it.name, it.value])), value = String(10 + player.state.seq % 90);
-  [lines, isBusy] = [[], false];
+  isBusy = false;
   player.finish();
   player.expect((event) => event.t === 'write');
   const report = await store.pullThePlug(plug, typed('kiwi'), value);
   if (chosen?.plug) choose({plug: {...plug, report, put: `kiwi=${value}`}});
+}
+
+// ── Lessons ──────────────────────────────────────────────────────────────────────────────────────
+
+/** Opens a lesson on a new store. With null, it returns to the live picture. */
+function setLesson(number) {
+  lesson?.stopRecording();
+  watching?.abort();
+  const opened = number === null ? null : new Lesson(number);
+  lesson = opened;
+  [isBusy, isWelcome] = [false, false];
+  view.canAsk = !lesson;
+  document.body.classList.toggle('lesson', !!lesson);
+  player.finish();
+  choose(null);
+  if (!isEmbedded) $(lesson ? 'next' : 'learn').focus();
+  if (!lesson) {
+    player.expect((event) => event.t === 'hello');
+    return goOn();
+  }
+
+  noteOwnWrites(false);
+  const showIfOpen = () => lesson === opened && show();
+  // The store runs ahead of the learner, so the bytes of its files are read before a later request removes them.
+  const readFiles = (s) => {
+    showIfOpen();
+    return Promise.all(partsShown(s).map((part) => parts.read(s, ...part)));
+  };
+  answered = answered.then(() => opened.record(readFiles)).then(showIfOpen);
+}
+
+/** Goes to the address of a lesson, or with null to that of the live picture. */
+function visitLesson(number) {
+  const address = number === null ? location.pathname + location.search : lessonLink(number);
+  if (isEmbedded || number === lesson?.number) history.replaceState(null, '', address);
+  else history.pushState(null, '', address);
+  followLink();
+}
+
+function animateLesson() {
+  show(player.speed);
+  const {event, state} = lesson.frame;
+  if (event.t === 'synced') answer(plan, state.seq, player.speed);
+}
+
+/** Closes any explanation, so that the picture is visible, and then moves within the lesson. Only a single step forward is animated. */
+function moveLesson(move) {
+  if (chosen) choose(null);
+  const from = lesson.position;
+  move();
+  if (lesson.position === from + 1) animateLesson();
+  else show();
 }
 
 // ── Keeping ──────────────────────────────────────────────────────────────────────────────────────
@@ -364,6 +389,7 @@ $('resume').onclick = () => {
   $('play').focus();
 };
 $('play').onclick = () => {
+  if (lesson) return moveLesson(() => lesson.togglePlay());
   if (player.isFrozen) goOn();
   else player.isFrozen = true;
   show();
@@ -387,11 +413,17 @@ $('speed').onchange = (event) => {
 };
 $('reset').onclick = () => {
   choose(null);
-  begin('empty');
+  reset();
 };
 $('kill').onclick = () => act(store.kill);
 $('plug').onclick = () => choose({plug: PLUG});
-$('learn').onclick = () => (sessionStorage.wrote ? choose({isWarning: true}) : lesson(0));
+$('learn').onclick = () => choose({lessons: true});
+$('next').onclick = () => moveLesson(() => lesson.next());
+$('back').onclick = () => moveLesson(() => lesson.back());
+$('repeat').onclick = () => visitLesson(lesson.number);
+$('next-lesson').onclick = () => visitLesson(lesson.number + 1);
+$('leave').onclick = () => visitLesson(null);
+$('captions').onclick = ({target: {dataset}}) => dataset.step && moveLesson(() => lesson.goTo(+dataset.step));
 $('holds').onclick = ({target: {dataset}}) => dataset.ask && get(contents(player.current)[dataset.ask]);
 $('time').lastElementChild.oninput = (event) => goTo(+event.target.value);
 $('calls').onclick = (event) => {
@@ -410,7 +442,7 @@ $('scene').onclick = (event) => {
   if (event.target.closest('[data-manifest]')) choose({manifest: true});
   else if (event.target.closest('[data-whole]')) zoomBy(Infinity);
   else if (job) { // what the manifest says, as it happened
-    const index = player.tape.events.findIndex((e) => String(e.job) === job);
+    const index = lesson ? -1 : player.tape.events.findIndex((e) => String(e.number ?? e.job) === job);
     if (index >= 0) goTo(index);
     else choose({manifest: true});
   } else if (what?.ask !== undefined) get(what.ask);
@@ -421,12 +453,11 @@ $('panel').onclick = (event) => {
   const button = event.target.closest('button');
   if (button && 'close' in button.dataset) choose(null);
   else if (button?.dataset.table) choose({table: +button.dataset.table});
-  else if (button?.dataset.key !== undefined && isListed(player.current)) choose({key: decodeURIComponent(button.dataset.key)});
+  else if (button?.dataset.key !== undefined && isListed(withLiveGauges())) choose({key: decodeURIComponent(button.dataset.key)});
   else if ((button?.dataset.get ?? button?.dataset.key) !== undefined) get(decodeURIComponent(button.dataset.get ?? button.dataset.key));
   else if (button?.dataset.turn) listKeys(turned(chosen.keys, button.dataset.turn));
-  else if (button?.dataset.lesson) lesson(+button.dataset.lesson);
+  else if (button?.dataset.lesson) visitLesson(+button.dataset.lesson);
   else if (button && 'pull' in button.dataset) act(pullThePlug);
-  else if (button && 'do' in button.dataset) perform(LESSONS[chosen.lesson].lines);
 };
 
 /** `shift` moves the view to the right, by that part of its width. */
@@ -450,10 +481,13 @@ addEventListener('keydown', (event) => {
   if (event.key.startsWith('Arrow') && here.parentElement === $('scene')) {
     neighbour($('scene'), here, event.key)?.focus();
     event.preventDefault();
+  } else if (lesson && (event.key === 'ArrowLeft' || event.key === 'ArrowRight')) {
+    $(event.key === 'ArrowLeft' ? 'back' : 'next').click();
+    event.preventDefault();
   } else if (event.key === ' ' && !here.matches('button, summary')) {
     $('play').click();
     event.preventDefault();
-  } else if (event.key === '.') $('step').click();
+  } else if (event.key === '.') $(lesson ? 'next' : 'step').click();
   else if (event.key === '<' || event.key === '>') zoomBy(1, undefined, event.key === '<' ? -.5 : .5);
   else if (event.key === '+' || event.key === '-') zoomBy(event.key === '+' ? .6 : 1.6);
 });
@@ -472,6 +506,6 @@ addEventListener('resize', () => {
 
 measure();
 show();
-if (!isFilm) connect();
 addEventListener('hashchange', followLink);
 followLink();
+if (!isFilm && hasEnded()) connect();

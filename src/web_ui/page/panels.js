@@ -41,7 +41,7 @@ function firstEntries(t, read) {
 const PAGES = {
   table(s, n, read) {
     const t = tables(s).find((it) => it.n === n), level = s.levels.findIndex((it) => it.includes(t));
-    if (!t) return [`SSTable ${n}`, 'This SSTable is gone: a compaction moved the entries that were still needed to newer SSTables.'];
+    if (!t) return [`SSTable ${n}`, 'This SSTable is gone: a compaction copied the entries that were still needed to newer SSTables.'];
     return [`SSTable ${file(n)}`, `An SSTable (sorted string table) is a file that is written once and never changed. This SSTable has ${count(t.entries, 'entry', 'entries')} in key order.`,
       facts([['level', `L${level}${level === BOTTOM ? ', the bottom' : ''}`], ['size', `${bytes(t.size)} (${t.size.toLocaleString('en')} bytes)`],
         ['entries', `${t.entries.toLocaleString('en')}, including ${count(t.tombstones, 'tombstone')}`], ['keys', `${name(t.first)} … ${name(t.last)}`], t.from && ['made by', t.from]]),

@@ -52,8 +52,6 @@ export class Player {
   state = blank();
   speed = 1;
   isFrozen = false;
-  /** Whether every event gets its whole beat, however far the picture falls behind. */
-  isPatient = false;
   /** The position on the tape that is shown; null is the present. */
   position = null;
   #arrived = 0;
@@ -133,7 +131,7 @@ export class Player {
     this.state = apply(this.state, now);
     const dropped = this.tape.add(now, this.state);
     if (this.position !== null) this.position = Math.max(0, this.position - dropped);
-    const beat = Math.min(beatOf(now, this.state), this.isPatient ? Infinity : BEHIND_MAX_MS / (lane.queue.length + 1));
+    const beat = Math.min(beatOf(now, this.state), BEHIND_MAX_MS / (lane.queue.length + 1));
     // What was skipped is not waited for, and what somebody has asked for has to be seen before a job speaks again.
     if (number === this.#hurried && lane === this.#front) for (const it of [this.#front, this.#jobs]) it.wait = now.asked || now.t === 'write' ? BEATS.write : 0;
     // The steps of a merge can be followed beside the writes; for the rest, people have to read a sentence.

@@ -16,12 +16,13 @@ export const TAG = 17;
 
 /** The plan of a picture: things with their places, labels, and paths of the drawing behind them. */
 export function layout(s, view) {
-  const {slim} = view, left = slim ? 8 : 344, width = view.width - left - (slim ? 8 : 14);
+  // A lesson in a window of medium width has room for the names of the rows beside them.
+  const {slim} = view, hasGutter = slim && view.isTight && view.entries > 0 && view.width >= 600, left = hasGutter ? 96 : slim ? 8 : 344, width = view.width - left - (slim ? 8 : 14);
   const keys = isListed(s) ? columns(s) : [], hasCells = isListed(s) && keys.length * CELL_MIN <= width;
   const cell = Math.min(view.entries ? 120 : 76, width / Math.max(keys.length, 1)), column = new Map(keys.map((key, i) => [key, left + i * cell]));
   const [from, to] = view.zoom;
   const p = {
-    s, slim, left, width, right: left + width, keys, hasCells, cell, items: [], labels: [], paths: [], shelves: [], rows: {}, full: view.entries, hasMemory: view.hasMemory,
+    s, slim, hasGutter, left, width, right: left + width, keys, hasCells, cell, items: [], labels: [], paths: [], shelves: [], rows: {}, full: view.entries, hasMemory: view.hasMemory,
     /** Where a key's column begins, or a place between 0 and 1 lies. */
     at: (it) => (hasCells ? column.get(it) ?? left : left + (it - from) / (to - from) * width),
     span: (t) => (hasCells ? [column.get(t.first), column.get(t.last) + cell] : [p.at(t.lo), p.at(t.hi)]),
@@ -49,13 +50,17 @@ function rows(p, {height, isTight}) {
   const used = [1, 2, 3, 4, 5].filter((level) => s.levels[level].length || level === p.output || isReserved(level));
   // A phone has no room for L0's free places above a large store, or with an explanation and a get or a compaction.
   p.runs = slim && (!hasCells || isTight && (s.trace || p.merge)) ? 0 : RUNS;
-  const tops = Math.max(p.runs, s.levels[0].length + flying), share = hasCells ? 1 : .55, titles = slim ? 17 : 0;
+  const tops = Math.max(p.runs, s.levels[0].length + flying), share = hasCells ? 1 : .55, titles = slim && !p.hasGutter ? 17 : 0;
   const longest = Math.min(8, Math.max(0, ...p.keys.map((key) => name(key).length)));
-  p.head = hasCells && p.cell < longest * 6.6 && longest ? 52 : 26;
+  // Keys that are too wide for their columns alternate between two lines. Only if that is not enough, they are turned sideways.
+  p.keyStyle = !hasCells || p.cell >= longest * 6.4 ? 'plain' : 2 * p.cell >= longest * 6.4 ? 'staggered' : 'sideways';
+  p.head = {plain: 26, staggered: 36, sideways: 52}[p.keyStyle];
   p.used = [...used, BOTTOM];
-  const fitting = (height - p.head - (slim ? 162 : 122) - used.length * (5 + titles)) / ((p.hasMemory ? 4.5 : 2.1) + tops * share + used.length * 1.25);
-  p.u = Math.max(!hasCells ? 16 : s.trace ? 2 * TAG + 4 : 20, slim && !isTight ? 31 : slim ? Math.min(42, fitting) : Math.min(p.full || !p.hasMemory ? 90 : 58, fitting));
+  const fitting = (height - p.head - (slim ? 77 + 5 * titles : 122) - used.length * (5 + titles)) / ((p.hasMemory ? 4.5 : 2.1) + tops * share + used.length * 1.25);
+  p.u = Math.max(!hasCells ? 16 : s.trace ? 2 * TAG + 4 : 20, slim && !isTight ? 31 : slim ? Math.min(p.full ? 54 : 42, fitting) : Math.min(p.full || !p.hasMemory ? 90 : 58, fitting));
   p.step = p.u * share;
+  // In a low window, the steps of a get need the room of an empty immutable memtable.
+  p.hasImmutable = !(slim && isTight && s.trace && !s.waiting.length && fitting < 34);
   let y = p.head;
   const row = (id, heading, note, size, what) => {
     p.labels.push({id, heading, note, what, y: y + (slim ? 0 : 2), isMemory: what?.memory});
@@ -67,7 +72,7 @@ function rows(p, {height, isTight}) {
     const fullness = p.full ? `${entriesOf(s.mem)} of ${p.full} entries` : s.mem.full ? `${percent(s.mem.size, s.mem.full)} of ${bytes(s.mem.full)}` : '';
     p.shelves[0] = row('memtable', 'memtable', fullness, p.u * 1.2, {memory: 'memtable'});
     y += 5;
-    p.shelves[1] = row('immutable', 'immutable', s.waiting.length ? `${s.waiting.length > 1 ? `${s.waiting.length} wait` : 'waits'} for ${s.waiting.length > 1 ? 'their' : 'its'} flush` : 'empty', p.u * 1.2, {memory: 'immutable'});
+    p.shelves[1] = !p.hasImmutable ? y : row('immutable', 'immutable', s.waiting.length ? `${s.waiting.length > 1 ? `${s.waiting.length} wait` : 'waits'} for ${s.waiting.length > 1 ? 'their' : 'its'} flush` : 'empty', p.u * 1.2, {memory: 'immutable'});
     p.water = y + (slim ? 9 : 22);
     y = p.water + (slim ? 5 : 26);
   } else {
@@ -76,9 +81,9 @@ function rows(p, {height, isTight}) {
     p.water = 0;
     y += 8;
   }
-  p.logs = slim && p.hasMemory ? row('log', 'WAL', 'in order of arrival', 30) : p.water + 48;
+  p.logs = slim && p.hasMemory ? row('log', 'WAL', p.hasGutter ? 'by arrival' : 'in order of arrival', 30) : p.water + 48;
   y += slim ? 8 : 0;
-  const note = (level) => [count(s.levels[level].length, 'SSTable'), slim ? ', ' : html`<br>`, bytes(s.levels[level].reduce((n, t) => n + t.size, 0))];
+  const note = (level) => p.hasGutter ? count(s.levels[level].length, 'SSTable') : [count(s.levels[level].length, 'SSTable'), slim ? ', ' : html`<br>`, bytes(s.levels[level].reduce((n, t) => n + t.size, 0))];
   p.rows[0] = row('L0', 'L0', note(0), tops * p.step + 6, {level: 0});
   let next = 1;
   for (const level of p.used) {
@@ -98,12 +103,14 @@ function rows(p, {height, isTight}) {
 /** The top and the height of the cells in a row: a memtable, a table of L0, or a deeper level. In one that a get has visited, they leave room for what it says. */
 const inside = (p, row, y, height, edge) => (p.s.trace?.steps.some((step) => row === (step.level ? `L${step.level}` : step.n ?? step.place)) ? [y + TAG, height - TAG - 2] : [y + edge, height - 2 * edge]);
 
-function cell(p, v, [y, height], place, where, isOut = false) {
+/** `writer` is the compaction that wrote this copy of the version. A copy is a new item, so its original stays in its place. */
+function cell(p, v, [y, height], place, where, isOut = false, writer = undefined) {
   const isOld = p.newest.get(v.key) > v.seq, dead = isDeleted(v), words = cut(v.value ?? 'del', 24), gap = p.cell < 30 ? 1 : 2;
   p.items.push({
-    id: `v${v.seq}`, what: {key: v.key}, x: p.at(v.key) + gap, y, w: p.cell - 2 * gap, h: height, isAgain: v.again, isVersion: true,
+    id: writer === undefined ? `v${v.seq}` : `v${v.seq} by ${writer}`, seq: v.seq, what: {key: v.key}, x: p.at(v.key) + gap, y, w: p.cell - 2 * gap, h: height, isAgain: v.again, isVersion: true,
+    original: writer === undefined ? undefined : p.items.find((it) => it.seq === v.seq),
     kind: ['v', place, dead && 'del', v.wait ? 'wait' : isOld && 'old', isOut && v.key !== p.s.trace.key && 'out', p.hit?.seq === v.seq && 'hit'].filter(Boolean).join(' '),
-    content: html`<span>${p.cell < 20 ? '' : words}</span>${height > 30 && html`<small>#${v.seq}</small>`}`,
+    content: html`<span>${p.cell < 18 ? '' : words}</span>${height > 30 && html`<small>#${v.seq}</small>`}`,
     label: `${words} #${v.seq}: ${said(v)}, in ${where}${v.wait ? ', not fsynced yet' : isOld ? ', hidden by a newer version' : ''}`,
   });
 }
@@ -116,7 +123,7 @@ function outline(memtables) {
 
 function memory(p) {
   const {s, u} = p, h = u * 1.2 - 4, shelves = [s.mem, {list: (p.flush ? s.waiting.slice(1) : s.waiting).flatMap((m) => m.list ?? []), size: s.waiting.length ? 1 : 0, full: 1}];
-  shelves.forEach(({list, size, full}, i) => {
+  shelves.slice(0, p.hasImmutable ? 2 : 1).forEach(({list, size, full}, i) => {
     const id = ['memtable', 'immutable'][i], y = p.shelves[i], seen = new Set(), words = outline(i ? s.waiting : [s.mem]), [top, height] = inside(p, id, y, h, 3);
     if (!s.down) p.items.push({id, what: {memory: id}, x: p.left, y, w: p.width, h, kind: `bar mem ${i && !list?.length && !size ? 'out' : ''}`, label: `${i ? 'immutable memtable' : id}${words && `: ${words}`}`});
     if (!p.hasCells) {
@@ -148,7 +155,7 @@ function bar(p, t, level, y, height) {
   if (!p.hasCells) return;
   const seen = new Set();
   for (const v of t.list) {
-    if (!(isInput && p.merge.upto >= v.key) && !seen.has(v.key)) cell(p, v, inside(p, level ? `L${level}` : t.n, y, height, edge(p)), `l${level}`, `SSTable ${t.n} of L${level}`, isOut);
+    if (!seen.has(v.key)) cell(p, v, inside(p, level ? `L${level}` : t.n, y, height, edge(p)), `l${level}`, `SSTable ${t.n} of L${level}`, isOut, t.writer);
     seen.add(v.key);
   }
 }
@@ -210,7 +217,7 @@ function compaction(p) {
   }
   const front = merge.upto === undefined ? a : p.at(merge.upto) + p.cell;
   p.items.push({id: 'output', what: {job: merge.job}, x: a + 1, y: p.rows[p.output] + u + 2, w: Math.max(4, front - a - 2), h: u - 3, kind: 'bar ghost', label: 'what the compaction has written'});
-  for (const v of merge.kept) cell(p, v, inside(p, null, p.rows[p.output] + u + 2, u - 3, edge(p)), `l${p.output}`, 'an SSTable that is being written');
+  for (const v of merge.kept) cell(p, v, inside(p, null, p.rows[p.output] + u + 2, u - 3, edge(p)), `l${p.output}`, 'an SSTable that is being written', false, merge.job);
   if (merge.upto !== undefined) p.items.push({id: 'front', x: front - 1, y: y - 6, w: 1.5, h: end - y + 6, kind: 'front'});
 }
 
@@ -226,7 +233,7 @@ function logs(p) {
     if (!log.frames || each < 3) p.items.push({id: `fill${log.n}`, x: x + 2, y: y + 2, w: Math.max(s.mem.size ? 3 : 0, (w - 4) * (i || !s.mem.full ? 1 : Math.min(1, s.mem.size / s.mem.full))), h: 24, kind: 'frame fill'});
     else frames.forEach((f, j) => p.items.push({
       id: `f${f.seq}`, what: {frame: f.seq}, x: x + 2 + j * each, y: y + 2, w: each - 1, h: 24, isFrame: true, label: `#${f.seq}: WAL frame of ${said(f)}`,
-      kind: ['frame', !f.synced && 'unsynced', s.replaying === f.seq && 'read'].filter(Boolean).join(' '), content: each > 24 ? html`${name(f.key)}` : undefined,
+      kind: ['frame', isDeleted(f) && 'del', !f.synced && 'unsynced', s.replaying === f.seq && 'read'].filter(Boolean).join(' '), content: each > 24 ? html`${isDeleted(f) && html`<small>delete</small> `}${name(f.key)}` : undefined,
     }));
   });
 }

@@ -110,7 +110,7 @@ const changes = {
     });
     const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? (made.length ? `flush to SSTable ${made.join(' ')}` : 'flush') : mergeText(gone, made)}));
     return {
-      ...blank(), name: h.name, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels, jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
+      ...blank(), name: h.name, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
       slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
       say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? blank().say : isSame && !s.isSilent ? s.say : GROUND,
     };
@@ -179,19 +179,21 @@ const changes = {
     const older = e.older - job.older, tombstones = e.tombstones - job.tombstones;
     const gone = [older && count(older, 'older version'), tombstones && 'the tombstone'].filter(Boolean).join(' and ');
     const next = {...job, upto: e.key, p: e.p, older: e.older, tombstones: e.tombstones, kept: e.kept ? [...job.kept, ...e.kept] : job.kept};
-    const stays = e.kept?.some(isDeleted) ? 'the tombstone stays, to hide what lies below' : 'the newest version stays';
+    const stays = e.kept?.some(isDeleted) ? 'the tombstone is copied, because it must hide what lies below' : 'the newest version is copied';
     return {
       jobs: s.jobs.map((j) => (j === job ? next : j)),
-      say: !e.kept ? s.say : e.kept.length ? `${name(e.key)}: ${stays}${gone && `, ${gone} ${older > 1 ? 'go' : 'goes'}`}.` : `${name(e.key)}: deleted, and nothing older is left below. So ${gone} ${older ? 'vanish' : 'vanishes'}.`,
+      say: !e.kept ? s.say : e.kept.length ? `${name(e.key)}: ${stays}${gone && `, and ${gone} ${older > 1 ? 'are' : 'is'} left out`}.` : `${name(e.key)}: deleted, and nothing older lies below. So ${gone} ${older ? 'are' : 'is'} left out.`,
     };
   },
 
   compaction_ended(s, e) {
-    const dropped = `${count(e.older, 'older version')} and ${count(e.tombstones, 'tombstone')}`, isMove = moves(e.gone, e.tables.map((t) => t.n));
+    const dropped = [e.older && count(e.older, 'older version'), e.tombstones && count(e.tombstones, 'tombstone')].filter(Boolean).join(' and '), isMove = moves(e.gone, e.tables.map((t) => t.n));
+    // `writer` distinguishes the copies that a compaction has written from the entries of its inputs.
+    const made = e.tables.map((t) => ({...t, writer: isMove ? tables(s).find((it) => it.n === t.n)?.writer : e.job}));
     return {
-      levels: exchanged(s.levels, e), trace: null, jobs: s.jobs.filter((j) => j.job !== e.job),
+      levels: exchanged(s.levels, {...e, tables: made}), trace: null, jobs: s.jobs.filter((j) => j.job !== e.job),
       edits: edit(s, {job: e.job, text: mergeText(e.gone, e.tables.map((t) => t.n))}),
-      say: isMove ? `${count(e.tables.length, 'SSTable')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `${count(e.gone.length, 'SSTable')} became ${e.tables.length}; ${dropped} are gone.`,
+      say: isMove ? `${count(e.tables.length, 'SSTable')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `One edit of the manifest replaces all inputs at once: ${count(e.gone.length, 'SSTable')} became ${e.tables.length}${dropped && `, without ${dropped}`}.`,
     };
   },
 
@@ -203,12 +205,12 @@ const changes = {
     const change = isMove ? `moves ${count(added, 'SSTable')} to ${into}`
       : [removed && `removes ${count(removed, 'SSTable')}`, added && `adds ${count(added, 'SSTable')} to ${into}`].filter(Boolean).join(' and ');
     const when = e.ms ? `${new Date(e.ms).toISOString().replace('T', ' ').slice(0, 19)}: ` : '';
-    // Only the first edit that is shown has the store's name.
+    // Only the first edit that is shown has the store's name and the names of its keyspaces.
     const sentence = e.name === undefined ? `edit ${e.number} (${e.kind}) ${change}` : `the oldest known tree with SSTables, after edit ${e.number}`;
     return {
-      name: e.name ?? s.name,
+      name: e.name ?? s.name, keyspaces: e.keyspaces ? namesIn(e.keyspaces) : s.keyspaces,
       levels: e.levels.reduce((levels, made, output) => exchanged(levels, {gone: [], tables: made, output}), exchanged(s.levels, {gone: e.gone, tables: []})),
-      edits: edit(s, {number: e.number, job: e.job, text: `${e.kind}: ${added} added, ${removed} removed`}), say: `${when}${sentence}${e.note ? `; ${e.note}` : ''}.`,
+      edits: edit(s, {number: e.number, job: e.job, text: `${e.kind}, +${added} −${removed}`}), say: `${when}${sentence}${e.note ? `; ${e.note}` : ''}.`,
     };
   },
 
@@ -262,12 +264,15 @@ const changes = {
   silent: (s, e) => ({isSilent: true, say: e.why ? `The store did not start: ${e.why}.` : 'The server does not answer. The page keeps trying.', trace: null}),
 };
 
+/** The order of L0. File numbers do not show the age, because a compaction within L0 gives old data a new number. */
+const newestFirst = (a, b) => b.max_seq - a.max_seq || b.min_seq - a.min_seq || b.n - a.n;
+
 /** The levels after some tables have gone and others have come. */
 function exchanged(levels, {gone, tables: made, output}) {
   // A table that only moves is there already, and so is one that the first event listed.
   const old = new Set([...gone, ...made.map((t) => t.n)]), left = levels.map((level) => (level.some((t) => old.has(t.n)) ? level.filter((t) => !old.has(t.n)) : level));
   if (!made.length) return left;
-  const order = output ? (a, b) => a.lo - b.lo || (a.first < b.first ? -1 : 1) : (a, b) => b.n - a.n;
+  const order = output ? (a, b) => a.lo - b.lo || (a.first < b.first ? -1 : 1) : newestFirst;
   left[output] = [...left[output], ...made].sort(order);
   return left;
 }

@@ -61,9 +61,10 @@ export const kill = () => ask('/practice/kill', {method: 'POST'});
 export const pullThePlug = async ({during, disk}, key, value) =>
   (await ask(`/practice/plug?during=${during}&disk=${disk}&key=${addressOf('', key).slice(1)}`, {method: 'POST', body: value})).json();
 
-/** Calls `take` with each event until it returns false, and `lost` when the connection breaks. Returns a function that says whether it has ended. */
-export function watch(take, lost) {
+/** Calls `take` with each event until it returns false, and `lost` when the connection breaks. `signal` ends it too. Returns a function that says whether it has ended. */
+export function watch(take, lost, signal) {
   const source = new EventSource('/v1/events');
+  signal.addEventListener('abort', () => source.close());
   source.onmessage = ({data}) => {
     if (!take(JSON.parse(data))) source.close();
   };

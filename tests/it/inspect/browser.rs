@@ -72,12 +72,25 @@ fn the_module_has_at_most_1400_kilobytes() {
     assert!((100_000..=1_400_000).contains(&size), "{size} bytes");
 }
 
-/// Runs the same browser scenario as the test of `beach play`, with all lessons.
+/// Runs the same browser scenario as the test of `beach play`.
 #[test]
 fn the_practice_store_works_without_a_server() {
     let Some(report) = visit("practice") else { return };
     let recovered = report["recovered"].as_str().expect("a sentence");
     assert!(recovered.ends_with("writes were acknowledged, and all are there."), "{recovered}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn every_lesson_reaches_its_end_without_a_server() {
+    visit("randomLessons");
+}
+
+/// The frames have the sizes that the manual gives them on a laptop and on a phone.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn an_embedded_lesson_fits_its_frame_and_does_not_disturb_its_chapter() {
+    visit("embedded");
 }
 
 #[test]

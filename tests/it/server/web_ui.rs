@@ -72,8 +72,8 @@ impl WebUiProcess {
     }
 }
 
-/// Exercises `beach play`: put, get, delete, a flush, a compaction, a kill, time, the lessons and
-/// the panels that show bytes.
+/// Exercises `beach play`: put, get, delete, a flush, a compaction, a kill, time and the panels
+/// that show bytes.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_action_of_the_web_ui_works_on_a_practice_store() {
@@ -85,6 +85,44 @@ fn every_action_of_the_web_ui_works_on_a_practice_store() {
         let recovered = report["recovered"].as_str().expect("a sentence");
         assert!(recovered.ends_with("writes were acknowledged, and all are there."), "{recovered}");
     }
+}
+
+/// Runs a scenario against a new `beach play`.
+fn visit_practice_store(what: &str) {
+    let home = tempfile::tempdir().expect("a directory");
+    let play = WebUiProcess::start(&["play"], home.path());
+    visit(what, &play.address, home.path());
+    play.stop(home.path());
+}
+
+/// Opens a lesson by its address, and uses Next, Back, an explanation, Repeat and the browser's Back
+/// button once each.
+#[test]
+fn a_learner_steps_through_a_lesson_and_repeats_it() {
+    visit_practice_store("lesson");
+}
+
+/// Reads each lesson with Next alone, and then drives it with seeded random clicks and keys. Each
+/// position must show the same caption in both runs.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn every_lesson_reaches_its_end_after_random_clicks_and_keys() {
+    visit_practice_store("randomLessons");
+}
+
+/// Watches every change of the picture while the compaction lesson plays, and then deletes an absent
+/// key.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_compaction_copies_its_inputs_and_a_delete_looks_like_a_delete() {
+    visit_practice_store("pictureRules");
+}
+
+/// At every step, the caption, the controls and the whole picture are visible, with upright keys.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn every_lesson_fits_a_laptop_and_a_phone() {
+    visit_practice_store("lessonLayouts");
 }
 
 /// With a fast fsync, a compaction can remove an SSTable before the page has heard of it. The store is
@@ -105,10 +143,7 @@ fn the_picture_shows_the_entries_of_the_store_after_every_step() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_web_ui_is_responsive_accurate_and_recordable() {
-    let home = tempfile::tempdir().expect("a directory");
-    let play = WebUiProcess::start(&["play"], home.path());
-    visit("facts", &play.address, home.path());
-    play.stop(home.path());
+    visit_practice_store("facts");
 }
 
 /// The store has no SSTable yet, and too many keys to draw each one. The web UI still summarises
@@ -164,10 +199,7 @@ fn the_web_ui_finds_a_key_in_a_named_keyspace() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_put_creates_a_keyspace_in_a_practice_store() {
-    let home = tempfile::tempdir().expect("a directory");
-    let play = WebUiProcess::start(&["play"], home.path());
-    visit("newKeyspace", &play.address, home.path());
-    play.stop(home.path());
+    visit_practice_store("newKeyspace");
 }
 
 /// `cargo test` replaces the executable of a running `cargo run -- play`, which starts a new process

@@ -4,9 +4,12 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-use super::super::stores::{Beach, MANIFEST};
+use serde_json::{Value, json};
+
+use super::super::stores::{BEACH, Beach, MANIFEST};
 use super::{on_disk, store_with_history};
 use crate::server::web_ui::visit;
+use crate::support::noise;
 
 fn page_of(beach: &Beach) -> PathBuf {
     let ran = beach.run(MANIFEST, &["html", "sand", "-o", "sand.html", "--json"]);
@@ -36,6 +39,49 @@ fn the_page_plays_in_a_browser() {
     }
 }
 
+/// Steps through all edits of the store's page, and returns the report. No picture may have two
+/// overlapping SSTables in one sorted run, or name its edit in two ways.
+fn step_through_edits(beach: &Beach) -> Option<Value> {
+    let report = visit("edits", &format!("file://{}", page_of(beach).display()), beach.home())?;
+    assert_eq!(report["faults"], json!([]));
+    Some(report)
+}
+
+/// The key axis comes from the last tree, so the earlier SSTables begin and end between its keys.
+#[test]
+fn the_sstables_of_a_sorted_run_never_overlap() {
+    let beach = on_disk(&store_with_history(60, 1 << 20));
+    let Some(report) = step_through_edits(&beach) else { return };
+    assert!(report["pictures"].as_u64() > Some(60), "{report}");
+}
+
+/// The second flush hides most of the first SSTable. A compaction then rewrites that SSTable within
+/// L0, which gives the older data the higher file number.
+#[test]
+fn l0_is_drawn_by_age_and_keyspaces_by_name() {
+    let beach = Beach::new();
+    let run = |words: &[&str]| {
+        let ran = beach.run(BEACH, &[&["--db", "sand"], words].concat());
+        assert_eq!(ran.code, 0, "{}", ran.err);
+    };
+    let row = |number| format!("k{number:05}\t{}\n", hex::encode(noise(number, 800)));
+    for count in [3000, 2500] {
+        let rows: String = (1..=count).map(row).collect();
+        fs::write(beach.home().join("rows.tsv"), rows).expect("the rows");
+        run(&["load", "--in", "files", "rows.tsv"]);
+        run(&["flush"]);
+    }
+
+    let tables = beach.run(BEACH, &["--db", "sand", "lsm", "--json"]).of_kind("table");
+    let in_l0 = tables.iter().filter(|table| table["level"] == 0);
+    let newest_first: Vec<_> = in_l0.filter_map(|table| table["number"].as_u64()).collect();
+    assert!(newest_first[0] < newest_first[1], "no SSTable was rewritten: {newest_first:?}");
+
+    let Some(report) = step_through_edits(&beach) else { return };
+    assert_eq!(report["l0"], json!(newest_first));
+    assert!(report["holds"].as_str().is_some_and(|it| it.contains("[files] k03000")), "{report}");
+}
+
 /// Long keys, binary keys and keys with a closing script tag do not break the page or make it
 /// large, and its script runs.
 #[test]
@@ -51,7 +97,7 @@ fn any_key_fits_into_the_page() {
     db.close().expect("close");
     let page = page_of(&beach);
     let text = fs::read_to_string(&page).expect("UTF-8");
-    assert!(text.len() < 176 << 10, "{}", text.len());
+    assert!(text.len() < 208 << 10, "{}", text.len());
     assert_eq!(text.matches("</script>").count(), 2);
     let twice = beach.run(MANIFEST, &["html", "sand"]);
     assert_eq!(twice.out, text, "standard output has the same page");
