@@ -4,6 +4,9 @@
 //! new SSTables. **On the store's own file system, a backup also shares its SSTables with the store**,
 //! and any corruption in them. Keep backups on another disk as well.
 //!
+//! Each backup is a complete store. **Read it with [`Db::open_read_only`], and never write to it.** A
+//! write would become part of the backup, and rotation would no longer remove that backup.
+//!
 //! ```
 //! use beachdb::backup::{self, BackupDir, CheckOptions};
 //!

@@ -103,9 +103,9 @@ impl Db {
     /// and marks the WAL as closed. The store stays locked until all its clones, keyspace handles,
     /// iterators, cursors and snapshots are dropped.
     ///
-    /// A handle that has flushed also runs the merge that is due, and more merges while the store has
-    /// over eight sorted runs. It then reclaims space if the store has too much garbage. To skip that
-    /// work, call [`Db::stop_compactions`] first.
+    /// If the store has flushed since it was opened, this also runs the merge that is due, and more
+    /// merges while there are over eight sorted runs. It then reclaims space if the store has too much
+    /// garbage. To skip that work, call [`Db::stop_compactions`] first.
     ///
     /// This closes the store for all clones. Writes that are already queued are committed first.
     /// Later writes fail with [`crate::Error::Closed`] and change nothing. Reads keep working, and

@@ -20,7 +20,8 @@ use crate::types::SeqNo;
 /// A keyspace with keys of type `K` and values of type `V`. The keys sort as `K` does.
 ///
 /// **The store does not record the types**, so always open a keyspace with the same ones. A pair
-/// that cannot be decoded gives [`Error::Codec`], but a number, for example, is also a valid string.
+/// that cannot be decoded gives [`Error::Codec`]. A wrong type can still go unnoticed, because the
+/// bytes of a number, for example, may also be a valid string.
 ///
 /// Otherwise each method behaves and fails like the method of
 /// [`KeyspaceHandle`] with the same name.

@@ -50,8 +50,9 @@ impl KeyspaceHandle {
 
     /// Stores a key-value pair with attributes, such as the TTL from [`Self::expiring_in`].
     ///
-    /// The key is absent for every read that begins at or after its expiry time. A later `put` removes
-    /// the TTL. [`Value::attributes`] returns the attributes.
+    /// The key is absent for every read, iterator, snapshot and transaction that begins at or after
+    /// its expiry time. One that began earlier still sees the key. A later `put` removes the TTL.
+    /// [`Value::attributes`] returns the attributes.
     #[doc(alias("ttl", "expire"))]
     pub fn put_with(
         &self,

@@ -36,9 +36,9 @@ impl Transaction {
     /// Entries become visible in key order, so a reader that resumes after the last key it saw
     /// misses no entry. No key is used twice, even if entries were deleted or have expired.
     ///
-    /// End the prefix with a separator, as in `room1:`. The first four digits of every number are
-    /// zeros, so `handle.prefix("room1:0000")` then reads this append log without its neighbours, such
-    /// as `room10:` and `room1:dead:`.
+    /// End the prefix with a separator, as in `room1:`, so that a scan of it leaves out `room10:`. The
+    /// first four digits of every number are zeros, so `handle.prefix("room1:0000")` also leaves out a
+    /// nested log such as `room1:dead:`.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {

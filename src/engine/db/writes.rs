@@ -230,9 +230,9 @@ impl Db {
     /// wait. If a busy store has transactions that read uncached data, use [`Db::transact`], which
     /// lets other writers proceed during those reads.
     ///
-    /// `work` must read and write only through the transaction. A direct write fails, and so does a
-    /// direct read through a keyspace handle. Open the keyspaces first, and then use
-    /// [`within`](crate::KeyspaceHandle::within).
+    /// `work` must read and write only through the transaction. Open the keyspaces first, and then use
+    /// [`within`](crate::KeyspaceHandle::within). Without it, a write fails, and so does a keyspace
+    /// handle's read. **[`Db::get`] with a plain key does not fail, but misses the transaction's writes.**
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {

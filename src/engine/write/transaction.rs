@@ -31,7 +31,7 @@ use crate::types::{SeqNo, ValueKind};
 ///
 /// Reads see the latest state and the transaction's own writes, which reach the store only when the
 /// transaction returns `Ok`. [`handle.within(tx)`](crate::KeyspaceHandle::within) has all reads and
-/// writes of a keyspace.
+/// writes of a keyspace. No time passes within a transaction, so no key expires while it runs.
 #[doc(alias("WriteTransaction", "txn"))]
 pub struct Transaction {
     pub(crate) reader: Arc<StoreReader>,
@@ -320,7 +320,7 @@ impl Transaction {
 
     /// Returns the attributes for a value with a TTL of `lifetime`, like
     /// [`Db::expiring_in`](crate::Db::expiring_in). Call it before `within(tx)` borrows the
-    /// transaction, or use [the handle's method](crate::KeyspaceHandle::expiring_in).
+    /// transaction, or call [that of the original handle](crate::KeyspaceHandle::expiring_in).
     #[must_use]
     pub fn expiring_in(&self, lifetime: std::time::Duration) -> Attributes {
         Attributes::expiring_after(self.now_ms, lifetime.as_millis())
