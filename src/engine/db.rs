@@ -40,6 +40,18 @@ use crate::format::attributes::Attributes;
 /// [handle](crate::KeyspaceHandle) with all reads and writes of one keyspace. The `Db` itself has
 /// the operations that span keyspaces, such as snapshots, batches and transactions.
 ///
+/// ```
+/// # fn main() -> beachdb::Result<()> {
+/// # let home = tempfile::tempdir().unwrap();
+/// # let dir = home.path().join("shop");
+/// let db = beachdb::Db::open(dir)?;
+/// let orders = db.open_keyspace("orders")?;
+/// orders.put("order:1", "paid")?;
+/// assert!(orders.contains_key("order:1")?);
+/// db.close()
+/// # }
+/// ```
+///
 /// Dropping the last clone closes the store without a sync: durable writes stay durable, and
 /// buffered writes stay buffered. [`Db::close`] syncs and reports errors.
 #[derive(Clone)]
