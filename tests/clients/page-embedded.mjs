@@ -62,6 +62,16 @@ export async function embedded() {
       const after = await outerState();
       assert.deepEqual([after.scrollY, after.history], [before.scrollY, before.history]);
     }
-    await (await page.$('iframe')).screenshot({path: path.join(home, `embedded-${width}.png`)});
+    await page.evaluate(() => scrollTo(0, 1480));
+    await page.screenshot({path: path.join(home, `embedded-${width}.png`), captureBeyondViewport: false});
   }
+
+  // A frame has no width while its chapter hides it.
+  const frame = await (await page.$('iframe')).contentFrame();
+  for (const width of [0, 350]) {
+    await page.$eval('iframe', (e, it) => { e.style.width = `${it}px`; }, width);
+    await frame.waitForFunction((it) => innerWidth === it, {polling: 20}, width);
+    await frame.$eval('#next', (e) => e.click());
+  }
+  assert.equal((await place(1, frame)).position, 2);
 }

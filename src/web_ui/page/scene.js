@@ -17,7 +17,7 @@ export const TAG = 17;
 /** The plan of a picture: things with their places, labels, and paths of the drawing behind them. */
 export function layout(s, view) {
   // A lesson in a window of medium width has room for the names of the rows beside them.
-  const {slim} = view, hasGutter = slim && view.isTight && view.entries > 0 && view.width >= 600, left = hasGutter ? 96 : slim ? 8 : 344, width = view.width - left - (slim ? 8 : 14);
+  const {slim} = view, hasGutter = slim && view.isTight && view.entries > 0 && view.width >= 600, left = hasGutter ? 96 : slim ? 8 : 344, width = Math.max(1, view.width - left - (slim ? 8 : 14));
   const keys = isListed(s) ? columns(s) : [], hasCells = isListed(s) && keys.length * CELL_MIN <= width;
   const cell = Math.min(view.entries ? 120 : 76, width / Math.max(keys.length, 1)), column = new Map(keys.map((key, i) => [key, left + i * cell]));
   const [from, to] = view.zoom;
