@@ -21,6 +21,8 @@ from pathlib import Path
 
 BEACH = Path(os.environ.get("BEACH", Path(__file__).parent.parent / "target/release/beach")).resolve()
 GIB = 1 << 30
+SSTABLE_DUMPS = ["beach-sstDump --entries", "beach-sstDump --entries --pretty", "beach-sstDump --entries --json"]
+WAL_DUMPS = ["beach-walDump", "beach-walDump --pretty", "beach-walDump --ops --json"]
 PRODUCTS = ["folding beach chair", "striped cotton towel", "bucket and spade", "parasol with a sand anchor"]
 
 
@@ -56,17 +58,19 @@ def keep_largest(pattern: str, name: str) -> None:
     os.link(max(Path().glob(pattern), key=lambda path: path.stat().st_size), name)
 
 
-def write_files(orders: list[str]) -> None:
-    """Writes a WAL with one put in each batch, and an SSTable, with each engine."""
-    pairs = [(json.loads(order)["id"], order) for order in orders]
-
+def write_beach_files(orders: list[str]) -> None:
+    """Writes beach.wal, with one put in each batch, and beach.sst."""
     run("beach -q --db beach config memtable=1G table-size=1G old-logs=1G")
-    puts = [json.dumps({"op": "put", "key": key, "value": value}) for key, value in pairs]
+    puts = [json.dumps({"op": "put", "key": json.loads(order)["id"], "value": order}) for order in orders]
     run("beach -q --db beach apply --batch 1 --no-sync", "\n".join(puts))
     keep_largest("beach/*.wal*", "beach.wal")
     run("beach -q --db beach compact")
     keep_largest("beach/*.sst", "beach.sst")
 
+
+def write_rocksdb_files(orders: list[str]) -> None:
+    """Writes rocks.log and rocks.sst, with the same contents."""
+    pairs = [(json.loads(order)["id"], order) for order in orders]
     ldb = f"ldb --db=rocks --write_buffer_size={GIB} --file_size={GIB} --compression_type=lz4"
     run(f"{ldb} --create_if_missing load", "".join(f"{key} ==> {value}\n" for key, value in pairs))
     keep_largest("rocks/*.log", "rocks.log")
@@ -101,12 +105,11 @@ def main() -> None:
 
     with tempfile.TemporaryDirectory() as scratch:
         os.chdir(scratch)
-        write_files(orders)
+        write_beach_files(orders)
+        write_rocksdb_files(orders)
         print("| Command | Seconds | Peer | Seconds | Ratio |\n|---|---:|---|---:|---:|")
-        views = [f"beach-sstDump --entries{view}" for view in ["", " --pretty", " --json"]]
-        compare("sst_dump --command=scan --file=rocks.sst", views, "beach.sst", rounds, len(orders))
-        views = ["beach-walDump", "beach-walDump --pretty", "beach-walDump --ops --json"]
-        compare("ldb dump_wal --print_value --walfile=rocks.log", views, "beach.wal", rounds, len(orders))
+        compare("sst_dump --command=scan --file=rocks.sst", SSTABLE_DUMPS, "beach.sst", rounds, len(orders))
+        compare("ldb dump_wal --print_value --walfile=rocks.log", WAL_DUMPS, "beach.wal", rounds, len(orders))
 
 
 if __name__ == "__main__":

@@ -23,7 +23,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 BEACH = str(Path(os.environ.get("BEACH", Path(__file__).parent.parent / "target/release/beach")).resolve())
-SQLITE = shutil.which("sqlite3") or sys.exit("sqlite3 is not installed")
 MIB = 1 << 20
 
 # One command writes these pairs. None deletes the key.
@@ -99,8 +98,8 @@ class Cost:
         os.remove("input")
 
 
-def run_beach(cost: Cost, writes: Writes) -> None:
-    beach = [BEACH, "-q", "--db", "store"]
+def run_beach(program: str, cost: Cost, writes: Writes) -> None:
+    beach = [program, "-q", "--db", "store"]
     key, value = next(iter(writes.items()))
     if len(writes) > 1:
         lines = [f'{{"op":"put","key":"{key}","value":"{value}"}}\n' for key, value in writes.items()]
@@ -118,7 +117,7 @@ def run_sqlite(cost: Cost, writes: Writes) -> None:
             statements.append(f"delete from kv where k = '{key}'")
         else:
             statements.append(f"replace into kv values ('{key}', '{value}')")
-    cost.run([SQLITE, "store.db"], ";\n".join([*statements, "commit;"]))
+    cost.run(["sqlite3", "store.db"], ";\n".join([*statements, "commit;"]))
 
 
 def disk_size(paths: Iterator[Path]) -> int:
@@ -132,7 +131,7 @@ def measure(life: Life, count: int) -> list[str]:
     put = runs = 0
     space = 0.0
     for number, writes in enumerate(life(random.Random(1), count)):
-        run_beach(ours, writes)
+        run_beach(BEACH, ours, writes)
         run_sqlite(theirs, writes)
         for key, value in writes.items():
             live[key] = 0 if value is None else len(key) + len(value)
@@ -162,6 +161,8 @@ def measure(life: Life, count: int) -> list[str]:
 
 
 def main() -> None:
+    if not shutil.which("sqlite3"):
+        sys.exit("sqlite3 is not installed")
     lengths = [int(word) for word in sys.argv[1:] if word.isdigit()] or [1]
     lives = [life for life in LIVES if life.__name__ in sys.argv] or list(LIVES)
     print(

@@ -1,0 +1,134 @@
+#!/usr/bin/env python3
+"""Runs the lives, the dumps and the fixed workloads with two builds, and prints their costs side by side.
+
+usage: benches/compare.py EARLIER [lives] [dumps] [workloads]     (all three by default)
+
+EARLIER is a directory with the programs of an earlier `cargo build --release`. It is compared with target/release, or
+with the directory of BEACH. Needs Linux and valgrind, and TMPDIR must be on a disk. The figures are counts of bytes and
+of instructions outside the kernel, so other work on the machine affects only the timing of the background jobs.
+The exit status is 1 if a row is over 10 % worse than before.
+"""
+
+import contextlib
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+import dumps
+import lives
+
+# A row is worse if its figure has grown by more than this factor.
+RATIO_MAX = 1.1
+MIB = 1 << 20
+MILLION = 10**6
+
+ORDERS = 30_000
+KEYS = 200_000
+# Small memtables and SSTables give the store several levels.
+SIZES = ["memtable=2M", "table-size=1M"]
+
+# Each list of workloads shares a store.
+WORKLOADS = [["A"], ["fillrandom"], ["filluniquerandom", "readrandom", "B", "C"], ["series"], ["queue"]]
+
+# Each figure has a name, and is better when it is lower.
+Figures = dict[str, float]
+
+
+def count_instructions(command: list[str]) -> tuple[int, bytes]:
+    """Runs a command, and returns the instructions of all its threads, and its output."""
+    valgrind = ["valgrind", "--tool=cachegrind", "--cache-sim=no", "--fair-sched=yes", "--cachegrind-out-file=counts"]
+    done = subprocess.run([*valgrind, *command], capture_output=True, check=True)
+    summary = re.search(r"^summary: (\d+)", Path("counts").read_text(), re.MULTILINE)
+    if not summary:
+        sys.exit(f"valgrind counted nothing for {command}")
+    return int(summary[1]), done.stdout
+
+
+def measure_lives() -> Figures:
+    figures = {}
+    for life, count in lives.LIVES.items():
+        cost = lives.Cost()
+        with tempfile.TemporaryDirectory() as scratch, contextlib.chdir(scratch):
+            for writes in life(random.Random(1), count):
+                lives.run_beach("beach", cost, writes)
+            size = lives.disk_size(Path("store").iterdir())
+
+        figures[f"Life `{life.__name__}`: MiB read"] = cost.read / MIB
+        figures[f"Life `{life.__name__}`: MiB written"] = cost.written / MIB
+        figures[f"Life `{life.__name__}`: MiB on disk"] = size / MIB
+    return figures
+
+
+def measure_dumps() -> Figures:
+    figures = {}
+    dumps.write_beach_files(list(dumps.generated_orders(ORDERS)))
+    for path, commands in [("beach.sst", dumps.SSTABLE_DUMPS), ("beach.wal", dumps.WAL_DUMPS)]:
+        for command in commands:
+            instructions, _ = count_instructions([*command.split(), path])
+            figures[f"`{command}`: million instructions"] = instructions / MILLION
+    return figures
+
+
+def measure_workloads() -> Figures:
+    figures = {}
+    for number, workloads in enumerate(WORKLOADS):
+        beach = ["beach", "-q", "--json", "--db", f"store-{number}"]
+        subprocess.run([*beach, "config", *SIZES], stdout=subprocess.DEVNULL, check=True)
+        for workload in workloads:
+            bench = [*beach, "bench", "--use-existing", "--no-verify", "--num", str(KEYS), "--ops", str(KEYS)]
+            instructions, output = count_instructions([*bench, workload, "flush", "waitcompact"])
+            reports = [report for report in map(json.loads, output.splitlines()) if report["t"] == "workload"]
+
+            figures[f"Workload `{workload}`: million instructions"] = instructions / MILLION
+            written = sum(report["written_bytes"] for report in reports)
+            if written > 0:
+                figures[f"Workload `{workload}`: MiB written"] = written / MIB
+    return figures
+
+
+BENCHMARKS = {"lives": measure_lives, "dumps": measure_dumps, "workloads": measure_workloads}
+
+
+def measure(benchmark: Callable[[], Figures], build: Path) -> Figures:
+    """Runs a benchmark in an empty directory, with the programs of one build."""
+    path = os.environ["PATH"]
+    os.environ["PATH"] = f"{build}{os.pathsep}{path}"
+    with tempfile.TemporaryDirectory() as scratch, contextlib.chdir(scratch):
+        figures = benchmark()
+    os.environ["PATH"] = path
+    return figures
+
+
+def main() -> None:
+    names = sys.argv[2:] or list(BENCHMARKS)
+    if len(sys.argv) < 2 or not BENCHMARKS.keys() >= set(names):
+        sys.exit(__doc__)
+    builds = [Path(sys.argv[1]).resolve(), dumps.BEACH.parent]
+    for build in builds:
+        for program in ["beach", "beach-sstDump", "beach-walDump"]:
+            if not (build / program).is_file():
+                sys.exit(f"{build} does not have the program {program}")
+    # A width would shorten the values of --pretty.
+    os.environ.pop("COLUMNS", None)
+
+    has_worse_row = False
+    print("| Measurement | Before | Now | Now, of before |\n|---|---:|---:|---:|")
+    for name in names:
+        before, now = (measure(BENCHMARKS[name], build) for build in builds)
+        for row in now:
+            ratio = now[row] / before[row]
+            is_worse = ratio > RATIO_MAX
+            has_worse_row |= is_worse
+            cell = f"**{ratio:.2f}**" if is_worse else f"{ratio:.2f}"
+            print(f"| {row} | {before[row]:,.1f} | {now[row]:,.1f} | {cell} |", flush=True)
+    sys.exit(int(has_worse_row))
+
+
+if __name__ == "__main__":
+    main()
