@@ -1,5 +1,5 @@
-# Builds the browser demo, and publishes it with GitHub Pages.
-name: Demo
+# Builds the manual and the browser demo, and publishes them together with GitHub Pages.
+name: Site
 
 on:
   push:
@@ -22,7 +22,14 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 --profile minimal --target wasm32-unknown-unknown && rustup default 1.95
-      - run: cargo site target/site
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: book
+          create-args: --channel conda-forge mdbook=0.5 lychee
+      - run: cargo site target/demo
+      - run: micromamba run --name book .ci/book target/site target/demo
+        env:
+          REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
       - uses: actions/upload-pages-artifact@v5
         with:
           path: target/site

@@ -4,6 +4,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
+import {book} from './page-book.mjs';
 import {embedded} from './page-embedded.mjs';
 import {facts, memory} from './page-facts.mjs';
 import {keyspaces, newKeyspace} from './page-keyspaces.mjs';
@@ -53,6 +54,7 @@ const visits = {
   keyspaces,
   newKeyspace,
   edits,
+  book,
   embedded,
   ...lessonVisits,
   ...siteVisits,
@@ -202,7 +204,7 @@ const visits = {
 
 try {
   await page.setViewport({width: 1280, height: 800});
-  if (what !== 'facts' && what !== 'embedded' && what !== 'writeProfile' && !(what in siteVisits) && !(what in lessonVisits)) await open(address);
+  if (what !== 'facts' && what !== 'book' && what !== 'embedded' && what !== 'writeProfile' && !(what in siteVisits) && !(what in lessonVisits)) await open(address);
   await visits[what]();
   if (complaints.length) throw new Error(complaints.join('\n'));
   console.log(JSON.stringify(report));

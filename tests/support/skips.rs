@@ -16,6 +16,7 @@ pub(super) const ALLOWED_SKIPS: &str = "BEACH_ALLOWED_SKIPS";
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum Need {
     Bash,
+    Book,
     Browser,
     Checkout,
     Curl,
@@ -52,6 +53,7 @@ impl Need {
     fn remedy(self) -> &'static str {
         match self {
             Need::Bash => "apt-get install bash",
+            Need::Book => "build the site with .ci/book DIR DEMO, and set BEACH_BOOK=DIR",
             Need::Browser => "apt-get install chromium npm; npm install --prefix tests/clients",
             Need::Checkout => "run the tests in a clone of the repository",
             Need::Curl => "apt-get install curl",

@@ -93,6 +93,16 @@ fn an_embedded_lesson_fits_its_frame_and_does_not_disturb_its_chapter() {
     visit("embedded");
 }
 
+/// `BEACH_BOOK` names a folder that `.ci/book` has built, with the browser demo.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_book_has_search_and_runs_the_lessons_in_their_chapters() {
+    let Some(book) = std::env::var_os("BEACH_BOOK") else { return skip(Need::Book) };
+    let index = std::path::absolute(book).expect("a path").join("index.html");
+    let home = tempfile::tempdir().expect("a directory");
+    web_ui::visit("book", &format!("file://{}", index.display()), home.path());
+}
+
 #[test]
 fn a_put_creates_a_keyspace_without_a_server() {
     visit("newKeyspace");
