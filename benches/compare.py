@@ -14,10 +14,11 @@ import json
 import os
 import random
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import dumps
@@ -30,8 +31,11 @@ MILLION = 10**6
 
 ORDERS = 30_000
 KEYS = 200_000
-# Small memtables and SSTables give the store several levels.
-SIZES = ["memtable=2M", "table-size=1M"]
+# Instructions are counted with a memtable that never fills, so that no job depends on the timing of the threads.
+LARGE_SIZES = ["memtable=128M"]
+# Small memtables and SSTables cause many compactions. Their bytes depend on that timing, so each figure is a median.
+SMALL_SIZES = ["memtable=2M", "table-size=1M"]
+ROUNDS = 5
 
 # Each list of workloads shares a store.
 WORKLOADS = [["A"], ["fillrandom"], ["filluniquerandom", "readrandom", "B", "C"], ["series"], ["queue"]]
@@ -40,14 +44,14 @@ WORKLOADS = [["A"], ["fillrandom"], ["filluniquerandom", "readrandom", "B", "C"]
 Figures = dict[str, float]
 
 
-def count_instructions(command: list[str]) -> tuple[int, bytes]:
-    """Runs a command, and returns the instructions of all its threads, and its output."""
+def count_instructions(command: list[str]) -> int:
+    """Runs a command, and returns the instructions of all its threads."""
     valgrind = ["valgrind", "--tool=cachegrind", "--cache-sim=no", "--fair-sched=yes", "--cachegrind-out-file=counts"]
-    done = subprocess.run([*valgrind, *command], capture_output=True, check=True)
+    subprocess.run([*valgrind, *command], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
     summary = re.search(r"^summary: (\d+)", Path("counts").read_text(), re.MULTILINE)
     if not summary:
         sys.exit(f"valgrind counted nothing for {command}")
-    return int(summary[1]), done.stdout
+    return int(summary[1])
 
 
 def measure_lives() -> Figures:
@@ -70,25 +74,36 @@ def measure_dumps() -> Figures:
     dumps.write_beach_files(list(dumps.generated_orders(ORDERS)))
     for path, commands in [("beach.sst", dumps.SSTABLE_DUMPS), ("beach.wal", dumps.WAL_DUMPS)]:
         for command in commands:
-            instructions, _ = count_instructions([*command.split(), path])
+            instructions = count_instructions([*command.split(), path])
             figures[f"`{command}`: million instructions"] = instructions / MILLION
     return figures
 
 
+def bench_commands(settings: list[str]) -> Iterator[tuple[str, list[str]]]:
+    """Yields the name and the command of each workload, in the order in which they must run."""
+    for workloads in WORKLOADS:
+        with tempfile.TemporaryDirectory() as scratch:
+            beach = ["beach", "-q", "--json", "--db", f"{scratch}/store"]
+            subprocess.run([*beach, "config", *settings], stdout=subprocess.DEVNULL, check=True)
+            for workload in workloads:
+                options = ["--use-existing", "--no-verify", "--num", str(KEYS), "--ops", str(KEYS)]
+                yield workload, [*beach, "bench", *options, workload, "flush", "waitcompact"]
+
+
 def measure_workloads() -> Figures:
     figures = {}
-    for number, workloads in enumerate(WORKLOADS):
-        beach = ["beach", "-q", "--json", "--db", f"store-{number}"]
-        subprocess.run([*beach, "config", *SIZES], stdout=subprocess.DEVNULL, check=True)
-        for workload in workloads:
-            bench = [*beach, "bench", "--use-existing", "--no-verify", "--num", str(KEYS), "--ops", str(KEYS)]
-            instructions, output = count_instructions([*bench, workload, "flush", "waitcompact"])
-            reports = [report for report in map(json.loads, output.splitlines()) if report["t"] == "workload"]
+    for workload, command in bench_commands(LARGE_SIZES):
+        figures[f"Workload `{workload}`: million instructions"] = count_instructions(command) / MILLION
 
-            figures[f"Workload `{workload}`: million instructions"] = instructions / MILLION
-            written = sum(report["written_bytes"] for report in reports)
-            if written > 0:
-                figures[f"Workload `{workload}`: MiB written"] = written / MIB
+    written: dict[str, list[int]] = {}
+    for _ in range(ROUNDS):
+        for workload, command in bench_commands(SMALL_SIZES):
+            reports = map(json.loads, subprocess.check_output(command).splitlines())
+            size = sum(report["written_bytes"] for report in reports if report["t"] == "workload")
+            written.setdefault(workload, []).append(size)
+    for workload, sizes in written.items():
+        if min(sizes) > 0:
+            figures[f"Workload `{workload}`: MiB written"] = statistics.median(sizes) / MIB
     return figures
 
 
