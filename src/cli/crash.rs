@@ -86,5 +86,6 @@ fn run_verb(verb: &CrashVerb, has_separator: bool, out: &mut Output) -> CliResul
     }
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests;
