@@ -105,10 +105,10 @@ fn the_options_for_a_program_never_select_the_test_of_beachdb() {
 #[test]
 fn a_store_that_is_in_use_is_tested_on_a_copy() -> beachdb::Result<()> {
     let place = TestDir::with(&[("tide", "low"), ("wind", "west")]);
+    // A flush by the open handle would trim its retained WAL in the background, at any later time.
+    place.run(["flush"]).expect(0);
     let db = beachdb::Db::open(place.db())?;
-    db.flush()?;
     db.put("crab", "red")?;
-    db.wait_for_compactions()?;
     let before = place.file_states();
 
     let ran = RunResult::of(run(&place, &["--cycles", "8", "--db"]).arg(place.db())).expect(0);
