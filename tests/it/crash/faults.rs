@@ -320,6 +320,26 @@ fn a_failed_flush_is_retried_without_further_writes() {
     store.put("key", 1, Durability::Sync).expect("it is reported once");
 }
 
+/// A range delete that hides most of the memtable makes the store flush by itself. If the next WAL
+/// cannot be created for that flush, the next write reports the error.
+#[test]
+fn a_flush_that_the_store_cannot_begin_is_reported() {
+    let store = FaultyStore::new();
+    let mut batch = WriteBatch::new();
+    batch.put("key", vec![b'v'; 6000]).delete_range("a".."z");
+    store.db.write(batch, Durability::Sync).expect("write");
+    store.runtime.run_until_idle();
+    store.vfs.add(fault(OpKind::Write, ".wal", Times::Once, FaultError::Eio));
+
+    // The deleted value is kept for ten minutes, so that the delete can be undone.
+    store.runtime.sleep_us(700_000_000);
+    store.runtime.run_until_idle();
+
+    assert_eq!((store.vfs.injected(), store.db.stats().background_errors), (1, 1));
+    assert!(matches!(store.put("key", 1, Durability::Sync), Err(Error::Io { .. })));
+    store.put("key", 1, Durability::Sync).expect("it is reported once");
+}
+
 /// A failed fsync discards the dirty pages, and a later fsync on another handle succeeds without
 /// them. So a store that is reopened without a reboot has data that is readable but may never
 /// become durable. Writes that it acknowledges from then on must still survive a power failure.

@@ -13,6 +13,8 @@ use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::picker::reclaim::{self, Survey};
 use crate::engine::compaction::state::Headroom;
 use crate::engine::options::Clock;
+use crate::engine::tree::files::WriteFailure;
+use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
@@ -189,13 +191,20 @@ impl StoreWriter {
     }
 
     /// Hands the memtable to the flush worker if that needs no waiting, and returns whether it did.
+    /// The next write reports a failure, unless the disk merely has no room for another WAL.
     pub(crate) fn try_begin_flush(&self) -> bool {
         let Some(mut write_state) = self.write_state.try_lock() else { return false };
         let is_flushing = !self.reader.superversion.load().immutables.is_empty();
-        !self.poison.is_set()
-            && !is_flushing
-            && !write_state.memtable.memtable().is_empty()
-            && self.rotate(&mut write_state, /* expected */ 0).is_ok()
+        if self.poison.is_set() || is_flushing || write_state.memtable.memtable().is_empty() {
+            return false;
+        }
+
+        let Err(error) = self.rotate(&mut write_state, /* expected */ 0) else { return true };
+        drop(write_state);
+        if !is_retryable_with_space(&error) {
+            self.background_failed(WriteFailure::Refused(error));
+        }
+        false
     }
 
     /// Whether the store rewrites SSTables to save space. That depends on its strategy, and is not
