@@ -86,9 +86,11 @@ impl<E> From<Error> for Halt<E> {
 }
 
 /// Flips each bit of `bytes` in turn until `decode` succeeds. Returns the decoded value and the
-/// bit's position: (byte, bit).
+/// bit's position: (byte, bit). The checksum is tested first, because that is far cheaper than the
+/// error message of a failed decoding.
 fn with_a_bit_flipped<T>(
     bytes: &[u8],
+    has_valid_checksum: impl Fn(&[u8]) -> bool,
     decode: impl Fn(&[u8]) -> Option<T>,
 ) -> Option<(T, (usize, u8))> {
     let mut bytes = bytes.to_vec();
@@ -96,7 +98,9 @@ fn with_a_bit_flipped<T>(
         let byte = at / 8;
         let bit = (at % 8) as u8;
         bytes[byte] ^= 1 << bit;
-        if let Some(decoded) = decode(&bytes) {
+        if has_valid_checksum(&bytes)
+            && let Some(decoded) = decode(&bytes)
+        {
             return Some((decoded, (byte, bit)));
         }
         bytes[byte] ^= 1 << bit;

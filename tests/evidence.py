@@ -7,8 +7,8 @@ usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the
 
 `run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
-failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs a
-nightly compiler and cargo-fuzz, `syscalls` strace, and `cluster` and `wine` root.
+failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs
+cargo-fuzz, `syscalls` strace, and `cluster` and `wine` root.
 
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
 """
@@ -35,6 +35,9 @@ DEVELOPMENT = "cargo run --bin beach-crash --"
 OPTIMIZED_DEVELOPMENT = "cargo run --features full-tests --config tests/optimized.toml --bin beach-crash --"
 FUZZ_DIR = ["--fuzz-dir", "fuzz/.package"]
 FUZZ_SECONDS = int(os.environ.get("FUZZ_SECONDS", "60"))
+# A minute is too short for the targets that read whole files and stores, so they get this number of inputs.
+FUZZ_INPUTS = 50_000
+SLOW_TARGETS = ("archive", "foreign_file", "foreign_store", "log", "manifest", "store", "table")
 
 
 def output_of(words, env=None):
@@ -109,22 +112,21 @@ PASSED = r"test result: ok\. (\d+) passed; (\d+) failed"
 
 
 def fuzz_limits(target: str) -> list[str]:
-    """Returns the limits on the size of an input and of an allocation, as fuzz/README.md states them."""
+    """Returns the limits of a target's run, as fuzz/README.md states them."""
     length = 20000 if target in ("foreign_file", "foreign_store") else 4096
     megabytes = 512 if target.startswith("foreign_") else 64
-    return [f"-max_len={length}", f"-malloc_limit_mb={megabytes}"]
+    end = f"-runs={FUZZ_INPUTS}" if target in SLOW_TARGETS else f"-max_total_time={FUZZ_SECONDS}"
+    return [end, "-timeout=20", f"-max_len={length}", f"-malloc_limit_mb={megabytes}"]
 
 
 def fuzz(_):
-    listed = output_of(["cargo", "+nightly", "fuzz", "list", *FUZZ_DIR])[1].split()
+    listed = output_of(["cargo", "fuzz", "list", *FUZZ_DIR])[1].split()
+    env = {**os.environ, "RUSTC_BOOTSTRAP": "1"}
     rows, failed = [], 0
     for name in listed:
-        flags = [f"-max_total_time={FUZZ_SECONDS}", "-timeout=20", *fuzz_limits(name)]
         with tempfile.TemporaryDirectory() as found:
-            words = ["cargo", "+nightly", "fuzz", "run", *FUZZ_DIR, name, found, f"fuzz/corpus/{name}", "--"]
-            done = subprocess.run(
-                words + flags, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-            )
+            words = ["cargo", "fuzz", "run", *FUZZ_DIR, name, found, f"fuzz/corpus/{name}", "--", *fuzz_limits(name)]
+            done = subprocess.run(words, cwd=ROOT, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         runs = re.findall(r"Done (\d+) runs in (\d+) second", done.stdout)
         edges = re.findall(r"cov: (\d+)", done.stdout)
         if done.returncode != 0 or not runs:
@@ -181,7 +183,7 @@ RUNS = {
     ),
     "orderings": script("cargo test-full --test it orderings::", PASSED, ("tests", "failed")),
     "queue": script("cargo test-full --lib queue_tests", PASSED, ("tests", "failed")),
-    "fuzz": {"command": "cargo +nightly fuzz run TARGET", "build": False, "run": fuzz},
+    "fuzz": {"command": "RUSTC_BOOTSTRAP=1 cargo fuzz run TARGET", "build": False, "run": fuzz},
     "asan": script(".ci/asan", PASSED, ("tests", "failed")),
     "wine": script(
         ".ci/wine",

@@ -114,6 +114,13 @@ impl Header {
         bytes
     }
 
+    /// Whether `bytes` begin with a whole header whose checksum matches.
+    pub(crate) fn has_valid_checksum(bytes: &[u8]) -> bool {
+        let Some(bytes) = bytes.get(..HEADER_SIZE) else { return false };
+        let (checked, stored) = bytes.split_at(CHECKED_SIZE);
+        stored == crc32(&[checked]).to_le_bytes()
+    }
+
     /// Decodes the header at the start of `bytes`, which should be a file of this kind.
     ///
     /// # Errors

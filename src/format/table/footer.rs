@@ -89,7 +89,7 @@ impl Footer {
         self.index.encode(out);
         out.extend_from_slice(&self.version.to_le_bytes());
         out.extend_from_slice(&[0; 6]);
-        let crc = coding::crc32(&[&out[start..]]) ^ coding::mix(self.id, offset);
+        let crc = self.checksum_of(&out[start..], offset);
         out.extend_from_slice(&crc.to_le_bytes());
         out.extend_from_slice(&MAGIC);
     }
@@ -115,7 +115,7 @@ impl Footer {
             return Err("footer: too short".to_owned());
         };
 
-        let computed = coding::crc32(&[&bytes[..CHECKED_SIZE]]) ^ coding::mix(footer.id, offset);
+        let computed = footer.checksum_of(bytes, offset);
         if !Footer::has_magic(bytes) {
             let magic = bytes[FOOTER_SIZE - MAGIC.len()..].escape_ascii();
             return Err(format!("footer: magic is \"{magic}\", expected \"BEACHSST\""));
@@ -148,6 +148,18 @@ impl Footer {
         let reserved = cursor.array()?;
         let checksum = cursor.u32()?;
         Some((Footer { id, filter, properties, index, version }, reserved, checksum))
+    }
+
+    /// Computes the checksum of this footer's encoding, which is at `offset` in its file.
+    fn checksum_of(&self, bytes: &[u8], offset: u64) -> u32 {
+        coding::crc32(&[&bytes[..CHECKED_SIZE]]) ^ coding::mix(self.id, offset)
+    }
+
+    /// Whether `bytes` are a footer with its magic number, and with the right checksum for `offset`.
+    pub(crate) fn has_valid_checksum(bytes: &[u8], offset: u64) -> bool {
+        Footer::has_magic(bytes)
+            && Footer::read(bytes)
+                .is_some_and(|(footer, _, stored)| stored == footer.checksum_of(bytes, offset))
     }
 
     /// Whether the footer is valid apart from its magic number. If so, a wrong magic number means

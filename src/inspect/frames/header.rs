@@ -33,7 +33,8 @@ pub(in crate::inspect) fn read_header(
             return Err(Error::Unsupported { path, what: format!("format version {version}") });
         }
         Err(HeaderError::Damaged(detail)) => {
-            let corrected = with_a_bit_flipped(bytes, |bytes| Header::decode(bytes, kind).ok());
+            let decode = |bytes: &[u8]| Header::decode(bytes, kind).ok();
+            let corrected = with_a_bit_flipped(bytes, Header::has_valid_checksum, decode);
             (corrected.map(|(header, _)| header), Some(detail))
         }
         Err(HeaderError::TooShort) if is_truncated_header(bytes, kind) => {

@@ -249,7 +249,7 @@ pub(in crate::inspect) fn copy_changed(
     copy: &dyn File,
 ) -> Result<()> {
     let end = changes.iter().find(|(_, bytes)| bytes.is_empty()).map_or(u64::MAX, |(end, _)| *end);
-    let mut buffer = vec![0; 1 << 20];
+    let mut buffer = vec![0; file.size()?.min(1 << 20) as usize];
     let mut at = 0;
     while at < end {
         let wanted = (end - at).min(buffer.len() as u64) as usize;

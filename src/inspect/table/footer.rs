@@ -170,7 +170,8 @@ fn recover(
 /// All 512 bits are tried by brute force. The bit cannot be computed from the checksum, because the
 /// file id affects the checksum twice: as part of the footer, and as the value that is mixed in.
 fn correct_flipped_bit(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
-    let (footer, (byte, bit)) = with_a_bit_flipped(bytes, |bytes| {
+    let has_valid_checksum = |bytes: &[u8]| Footer::has_valid_checksum(bytes, offset);
+    let (footer, (byte, bit)) = with_a_bit_flipped(bytes, has_valid_checksum, |bytes| {
         let footer = Footer::decode(bytes, offset).ok()?;
         (is_known_table_version(footer.version) && footer.check_places(size).is_ok())
             .then_some(footer)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::seal;
 use crate::error::{Error, Result};
 use crate::format::bloom_filter;
+use crate::format::coding::crc32;
 use crate::format::header::FileKind;
 use crate::format::key::Trailer;
 use crate::inspect::follow::Follower;
@@ -25,8 +26,8 @@ use crate::vfs::{Access, File, Vfs};
 /// The path of the fuzzed file on the simulated disk.
 const PATH: &str = "/hostile/000003.any";
 
-/// How many offsets to query, spread over the file.
-const OFFSET_COUNT: u64 = 16;
+/// How many of an SSTable's keys are looked up.
+const KEYS_MAX: usize = 16;
 
 pub(super) fn log(bytes: &[u8]) {
     with_raw_and_sealed(bytes, &|_, file| {
@@ -36,7 +37,7 @@ pub(super) fn log(bytes: &[u8]) {
                 let _ = item.finding().map(ToString::to_string);
                 Ok::<(), Error>(())
             });
-            regions(&**file, FileKind::Wal, &expect);
+            regions(&**file, FileKind::Wal, &expect, offset_for(bytes));
             let _ = salvage::salvage(&**file, &expect, None, &mut |_| Ok::<(), Error>(()));
         }
 
@@ -55,7 +56,7 @@ pub(super) fn manifest(bytes: &[u8]) {
                 let _ = item.finding().map(ToString::to_string);
                 Ok::<(), Error>(())
             });
-            regions(&**file, FileKind::Manifest, &expect);
+            regions(&**file, FileKind::Manifest, &expect, offset_for(bytes));
         }
 
         let Ok(history) = ManifestHistory::of_file(Arc::clone(file)) else { return };
@@ -74,7 +75,7 @@ pub(super) fn manifest(bytes: &[u8]) {
 pub(super) fn table(bytes: &[u8]) {
     with_raw_and_sealed(bytes, &|vfs, file| {
         let _ = read_whole(vfs);
-        let _ = table_reports(&**file);
+        let _ = table_reports(&**file, offset_for(bytes));
     });
 }
 
@@ -109,17 +110,21 @@ fn expectations(size: u64) -> [FileExpectation; 2] {
     [FileExpectation::default(), wrong]
 }
 
-fn regions(file: &dyn File, kind: FileKind, expect: &FileExpectation) {
+fn regions(file: &dyn File, kind: FileKind, expect: &FileExpectation, offset: u64) {
     let _ = frames::layout(file, kind, expect, &mut |_| Ok::<(), Error>(()));
-    for offset in sample_offsets(file) {
-        let _ = frames::region_at(file, kind, expect, offset);
-    }
+    let _ = frames::region_at(file, kind, expect, offset);
 }
 
-/// Returns evenly spaced offsets in the file, its end, and `u64::MAX`.
-fn sample_offsets(file: &dyn File) -> impl Iterator<Item = u64> {
-    let size = file.size().unwrap_or(0);
-    (0..=OFFSET_COUNT).map(move |part| size / OFFSET_COUNT * part).chain([size, u64::MAX])
+/// Returns the offset whose meaning is queried. Each query reads the file again, so an input gets only
+/// one, which its checksum selects. That may be any offset in the file, its end, or `u64::MAX`.
+fn offset_for(bytes: &[u8]) -> u64 {
+    let size = bytes.len() as u64;
+    let checksum = u64::from(crc32(&[bytes]));
+    match checksum % 16 {
+        0 => size,
+        1 => u64::MAX,
+        _ => checksum / 16 % size.max(1),
+    }
 }
 
 /// Exercises the engine's SSTable reader.
@@ -135,7 +140,7 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
     while iter.valid() {
         let (user, trailer) = iter.key();
         let _ = iter.value();
-        if keys.len() < OFFSET_COUNT as usize {
+        if keys.len() < KEYS_MAX {
             keys.push((user.to_vec(), trailer));
         }
         iter.next()?;
@@ -155,7 +160,7 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
 }
 
 /// Runs every SSTable inspection tool.
-fn table_reports(file: &dyn File) -> Result<()> {
+fn table_reports(file: &dyn File, offset: u64) -> Result<()> {
     table::read_table(file, /* with_entries */ true, &mut |item| {
         let _ = item.finding().map(ToString::to_string);
         Ok::<(), Error>(())
@@ -172,9 +177,7 @@ fn table_reports(file: &dyn File) -> Result<()> {
     for name in parts.into_iter().chain([PartName::Data(0), PartName::Data(u64::MAX)]) {
         table::part(file, name)?;
     }
-    for offset in sample_offsets(file) {
-        table::at(file, offset)?;
-    }
+    table::at(file, offset)?;
 
     let diagnoses = table::doctor::doctor(file, &[file])?;
     let _ = table::doctor::changes(&diagnoses);

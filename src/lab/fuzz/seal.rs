@@ -18,11 +18,11 @@ const FOOTER_CHECKED_SIZE: usize = 52;
 /// many times.
 const BLOCKS_MAX: usize = 64;
 
-/// Returns two copies of the bytes: one unchanged, and one with checksums corrected by `seal`.
-pub(super) fn raw_and_sealed(bytes: &[u8], seal: impl FnOnce(&mut [u8])) -> [Vec<u8>; 2] {
+/// Returns the bytes unchanged, and also with checksums corrected by `seal` if that makes a difference.
+pub(super) fn raw_and_sealed(bytes: &[u8], seal: impl FnOnce(&mut [u8])) -> Vec<Vec<u8>> {
     let mut sealed = bytes.to_vec();
     seal(&mut sealed);
-    [bytes.to_vec(), sealed]
+    if sealed == bytes { vec![sealed] } else { vec![bytes.to_vec(), sealed] }
 }
 
 /// Corrects all checksums of a file of any kind.
