@@ -1,15 +1,11 @@
 // A visit to the published site: the manual as a book, with the browser demo in its folder `demo`.
 
 import assert from 'node:assert/strict';
-import fs from 'node:fs';
-import http from 'node:http';
 import path from 'node:path';
-import {fileURLToPath} from 'node:url';
-import {address, home, page} from './page-browser.mjs';
+import {home, page} from './page-browser.mjs';
+import {CHAPTERS, host, siteFile} from './page-host.mjs';
 import {place} from './page-lessons.mjs';
 
-const CHAPTERS = ['1-wal', '2-memtable', '3-sstable', '4-reads', '5-compaction', '6-recovery'];
-const CONTENT_TYPES = {'.html': 'text/html', '.css': 'text/css', '.js': 'text/javascript', '.svg': 'image/svg+xml'};
 const SCREENS = [{width: 1280, height: 720}, {width: 390, height: 844}];
 
 /** Each search must have its page among the first three results. */
@@ -19,20 +15,6 @@ const SEARCHES = {
   'rolling upgrade': 'server/cluster.html',
   'restore backup': 'backup.html',
 };
-
-/** Serves the site below a subdirectory, and returns that address. */
-async function host() {
-  const site = path.dirname(fileURLToPath(address));
-  const server = http.createServer(({url}, response) => {
-    const name = /^\/beachdb\/([^?]*)/.exec(url)?.[1];
-    const file = name === undefined ? '' : path.join(site, name.replace(/\/$/, '/index.html'));
-    if (!fs.existsSync(file)) return response.writeHead(404).end();
-    response.writeHead(200, {'content-type': CONTENT_TYPES[path.extname(file)] ?? 'application/octet-stream'});
-    response.end(fs.readFileSync(file));
-  });
-  await new Promise((resolve) => { server.listen(0, '127.0.0.1', resolve).unref(); });
-  return `http://127.0.0.1:${server.address().port}/beachdb/`;
-}
 
 async function checkSearch(root) {
   for (const [words, wanted] of Object.entries(SEARCHES)) {
@@ -92,7 +74,7 @@ async function checkAppearance(root) {
 }
 
 export async function book() {
-  const root = await host();
+  const root = await host(siteFile);
   await page.setViewport(SCREENS[0]);
   await checkSearch(root);
   await checkLessons(root);

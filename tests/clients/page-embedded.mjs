@@ -1,39 +1,27 @@
 // A visit to a page that embeds the static site's lessons, as a chapter of the manual does.
 
 import assert from 'node:assert/strict';
-import fs from 'node:fs';
-import http from 'node:http';
 import path from 'node:path';
-import {fileURLToPath} from 'node:url';
-import {address, home, page} from './page-browser.mjs';
+import {home, page} from './page-browser.mjs';
+import {CHAPTERS, host, siteFile} from './page-host.mjs';
 import {checkVisible, place} from './page-lessons.mjs';
-
-const CHAPTERS = ['1-wal', '2-memtable', '3-sstable', '4-reads', '5-compaction', '6-recovery'];
-const CONTENT_TYPES = {'.html': 'text/html', '.css': 'text/css', '.js': 'text/javascript'};
 
 /** The frame lies below the first screen, so that the chapter would scroll if the lesson took the focus. */
 const chapterPage = (number) => `<!doctype html><link rel="icon" href="data:,"><body style="margin: 0"><p style="height: 1500px">A chapter</p>
   <iframe src="../demo/index.html#lesson=${number}" style="width: 100%; height: 620px; border: 0"></iframe><p style="height: 1500px"></p>`;
 
-/** Serves the chapters in `learn/` and the site in `demo/`, both below a subdirectory, and returns that address. */
-async function hostManual() {
-  const site = path.dirname(fileURLToPath(address));
-  const server = http.createServer(({url}, response) => {
-    const name = path.basename(url);
-    let content = null;
-    if (url.startsWith('/manual/learn/')) content = chapterPage(parseInt(name));
-    else if (url.startsWith('/manual/demo/')) content = fs.readFileSync(path.join(site, url.endsWith('/') ? 'index.html' : name), 'utf8');
-    if (name === 'index.html') content = content.replace('data-mode="practice"', '$& data-manual="../"');
-    response.writeHead(content === null ? 404 : 200, {'content-type': CONTENT_TYPES[path.extname(name)] ?? 'text/html'}).end(content);
-  });
-  await new Promise((resolve) => { server.listen(0, '127.0.0.1', resolve).unref(); });
-  return `http://127.0.0.1:${server.address().port}/manual/`;
+/** Returns a chapter in `learn/`, or a file of the site in `demo/`. */
+function manualFile(name) {
+  const fileName = path.basename(name);
+  if (name.startsWith('learn/')) return chapterPage(parseInt(fileName));
+  if (name === 'demo/index.html') return siteFile(fileName).toString().replace('data-mode="practice"', '$& data-manual="../"');
+  return siteFile(fileName);
 }
 
 const outerState = () => page.evaluate(() => ({scrollY, focus: document.activeElement.tagName, history: history.length}));
 
 export async function embedded() {
-  const manual = await hostManual();
+  const manual = await host(manualFile);
   await page.emulateMediaFeatures([{name: 'prefers-reduced-motion', value: 'reduce'}]);
   for (const width of [750, 350]) {
     await page.setViewport({width, height: 700});
