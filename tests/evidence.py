@@ -35,9 +35,13 @@ DEVELOPMENT = "cargo run --bin beach-crash --"
 OPTIMIZED_DEVELOPMENT = "cargo run --features full-tests --config tests/optimized.toml --bin beach-crash --"
 FUZZ_DIR = ["--fuzz-dir", "fuzz/.package"]
 FUZZ_SECONDS = int(os.environ.get("FUZZ_SECONDS", "60"))
-# A minute is too short for the targets that read whole files and stores, so they get this number of inputs.
+# The targets that read whole files and stores first get this number of inputs, in a build without the costly checks.
 FUZZ_INPUTS = 50_000
 SLOW_TARGETS = ("archive", "foreign_file", "foreign_store", "log", "manifest", "store", "table")
+FAST_BUILD = [
+    *("--sanitizer", "none", "--no-trace-compares", "--no-default-features"),
+    *("--codegen-units", "4", "--target-dir", "fuzz/.package/target/plain"),
+]
 
 
 def output_of(words, env=None):
@@ -112,32 +116,43 @@ PASSED = r"test result: ok\. (\d+) passed; (\d+) failed"
 
 
 def fuzz_limits(target: str) -> list[str]:
-    """Returns the limits of a target's run, as fuzz/README.md states them."""
+    """Returns the limits on the size of an input and of an allocation, as fuzz/README.md states them."""
     length = 20000 if target in ("foreign_file", "foreign_store") else 4096
     megabytes = 512 if target.startswith("foreign_") else 64
-    end = f"-runs={FUZZ_INPUTS}" if target in SLOW_TARGETS else f"-max_total_time={FUZZ_SECONDS}"
-    return [end, "-timeout=20", f"-max_len={length}", f"-malloc_limit_mb={megabytes}"]
+    return [f"-max_len={length}", f"-malloc_limit_mb={megabytes}"]
+
+
+def run_fuzzer(target: str, build: list[str], found: str, end: str) -> tuple[int, int]:
+    """Fuzzes a target until the flag `end` stops it. Returns its inputs and edges, or zeros after a crash."""
+    words = ["cargo", "fuzz", "run", *FUZZ_DIR, *build, target, found, f"fuzz/corpus/{target}"]
+    # Naming each newly covered function would take seconds.
+    flags = [end, "-timeout=20", "-print_funcs=0", *fuzz_limits(target)]
+    env = {**os.environ, "RUSTC_BOOTSTRAP": "1"}
+    done = subprocess.run(
+        [*words, "--", *flags], cwd=ROOT, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
+    last = re.search(r"#(\d+)\s+DONE\s+cov: (\d+)", done.stdout)
+    if done.returncode != 0 or not last:
+        sys.stdout.write(done.stdout[-3000:])
+        return 0, 0
+    return int(last[1]), int(last[2])
 
 
 def fuzz(_):
-    listed = output_of(["cargo", "fuzz", "list", *FUZZ_DIR])[1].split()
-    env = {**os.environ, "RUSTC_BOOTSTRAP": "1"}
     rows, failed = [], 0
-    for name in listed:
+    for name in output_of(["cargo", "fuzz", "list", *FUZZ_DIR])[1].split():
+        row = {"target": name}
         with tempfile.TemporaryDirectory() as found:
-            words = ["cargo", "fuzz", "run", *FUZZ_DIR, name, found, f"fuzz/corpus/{name}", "--", *fuzz_limits(name)]
-            done = subprocess.run(words, cwd=ROOT, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        runs = re.findall(r"Done (\d+) runs in (\d+) second", done.stdout)
-        edges = re.findall(r"cov: (\d+)", done.stdout)
-        if done.returncode != 0 or not runs:
-            failed += 1
-            sys.stdout.write(done.stdout[-3000:])
-        runs, seconds = map(int, runs[-1]) if runs else (0, 0)
-        edges = int(edges[-1]) if edges else 0
-        rows.append({"target": name, "runs": runs, "seconds": seconds, "edges": edges})
-        print(f"{name}: {runs} runs, {edges} edges", flush=True)
-    total = {"targets": len(rows), "runs": sum(row["runs"] for row in rows), "crashes": failed}
-    return (1 if failed else 0), {"summary": total, "rows": rows}
+            if name in SLOW_TARGETS:
+                row["fast_runs"], _ = run_fuzzer(name, FAST_BUILD, found, f"-runs={FUZZ_INPUTS}")
+            # This run first repeats every input that added coverage in the fast build.
+            row["runs"], row["edges"] = run_fuzzer(name, [], found, f"-max_total_time={FUZZ_SECONDS}")
+        failed += 0 in row.values()
+        rows.append(row)
+        print(row, flush=True)
+
+    runs = sum(row["runs"] + row.get("fast_runs", 0) for row in rows)
+    return (1 if failed else 0), {"summary": {"targets": len(rows), "runs": runs, "crashes": failed}, "rows": rows}
 
 
 RUNS = {
@@ -271,7 +286,7 @@ SENTENCES = {
     "hostile": "20,000 mutated inputs for each fuzz target",
     "orderings": "{tests} `loom` models of the lock-free readers",
     "queue": "{tests} `loom` tests of the real commit queue",
-    "fuzz": "{runs} inputs for [{targets} targets](../../fuzz/README.md#the-recorded-run), under AddressSanitizer",
+    "fuzz": "{runs} inputs for [{targets} targets](../../fuzz/README.md#the-recorded-run)",
     "asan": "{tests} tests of the engine and its unsafe code under AddressSanitizer",
     "wine": "{unit_tests} unit tests and {integration_tests} integration tests of the Windows build under Wine, "
     "and the same dumps as on Linux for {stores} stores of other engines",
@@ -329,9 +344,10 @@ def losses_table(records):
 
 
 def fuzz_table(records: dict) -> list[str]:
-    lines = ["| Target | Seconds | Inputs | Edges covered |", "|---|---|---|---|"]
+    lines = ["| Target | Inputs in the fast build | Inputs with AddressSanitizer | Edges covered |", "|---|---:|---:|---:|"]
     for row in records["fuzz"]["rows"]:
-        lines.append(f"| `{row['target']}` | {row['seconds']:,} | {row['runs']:,} | {row['edges']:,} |")
+        fast_runs = count(row["fast_runs"]) if "fast_runs" in row else "-"
+        lines.append(f"| `{row['target']}` | {fast_runs} | {row['runs']:,} | {row['edges']:,} |")
     return lines
 
 
