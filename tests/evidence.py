@@ -125,8 +125,8 @@ def fuzz_limits(target: str) -> list[str]:
 def run_fuzzer(target: str, build: list[str], found: str, end: str) -> tuple[int, int]:
     """Fuzzes a target until the flag `end` stops it. Returns its inputs and edges, or zeros after a crash."""
     words = ["cargo", "fuzz", "run", *FUZZ_DIR, *build, target, found, f"fuzz/corpus/{target}"]
-    # Naming each newly covered function would take seconds.
-    flags = [end, "-timeout=20", "-print_funcs=0", *fuzz_limits(target)]
+    # With thousands of edges, libFuzzer's default schedule and its naming of functions would take most of the time.
+    flags = [end, "-timeout=20", "-entropic=0", "-print_funcs=0", *fuzz_limits(target)]
     env = {**os.environ, "RUSTC_BOOTSTRAP": "1"}
     done = subprocess.run(
         [*words, "--", *flags], cwd=ROOT, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
