@@ -20,6 +20,7 @@ use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::memtable::Memtable;
 use crate::engine::read::horizon::ReaderHorizon;
+use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::error::Result;
 use crate::format::filename;
 use crate::format::key::Trailer;
@@ -247,9 +248,10 @@ impl StoreWriter {
         state.must_free_space.then(|| state.free_space_from_us.saturating_sub(now_us))
     }
 
-    /// Forgets the error of a job that lacked space, so that the next write need not fail.
+    /// Forgets the error of a job that lacked space, so that the next write need not fail. A failed
+    /// fsync is still reported.
     pub(super) fn has_freed_space(&self) {
-        self.background_error.lock().take_if(|error| vfs::is_lack_of_space(error));
+        self.background_error.lock().take_if(|error| is_retryable_with_space(error));
         self.update_pressure();
     }
 

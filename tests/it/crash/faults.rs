@@ -340,6 +340,25 @@ fn a_flush_that_the_store_cannot_begin_is_reported() {
     store.put("key", 1, Durability::Sync).expect("it is reported once");
 }
 
+/// The store forgets that a job lacked space once a retry has succeeded, but never that an fsync failed.
+#[test]
+fn a_failed_fsync_on_a_full_disk_is_reported_after_a_successful_retry() {
+    for (op, is_reported) in [(OpKind::Write, false), (OpKind::Sync, true)] {
+        let store = FaultyStore::new();
+        while store.db.stats().immutable_memtables == 0 {
+            store.put("key", 300, Durability::Sync).expect("put");
+        }
+        store.vfs.add(fault(op, ".sst", Times::Once, FaultError::Enospc));
+
+        store.runtime.run_until_idle();
+        store.runtime.sleep_us(1_000_000);
+        store.runtime.run_until_idle();
+
+        assert_eq!((store.vfs.injected(), store.db.stats().flushes), (1, 1), "{op:?}");
+        assert_eq!(store.put("key", 1, Durability::Sync).is_err(), is_reported, "{op:?}");
+    }
+}
+
 /// A failed fsync discards the dirty pages, and a later fsync on another handle succeeds without
 /// them. So a store that is reopened without a reboot has data that is readable but may never
 /// become durable. Writes that it acknowledges from then on must still survive a power failure.
