@@ -326,7 +326,7 @@ fn a_failed_flush_is_retried_without_further_writes() {
 fn a_flush_that_the_store_cannot_begin_is_reported() {
     let store = FaultyStore::new();
     let mut batch = WriteBatch::new();
-    batch.put("key", vec![b'v'; 6000]).delete_range("a".."z");
+    batch.put("key", vec![b'v'; 2 << 20]).delete_range("a".."z");
     store.db.write(batch, Durability::Sync).expect("write");
     store.runtime.run_until_idle();
     store.vfs.add(fault(OpKind::Write, ".wal", Times::Once, FaultError::Eio));
