@@ -62,10 +62,13 @@ def measure_lives() -> Figures:
             for writes in life(random.Random(1), count):
                 lives.run_beach("beach", cost, writes)
             size = lives.disk_size(Path("store").iterdir())
+            stats = json.loads(subprocess.check_output(["beach", "--json", "--db", "store", "stats"]).splitlines()[-1])
 
         figures[f"Life `{life.__name__}`: MiB read"] = cost.read / MIB
         figures[f"Life `{life.__name__}`: MiB written"] = cost.written / MIB
         figures[f"Life `{life.__name__}`: MiB on disk"] = size / MIB
+        # A build that skips its compactions writes less, and makes later reads pay.
+        figures[f"Life `{life.__name__}`: sorted runs and memtable"] = stats["read_amplification"] + 1
     return figures
 
 
