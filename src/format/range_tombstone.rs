@@ -40,6 +40,11 @@ impl RangeTombstone {
     }
 }
 
+/// Whether a range tombstone may have these ends: neither is too long, and the range is not empty.
+pub(crate) fn are_valid_ends(from: &[u8], to: &[u8]) -> bool {
+    from.len() <= KEY_SIZE_MAX && to.len() <= KEY_SIZE_MAX + 1 && (to.is_empty() || from < to)
+}
+
 /// Converts a range to the inclusive start and exclusive end of a range tombstone. Returns `None`
 /// if the range is empty.
 #[must_use]

@@ -11,7 +11,7 @@ use crate::format::TABLE_VERSION;
 use crate::format::block::{BlockKind, Builder, CONTENT_SIZE_MAX, Compression, HUGE_SIZE, Sealer};
 use crate::format::bloom_filter;
 use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer, VALUE_SIZE_MAX};
-use crate::format::range_tombstone::RangeTombstone;
+use crate::format::range_tombstone::{RangeTombstone, are_valid_ends};
 use crate::format::table::{
     BlockPlace, COMPARATOR, FOOTER_SIZE, Footer, Handle, IndexBuilder, Origin, Properties, Root,
     TableExpiry, TableMeta, TableRanges, expiry, is_large_block,
@@ -212,7 +212,7 @@ impl TableWriter {
     /// # Errors
     /// [`Error::Io`] if a write fails; [`Error::InvalidArgument`] if the index has reached the
     /// maximum block size, which takes hundreds of gigabytes. The SSTable cannot be finished after
-    /// an error.
+    /// these errors. A range tombstone with invalid ends is an invalid argument too, and is left out.
     pub fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.check()?;
         assert!(
@@ -221,6 +221,13 @@ impl TableWriter {
             value.len()
         );
         assert!(trailer.kind().is_some(), "unknown entry kind {}", trailer.0 as u8);
+
+        // A crafted SSTable can hold such an entry. In the manifest, it would keep the store from opening.
+        let is_range_delete = trailer.kind() == Some(ValueKind::DeleteRange);
+        if is_range_delete && !are_valid_ends(user_key, value) {
+            let what = format!("the range delete with seqno {} has invalid ends", trailer.seqno());
+            return Err(Error::InvalidArgument(what));
+        }
 
         // `self.user_key` starts out empty, so an empty key in the first entry compares equal to
         // it. That key must still count as new.
@@ -244,7 +251,7 @@ impl TableWriter {
         }
 
         self.count(user_key.len(), trailer, value);
-        if trailer.kind() == Some(ValueKind::DeleteRange) {
+        if is_range_delete {
             self.ranges.push(RangeTombstone {
                 from: user_key.to_vec(),
                 to: value.to_vec(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::fields::TaggedFields;
 use crate::format::coding::{ByteReader, put_field, put_sized, put_varint};
 use crate::format::key::KEY_SIZE_MAX;
-use crate::format::range_tombstone::RangeTombstone;
+use crate::format::range_tombstone::{RangeTombstone, are_valid_ends};
 use crate::types::SeqNo;
 
 /// The range tombstone metadata of one SSTable.
@@ -49,8 +49,7 @@ fn read(bytes: &[u8]) -> Option<TableRanges> {
         let from = cursor.sized(KEY_SIZE_MAX)?.to_vec();
         let to = cursor.sized(KEY_SIZE_MAX + 1)?.to_vec();
         let seqno = SeqNo(cursor.varint()?);
-        let is_valid = (to.is_empty() || from < to) && seqno <= SeqNo::MAX;
-        if !is_valid {
+        if !are_valid_ends(&from, &to) || seqno > SeqNo::MAX {
             return None;
         }
         tombstones.push(RangeTombstone { from, to, seqno });
