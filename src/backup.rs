@@ -5,7 +5,7 @@
 //! and any corruption in them. Keep backups on another disk as well.
 //!
 //! Each backup is a complete store. **Read it with [`Db::open_read_only`], and never write to it.** A
-//! write would become part of the backup, and rotation would no longer remove that backup.
+//! write would become part of the backup, and rotation might remove it with that backup.
 //!
 //! ```
 //! use beachdb::backup::{self, BackupDir, CheckOptions};
@@ -87,7 +87,7 @@ impl BackupDir {
     /// exist.
     ///
     /// # Errors
-    /// [`Error::Locked`] while another backup is being made there; [`Error::InvalidArgument`] if
+    /// [`Error::Locked`] while another `BackupDir` is open there; [`Error::InvalidArgument`] if
     /// the directory is a store, is inside `store`, or holds backups of another store. A directory
     /// that was never used for backups is also refused if it has an entry named `unfinished`.
     pub fn open(dir: &Path, store: &Path) -> Result<BackupDir> {
@@ -155,6 +155,9 @@ impl BackupDir {
     /// Makes a backup of the store. With `verify_by`, reads back and verifies everything that is
     /// not in the previous backup.
     ///
+    /// **`db` must be the store whose path was given to [`BackupDir::open`].** This is not checked, and
+    /// a copy of another store would become the [`newest`] backup.
+    ///
     /// # Errors
     /// [`Error::Corruption`] if the verification finds corruption; otherwise as [`Db::checkpoint`].
     /// No backup is made in either case.
@@ -195,7 +198,7 @@ impl BackupDir {
 
     /// Removes the oldest backups, keeping `count`, and returns how many were removed. Backups of
     /// an earlier store at the same path, and backups that contain foreign files, are neither
-    /// counted nor removed.
+    /// counted nor removed. A `count` of 0 removes the newest backup too.
     ///
     /// # Errors
     /// [`Error::Io`] if a backup cannot be removed. The other old backups are still removed.
@@ -309,7 +312,8 @@ pub struct Restored {
     pub made_ms: u64,
 }
 
-/// Returns `path` if it is a backup, or else the newest backup in the directory `path`.
+/// Returns the newest backup in the directory `path`. If `path` is itself a backup or any other
+/// store, this returns `path`.
 ///
 /// # Errors
 /// [`Error::NotOurs`] if there is no backup.

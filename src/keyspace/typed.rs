@@ -276,7 +276,8 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
     }
 
     /// Adds `by` to an integer value, and returns the sum; see [`crate::KeyspaceHandle::increment`]. If the sum does
-    /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`].
+    /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`]. Even for a wider `V`
+    /// such as `u64`, a value or sum outside the range of `i64` is an [`Error::InvalidArgument`].
     pub fn increment(&self, key: impl EncodeKey<K>, by: i64) -> Result<V>
     where
         V: TryFrom<i64>,
@@ -378,7 +379,8 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
     }
 
     /// Adds `by` to an integer value, and returns the sum; see [`crate::KeyspaceHandle::increment`]. If the sum does
-    /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`].
+    /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`]. Even for a wider `V`
+    /// such as `u64`, a value or sum outside the range of `i64` is an [`Error::InvalidArgument`].
     pub fn increment(&mut self, key: impl EncodeKey<K>, by: i64) -> Result<V>
     where
         V: TryFrom<i64>,
