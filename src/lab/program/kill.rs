@@ -101,6 +101,8 @@ pub(crate) struct ProgramCounts {
     pub(crate) first_start_kills: u64,
     #[serde(skip)]
     pub(crate) first_start_kills_at_calls: u64,
+    #[serde(skip)]
+    pub(crate) first_start_operations: u64,
     /// The `ok` lines of the cycles.
     #[serde(skip)]
     oks: u64,
@@ -287,6 +289,7 @@ impl<'a> KillTest<'a> {
             Round::Learning | Round::FirstStart | Round::Restart => {
                 self.counts.first_start_kills += kills;
                 self.counts.first_start_kills_at_calls += kills_at_calls;
+                self.counts.first_start_operations += execution.confirmed();
                 if let Some(step) = execution.killed_step {
                     self.first_steps.kinds[step].is_tried = true;
                 }

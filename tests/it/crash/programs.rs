@@ -349,6 +349,30 @@ fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
     );
 }
 
+/// The program cannot run without the directory that the setup creates.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_command_that_repeats_a_kill_repeats_the_setup() {
+    let yard = ShellDir::new();
+    let options = "--setup 'mkdir data && echo 0 > data/total' --check 'test -s data/total'";
+    let (_, err) = yard.test(options, "while echo 1 > data/total; do echo saved; done", 7);
+
+    let (_, repeated) = yard.run(&format!("rm -r data; {}", repeat_command(&err)), 7);
+    assert!(repeated.contains("the check fails after this kill"), "{repeated}");
+    assert!(err.contains("remove the files that the setup and the program created"), "{err}");
+}
+
+/// The script confirms a write that it never makes, so the test ends before its first cycle.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_summary_counts_the_operations_of_the_first_start() {
+    let yard = ShellDir::new();
+    yard.script("say tide low; echo ok; echo low > elsewhere");
+    let (out, _) = yard.run("beach -q --db db put crab 1; beach-crash run --db db -- sh w.sh", 7);
+    assert!(out.contains("\n0 cycles, ") && out.contains(" confirmed operation"), "{out}");
+    assert!(!out.contains(" 0 confirmed"), "{out}");
+}
+
 /// The scripts replace a file, by a rename or in place. One prints nothing, and exits by itself.
 #[cfg(target_os = "linux")]
 #[test]

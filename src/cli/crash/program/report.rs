@@ -82,7 +82,9 @@ impl KillTest<'_> {
         let kept = self.keep_data()?;
         let cycle = self.counts.cycles;
         let seed = self.suspects.first().map_or(self.options.seed, |first| first.seed);
-        let again = self.repeat_command(seed, kept.as_ref().map(|[before, _]| &**before));
+        let before = kept.as_ref().map(|[before, _]| &**before);
+        let needs_repair = keys.is_empty() && kept.is_none();
+        let again = self.repeat_command(seed, before, needs_repair);
         let mut sites = self.suspects.iter().filter_map(|kill| kill.site.as_ref());
         let site = sites.clone().next_back();
         out.report(
@@ -96,8 +98,13 @@ impl KillTest<'_> {
                 "the data is kept in {after}, and the data from before the kill in {before}"
             ));
         }
-        let needs_repair = keys.is_empty() && kept.is_none();
-        let first = if needs_repair { "restore or remove the damaged files, and " } else { "" };
+        let first = if !needs_repair {
+            ""
+        } else if self.options.setup.is_some() {
+            "remove the files that the setup and the program created, and "
+        } else {
+            "restore or remove the damaged files, and "
+        };
         let doubt = sites.find_map(KillSite::why_unrepeatable);
         let caveat =
             doubt.map(|why| format!(" ({why}, so the result may differ)")).unwrap_or_default();
@@ -129,8 +136,8 @@ impl KillTest<'_> {
     }
 
     /// Returns the command line that repeats the suspected kills. `before` holds the data from before
-    /// them, if the test has kept it.
-    fn repeat_command(&self, seed: u64, before: Option<&Path>) -> String {
+    /// them, if the test has kept it. If the data needs a repair, the user's setup creates it again.
+    fn repeat_command(&self, seed: u64, before: Option<&Path>, needs_repair: bool) -> String {
         let KillOptions { wants_tracing, wait, program, criterion, dir, ref server, .. } =
             self.options;
         let mut command = ShellCommand::new("beach-crash run");
@@ -138,6 +145,8 @@ impl KillTest<'_> {
             // A test in the same directory would first remove the kept data.
             let setup = format!("cd \"$BEACH_START_DIR\" && cp -a {}/. \"$OLDPWD\"", quote(before));
             command = command.option("--dir", with_suffix(dir, ".again")).option("--setup", setup);
+        } else if needs_repair && let Some(setup) = self.options.setup {
+            command = command.option("--setup", setup);
         }
         command = match criterion {
             Criterion::Check(text) => command.option("--check", text),
@@ -167,7 +176,8 @@ impl KillTest<'_> {
     }
 
     fn summarize(&self, violations: u64, out: &mut Output) -> CliResult<()> {
-        let ProgramCounts { cycles, first_start_kills, operations, states, .. } = self.counts;
+        let ProgramCounts { cycles, first_start_kills, states, .. } = self.counts;
+        let operations = self.counts.operations + self.counts.first_start_operations;
         let kills = self.counts.kills + first_start_kills;
         let kills_at_calls = self.counts.kills_at_calls + self.counts.first_start_kills_at_calls;
         let seed = self.options.seed;
