@@ -93,15 +93,13 @@ fn random_commands_give_the_same_results_alone_beside_a_server_and_on_a_follower
             command.current_dir(home).arg("--db").arg(dir).args(words).output().expect("it runs");
         let text =
             |bytes| String::from_utf8_lossy(bytes).replace(dir.to_str().expect("a name"), "DB");
-        (
-            ran.status.code(),
-            without_numbers(&text(&ran.stdout)),
-            without_numbers(&text(&ran.stderr)),
-        )
+        // A server can override the saved setting, so only a served store's undo hint has this remark.
+        let messages = text(&ran.stderr).replace(" (or the server's --old-logs)", "");
+        (ran.status.code(), without_numbers(&text(&ran.stdout)), without_numbers(&messages))
     };
     let mut random =
         SplitMix64::new(std::env::var("BEACH_SEED").map_or(1, |it| it.parse().expect("a seed")));
-    let commands = (0..by_tier(60, 600)).map(|_| random_command(&mut random));
+    let commands = (0..by_tier(80, 600)).map(|_| random_command(&mut random));
     let first = vec!["-q", "apply", "operations.ndjson"];
     let mut statuses = std::collections::BTreeSet::new();
     for (number, words) in [first].into_iter().chain(commands).chain([vec!["dump"]]).enumerate() {
