@@ -274,9 +274,10 @@ async function pictureRules() {
   await page.emulateMediaFeatures([{name: 'prefers-reduced-motion', value: 'reduce'}]);
   await page.goto('about:blank');
   await open(address);
-  await until('a store', () => document.querySelector('#scene .v'));
+  await until('a store', () => document.querySelector('#scene button.v'));
   await click('#reset');
-  await says('An empty store');
+  // The page also calls the store empty before its first event, so that caption does not prove the reset.
+  await until('the empty store', () => !document.querySelector('#scene button.v:not([inert])'));
   await type('fig', '1');
   await click('#put');
   await says('put fig=1 would survive');
