@@ -30,7 +30,7 @@ use crate::inspect::log_history::old_logs;
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::salvage::{self, Salvaged};
 use crate::inspect::view::StoreView;
-use crate::inspect::wal::{LogItem, LogTotals, read_log};
+use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 
@@ -292,15 +292,31 @@ fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> CliResult {
     let bad = vfs.open(bad, Access::Read)?;
     let mut bar = dump.out.reading_bar("salvage", Some(bad.size()?));
     let expect = FileExpectation::default();
+    let mut has_uncounted_loss = false;
     let mut on_item = |item: &LogItem<'_>| {
         bar.set(item.extent().0);
+        has_uncounted_loss |= is_uncounted_loss(item);
         print_salvage_item(&mut dump, item)
     };
     let good = written.map(|good| (&vfs as &dyn Vfs, good));
     let salvaged = salvage::salvage::<CommandError>(&*bad, &expect, good, &mut on_item)?;
     drop(bar);
-    print_salvaged(dump.out, written, &salvaged)?;
+
+    print_salvaged(dump.out, written, &salvaged, has_uncounted_loss)?;
     Ok(if salvaged.has_losses() { Status::Losses } else { Status::Done })
+}
+
+/// Whether an item may stand for lost operations whose number is unknown. They can be counted only
+/// from the sequence numbers on both sides, so not before the first intact batch or after the last.
+fn is_uncounted_loss(item: &LogItem<'_>) -> bool {
+    match item {
+        LogItem::Hole(hole) => hole.is_damage() && hole.ops_missing().is_none(),
+        LogItem::Frame(frame) => {
+            let is_loss = matches!(frame.content, LogRecord::Gap(_) | LogRecord::Nonsense);
+            is_loss && frame.ops_missing().is_none()
+        }
+        LogItem::Header(_) | LogItem::Unused { .. } => false,
+    }
 }
 
 /// Prints an item of the WAL that is being salvaged, but only if it is the header or has a finding.
@@ -311,15 +327,24 @@ fn print_salvage_item(dump: &mut Dump<'_>, item: &LogItem<'_>) -> CliResult<()> 
     print::item(dump, item, &mut RecordFilter::default())
 }
 
-fn print_salvaged(out: &mut Output, written: Option<&Path>, salvaged: &Salvaged) -> CliResult<()> {
+fn print_salvaged(
+    out: &mut Output,
+    written: Option<&Path>,
+    salvaged: &Salvaged,
+    has_uncounted_loss: bool,
+) -> CliResult<()> {
     let Salvaged { found, frames, batches, ops, gaps, lost_bytes, torn_bytes, size, .. } = salvaged;
+    let missing = match found.ops_missing {
+        0 if has_uncounted_loss => "an unknown number of operations".to_owned(),
+        count if has_uncounted_loss => format!("at least {}", plural(count, "operation")),
+        count => plural(count, "operation"),
+    };
     out.line(format_args!(
-        "kept {} with {} of {} frames, {} left out, {} missing",
+        "kept {} with {} of {} frames, {} left out, {missing} missing",
         plural(*batches, "batch"),
         plural(*ops, "operation"),
         found.frames,
         plural(*lost_bytes, "byte"),
-        plural(found.ops_missing, "operation"),
     ))?;
     match written {
         Some(good) => out.line(format_args!("{}: {size} bytes", good.display()))?,

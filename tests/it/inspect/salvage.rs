@@ -74,6 +74,36 @@ fn one_bad_byte_costs_at_most_one_record() {
     }
 }
 
+/// A lost batch can be counted only between two intact ones. A second salvage meets gap frames in
+/// place of the corruption, and must say the same.
+#[test]
+fn the_summary_admits_a_loss_that_it_cannot_count() {
+    let cases: [(&[usize], &str); 5] = [
+        (&[], "0 operations"),
+        (&[2], "1 operation"),
+        (&[0], "an unknown number of operations"),
+        (&[4], "an unknown number of operations"),
+        (&[0, 2], "at least 1 operation"),
+    ];
+    for (corrupt_batches, missing) in cases {
+        let beach = Beach::log_of(5);
+        let log = log(&beach);
+        let path = format!("sand/{log}");
+        let mut batches = beach.run(WAL, &["--json", &path]).of_kind("frame");
+        batches.retain(|frame| frame["kind"] == "batch");
+        for &index in corrupt_batches {
+            let offset = batches[index]["offset"].as_u64().expect("an offset");
+            beach.damage(&log, |bytes| bytes[offset as usize] ^= 0xa5);
+        }
+
+        let expected = format!("left out, {missing} missing\n");
+        for (input, output) in [(path.as_str(), "first.wal"), ("first.wal", "second.wal")] {
+            let salvage = beach.run(WAL, &["salvage", input, "-o", output]);
+            assert!(salvage.out.contains(&expected), "{corrupt_batches:?}: {}", salvage.out);
+        }
+    }
+}
+
 /// Frames move when an earlier part is replaced by one of a different size. Every checksum in the
 /// new WAL is right for its new offset, and any later change to the file is reported as corruption,
 /// not as a torn tail.
