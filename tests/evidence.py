@@ -22,6 +22,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS = os.path.join(ROOT, "tests", "evidence.json")
@@ -138,19 +139,26 @@ def run_fuzzer(target: str, build: list[str], found: str, end: str) -> tuple[int
     return int(last[1]), int(last[2])
 
 
-def fuzz(_):
-    rows, failed = [], 0
-    for name in output_of(["cargo", "fuzz", "list", *FUZZ_DIR])[1].split():
-        row = {"target": name}
-        with tempfile.TemporaryDirectory() as found:
-            if name in SLOW_TARGETS:
-                row["fast_runs"], _ = run_fuzzer(name, FAST_BUILD, found, f"-runs={FUZZ_INPUTS}")
-            # This run first repeats every input that added coverage in the fast build.
-            row["runs"], row["edges"] = run_fuzzer(name, [], found, f"-max_total_time={FUZZ_SECONDS}")
-        failed += 0 in row.values()
-        rows.append(row)
-        print(row, flush=True)
+def fuzz_target(name: str) -> dict:
+    """Fuzzes one target, and returns its row of the table."""
+    row: dict = {"target": name}
+    with tempfile.TemporaryDirectory() as found:
+        if name in SLOW_TARGETS:
+            row["fast_runs"], _ = run_fuzzer(name, FAST_BUILD, found, f"-runs={FUZZ_INPUTS}")
+        # This run first repeats every input that added coverage in the fast build.
+        row["runs"], row["edges"] = run_fuzzer(name, [], found, f"-max_total_time={FUZZ_SECONDS}")
+    print(row, flush=True)
+    return row
 
+
+def fuzz(_):
+    names = output_of(["cargo", "fuzz", "list", *FUZZ_DIR])[1].split()
+    # A fuzzer uses one processor. The slow targets start first, so that none of them runs alone at the end.
+    names.sort(key=lambda name: name not in SLOW_TARGETS)
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        rows = sorted(pool.map(fuzz_target, names), key=lambda row: row["target"])
+
+    failed = sum(0 in row.values() for row in rows)
     runs = sum(row["runs"] + row.get("fast_runs", 0) for row in rows)
     return (1 if failed else 0), {"summary": {"targets": len(rows), "runs": runs, "crashes": failed}, "rows": rows}
 
