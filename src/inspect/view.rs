@@ -191,13 +191,14 @@ impl StoreView {
         }
 
         let mut opener = FileOpener::new(vfs, dir);
-        for (position, (path, level)) in tables.into_iter().enumerate() {
+        for (path, level) in tables {
             let number = number_of(&path);
             let meta = state.as_ref().and_then(|state| state.tree.table(number));
             let meta = meta.map(|(_, meta)| meta.clone());
             match opener.open(&path)? {
                 Some(file) => {
                     let table = StoreTable::new(number, file);
+                    let position = view.tables.len();
                     view.tables.push(StoreTable { level, meta, position, ..table });
                 }
                 None => {

@@ -10,6 +10,7 @@ use beachdb::inspect::view::StoreView;
 use beachdb::inspect::{Code, Finding};
 use beachdb::record;
 use beachdb::types::{Level, SeqNo};
+use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::SimVfs;
 
 use super::{busy_store, damage, files, is_log, options};
@@ -45,25 +46,44 @@ fn a_forged_manifest_with_nothing_changed_is_intact() {
     assert_eq!(damage(&vfs), []);
 }
 
+fn swap_bottom_levels(edit: &mut Edit) {
+    for (level, _) in &mut edit.tables_added {
+        *level = match *level {
+            Level(5) => Level(6),
+            Level(6) => Level(5),
+            other => other,
+        };
+    }
+}
+
 /// L5 and the bottom level are swapped, so that older versions are above newer ones. The findings
 /// name the SSTables of the deeper level, and the key.
 #[test]
 fn an_older_version_above_a_newer_one_is_found() {
     let vfs = busy_store(12, |_| ());
-    forge(&vfs, |edit| {
-        for (level, _) in &mut edit.tables_added {
-            *level = match *level {
-                Level(5) => Level(6),
-                Level(6) => Level(5),
-                other => other,
-            };
-        }
-    });
+    forge(&vfs, swap_bottom_levels);
     let found = damage(&vfs);
     let inverted = with_code(&found, Code::LevelsInverted);
     assert!(inverted.len() > 3 && inverted.len() == found.len(), "{found:?}");
     let placed = |finding: &&Finding| finding.level.is_some() && finding.keys.is_some();
     assert!(inverted.iter().filter(|finding| placed(finding)).count() >= 3, "{inverted:?}");
+}
+
+/// The findings about two swapped levels name the same SSTables after one in L0 has gone missing.
+#[test]
+fn a_missing_table_does_not_change_which_tables_are_inverted() {
+    let vfs = busy_store(12, |_| ());
+    forge(&vfs, swap_bottom_levels);
+    let before = damage(&vfs);
+
+    let view = StoreView::take(&vfs, Path::new(DIR)).expect("a view");
+    let newest = &view.tables[0];
+    assert_eq!(newest.level, Some(Level(0)));
+    vfs.remove(newest.path()).expect("removed");
+
+    let after = damage(&vfs);
+    assert_eq!(with_code(&after, Code::TableMissing).len(), 1);
+    assert_eq!(with_code(&after, Code::LevelsInverted), with_code(&before, Code::LevelsInverted));
 }
 
 /// An SSTable is moved from L5 to the bottom level, with false bounds in the manifest. It is
