@@ -18,10 +18,13 @@ export const wait = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); 
 export const text = (selector) => page.$eval(selector, (e) => e.textContent);
 export const click = (selector) => page.$eval(selector, (e) => e.click());
 
+/** This limit only ends a test that hangs. An animation needs many frames, and a busy machine draws only a few in a second. */
+export const WAIT_MAX_MS = 180_000;
+
 /** Waits until a function in the page returns something. */
 export async function until(wanted, look, ...args) {
   try {
-    return await (await page.waitForFunction(look, {timeout: page.patience ?? 30_000, polling: 50}, ...args)).jsonValue();
+    return await (await page.waitForFunction(look, {timeout: page.patience ?? WAIT_MAX_MS, polling: 50}, ...args)).jsonValue();
   } catch {
     await page.screenshot({path: path.join(home, 'failed.png')});
     throw new Error(`${wanted} did not happen; the page says: ${await text('#say, #work')} ${complaints.join('\n')}`);

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import {execFileSync} from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
-import {address, browser, check, click, open, page, says, text, type, until} from './page-browser.mjs';
+import {WAIT_MAX_MS, address, browser, check, click, open, page, says, text, type, until} from './page-browser.mjs';
 
 const {BEACH, BEACH_STORES} = process.env;
 
@@ -43,7 +43,7 @@ async function putAll(words) {
 
 /** Repeats a comparison until the picture has caught up with the store. */
 async function soon(compare) {
-  for (const end = Date.now() + 30_000; ; await page.evaluate(() => new Promise((resolve) => { setTimeout(resolve, 100); }))) {
+  for (const end = Date.now() + WAIT_MAX_MS; ; await page.evaluate(() => new Promise((resolve) => { setTimeout(resolve, 100); }))) {
     try {
       return await compare();
     } catch (error) {

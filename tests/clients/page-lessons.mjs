@@ -1,7 +1,7 @@
 // Visits in which a learner controls the lessons. They work with `beach play` and with the static site.
 
 import assert from 'node:assert/strict';
-import {address, check, click, open, page, report, says, show, text, type, until} from './page-browser.mjs';
+import {WAIT_MAX_MS, address, check, click, open, page, report, says, show, text, type, until} from './page-browser.mjs';
 import {seeded} from './page-mixture.mjs';
 
 /** For each lesson, the captions that it must show in this order. */
@@ -26,7 +26,7 @@ export async function place(number, frame = page) {
   const found = await frame.waitForFunction((it) => {
     const isOpen = document.getElementById('heading').textContent.includes(`Lesson ${it} of 6`);
     return isOpen && /^(\d+) of (\d+)$/.exec(document.getElementById('position').textContent)?.slice(1).map(Number);
-  }, {polling: 20, timeout: 60_000}, number);
+  }, {polling: 20, timeout: WAIT_MAX_MS}, number);
   const [shown, count] = await found.jsonValue();
   return {position: shown - 1, last: count - 1};
 }

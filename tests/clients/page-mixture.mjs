@@ -1,7 +1,7 @@
 // Runs a seeded mixture of operations on a practice store, and compares the picture with the store after each step.
 
 import assert from 'node:assert/strict';
-import {address, click, page, report, until, wait} from './page-browser.mjs';
+import {WAIT_MAX_MS, address, click, page, report, until, wait} from './page-browser.mjs';
 
 const STEPS = 100;
 const KEYS = 'apple banana cherry date fig grape kiwi lemon mango melon orange papaya peach pear plum quince'.split(' ');
@@ -50,7 +50,7 @@ function drawnEntries() {
 
 /** Waits until the store is idle and the picture has caught up with it. Returns the store's state. */
 async function compare(step) {
-  const deadline = Date.now() + 30_000;
+  const deadline = Date.now() + WAIT_MAX_MS;
   for (;;) {
     const state = await storeState().catch(() => null); // A killed store does not answer.
     const drawn = await drawnEntries();
