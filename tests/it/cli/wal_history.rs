@@ -123,7 +123,9 @@ fn a_retained_wal_shrinks_unless_it_is_open_or_linked() -> Result<()> {
     let is_old = |path: &std::path::Path| path.extension().is_some_and(|it| it == "old");
     let old = place.file_states().into_iter().filter(|(path, _)| is_old(path));
     let sizes: Vec<usize> = old.map(|(_, (bytes, ..))| bytes.len() >> 10).collect();
-    assert_eq!(sizes[..8], [1024, 1024, 64, 64, 64, 64, 64, 64]);
+    assert_eq!(sizes[..2], [1024, 1024]);
+    // An idle flush worker releases all unused space. If the next flush comes first, 64 KiB remain.
+    assert!(sizes[2..8].iter().all(|size| *size <= 64), "{sizes:?}");
     assert_eq!(keys(&dump(&place, &["--old"])), "tide".repeat(16));
     Ok(())
 }
