@@ -34,13 +34,15 @@ jobs:
         if: github.ref_type == 'tag'
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid | sed 's/.*[#@]//')"
       - run: cargo install --locked --features cli cargo-about@0.9.3
-      - run: .ci/release
-      - name: Try the files in a minimal root
+      - name: Install the tools for Linux
         if: runner.os == 'Linux'
         run: |
           sudo apt-get update -q
-          sudo apt-get install -y -q debootstrap debian-archive-keyring strace
-          sudo .ci/try-release
+          sudo apt-get install -y -q debootstrap debian-archive-keyring libdeflate-tools strace
+      - run: .ci/release
+      - name: Try the files in a minimal root
+        if: runner.os == 'Linux'
+        run: sudo .ci/try-release
       - name: Run the tour and a crash test from the archive
         if: runner.os != 'Linux'
         run: |
