@@ -14,6 +14,7 @@ use crate::vfs::os::OsVfs;
 /// Commands and options of other programs that `beach` spells differently, with their tips.
 const POINTERS: &[(&str, &str)] = &[
     ("count dbsize --count_only --count-only", "`beach scan --count` counts the keys"),
+    ("--keys", "`beach scan --keys-only` lists the keys"),
     ("batchput mset", "`beach apply` writes many keys in one batch"),
     ("mget", "`beach get` takes several keys"),
     ("setnx", "`beach put --if-absent` writes only a new key"),

@@ -130,6 +130,7 @@ fn a_wrong_guess_gets_the_right_tip() {
     for (line, tip) in [
         ("get --hex 61", "--enc hex"),
         ("DBSIZE", "scan --count"),
+        ("scan --keys", "--keys-only"),
         ("batchput a 1", "beach apply"),
         ("put shop a 1", "--db DIR"),
         ("./Shop", "--db ./Shop"),
