@@ -60,11 +60,25 @@ fn run_rounds(
     };
 
     if test.chooses_steps() && cycles != Some(0) {
-        if let Some(failure) = test.kill_first_start(&|| has_used(0.5))? {
-            return Ok(Some(failure));
+        let mut progress = out.count_bar("steps of the first start", None);
+        let failure = test.kill_first_start(&mut |steps| {
+            progress.set(steps);
+            !has_used(0.5)
+        })?;
+        drop(progress);
+        if failure.is_some() {
+            return Ok(failure);
         }
+
         if !test.is_first_start_done {
-            out.warn("the program's first start was not killed at all of its steps, because it has too many for this test");
+            let why = if has_used(0.5) {
+                "half of the time was used; raise --duration"
+            } else {
+                "it has too many for this test"
+            };
+            out.warn(format_args!(
+                "the program's first start was not killed at all of its steps, because {why}"
+            ));
         }
     }
 

@@ -484,6 +484,25 @@ fn the_first_start_is_killed_at_each_step() {
     assert!(err.contains("the first start, killed at the system call write (db)"), "{err}");
 }
 
+/// One check outlasts both the delay of a progress bar and the first start's share of the time.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_slow_first_start_shows_its_progress_and_names_the_time_limit() {
+    use crate::cli::terminal;
+
+    if !terminal::is_available() {
+        return;
+    }
+    let yard = ShellDir::new();
+    yard.script("while echo row >> db; do echo saved; done");
+    let mut command = yard.shell("beach-crash run --duration 2 --check 'sleep 1' -- sh w.sh");
+    command.env("TERM", "xterm");
+
+    let (_, shown) = terminal::run(command);
+    assert!(shown.contains("steps of the first start "), "{shown}");
+    assert!(shown.contains("raise --duration"), "{shown}");
+}
+
 /// The script appends records of 20,000 bytes, each with one write.
 #[cfg(target_os = "linux")]
 #[test]

@@ -14,18 +14,25 @@ const STEPS_MAX: u64 = 200;
 
 type Outcome = TestResult<Option<ProgramFailure>>;
 
+/// Receives the number of steps that have been tried, and returns whether there is time for another.
+type MayContinue<'a> = &'a mut dyn FnMut(u64) -> bool;
+
 impl KillTest<'_> {
-    /// Kills the first start at each kind of step, until `is_late` holds.
-    pub(crate) fn kill_first_start(&mut self, is_late: &dyn Fn() -> bool) -> Outcome {
+    /// Kills the first start at each kind of step, as long as `may_continue` allows it.
+    pub(crate) fn kill_first_start(&mut self, may_continue: MayContinue<'_>) -> Outcome {
         if self.dir.is_some() {
-            self.kill_restored_starts(is_late)
+            self.kill_restored_starts(may_continue)
         } else {
-            self.kill_starts_in_place(is_late)
+            self.kill_starts_in_place(may_continue)
         }
     }
 
-    fn kill_starts_in_place(&mut self, is_late: &dyn Fn() -> bool) -> Outcome {
-        for _ in (0..STEPS_MAX).take_while(|_| !is_late()) {
+    fn kill_starts_in_place(&mut self, may_continue: MayContinue<'_>) -> Outcome {
+        for step in 0..STEPS_MAX {
+            if !may_continue(step) {
+                break;
+            }
+
             let failure = self.start(Round::FirstStart)?;
             if failure.is_some() || self.is_first_start_done {
                 return Ok(failure);
@@ -34,14 +41,18 @@ impl KillTest<'_> {
         self.start(Round::Learning)
     }
 
-    fn kill_restored_starts(&mut self, is_late: &dyn Fn() -> bool) -> Outcome {
+    fn kill_restored_starts(&mut self, may_continue: MayContinue<'_>) -> Outcome {
         if let Some(failure) = self.start(Round::Learning)? {
             return Ok(Some(failure));
         }
 
         // A job that runs only once may refuse each restart, but its later steps still need their kills.
         let mut undecided = None;
-        for _ in (0..STEPS_MAX).take_while(|_| !is_late()) {
+        for step in 0..STEPS_MAX {
+            if !may_continue(step) {
+                break;
+            }
+
             self.restore_start()?;
             if let Some(failure) = self.start(Round::FirstStart)? {
                 return Ok(Some(failure));
