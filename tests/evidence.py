@@ -163,6 +163,26 @@ def fuzz(_):
     return (1 if failed else 0), {"summary": {"targets": len(rows), "runs": runs, "crashes": failed}, "rows": rows}
 
 
+def sameness_with_seed(seed: str) -> dict:
+    return script(
+        "cargo test-full --test it server::sameness::replies_match_redis -- --nocapture",
+        r"compared (\d+) commands",
+        ("commands",),
+        {"BEACH_COMPARED": "1000000", "BEACH_SEED": seed},
+    )
+
+
+def sameness(name: str) -> tuple[int, dict]:
+    """Compares the server with Redis in ten parts, because a test kills its servers after 20 minutes."""
+    commands = 0
+    for seed in range(1, 11):
+        status, result = sameness_with_seed(str(seed))["run"](name)
+        if status != 0:
+            return status, result
+        commands += result["summary"]["commands"]
+    return 0, {"summary": {"commands": commands}}
+
+
 RUNS = {
     "power": campaign("power", "--profile", "full"),
     "faults": campaign("faults", "--profile", "full"),
@@ -183,12 +203,7 @@ RUNS = {
         ("tests", "failed"),
         {"SEEDS": "2000"},
     ),
-    "sameness": script(
-        "cargo test-full --test it server::sameness::replies -- --nocapture",
-        r"(?s)compared (\d+) commands.*?(\d+) failed",
-        ("commands", "failed"),
-        {"BEACH_COMPARED": "10000000", "BEACH_SEED": "35"},
-    ),
+    "sameness": {"command": sameness_with_seed("SEED")["command"], "build": False, "run": sameness},
     "mutants": campaign("mutants", program=DEVELOPMENT),
     "syscalls": script(
         "tests/kill_at_every_syscall.py",
@@ -287,7 +302,7 @@ SENTENCES = {
     "and with {corruptions} corrupt stores, {stalled_disks} stalled disks, {full_disks} full disks and {skewed_clocks} wrong clocks. "
     "A fit majority always accepted a write within {unserved_ms} ms.",
     "simulation": "2,000 simulated clusters",
-    "sameness": "{commands} commands with the same replies as Redis 7.0",
+    "sameness": "{commands} commands with the same replies as Redis 7.0, from the seeds 1 to 10",
     "mutants": "{caught} of {mutants} deliberate bugs caught",
     "syscalls": "{kills} kills at system calls",
     "flips": "{flips} flipped bits, each located by `beach check`",
