@@ -393,6 +393,10 @@ impl Table {
             /* is_needed */ false,
             || {
                 let whole = read_whole_index(&*self.file, &self.meta, self.cache.clone())?;
+                if whole.positions().end != root.blocks() {
+                    let why = "its number of data blocks does not match the root block".to_owned();
+                    return Err(damaged(self.file(), BlockKind::Index, self.meta.index)(why));
+                }
                 Ok(Arc::new(Cached::new(whole)))
             },
         )?;
