@@ -113,7 +113,8 @@ def script(command, pattern, names, env=None, build=False):
     return {"command": prefix + command, "build": build, "run": run}
 
 
-PASSED = r"test result: ok\. (\d+) passed; (\d+) failed"
+# A filter that matches no test must not count as a clean run.
+PASSED = r"test result: ok\. ([1-9]\d*) passed; (\d+) failed"
 
 
 def fuzz_limits(target: str) -> list[str]:
@@ -153,6 +154,8 @@ def fuzz_target(name: str) -> dict:
 
 def fuzz(_):
     names = output_of(["cargo", "fuzz", "list", *FUZZ_DIR])[1].split()
+    if not names:
+        sys.exit("cargo-fuzz listed no target; install it with: cargo install --locked cargo-fuzz")
     # A fuzzer uses one processor. The slow targets start first, so that none of them runs alone at the end.
     names.sort(key=lambda name: name not in SLOW_TARGETS)
     with ThreadPoolExecutor(os.cpu_count()) as pool:
