@@ -25,8 +25,9 @@ use beachdb::{Db, Durability, Error, Event, Listener, Options, Result, Strategy,
 use crate::engine::history::{DIR, content_of, tiny};
 use crate::support::by_tier;
 
-/// How long to wait for a thread before it counts as hanging.
-const HANG_TIMEOUT: Duration = Duration::from_secs(5);
+/// A thread counts as hanging after this time. On a busy machine, a panicking thread can need many
+/// seconds to print its backtrace.
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn put(db: &Db, key: &str, size: usize, durability: Durability) -> Result<SeqNo> {
     let mut batch = WriteBatch::new();
