@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use beachdb::Strategy;
+use beachdb::runtime::inline::InlineRuntime;
 
 use super::*;
 #[cfg(target_os = "linux")]
@@ -205,7 +206,9 @@ fn a_scan_over_disjoint_tables_needs_few_files() -> Result<()> {
 fn memory_stays_within_its_budget() -> Result<()> {
     let (_dir, sand) = sand();
     let options = without_compactions().memory_size(4 << 20).memtable_size(256 << 10);
-    let db = options.open(&sand)?;
+    // The statistics are read one by one, so a flush on another thread could change them in between.
+    let runtime = InlineRuntime::new(1);
+    let db = options.runtime(std::sync::Arc::new(runtime.clone())).open(&sand)?;
     for round in 0..40u64 {
         let mut batch = WriteBatch::new();
         for n in 0..200 {
@@ -221,7 +224,8 @@ fn memory_stays_within_its_budget() -> Result<()> {
         // index. The block cache makes room for that only at the next write or flush.
         let slack = (256 + 64) << 10;
         assert!(used + memory.filter_bytes <= memory.budget + slack, "{memory:?}");
-        assert!(memory.block_cache_bytes <= memory.block_cache_capacity);
+        assert!(memory.block_cache_bytes <= memory.block_cache_capacity, "{memory:?}");
+        runtime.run_until_idle();
     }
     db.flush()?;
     assert_eq!(db.iter().count(), 8000);
