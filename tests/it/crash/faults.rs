@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
+use beachdb::vfs::Vfs;
 use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Durability, Error, Result, SeqNo, WriteBatch};
@@ -338,6 +339,28 @@ fn a_flush_that_the_store_cannot_begin_is_reported() {
     assert_eq!((store.vfs.injected(), store.db.stats().background_errors), (1, 1));
     assert!(matches!(store.put("key", 1, Durability::Sync), Err(Error::Io { .. })));
     store.put("key", 1, Durability::Sync).expect("it is reported once");
+}
+
+/// A new WAL may use the reserve once the running jobs have ended. The check for garbage that asks for
+/// the WAL must not count as such a job, or it would wait for itself while it blocks all writers.
+#[test]
+fn a_flush_that_the_store_begins_on_a_full_disk_uses_the_reserve() {
+    let store = FaultyStore::new();
+    let mut batch = WriteBatch::new();
+    batch.put("key", vec![b'v'; 2 << 20]).delete_range("a".."z");
+    store.db.write(batch, Durability::Sync).expect("write");
+    store.runtime.run_until_idle();
+    // The simulated disk has no capacity, so the store creates no reserve by itself.
+    store.sim.create(&Path::new(DIR).join("RESERVE")).expect("a reserve");
+    store.vfs.add(fault(OpKind::Write, ".wal", Times::Once, FaultError::Enospc));
+
+    // The deleted value is kept for ten minutes, so that the delete can be undone.
+    store.runtime.sleep_us(700_000_000);
+    while store.vfs.injected() == 0 {
+        assert!(store.runtime.step_one(0), "the store began no flush");
+    }
+
+    assert_eq!(store.db.stats().immutable_memtables, 1);
 }
 
 /// The store forgets that a job lacked space once a retry has succeeded, but never that an fsync failed.

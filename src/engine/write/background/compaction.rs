@@ -64,7 +64,9 @@ impl StoreWriter {
             NextWork::Wait(step) => return self.warm_up_step().unwrap_or(step),
         };
 
-        let running_job = self.full_disk.begin_job();
+        // Only a job writes SSTables. A check for garbage may begin a flush, which waits for the running
+        // jobs on a full disk, so it must not count as one.
+        let running_job = matches!(pick, Pick::Job(_)).then(|| self.full_disk.begin_job());
         let done = match &pick {
             Pick::Job(job) => self.run_job(job, &version, unflushed.as_ref()),
             Pick::ReadProperties(tables) => {
