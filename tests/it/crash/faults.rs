@@ -363,6 +363,28 @@ fn a_flush_that_the_store_begins_on_a_full_disk_uses_the_reserve() {
     assert_eq!(store.db.stats().immutable_memtables, 1);
 }
 
+/// A delete during one attempt to free space needs a second attempt. An open store pauses for 100 ms
+/// between them, which are 100 ticks of the simulated clock.
+#[test]
+fn closing_on_a_full_disk_does_not_pause_between_attempts_to_free_space() {
+    let store = FaultyStore::new();
+    while store.db.stats().immutable_memtables == 0 {
+        store.put("key", 300, Durability::Sync).expect("put");
+    }
+    store.vfs.add(fault(OpKind::Write, ".sst", Times::Once, FaultError::Enospc));
+    while store.vfs.injected() == 0 {
+        assert!(store.runtime.step_one(0), "the store began no flush");
+    }
+    assert!(store.runtime.step_one(0), "the store began no attempt to free space");
+    store.db.delete("key").expect("delete");
+
+    let began = store.runtime.now_ms();
+    drop(store.db);
+
+    let ticks = store.runtime.now_ms() - began;
+    assert!(ticks < 100, "{ticks} ticks");
+}
+
 /// The store forgets that a job lacked space once a retry has succeeded, but never that an fsync failed.
 #[test]
 fn a_failed_fsync_on_a_full_disk_is_reported_after_a_successful_retry() {
