@@ -228,7 +228,7 @@ RUNS = {
     "asan": script(".ci/asan", PASSED, ("tests", "failed")),
     "wine": script(
         ".ci/wine",
-        r"(?s)ok\. (\d+) passed.*ok\. (\d+) passed.*\n(\d+) stores and (\d+) files give the same dumps",
+        r"(?s)ok\. ([1-9]\d*) passed.*ok\. ([1-9]\d*) passed.*\n(\d+) stores and (\d+) files give the same dumps",
         ("unit_tests", "integration_tests", "stores", "files"),
     ),
 }
