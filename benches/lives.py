@@ -25,6 +25,9 @@ from pathlib import Path
 BEACH = str(Path(os.environ.get("BEACH", Path(__file__).parent.parent / "target/release/beach")).resolve())
 MIB = 1 << 20
 
+# In BeachDB, the keys with this prefix have a TTL of one second.
+EXPIRING_PREFIX = "session:"
+
 # One command writes these pairs. None deletes the key.
 Writes = dict[str, str | None]
 Life = Callable[[random.Random, int], Iterator[Writes]]
@@ -71,8 +74,29 @@ def inserts(rng: random.Random, count: int) -> Iterator[Writes]:
         yield {text(rng, 16): text(rng, 1000) for _ in range(6000)}
 
 
+def mixed(rng: random.Random, count: int) -> Iterator[Writes]:
+    """Small commands update 50 MB of documents, and work on a queue that is drained after every fifty commands."""
+    yield {f"doc:{number:06}": text(rng, 1000) for number in range(50_000)}
+    jobs: list[str] = []
+    for command in range(1, count):
+        writes: Writes = {f"doc:{number:06}": text(rng, 1000) for number in rng.sample(range(50_000), 100)}
+        for number in range(50):
+            writes[f"{EXPIRING_PREFIX}{command:06}:{number}"] = text(rng, 200)
+        if command % 50 == 40:
+            writes.update(dict.fromkeys(jobs))
+            jobs.clear()
+        for number in range(300):
+            jobs.append(f"job:{command:06}:{number:03}")
+            writes[jobs[-1]] = text(rng, 1000)
+        yield writes
+
+
 # Each life, and its number of commands at length 1.
 LIVES: dict[Life, int] = {counters: 1000, cache: 1500, queue: 1500, files: 400, updates: 50, inserts: 30}
+
+# The mixed life runs under each strategy.
+MIXED_COMMANDS = 100
+STRATEGIES = ["hybrid", "leveled", "tiered"]
 
 
 @dataclass
@@ -98,11 +122,19 @@ class Cost:
         os.remove("input")
 
 
+def operation(key: str, value: str | None) -> str:
+    """Returns one line for `beach apply`."""
+    if value is None:
+        return f'{{"op":"del","key":"{key}"}}\n'
+    ttl = ',"ttl":"1s"' if key.startswith(EXPIRING_PREFIX) else ""
+    return f'{{"op":"put","key":"{key}","value":"{value}"{ttl}}}\n'
+
+
 def run_beach(program: str, cost: Cost, writes: Writes) -> None:
     beach = [program, "-q", "--db", "store"]
     key, value = next(iter(writes.items()))
     if len(writes) > 1:
-        lines = [f'{{"op":"put","key":"{key}","value":"{value}"}}\n' for key, value in writes.items()]
+        lines = [operation(key, value) for key, value in writes.items()]
         cost.run([*beach, "apply", "--batch", str(len(writes))], "".join(lines))
     elif value is None:
         cost.run([*beach, "del", key], "")
@@ -124,7 +156,10 @@ def disk_size(paths: Iterator[Path]) -> int:
     return sum(path.stat().st_blocks * 512 for path in paths)
 
 
-def measure(life: Life, count: int) -> list[str]:
+def measure(life: Life, count: int, strategy: str | None) -> list[str]:
+    if strategy:
+        Cost().run([BEACH, "-q", "--db", "store", "config", f"strategy={strategy}"], "")
+
     ours = Cost()
     theirs = Cost()
     live: dict[str, int] = {}
@@ -143,11 +178,14 @@ def measure(life: Life, count: int) -> list[str]:
             runs = max(runs, stats["read_amplification"])
             space = max(space, stats["table_bytes"] / (2 * sum(live.values()) + 16 * MIB))
 
+    first_job = Cost()
+    first_job.run([BEACH, "-q", "--db", "store", "scan", "--prefix", "job:", "--limit", "1"], "")
+
     def pair(one: float, other: float, unit: float = MIB) -> str:
         return f"{one / unit:,.0f} ({other / unit:,.0f})"
 
     return [
-        life.__name__,
+        f"{life.__name__}, {strategy}" if strategy else life.__name__,
         f"{count:,}",
         f"{put / MIB:,.0f}",
         pair(ours.read, theirs.read),
@@ -155,6 +193,7 @@ def measure(life: Life, count: int) -> list[str]:
         pair(disk_size(Path("store").iterdir()), disk_size(Path().glob("store.db"))),
         pair(ours.slowest, theirs.slowest, unit=0.001),
         str(runs),
+        f"{first_job.read / MIB:.1f}" if life in (queue, mixed) else "",
         f"{ours.read / (8 * put + count * MIB):.2f}",
         f"{space:.2f}",
     ]
@@ -164,16 +203,18 @@ def main() -> None:
     if not shutil.which("sqlite3"):
         sys.exit("sqlite3 is not installed")
     lengths = [int(word) for word in sys.argv[1:] if word.isdigit()] or [1]
-    lives = [life for life in LIVES if life.__name__ in sys.argv] or list(LIVES)
+    rows: list[tuple[Life, int, str | None]] = [(life, count, None) for life, count in LIVES.items()]
+    rows += [(mixed, MIXED_COMMANDS, strategy) for strategy in STRATEGIES]
+    chosen = [row for row in rows if row[0].__name__ in sys.argv] or rows
     print(
         "| Life | Commands | MiB put | MiB read | MiB written | MiB on disk | Slowest command, ms | Sorted runs"
-        " | Reads, of target | SSTables, of target |"
+        " | MiB read for the first job | Reads, of target | SSTables, of target |"
     )
-    print("|---" + "|---:" * 9 + "|")
-    for life in lives:
+    print("|---" + "|---:" * 10 + "|")
+    for life, count, strategy in chosen:
         for length in lengths:
             with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
-                print(f"| {' | '.join(measure(life, length * LIVES[life]))} |", flush=True)
+                print(f"| {' | '.join(measure(life, length * count, strategy))} |", flush=True)
 
 
 if __name__ == "__main__":

@@ -82,6 +82,11 @@ pub(crate) fn thread_id() -> ThreadId {
     std::thread::current().id()
 }
 
+/// Whether the current thread is unwinding after a panic.
+pub(crate) fn is_panicking() -> bool {
+    std::thread::panicking()
+}
+
 /// What a step function reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Makes 4,000 writes to about 1,000 keys in a scattered order, so that most keys are overwritten several
+# Makes 3,200 writes to about 1,000 keys in a scattered order, so that most keys are overwritten several
 # times. Each command writes 40 keys, and finishes its compactions before the next one starts.
 #
 # usage: fill.sh STORE
-for round in $(seq 100); do
+for round in $(seq 80); do
     awk -v round="$round" 'BEGIN {
         x = round * 7919
         for (line = 0; line < 40; line++) {

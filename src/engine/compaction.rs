@@ -13,6 +13,7 @@
 //!   the data that moves down.
 //! - A crash at any point leaves the tree as it was either before the edit or after it.
 
+pub(crate) mod dense_garbage;
 pub(crate) mod garbage;
 pub(crate) mod neighbours;
 pub(crate) mod output_splitter;
@@ -44,8 +45,8 @@ pub enum Strategy {
     /// One sorted run per level from L1 on, each level ten times as large as the one above: lowest
     /// read amplification, highest write amplification.
     Leveled,
-    /// Sorted runs of similar size, merged four at a time: lowest write amplification, highest read
-    /// and space amplification.
+    /// Sorted runs of similar size, merged four or more at a time: lowest write amplification, highest
+    /// read and space amplification.
     SizeTiered,
     /// Nothing is merged. When the SSTables exceed `size_max` bytes, the oldest are dropped **with
     /// all their data**. Use it only for data that may be lost. The store keeps its newest SSTable
@@ -64,11 +65,6 @@ impl Strategy {
 
     /// Whether the strategy moves an SSTable that overlaps nothing to the bottom level.
     pub(crate) fn moves_tables(self) -> bool {
-        matches!(self, Strategy::Hybrid | Strategy::Leveled)
-    }
-
-    /// Whether the strategy rewrites SSTables only to save space.
-    pub(crate) fn reclaims_space(self) -> bool {
         matches!(self, Strategy::Hybrid | Strategy::Leveled)
     }
 }

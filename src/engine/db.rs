@@ -53,7 +53,8 @@ use crate::format::attributes::Attributes;
 /// ```
 ///
 /// Dropping the last clone closes the store without a sync: durable writes stay durable, and
-/// buffered writes stay buffered. [`Db::close`] syncs and reports errors.
+/// buffered writes stay buffered. It waits for merges only if the store has too many sorted runs.
+/// [`Db::close`] syncs, reports errors, and leaves less work to the next open.
 #[derive(Clone)]
 #[doc(alias("Database", "store"))]
 pub struct Db {
@@ -186,6 +187,7 @@ impl Drop for DbClones {
             return;
         }
 
+        writer.compact_before_drop();
         writer.close_without_sync();
         // A snapshot or iterator may still hold the reader, which keeps the store locked. If so,
         // register the reader, so that the error of a later open can say what holds the lock. One

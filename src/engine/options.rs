@@ -360,7 +360,7 @@ impl Options {
 
     /// Whether the store rewrites SSTables only to save space.
     pub(crate) fn reclaims_space(&self) -> bool {
-        self.may_reclaim_space && self.strategy.reclaims_space()
+        self.may_reclaim_space && !self.strategy.is_fifo()
     }
 
     /// Gives a new store the same file permissions as the store in `dir`.

@@ -49,6 +49,10 @@ pub(crate) enum Probe {
     WarmedBlock,
     /// A reclaiming job dropped a version that a newer SSTable hides.
     DroppedHiddenVersion,
+    /// An SSTable was chosen for its dense garbage, although the whole store had little.
+    FoundDenseGarbage,
+    /// A dropped handle waited for merges, because it found too many sorted runs.
+    MergedAtDrop,
     /// A memtable was flushed early, because it hid much data.
     FlushedForGarbage,
     /// A flush or compaction kept the state before a range delete.

@@ -58,6 +58,19 @@ impl Surveyor<'_> {
         Ok(survey)
     }
 
+    /// Samples one SSTable as a survey does. Returns `None` if it is corrupt, or cannot have garbage.
+    pub(super) fn sample_table(
+        &self,
+        shape: &TreeShape<'_>,
+        level: Level,
+        file: &Arc<TableFile>,
+        step: u64,
+    ) -> Result<Option<TableSample>> {
+        let step = step.max(1);
+        let offsets = random_offsets(&file.meta, step, self.horizon.now_ms());
+        Ok(none_if_damaged(self.sample(shape, level, file, &offsets, step))?.flatten())
+    }
+
     /// Adds the live entries of the memtables, at the size that they would have in an SSTable.
     pub(crate) fn add_memtables(&self, survey: &mut Survey, step: u64) {
         let tables = || self.superversion.version.tables().map(|file| &file.meta);

@@ -48,7 +48,7 @@ pub(crate) fn pick(
     delete_only::pick(shape, limits).or_else(|| match strategy {
         Strategy::Hybrid => hybrid::pick(shape, limits),
         Strategy::Leveled => leveled::pick(shape, limits),
-        Strategy::SizeTiered => tiered::pick(shape, limits),
+        Strategy::SizeTiered => tiered::pick(shape),
         Strategy::Fifo { size_max } => fifo::pick(shape, size_max),
     })
 }

@@ -10,7 +10,7 @@ use super::picker::bottom::KnownFacts;
 use super::picker::manual::ManualTarget;
 use super::picker::reclaim::TableSample;
 use crate::engine::read::horizon::ReaderHorizon;
-use crate::types::{Level, SeqNo};
+use crate::types::{FileNumber, Level, SeqNo};
 
 /// The state of a store's compactions.
 #[derive(Debug, Default)]
@@ -81,6 +81,8 @@ pub(crate) struct Headroom {
     /// The writes after `seqno` may hide this many bytes.
     pub(crate) bytes: u64,
     pub(crate) seqno: SeqNo,
+    /// At this time, an SSTable may have become dense with expired values.
+    pub(crate) valid_until_ms: u64,
     pub(crate) is_exact: bool,
 }
 
@@ -88,7 +90,7 @@ pub(crate) struct Headroom {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClosingWork {
     pub(crate) has_merged: bool,
-    /// The size of the inputs of its reclaiming jobs.
+    /// The size of the inputs of its reclaiming jobs and joins.
     pub(crate) reclaimed_bytes: u64,
 }
 
@@ -105,6 +107,8 @@ pub(crate) struct ManualCompaction {
     pub(crate) from: Option<Vec<u8>>,
     pub(crate) to: Option<Vec<u8>>,
     pub(crate) upto: SeqNo,
+    /// The next file number at the time of the request.
+    pub(crate) first_new_file: FileNumber,
     /// The time of the request. Only values that expired by then are dropped; otherwise the
     /// compaction might never finish.
     pub(crate) now_ms: u64,
@@ -115,7 +119,7 @@ impl ManualCompaction {
     pub(crate) fn target<'a>(&'a self, horizon: &'a ReaderHorizon) -> ManualTarget<'a> {
         let from = self.from.as_deref();
         let to = self.to.as_deref();
-        ManualTarget { from, to, upto: self.upto, horizon }
+        ManualTarget { from, to, upto: self.upto, first_new_file: self.first_new_file, horizon }
     }
 }
 

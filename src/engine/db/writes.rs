@@ -508,7 +508,7 @@ impl Db {
     ///
     /// Use this when a program has to exit while another thread is in [`Db::compact_all`] or
     /// [`Db::wait_for_compactions`]. Those calls then return [`crate::Error::Poisoned`], and the
-    /// store can be closed.
+    /// store can be closed. Closing or dropping the handle then waits for no merge.
     pub fn stop_compactions(&self) {
         if let Some(writer) = &self.writer {
             writer.stop_compactions();

@@ -166,7 +166,7 @@ impl StoreReader {
             frozen_at: Some(loaded.last_seqno),
         };
         let _clock_guard = self.clock.lock();
-        self.clock.load(&superversion, loaded.last_seqno, /* is_durable */ false)?;
+        self.refresh_time(&superversion, loaded.last_seqno)?;
         self.replace_superversion(|_| superversion);
         loaded.published.push(Arc::downgrade(&self.superversion.load()));
         Ok(())

@@ -153,15 +153,19 @@ impl StoreClock {
         // The time goes back only if a caller corrects a clock that ran ahead. Reads never move it
         // back.
         if was_written_ahead || was_seen_ahead {
-            self.seen_ms.store(time_ms, Ordering::Release);
-            self.relied_ms.fetch_min(time_ms, Ordering::AcqRel);
-            self.expired_ms.fetch_min(time_ms, Ordering::AcqRel);
-            self.durable_ms.fetch_min(time_ms, Ordering::AcqRel);
-            self.monotonic_offset_ms.store(0, Ordering::Release);
+            self.go_back_to(time_ms);
         }
         if is_durable {
             self.durable_ms.fetch_max(time_ms, Ordering::AcqRel);
         }
+    }
+
+    fn go_back_to(&self, time_ms: u64) {
+        self.seen_ms.store(time_ms, Ordering::Release);
+        self.relied_ms.fetch_min(time_ms, Ordering::AcqRel);
+        self.expired_ms.fetch_min(time_ms, Ordering::AcqRel);
+        self.durable_ms.fetch_min(time_ms, Ordering::AcqRel);
+        self.monotonic_offset_ms.store(0, Ordering::Release);
     }
 
     /// Returns the latest time that this handle has used to decide whether a value has expired.
@@ -278,6 +282,24 @@ impl StoreReader {
             // This call sets the offset from the monotonic clock.
             self.now_ms();
         }
+    }
+
+    /// Loads the written time into a read-only handle, and follows the writer if it has corrected a
+    /// clock that ran ahead. The caller must hold the guard from [`StoreClock::lock`].
+    pub(crate) fn refresh_time(&self, superversion: &SuperVersion, seqno: SeqNo) -> Result<()> {
+        let previous_ms = self.clock.written_ms.load(Ordering::Acquire);
+        self.clock.load(superversion, seqno, /* is_durable */ false)?;
+        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
+        if written_ms == previous_ms || self.ahead_ms() == 0 {
+            return Ok(());
+        }
+
+        // The files do not say who has set a time. This handle may have missed the wrong time, so any
+        // new time that is not ahead of the system clock counts as a correction too.
+        if written_ms < previous_ms || written_ms <= self.files.runtime.now_ms() {
+            self.clock.go_back_to(written_ms);
+        }
+        Ok(())
     }
 
     /// How far the store's time is ahead of the system clock.

@@ -4,7 +4,7 @@ pub(super) mod clock_sync;
 mod compaction;
 pub(super) mod flush;
 mod garbage_check;
-mod next_job;
+pub(super) mod next_job;
 mod own_records;
 mod table_facts;
 pub(super) mod warm_up;

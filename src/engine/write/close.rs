@@ -1,11 +1,14 @@
 //! Closes a store: flushes and compacts if that saves the next open much work, syncs, and writes
 //! the WAL's close frames.
 
+use super::background::next_job::CLOSING_RUNS_MAX;
 use super::full_disk::SPARE_SPACE;
 use super::writer::StoreWriter;
+use crate::engine::compaction::picker;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::error::{Error, Result};
-use crate::runtime::Step;
+use crate::runtime::probe::Probe;
+use crate::runtime::{self, Step};
 
 /// The memtable is flushed at close if its WALs have more than this many bytes. Every later process
 /// would have to replay them.
@@ -70,13 +73,9 @@ impl StoreWriter {
             self.wait_for_flushes()?;
         }
 
-        // Wait for compactions only if no background job has failed. After a failure, leave them to
-        // the next handle instead of waiting for the retry.
-        let is_healthy =
-            self.reader.counters.background_errors.get() == 0 && !self.compactions.is_closing();
         let has_new_tables = self.reader.counters.flushes.get() > 0
             || self.reader.superversion.load().version.last_seqno > self.reader.recovery.last_seqno;
-        if !is_healthy || !(has_new_tables || self.suspects_garbage()?) {
+        if !self.may_wait_for_compactions() || !(has_new_tables || self.suspects_garbage()?) {
             return Ok(());
         }
 
@@ -87,6 +86,39 @@ impl StoreWriter {
             Err(Error::Closed) => Ok(()),
             waited => waited,
         }
+    }
+
+    /// After a failed job, a closing handle leaves the compactions to the next handle instead of
+    /// waiting for the retry.
+    fn may_wait_for_compactions(&self) -> bool {
+        self.reader.counters.background_errors.get() == 0 && !self.compactions.is_closing()
+    }
+
+    /// Runs the compactions of `close` for a dropped handle, if the store has too many sorted runs.
+    /// Otherwise a series of short programs would cancel the same merge again and again.
+    pub(crate) fn compact_before_drop(&self) {
+        let may_wait = self.may_wait_for_compactions()
+            && self.reader.check_may_wait().is_ok()
+            && !self.poison.is_set()
+            && !runtime::is_panicking();
+        let upto = self.reader.visible_seqno();
+        let has_written = upto > self.reader.recovery.last_seqno;
+        if !may_wait || !has_written || !self.has_too_many_runs() {
+            return;
+        }
+
+        Probe::MergedAtDrop.hit();
+        self.compactions.begin_closing();
+        // A failed job loses nothing, and the next handle repeats it.
+        let _ = self.run_jobs_upto(upto, &|| {});
+    }
+
+    fn has_too_many_runs(&self) -> bool {
+        let superversion = self.reader.superversion.load();
+        let shape = superversion.version.shape();
+        shape.total_run_count() > CLOSING_RUNS_MAX
+            && picker::pick(self.reader.options.strategy, &shape, &self.reader.picker_inputs())
+                .is_some()
     }
 
     /// Closes without a sync: durable writes stay durable, and buffered ones stay buffered. On a full

@@ -64,6 +64,11 @@ impl TableMeta {
         self.filter.offset
     }
 
+    /// Returns the number of tombstones that delete a single key.
+    pub(crate) fn point_tombstones(&self) -> u64 {
+        self.tombstones.saturating_sub(self.ranges.tombstones.len() as u64)
+    }
+
     /// Whether any value in the SSTable has an expiry time.
     pub(crate) fn has_ttls(&self) -> bool {
         self.expiry.first_ms < u64::MAX

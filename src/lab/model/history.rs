@@ -423,6 +423,9 @@ impl TestCase {
             _ => vec![mixed_step(&mut rng, seed % 2 == 1 && kind > 2)],
         };
         let mut steps: Vec<_> = (0..length).flat_map(step).collect();
+        if rng.below(4) == 0 {
+            steps.extend(drop_with_many_runs(&mut rng));
+        }
         steps.extend([HistoryStep::Inspect, HistoryStep::Settle { held: false }]);
         TestCase { seed, shape, steps }
     }
@@ -555,6 +558,18 @@ fn churning_step(rng: &mut SeededRng) -> HistoryStep {
             HistoryStep::Write { changes: some(rng, most), sync: rng.below(2) == 0 }
         }
     }
+}
+
+/// Flushes so often without a compaction that the dropped handle has to merge.
+fn drop_with_many_runs(rng: &mut SeededRng) -> Vec<HistoryStep> {
+    let mut steps = Vec::new();
+    for _ in 0..10 {
+        let change = random_change(rng, 6, PutShare { puts: 3, of: 4 }, &[3, 40]);
+        steps.push(HistoryStep::Write { changes: vec![change], sync: false });
+        steps.push(HistoryStep::Flush);
+    }
+    steps.push(HistoryStep::Drop);
+    steps
 }
 
 fn mixed_step(rng: &mut SeededRng, in_threads: bool) -> HistoryStep {

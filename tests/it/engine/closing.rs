@@ -122,3 +122,40 @@ fn a_retained_wal_gives_back_its_unused_space() -> Result<()> {
     assert!((written - 4096..written + (140 << 10)).contains(&size), "{size} for {written}");
     Ok(())
 }
+
+/// Flushes overlapping SSTables, ends the handle with `end`, and returns the number of sorted runs.
+fn runs_after(flushes: u32, end: impl FnOnce(Db)) -> Result<u64> {
+    let sim = SimVfs::new();
+    let db = on(sim.clone()).open(DIR)?;
+    for _ in 0..flushes {
+        write(&db, 0..2)?;
+        db.flush()?;
+    }
+    end(db);
+
+    // A handle that writes nothing never waits.
+    drop(on(sim.clone()).open(DIR)?);
+    Ok(on(sim).open_read_only(DIR)?.stats().read_amplification)
+}
+
+#[test]
+fn a_drop_waits_for_merges_only_if_it_finds_too_many_runs() -> Result<()> {
+    assert_eq!(runs_after(8, drop)?, 8);
+    assert!(runs_after(9, drop)? < 8);
+    assert!(runs_after(30, drop)? <= 8);
+    Ok(())
+}
+
+#[test]
+fn a_drop_never_waits_during_a_panic_or_after_compactions_were_stopped() -> Result<()> {
+    let drop_in_panic = |db: Db| {
+        let thread = std::thread::spawn(move || {
+            let _db = db;
+            panic!("the program fails on purpose");
+        });
+        assert!(thread.join().is_err());
+    };
+    assert_eq!(runs_after(12, drop_in_panic)?, 12);
+    assert_eq!(runs_after(12, |db| db.stop_compactions())?, 12);
+    Ok(())
+}

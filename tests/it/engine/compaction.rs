@@ -3,6 +3,7 @@
 
 mod corruption;
 mod garbage;
+mod lives;
 pub(super) mod lost_manifest;
 mod machine;
 mod series;
@@ -342,7 +343,7 @@ fn a_wait_for_compactions_merges_more_than_a_pause() {
 /// FIFO merges nothing, so it builds the backlog that a fast writer would. If the newest four runs were
 /// merged, the oldest one would lie below a larger run, and never find similar neighbours again.
 #[test]
-fn a_size_tiered_backlog_is_merged_from_its_oldest_end() -> beachdb::Result<()> {
+fn a_size_tiered_backlog_strands_no_run() -> beachdb::Result<()> {
     use beachdb::{Options, Strategy};
 
     let dir = tempfile::tempdir().expect("a directory");
@@ -356,7 +357,7 @@ fn a_size_tiered_backlog_is_merged_from_its_oldest_end() -> beachdb::Result<()> 
     let db = Options::new().strategy(Strategy::SizeTiered).open(dir.path())?;
     db.wait_for_compactions()?;
     let newest_first: Vec<u64> = db.tables().iter().map(|(_, table)| table.entries).collect();
-    assert_eq!(newest_first, [1, 4]);
+    assert_eq!(newest_first, [5]);
     Ok(())
 }
 

@@ -613,3 +613,37 @@ fn a_wrong_store_time_can_be_corrected() -> Result<()> {
     assert!(open(&sim, Clock::System).get("lease")?.is_some());
     Ok(())
 }
+
+/// The system clock jumps ahead by a year, and back. The reader may or may not have seen the wrong time
+/// in the files, and leaves the future only if the writer does.
+#[test]
+fn a_refreshed_reader_follows_a_corrected_clock() -> Result<()> {
+    for sees_wrong_time in [false, true] {
+        for is_corrected in [false, true] {
+            let clock = Arc::new(MovableClock::default());
+            let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(clock.clone());
+            let db = options.clone().open(DIR)?;
+            let in_an_hour = Attributes::expiring(clock.now_ms() + 3_600_000);
+            db.put_with("old", "1", in_an_hour)?;
+            let reader = options.open_read_only(DIR)?;
+
+            clock.set_ahead_ms(365 * 86_400_000);
+            assert!(db.get("old")?.is_none() && reader.get("old")?.is_none());
+            db.put("other", "saves the wrong time")?;
+            if sees_wrong_time {
+                reader.refresh()?;
+            }
+
+            clock.set_ahead_ms(0);
+            if is_corrected {
+                db.write(WriteBatch::new().set_time(clock.now_ms()).clone(), Durability::Sync)?;
+            }
+            db.put_with("new", "1", in_an_hour)?;
+            reader.refresh()?;
+
+            assert_eq!(db.get("new")?.is_some(), is_corrected);
+            assert_eq!(reader.get("new")?.is_some(), is_corrected, "{sees_wrong_time}");
+        }
+    }
+    Ok(())
+}

@@ -59,7 +59,7 @@ fn obsolete_tombstones(shape: &TreeShape<'_>, limits: &PickerInputs, table: &Tab
 }
 
 /// Returns whether rewriting this SSTable alone would drop deleted entries or range tombstones.
-pub(super) fn has_range_garbage(
+pub(crate) fn has_range_garbage(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
     table: &TableMeta,

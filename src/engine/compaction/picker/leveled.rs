@@ -1,5 +1,7 @@
 //! Leveled compaction: one sorted run per level, each ten times as large as the one above. Target
 //! sizes are derived from the bottom level, so a small store uses only L0 and L6.
+//!
+//! Flushes that are much smaller than a memtable first gather in additional levels at the top.
 
 use super::common::{RUNS, combine_debts, move_to_bottom, runs_debt};
 use super::slice::{BOTTOM, Slice};
@@ -22,7 +24,7 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
 struct Targets {
     /// The target size of each level, in bytes.
     sizes: [u64; Level::COUNT],
-    /// The shallowest level that should be in use.
+    /// The shallowest level that flushes of full memtables need.
     base_level: usize,
 }
 
@@ -37,17 +39,31 @@ fn targets(shape: &TreeShape<'_>, limits: &PickerInputs) -> Targets {
         base -= 1;
         targets[base] = size.max(limits.memtable_size);
     }
+    for level in (1..base).rev() {
+        size /= RATIO;
+        targets[level] = size;
+    }
     Targets { sizes: targets, base_level: base }
 }
 
-/// Merges all of L0 into the shallowest level in use.
+/// Merges all of L0 into the base level. If that would rewrite too much for the bytes that move down,
+/// the output goes to a higher level.
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     if shape.l0_run_count() < RUNS {
         return None;
     }
-    let base = targets(shape, limits).base_level;
-    let output = shape.first_run().map_or(base, |first| first.min(base));
-    let slice = Slice::of_l0(shape, (0..shape.levels[0].len()).collect(), output);
+
+    // A level that exceeds its target moves down in steps, which bounds the size of this job.
+    let Targets { sizes, base_level } = targets(shape, limits);
+    let first_full = (1..base_level).find(|&level| shape.bytes(level) > sizes[level]);
+    let slice_to = |output| Slice::of_l0(shape, (0..shape.levels[0].len()).collect(), output);
+
+    let mut output = first_full.unwrap_or(base_level);
+    let mut slice = slice_to(output);
+    while output > 1 && slice.bytes_below() > slice.bytes_above().saturating_mul(RATIO) {
+        output -= 1;
+        slice = slice_to(output);
+    }
     Some(slice.job(Cause::Runs))
 }
 

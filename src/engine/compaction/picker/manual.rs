@@ -3,7 +3,8 @@
 //!
 //! The compaction terminates even while writes continue. An SSTable is included only if it has
 //! entries up to the target's sequence number, and those entries only move down. An SSTable in the
-//! bottom level is rewritten only if that drops something or applies a changed setting.
+//! bottom level is rewritten only if that drops something, or applies a changed setting to an SSTable
+//! that is older than the compaction.
 
 use super::bottom::{
     KnownFacts, pick_recompression, predates_snapshots, rewrite, shadowed_versions,
@@ -15,7 +16,7 @@ use super::small_tables;
 use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::engine::read::horizon::ReaderHorizon;
 use crate::format::table::TableMeta;
-use crate::types::SeqNo;
+use crate::types::{FileNumber, SeqNo};
 
 /// The key range and sequence numbers that a manual compaction covers.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +26,8 @@ pub(crate) struct ManualTarget<'k> {
     /// The end key, exclusive; `None` for no upper bound.
     pub(crate) to: Option<&'k [u8]>,
     pub(crate) upto: SeqNo,
+    /// The SSTables from this number on were written with the current settings.
+    pub(crate) first_new_file: FileNumber,
     /// Decides which values have expired.
     pub(crate) horizon: &'k ReaderHorizon,
 }
@@ -33,6 +36,12 @@ impl ManualTarget<'_> {
     /// Hides the range deletes that came after the request, which could keep it busy for ever.
     pub(super) fn without_later_deletes(&self, limits: &PickerInputs) -> PickerInputs {
         PickerInputs { oldest_snapshot: limits.oldest_snapshot.min(self.upto), ..*limits }
+    }
+
+    /// Whether changed settings are applied to an SSTable. The outputs are not judged again, so a wrong
+    /// judgement cannot repeat a rewrite.
+    fn applies_settings_to(&self, table: &TableMeta) -> bool {
+        self.includes(table) && table.number < self.first_new_file
     }
 
     pub(super) fn includes(&self, table: &TableMeta) -> bool {
@@ -58,7 +67,7 @@ pub(crate) fn pick(
                 |growth| small_tables::pick(shape, limits, growth, |table| target.includes(table));
             growths.into_iter().find_map(join)
         })
-        .or_else(|| pick_recompression(shape, facts, |table| target.includes(table)))
+        .or_else(|| pick_recompression(shape, facts, |table| target.applies_settings_to(table)))
 }
 
 /// Picks a single job for all L0 SSTables that the manual compaction covers, because each L0
@@ -109,9 +118,8 @@ fn pick_bottom(
     target: ManualTarget<'_>,
 ) -> Option<Job> {
     let needs_rewrite = |table: &TableMeta| {
-        let has_point_tombstones = table.tombstones > table.ranges.tombstones.len() as u64;
         let has_tombstones =
-            has_point_tombstones && predates_snapshots(table, limits.oldest_snapshot);
+            table.point_tombstones() > 0 && predates_snapshots(table, limits.oldest_snapshot);
         let has_expired = table.expiry.first_ms <= target.horizon.expired_by(table.min_seqno);
         let has_shadowed = shadowed_versions(table, limits, facts) > 0;
         let has_garbage = has_tombstones
@@ -119,7 +127,8 @@ fn pick_bottom(
             || has_expired
             || has_range_garbage(shape, &target.without_later_deletes(limits), table);
         let has_other_settings = facts.get(&table.number).is_some_and(|it| it.has_other_settings);
-        target.includes(table) && (has_garbage || has_other_settings)
+        (has_garbage && target.includes(table))
+            || (has_other_settings && target.applies_settings_to(table))
     };
     let table = shape.levels[BOTTOM].iter().find(|table| needs_rewrite(table))?;
     Some(rewrite(table, Cause::Manual))

@@ -1,5 +1,6 @@
-//! The rule that reclaims space: if 30 % of the whole store is garbage, the worst SSTables are
-//! rewritten until 20 % is left.
+//! The two rules that reclaim space:
+//! - If 30 % of the whole store is garbage, the worst SSTables are rewritten until 20 % is left.
+//! - An SSTable that is *dense* with garbage is rewritten whatever the rest of the store holds.
 //!
 //! Garbage is every entry that a full compaction would drop, whether it was overwritten, was deleted
 //! or has expired. Guarantee S69 allows a third, and the rest is room for the error of a [`Survey`].
@@ -8,12 +9,15 @@
 //! size therefore does not depend on how widely the deletes are spread. An SSTable that holds only
 //! garbage needs no output file, so a full disk does not prevent its removal.
 
-use crate::engine::compaction::{Action, Cause, Job, TreeShape};
+use crate::engine::compaction::{Action, Cause, Job, Strategy, TreeShape};
 use crate::types::{FileNumber, Level};
 
-/// The reclaiming begins at the first of these shares of garbage, and ends at the second.
-pub(crate) const GARBAGE_MAX: f64 = 0.3;
-const GARBAGE_LEFT: f64 = 0.2;
+/// An SSTable is dense if its rewrite frees this many bytes for each byte that it writes.
+const DENSE_RATIO: f64 = 7.0;
+
+/// A tombstone takes only a few bytes, but a scan must step over it like any other entry. Where many
+/// keys were deleted, its bytes therefore count this many times.
+const TOMBSTONE_WEIGHT: f64 = 16.0;
 
 /// A rewrite must free this share of its SSTable, and an early flush half this share of the store.
 const GAIN_MIN: f64 = 1.0 / 8.0;
@@ -23,6 +27,23 @@ const SOON_MS: u64 = 600_000;
 
 /// The maximum size of a reclaiming job with several inputs, in target sizes of an SSTable.
 const JOB_TABLES: u64 = 4;
+
+/// The shares of garbage in the whole store at which the reclaiming begins and ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GarbageLimit {
+    pub(crate) max: f64,
+    left: f64,
+}
+
+impl GarbageLimit {
+    pub(crate) fn of(strategy: Strategy) -> GarbageLimit {
+        match strategy {
+            // Its own merges leave up to three copies, so this catches only the runs that it never merges.
+            Strategy::SizeTiered => GarbageLimit { max: 0.7, left: 0.5 },
+            _ => GarbageLimit { max: 0.3, left: 0.2 },
+        }
+    }
+}
 
 /// An estimate of how the bytes of a store are used.
 #[derive(Debug, Default)]
@@ -92,9 +113,35 @@ impl TableSample {
         (self.size as f64 * self.kept() / self.total()).ceil() as u64
     }
 
-    fn expires_soon(&self, now_ms: u64) -> bool {
+    /// Whether a rewrite is so cheap that the rest of the store does not matter.
+    pub(crate) fn is_dense(&self, has_many_deletes: bool) -> bool {
+        self.is_dense_with(0.0, has_many_deletes)
+    }
+
+    pub(crate) fn is_dense_after_flush(&self, has_many_deletes: bool) -> bool {
+        self.is_dense_with(self.hidden_by_memtables, has_many_deletes)
+    }
+
+    /// Scans can skip expired blocks and deleted ranges, but not keys that were deleted one by one. With
+    /// many such deletes, a rewrite therefore only has to free more than it writes.
+    fn is_dense_with(&self, newly_hidden: f64, has_many_deletes: bool) -> bool {
+        let written = self.kept() - newly_hidden;
+        let scan_cost = self.hidden + newly_hidden + self.tombstones * TOMBSTONE_WEIGHT;
+        self.freed() + newly_hidden > written * DENSE_RATIO
+            || (has_many_deletes && scan_cost > written)
+    }
+
+    /// Whether a rewrite would copy only values that are about to expire.
+    pub(crate) fn expires_soon(&self, now_ms: u64) -> bool {
         let soon = self.expiring.iter().filter(|it| it.at_ms <= now_ms.saturating_add(SOON_MS));
         soon.map(|it| it.bytes).sum::<f64>() > self.live * (1.0 - GAIN_MIN)
+    }
+
+    /// Returns the median expiry time of the live values with a TTL, or `u64::MAX` if there are none.
+    pub(crate) fn median_expiry_ms(&self) -> u64 {
+        let mut times: Vec<_> = self.expiring.iter().map(|it| it.at_ms).collect();
+        times.sort_unstable();
+        times.get(times.len() / 2).copied().unwrap_or(u64::MAX)
     }
 
     /// Returns the kind of garbage that takes the most bytes.
@@ -128,8 +175,8 @@ impl Survey {
     }
 
     /// Returns how many more bytes may become garbage before the limit is reached.
-    pub(crate) fn headroom(&self) -> f64 {
-        (GARBAGE_MAX - self.garbage_share()) * self.stored()
+    pub(crate) fn headroom(&self, limit: GarbageLimit) -> f64 {
+        (limit.max - self.garbage_share()) * self.stored()
     }
 
     /// Returns the time by which this many live bytes have expired, or `u64::MAX` for never.
@@ -147,21 +194,21 @@ impl Survey {
     }
 
     /// Whether the store has too much garbage, of which much can be freed only after a flush.
-    pub(crate) fn needs_flush(&self) -> bool {
+    pub(crate) fn needs_flush(&self, limit: GarbageLimit) -> bool {
         let freed = self.sum(|table| table.hidden_by_memtables) - self.unflushed_bytes;
-        self.garbage_share() >= GARBAGE_MAX && freed >= self.stored() * GAIN_MIN / 2.0
+        self.garbage_share() >= limit.max && freed >= self.stored() * GAIN_MIN / 2.0
     }
 
     /// Returns the SSTables to rewrite, with the worst one last. If a caller waits for the space,
     /// even an SSTable that expires soon is rewritten.
-    pub(crate) fn into_plan(self, is_urgent: bool) -> Vec<TableSample> {
+    pub(crate) fn into_plan(self, limit: GarbageLimit, is_urgent: bool) -> Vec<TableSample> {
         let mut plan = Vec::new();
-        if self.garbage_share() < GARBAGE_MAX {
+        if self.garbage_share() < limit.max {
             return plan;
         }
 
         let now_ms = self.now_ms;
-        let mut excess = self.stored() - self.live() / (1.0 - GARBAGE_LEFT);
+        let mut excess = self.stored() - self.live() / (1.0 - limit.left);
         for table in self.into_candidates() {
             let needs_no_output = table.output_size() == 0;
             let can_wait = !is_urgent && table.expires_soon(now_ms);

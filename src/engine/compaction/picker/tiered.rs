@@ -1,8 +1,8 @@
-//! Size-tiered compaction: all data stays in L0, where runs that are similar in size and adjacent
-//! in age are merged four at a time.
+//! Size-tiered compaction: all data stays in L0, where runs that are adjacent in age are merged once
+//! none of them is much larger than the others. Runs of equal size are merged four at a time.
 //!
 //! A merge writes one SSTable. Runs do not grow beyond [`RUN_SIZE_MAX`], which limits the size of a
-//! job. A store therefore has about one run per GiB, plus a few smaller runs.
+//! job. The garbage in such runs is left to [`reclaim`](super::reclaim).
 //!
 //! The parts of a split flush are merged only together. If one part were merged with older runs, and
 //! another later lost its newest entries, reads would search the older runs first.
@@ -13,42 +13,54 @@ use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShap
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// Runs are similar if the largest is at most this many times as large as the smallest.
-const SIZE_RATIO_MAX: u64 = 2;
+/// The inputs of a merge total at least this many times the largest of them. A byte is therefore
+/// rewritten only a few times, whatever the sizes of the flushes are.
+const GROWTH: u64 = 3;
+
+/// Maximum number of runs in one job.
+const RUNS_MAX: usize = 32;
 
 /// Maximum size of a run, in bytes.
 const RUN_SIZE_MAX: u64 = 1 << 30;
 
-/// Merges four adjacent runs of similar size.
-pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
-    // All runs up to this size count as similar.
-    let small = limits.memtable_size / 4;
-    let can_merge = |four: &[&[&TableMeta]]| {
-        let sizes = four.iter().map(|run| bytes(run).max(small));
-        let min = sizes.clone().min().unwrap_or(0);
-        let max = sizes.max().unwrap_or(0);
-        let similar = max <= min.saturating_mul(SIZE_RATIO_MAX);
-        similar && bytes(&four.concat()) <= RUN_SIZE_MAX
-    };
-
-    // Take the newest group of similar runs, because its merges are the cheapest. Within it, take
-    // the oldest four. Otherwise an older run would be stranded between two larger runs for ever.
+/// Merges the newest group of runs that is due, because its merge is the cheapest.
+pub(crate) fn pick(shape: &TreeShape<'_>) -> Option<Job> {
     let runs = l0_runs(&shape.levels[0]);
-    let windows = runs.windows(RUNS);
-    let group = windows.skip_while(|four| !can_merge(four)).take_while(|four| can_merge(four));
-    let four = group.last()?;
+    let tables = (0..runs.len()).find_map(|start| longest_group(&runs[start..]))?;
     Some(Job {
         cause: Cause::Runs,
         action: Action::Merge,
-        inputs: four.concat().iter().map(|table| (Level(0), table.number)).collect(),
+        inputs: tables.iter().map(|table| (Level(0), table.number)).collect(),
         output: Level(0),
     })
 }
 
-/// Returns the compaction debt. Only the small L0 runs beyond the compaction trigger count as
-/// debt. A run is small if it is at most twice the memtable size.
+/// Returns the SSTables of the longest group at the start of `runs` that is worth a merge. A shorter
+/// group could strand a small run between two large runs.
+fn longest_group<'a>(runs: &[&[&'a TableMeta]]) -> Option<Vec<&'a TableMeta>> {
+    let mut longest = None;
+    let mut size = 0;
+    let mut largest = 0;
+    for (count, run) in (1..=RUNS_MAX).zip(runs) {
+        size += bytes(run);
+        largest = largest.max(bytes(run));
+        if size > RUN_SIZE_MAX {
+            break;
+        }
+        if count >= RUNS && size >= largest * GROWTH {
+            longest = Some(count);
+        }
+    }
+    Some(runs[..longest?].concat())
+}
+
+/// Returns the compaction debt. While a merge is due, the small L0 runs beyond the compaction trigger
+/// count as debt. A run is small if it is at most twice the memtable size.
 pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
-    let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(SIZE_RATIO_MAX);
+    if pick(shape).is_none() {
+        return Debt::NONE;
+    }
+    let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(2);
     let sizes = l0_runs(&shape.levels[0]).into_iter().map(bytes).filter(|size| is_small(*size));
     let runs = runs_debt(sizes.clone().count(), sizes.sum());
     combine_debts(runs, Debt::NONE)

@@ -369,6 +369,7 @@ impl StoreWriter {
             from,
             to,
             upto: self.reader.visible_seqno(),
+            first_new_file: self.reader.files.next_number(),
             now_ms: self.reader.horizon().now_ms(),
             done: AtomicBool::new(false),
         });
@@ -412,7 +413,8 @@ impl StoreWriter {
         Ok(())
     }
 
-    fn run_jobs_upto(&self, upto: SeqNo, on_poll: &dyn Fn()) -> Result<()> {
+    /// Waits for the jobs that the writes up to `upto` have made due, without flushing the memtable.
+    pub(crate) fn run_jobs_upto(&self, upto: SeqNo, on_poll: &dyn Fn()) -> Result<()> {
         let wait = Arc::new(CompactionWait { upto, done: AtomicBool::new(false) });
         {
             let mut state = self.compactions.state.lock();

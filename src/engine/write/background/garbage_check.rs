@@ -1,8 +1,8 @@
 //! Checks whether a store has too much garbage, at a cost that follows its writes.
 //!
-//! A check has two steps. The Bloom filters and indexes first show how many bytes the new writes can
-//! have hidden at most. Only if that may be too many does a survey measure the garbage. The rule in
-//! [`reclaim`] then decides what is flushed and rewritten.
+//! The Bloom filters and indexes first show how many bytes the new writes can have hidden at most. Only
+//! if that may be too many does a survey measure the garbage, and a search look for dense SSTables. The
+//! rules in `picker::reclaim` then decide what is flushed and rewritten.
 //!
 //! While writes arrive, a rough survey is enough, because a later one corrects its mistake. The last
 //! survey before a pause is exact enough for guarantee S69.
@@ -10,8 +10,9 @@
 use std::sync::Arc;
 
 use crate::engine::compaction::garbage::Surveyor;
-use crate::engine::compaction::picker::reclaim::{self, Survey};
+use crate::engine::compaction::picker::reclaim::{GarbageLimit, Survey};
 use crate::engine::compaction::state::Headroom;
+use crate::engine::compaction::{Strategy, dense_garbage};
 use crate::engine::options::Clock;
 use crate::engine::tree::files::WriteFailure;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
@@ -26,6 +27,10 @@ use crate::types::{FileNumber, SeqNo};
 
 /// A survey looks at this many blocks, and goes on to the next number while its result is in doubt.
 const SURVEY_BLOCKS: [u64; 3] = [32, 128, 512];
+
+/// The search for dense garbage samples at most this many SSTables, in a rough and in an exact check.
+const ROUGH_SUSPECTS: usize = 16;
+const EXACT_SUSPECTS: usize = 128;
 
 /// A closing handle looks up at most this many of its writes.
 const CLOSING_LOOKUPS: u64 = 32;
@@ -54,6 +59,7 @@ impl StoreWriter {
             && (last.is_exact || !is_exact)
             && last.generation == generation
             && !has_much_expired
+            && horizon.now_ms() < last.valid_until_ms
             && superversion.immutables.is_empty()
             && superversion.memtable.range_deletes.lock().are_all_before(last.seqno)
         {
@@ -65,7 +71,7 @@ impl StoreWriter {
             }
         }
 
-        // Step 2: survey the store, and apply the rule.
+        // Steps 2 and 3: survey the store, and search for dense SSTables.
         let limits = self.reader.picker_inputs();
         let surveyor = Surveyor {
             superversion: &superversion,
@@ -73,23 +79,36 @@ impl StoreWriter {
             limits: &limits,
             unflushed: None,
         };
-        let survey = self.survey(&surveyor, is_exact)?;
-        let is_held = survey.tables.iter().any(|table| table.is_held)
+        let limit = GarbageLimit::of(self.reader.options.strategy);
+        let survey = self.survey(&surveyor, limit, is_exact)?;
+        let suspects_max = self.suspects_max(&superversion.version, is_exact);
+        let mut dense = dense_garbage::search(&surveyor, &survey, suspects_max)?;
+        let is_held = dense.is_held
+            || survey.tables.iter().any(|table| table.is_held)
             || (superversion.memtable.ranges().is_some() && limits.oldest_snapshot < seqno);
 
         // Writes and expiry each get half of the headroom. A store near its limit is not surveyed
         // again for every few writes.
         let bytes_min = superversion.version.size() / if is_exact { 64 } else { 8 };
-        let bytes = (survey.headroom() / 2.0).max(bytes_min as f64);
+        let bytes = (survey.headroom(limit) / 2.0).max(bytes_min as f64);
         let next_expiry_ms = survey.expiry_of(bytes);
-        let headroom = Headroom { generation, bytes: bytes as u64, seqno, is_exact };
+        let headroom = Headroom {
+            generation,
+            // More hidden bytes could make an SSTable dense.
+            bytes: (bytes as u64).min(limits.table_size / 4),
+            seqno,
+            valid_until_ms: dense.valid_until_ms,
+            is_exact,
+        };
 
-        let needs_flush = survey.needs_flush()
+        let needs_flush = survey.needs_flush(limit)
+            || self.is_worth_a_flush(&surveyor, dense.freed_by_flush)
             || self.range_deletes_free_much(&surveyor)
             || self.expiry_awaits_flush(horizon.now_ms(), next_expiry_ms, is_exact);
 
         let mut state = self.compactions.state.lock();
-        let is_within_limit = survey.headroom() >= 0.0 && !needs_flush;
+        let is_within_limit =
+            survey.headroom(limit) >= 0.0 && dense.tables.is_empty() && !needs_flush;
         state.garbage.headroom = (is_within_limit && !is_held).then_some(headroom);
         state.garbage.next_expiry_ms = next_expiry_ms;
         state.garbage.needs_flush = needs_flush;
@@ -100,13 +119,41 @@ impl StoreWriter {
         // A flush changes which SSTables are the worst, so the plan is made after it.
         if needs_flush && (is_awaited || self.try_begin_flush()) {
             Probe::FlushedForGarbage.hit();
-        } else {
-            self.compactions.state.lock().garbage.plan = survey.into_plan(is_exact && is_awaited);
+            return Ok(());
         }
+
+        let is_urgent = is_exact && is_awaited;
+        let mut plan = survey.into_plan(limit, is_urgent);
+        dense.tables.retain(|table| is_urgent || !table.expires_soon(horizon.now_ms()));
+        if plan.is_empty() && !dense.tables.is_empty() {
+            Probe::FoundDenseGarbage.hit();
+            plan = dense.tables;
+        }
+        self.compactions.state.lock().garbage.plan = plan;
         Ok(())
     }
 
-    fn survey(&self, surveyor: &Surveyor<'_>, is_exact: bool) -> Result<Survey> {
+    fn suspects_max(&self, version: &Version, is_exact: bool) -> usize {
+        // `SizeTiered` is chosen for its few writes, so only its limit for the whole store applies.
+        let is_tiered = self.reader.options.strategy == Strategy::SizeTiered;
+        if is_tiered || !self.reclaims_space(version) || self.compactions.is_closing() {
+            return 0;
+        }
+        if is_exact { EXACT_SUSPECTS } else { ROUGH_SUSPECTS }
+    }
+
+    /// Whether a flush that frees this many bytes frees clearly more than it writes.
+    fn is_worth_a_flush(&self, surveyor: &Surveyor<'_>, freed: u64) -> bool {
+        freed > self.negligible_size()
+            && freed > 2 * surveyor.superversion.memtable.live_size(surveyor.horizon.now_ms())
+    }
+
+    fn survey(
+        &self,
+        surveyor: &Surveyor<'_>,
+        limit: GarbageLimit,
+        is_exact: bool,
+    ) -> Result<Survey> {
         let mut survey = Survey::default();
         let version = &surveyor.superversion.version;
         if !self.reclaims_space(version) {
@@ -117,7 +164,7 @@ impl StoreWriter {
         for blocks in SURVEY_BLOCKS {
             // The margin is about three standard deviations.
             let margin = if is_exact { 1.3 / (blocks as f64).sqrt() } else { 0.0 };
-            let is_safe = |survey: &Survey| survey.garbage_share() + margin < reclaim::GARBAGE_MAX;
+            let is_safe = |survey: &Survey| survey.garbage_share() + margin < limit.max;
 
             survey = surveyor.survey(|_| size / blocks)?;
             if !is_safe(&survey) {
@@ -185,7 +232,8 @@ impl StoreWriter {
 
         // The sampled writes stand for all writes in the memtable.
         let stride = writes.div_ceil(CLOSING_LOOKUPS);
-        let limit = (version.size() / 16).max(self.reader.options.table_size / 4);
+        let table_size = self.reader.options.table_size;
+        let limit = (version.size() / 16).clamp(table_size / 4, table_size);
         let limit = limit / (memtable.entries() * stride / writes).max(1);
         Ok(hidden_at_most(&superversion, at_open, stride, limit)? >= limit)
     }

@@ -10,7 +10,7 @@ use super::compaction::job_range;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::compaction::picker::{self, Pick, delete_only, reclaim};
 use crate::engine::compaction::state::CompactionState;
-use crate::engine::compaction::{Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
 use crate::format::table::TableMeta;
@@ -25,9 +25,10 @@ const CHECK_INTERVAL_US: u64 = 60_000_000;
 const POLL_US: u64 = 1_000_000;
 
 /// A closing handle runs one merge that is due, and more while there are more sorted runs than this.
-const CLOSING_RUNS_MAX: usize = 8;
+pub(crate) const CLOSING_RUNS_MAX: usize = 8;
 
-/// A closing handle stops reclaiming when it has read this many target sizes of an SSTable.
+/// A closing handle stops reclaiming and joining when it has read this many target sizes of an
+/// SSTable, plus twice the size of the SSTables that hold only its own writes.
 const CLOSING_RECLAIM_TABLES: u64 = 16;
 
 /// The next action of the compaction worker.
@@ -162,19 +163,27 @@ impl StoreWriter {
         }
 
         // An SSTable in the second half of its life is not worth joining, because it can expire whole.
+        // If it is still there afterwards, it has lasting data too.
         let now_ms = self.reader.now_ms();
         let is_lasting = |table: &TableMeta| {
             let written = version.timeline.period_of(table.max_seqno);
-            now_ms < table.expiry.half_ms.midpoint(written.map_or(now_ms, |it| it.from_ms))
+            let half_ms = table.expiry.half_ms;
+            let middle_ms = half_ms.midpoint(written.map_or(now_ms, |it| it.from_ms));
+            !(middle_ms..half_ms).contains(&now_ms)
         };
         let strategy = self.reader.options.strategy;
         let has_doubled = std::mem::take(&mut state.garbage.has_doubled) && state.waits.is_empty();
-        if !has_doubled
-            && let Some(job) = picker::pick(strategy, &shape, &limits)
-                .or_else(|| picker::pick_join(strategy, &shape, &limits, is_lasting))
-            && self.admit(state, &shape, &job)
-        {
-            return Some(Pick::Job(job));
+        if !has_doubled {
+            if let Some(job) = picker::pick(strategy, &shape, &limits)
+                && self.admit(state, &shape, &job)
+            {
+                return Some(Pick::Job(job));
+            }
+            if let Some(job) = picker::pick_join(strategy, &shape, &limits, is_lasting)
+                && self.admit(state, &shape, &job)
+            {
+                return Some(Pick::Job(job));
+            }
         }
 
         let may_have_garbage = self.may_have_garbage() || state.garbage.needs_flush;
@@ -190,7 +199,7 @@ impl StoreWriter {
             state.garbage.smallest_size = Some(version.size());
             return Some(Pick::CheckGarbage);
         }
-        if is_closing || !self.reader.options.reclaims_space() {
+        if is_closing || !self.reader.options.reclaims_space() || !strategy.moves_tables() {
             return None;
         }
         picker::pick_recompression(&shape, &state.facts)
@@ -200,19 +209,25 @@ impl StoreWriter {
     fn admit(&self, state: &mut CompactionState, shape: &TreeShape<'_>, job: &Job) -> bool {
         let Some(work) = &mut state.closing_work else { return true };
         let size = picker::merged_bytes(shape, job);
-        if job.is_reclaiming() {
+        // A merge that runs out of space would delete the retained WALs.
+        let fits_on_disk = || size < self.free_space();
+
+        if job.is_reclaiming() || job.cause == Cause::SmallTables {
+            let at_open = self.reader.recovery.last_seqno;
+            let own_tables =
+                shape.levels.iter().flatten().filter(|table| table.min_seqno > at_open);
+            let own_size: u64 = own_tables.map(|table| table.size).sum();
             let limit = self.reader.options.table_size.saturating_mul(CLOSING_RECLAIM_TABLES);
-            let has_room = work.reclaimed_bytes < limit;
+            let has_room = work.reclaimed_bytes < limit.saturating_add(2 * own_size);
             work.reclaimed_bytes += size;
-            return has_room;
+            return has_room && (job.is_reclaiming() || fits_on_disk());
         }
         if size == 0 {
             return true;
         }
 
         let is_first = !std::mem::replace(&mut work.has_merged, true);
-        // A merge that runs out of space would delete the retained WALs.
-        (is_first || shape.total_run_count() > CLOSING_RUNS_MAX) && size < self.free_space()
+        (is_first || shape.total_run_count() > CLOSING_RUNS_MAX) && fits_on_disk()
     }
 
     /// Brings the next check for garbage forward if the store has doubled, so that a fast writer

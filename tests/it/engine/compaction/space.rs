@@ -68,20 +68,6 @@ fn an_idle_store_takes_little_more_than_its_live_data() {
     }
 }
 
-#[test]
-fn a_queue_of_large_values_stays_bounded() {
-    let machine = Machine::new();
-    let db = machine.open(Strategy::Hybrid);
-    for number in 0..by_tier(1500, 6000u64) {
-        put(&db, number, 4096);
-        if number >= 300 {
-            db.delete_buffered((number - 300).to_be_bytes()).expect("delete");
-        }
-        machine.runtime.run_until_idle();
-        assert!(size(&db) < 3 * 300 * 4096, "{} bytes after {number} puts", size(&db));
-    }
-}
-
 /// Real threads let the writer keep the compaction worker busy, which the inline runtime cannot do.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]

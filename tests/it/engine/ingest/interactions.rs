@@ -8,7 +8,7 @@ use beachdb::{Durability, Level, Result, Strategy, WriteBatch};
 use super::{ingest, open, value};
 use crate::engine::history::{DIR, content_of, tiny};
 
-/// An ingest of four SSTables, the last one small, covers an older SSTable with the same keys, all
+/// An ingest of four SSTables, the last one large, covers an older SSTable with the same keys, all
 /// in L0. A size-tiered compaction then merges the older SSTable with three of the four. The output
 /// has the same highest sequence number as the fourth SSTable, yet holds older versions of its
 /// keys. So a get must read the fourth SSTable first, as a scan does, before and after reopening.
@@ -28,12 +28,12 @@ fn a_table_of_an_ingest_is_read_before_older_versions_merged_with_its_siblings()
     db.flush()?;
     let mut writer = db.ingest_writer()?;
     for n in 0..64 {
-        writer.put(format!("key{n:02}"), [b'n'; 90])?;
+        writer.put(format!("key{n:02}"), vec![b'n'; if n == 63 { 20_000 } else { 90 }])?;
     }
     writer.commit()?;
     let sizes: Vec<u64> = db.tables().iter().map(|(_, table)| table.size).collect();
     let (last, others) = sizes.split_first().expect("tables");
-    assert!(others.len() == 4 && others.iter().all(|size| 2 * last < *size), "{sizes:?}");
+    assert!(others.len() == 4 && others.iter().all(|size| *last > 2 * size), "{sizes:?}");
     assert!(db.tables().iter().all(|(level, _)| *level == Level(0)));
     let expected = content_of(&db);
     drop(db);

@@ -12,7 +12,7 @@ use crate::engine::compaction::{
 };
 use crate::engine::read::horizon::ReaderHorizon;
 use crate::support::by_tier;
-use crate::types::{Level, SeqNo};
+use crate::types::{FileNumber, Level, SeqNo};
 
 /// One step of a history.
 #[derive(Clone, Debug)]
@@ -105,8 +105,13 @@ impl History {
                 }),
                 Some(Target { from, to, upto }) => {
                     let horizon = &ReaderHorizon::default();
-                    let target =
-                        ManualTarget { from: Some(&[from]), to: Some(&[to]), upto, horizon };
+                    let target = ManualTarget {
+                        from: Some(&[from]),
+                        to: Some(&[to]),
+                        upto,
+                        first_new_file: FileNumber(u64::MAX),
+                        horizon,
+                    };
                     picker::pick_range(shape, &limits, &facts, target)
                 }
             };
@@ -202,6 +207,40 @@ impl History {
             }
         });
     }
+}
+
+/// The facts wrongly say of every SSTable that it has other settings, also after its rewrite.
+#[test]
+fn a_manual_compaction_applies_settings_only_to_older_sstables() {
+    let mut tree = Tree::default();
+    tree.flush(&[(1, false), (2, false)]);
+    let limits = PickerInputs {
+        memtable_size: 16 * UNIT,
+        table_size: 8 * UNIT,
+        oldest_snapshot: SeqNo::MAX,
+        is_awaited: false,
+    };
+    let flushed = tree.with_shape(|shape| shape.levels[0][0].number);
+    let target = ManualTarget {
+        from: None,
+        to: None,
+        upto: tree.last_seqno(),
+        first_new_file: FileNumber(flushed.0 + 1),
+        horizon: &ReaderHorizon::default(),
+    };
+    let pick = |tree: &Tree| {
+        let mut facts = tree.facts();
+        for table in facts.values_mut() {
+            table.has_other_settings = true;
+            table.has_other_compression = true;
+        }
+        tree.with_shape(|shape| picker::pick_range(shape, &limits, &facts, target))
+    };
+
+    let Some(Pick::Job(job)) = pick(&tree) else { panic!("L0 must be merged") };
+    tree.apply(&job, None);
+
+    assert_eq!(pick(&tree), None);
 }
 
 proptest! {
