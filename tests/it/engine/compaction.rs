@@ -270,7 +270,7 @@ fn tables_flushed_during_a_compaction_stay_above_its_output() {
     }
 }
 
-/// The store opens with four hundred SSTables that are due for compaction, and gets no further
+/// The store opens with a thousand SSTables that are due for compaction, and gets no further
 /// writes. The sync marks of all these jobs must fit in the preallocated WAL, because on a full
 /// disk it could not grow.
 #[test]
@@ -282,12 +282,12 @@ fn the_marks_of_many_jobs_fit_in_the_preallocated_wal() {
         shape.on(sim.clone(), &runtime).strategy(strategy).open(DIR).expect("a store")
     };
     let db = open(Strategy::Fifo { size_max: u64::MAX });
-    for n in 0..400 {
+    for n in 0..1000 {
         write(&db, [n % 10, 100 + n % 7], Some("value"));
         db.flush().expect("flush");
     }
     db.close().expect("close");
-    let db = open(Strategy::SizeTiered);
+    let db = open(Strategy::Hybrid);
     db.delete("key000").expect("delete");
     let before = db.stats();
     db.wait_for_compactions().expect("settled");

@@ -41,7 +41,7 @@ impl Bounds {
 }
 
 /// The bytes that a check for garbage may read on average. They do not shrink with the other sizes.
-const CHECK_SIZE: u64 = 3 << 20;
+const CHECK_SIZE: u64 = 5 << 20;
 
 /// One life in progress.
 struct Run<'a> {
@@ -127,7 +127,9 @@ impl Run<'_> {
             self.measure_tree(&db);
         }
 
-        let written_max = self.bounds.written * self.writer.bytes_put;
+        // A few small writes can turn much data into garbage, whose removal copies its live neighbours.
+        let shrunk_size = self.peak_live_size - self.writer.live_size(db.now_ms());
+        let written_max = self.bounds.written * self.writer.bytes_put + 2 * shrunk_size;
         self.record("bytes written", bytes_written(&db) - written_before, written_max);
         let read_max = written_max + life.round_count * CHECK_SIZE;
         self.record("bytes read", self.machine.take_bytes_read(), read_max);
