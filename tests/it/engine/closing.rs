@@ -149,11 +149,11 @@ fn a_drop_waits_for_merges_only_if_it_finds_too_many_runs() -> Result<()> {
 #[test]
 fn a_drop_never_waits_during_a_panic_or_after_compactions_were_stopped() -> Result<()> {
     let drop_in_panic = |db: Db| {
-        let thread = std::thread::spawn(move || {
+        let program = std::panic::AssertUnwindSafe(move || {
             let _db = db;
             panic!("the program fails on purpose");
         });
-        assert!(thread.join().is_err());
+        assert!(std::panic::catch_unwind(program).is_err());
     };
     assert_eq!(runs_after(12, drop_in_panic)?, 12);
     assert_eq!(runs_after(12, |db| db.stop_compactions())?, 12);
