@@ -33,6 +33,7 @@
 
 mod series;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::io;
@@ -80,6 +81,9 @@ pub struct Backup {
     pub shared_tables: u64,
     /// The errors from removing leftovers of earlier backups. The leftovers only waste space.
     pub remains: Vec<Error>,
+    /// The corrupt or unreadable SSTables of the previous backup, which were copied from the store
+    /// again.
+    pub recopied: Vec<PathBuf>,
 }
 
 impl BackupDir {
@@ -152,8 +156,8 @@ impl BackupDir {
         Ok(BackupDir { dir: dir.to_owned(), store, _lock: lock })
     }
 
-    /// Makes a backup of the store. With `verify_by`, reads back and verifies everything that is
-    /// not in the previous backup.
+    /// Makes a backup of the store. With `verify_by`, reads and verifies the whole backup. If an
+    /// SSTable of the previous backup is corrupt, the new backup gets a fresh copy from the store.
     ///
     /// **`db` must be the store whose path was given to [`BackupDir::open`].** This is not checked, and
     /// a copy of another store would become the [`newest`] backup.
@@ -171,23 +175,28 @@ impl BackupDir {
         let earlier = backups.pop();
 
         let result = (|| {
-            let source = TableSource::Links { earlier: earlier.as_deref() };
-            let checkpoint = db.checkpoint_from(&unfinished, source)?;
-            origin.write(&unfinished)?;
-
-            let shared_tables = shared_table_numbers(&unfinished, &self.store)?.len() as u64;
-            let known = match earlier {
-                Some(earlier) => shared_table_numbers(&unfinished, &earlier)?,
-                None => Vec::new(),
-            };
-            if let Some(options) = verify_by {
-                verify(&unfinished, &CheckOptions { known: &known, ..*options })
-                    .map_err(|error| self.attribute_to_store(error))?;
+            let earlier = earlier.as_deref();
+            let mut attempt = self.attempt(db, &unfinished, earlier, &[], verify_by)?;
+            let corrupt = attempt.corrupt_inherited_tables();
+            if !corrupt.is_empty() {
+                remove(&unfinished)?;
+                attempt = self.attempt(db, &unfinished, earlier, &corrupt, verify_by)?;
+            }
+            if let Some(error) = attempt.errors.into_iter().next() {
+                return Err(self.attribute_to_store(error));
             }
 
+            origin.write(&unfinished)?;
             self.rename(&unfinished, &path)?;
-            let new_tables = checkpoint.tables - known.len() as u64;
-            Ok(Backup { path: path.clone(), checkpoint, new_tables, shared_tables, remains })
+            let in_earlier = |number| Some(earlier?.join(filename::table(number)));
+            Ok(Backup {
+                path,
+                checkpoint: attempt.checkpoint,
+                new_tables: attempt.checkpoint.tables - attempt.inherited.len() as u64,
+                shared_tables: attempt.shared.len() as u64,
+                remains,
+                recopied: corrupt.into_iter().filter_map(in_earlier).collect(),
+            })
         })();
         if result.is_err() {
             // If the removal fails, the next backup removes the directory.
@@ -247,6 +256,29 @@ impl BackupDir {
         Ok((removed, errors))
     }
 
+    /// Writes a checkpoint to `dir` and verifies it. It inherits the SSTables of the `earlier` backup,
+    /// except the `corrupt` ones.
+    fn attempt(
+        &self,
+        db: &Db,
+        dir: &Path,
+        earlier: Option<&Path>,
+        corrupt: &[FileNumber],
+        verify_by: Option<&CheckOptions<'_>>,
+    ) -> Result<Attempt> {
+        let checkpoint = db.checkpoint_from(dir, TableSource::Links { earlier, corrupt })?;
+        let shared = shared_table_numbers(dir, &self.store)?;
+        let inherited = match earlier {
+            Some(earlier) => shared_table_numbers(dir, earlier)?,
+            None => Vec::new(),
+        };
+        let errors = match verify_by {
+            Some(options) => errors_by_file(dir, &CheckOptions { known: &[], ..*options })?,
+            None => Vec::new(),
+        };
+        Ok(Attempt { checkpoint, shared, inherited, errors })
+    }
+
     /// Removes unfinished backups. Returns a free path for the next unfinished backup, and the
     /// errors of the removals that failed.
     fn remove_unfinished(&self) -> Result<(PathBuf, Vec<Error>)> {
@@ -286,6 +318,48 @@ impl BackupDir {
             other => other,
         }
     }
+}
+
+/// A checkpoint that becomes a backup if it has no errors.
+struct Attempt {
+    checkpoint: Checkpoint,
+    /// The SSTables that are hard links to the store's files.
+    shared: Vec<FileNumber>,
+    /// The SSTables that are hard links to the previous backup's files.
+    inherited: Vec<FileNumber>,
+    errors: Vec<Error>,
+}
+
+impl Attempt {
+    /// Returns the corrupt or unreadable SSTables of the previous backup, if the store has a copy of its own.
+    fn corrupt_inherited_tables(&self) -> Vec<FileNumber> {
+        let mut numbers = Vec::new();
+        for error in &self.errors {
+            if let Error::Corruption(Corruption { path, .. }) | Error::Io { path, .. } = error
+                && let Some(name) = path.file_name()
+                && let FileName::Table(number) = filename::parse(&name.to_string_lossy())
+                && self.inherited.contains(&number)
+                && !self.shared.contains(&number)
+            {
+                numbers.push(number);
+            }
+        }
+        numbers
+    }
+}
+
+/// Like [`verify`], but continues after corruption, and returns the first error of each file.
+fn errors_by_file(dir: &Path, options: &CheckOptions<'_>) -> Result<Vec<Error>> {
+    let mut errors = Vec::new();
+    let mut corrupt_files = BTreeSet::new();
+    let report = check::<Error>(&OsVfs, dir, options, &mut |found| {
+        if found.is_damage() && corrupt_files.insert(found.path.clone()) {
+            errors.push(Error::corruption(&found.path, found.offset, found.detail()));
+        }
+        Ok(())
+    })?;
+    errors.extend(report.failed);
+    Ok(errors)
 }
 
 /// Returns an error that explains why these backups of another store are kept, or `None` if there
@@ -346,6 +420,15 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
 pub(crate) fn skipped_backups(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>> {
     let all = list_backups(dir)?.into_iter().map(|(_, path)| path);
     Ok(all.skip_while(|path| path != chosen).skip(1).collect())
+}
+
+/// Returns the newest backup in `dir` that comes from another store than the backup `chosen`.
+#[cfg(feature = "cli")]
+pub(crate) fn newest_of_other_store(dir: &Path, chosen: &Path) -> Result<Option<PathBuf>> {
+    let Some(source) = Source::read(chosen) else { return Ok(None) };
+    let is_other =
+        |backup: &PathBuf| Source::read(backup).is_some_and(|it| !it.is_same_store(source));
+    Ok(complete_backups(dir)?.into_iter().rfind(is_other))
 }
 
 /// Returns the newest backup that is older than `backup` and has no hard link to the corrupt file

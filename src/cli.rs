@@ -32,6 +32,7 @@ pub(crate) mod scratch;
 pub(crate) mod signals;
 mod store;
 mod text_table;
+pub(crate) mod undo_file;
 pub(crate) mod view;
 pub(crate) mod waiting;
 mod wildcards;

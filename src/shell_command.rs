@@ -44,11 +44,6 @@ impl ShellCommand {
         let separator = if is_like_option(&value) { '=' } else { ' ' };
         self.words(format_args!("{name}{separator}{}", quote(value)))
     }
-
-    /// Feeds this command's output to another command.
-    pub(crate) fn pipe(self, next: ShellCommand) -> ShellCommand {
-        self.words(format_args!("| {next}"))
-    }
 }
 
 impl fmt::Display for ShellCommand {

@@ -16,7 +16,9 @@ pub use utc::utc;
 ///
 /// The first operation of a store has 1; 0 means "before everything". At most [`SeqNo::MAX`],
 /// because an internal key packs it into 56 bits next to the [`ValueKind`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, serde::Deserialize,
+)]
 pub struct SeqNo(pub u64);
 
 impl SeqNo {

@@ -59,11 +59,16 @@ impl Source {
         file.sync()
     }
 
+    /// Whether both sources are the same store, without a rollback between them.
+    pub(super) fn is_same_store(self, other: Source) -> bool {
+        self.store == other.store && self.rollbacks == other.rollbacks
+    }
+
     /// Whether `backup` holds an earlier state of the store that `self` describes. `store` is that
     /// store's directory.
     pub(super) fn continues(self, backup: &Path, store: &Path) -> bool {
         if let Some(other) = Source::read(backup) {
-            return (other.store, other.rollbacks) == (self.store, self.rollbacks);
+            return self.is_same_store(other);
         }
         // The backup records no source. Accept it if it was made after the store was created, and
         // its sequence number is not above the store's.

@@ -154,7 +154,7 @@ impl RecordView {
         let mut inspection = Inspection::begin("find", /* streams */ true, out);
         let mut history = RecordHistory::default();
         let mut returned = 0;
-        let totals = find_first(options.limit, versions, all, fits, &mut |item| match item {
+        let totals = find_first(options.limit, versions, all, fits, &mut |item, _| match item {
             FindItem::Progress(progress) => inspection.progress(progress),
             FindItem::Finding(finding) => inspection.finding(finding, out),
             FindItem::Version(version, fate, _) => {

@@ -18,7 +18,7 @@ use crate::cli::args::ViewArgs;
 use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
 use crate::cli::output::{BOLD, PLAIN};
 use crate::cli::{CliResult, Output, store, waiting};
-use crate::inspect::{live_files, utc};
+use crate::inspect::live_files;
 use crate::shell_command::BEFORE_COMMAND;
 use crate::text::encode::printable;
 use crate::vfs::os::OsVfs;
@@ -183,12 +183,6 @@ pub(crate) fn keyspace_names(dir: &Path) -> BTreeMap<Keyspace, String> {
         names.insert(Keyspace::SYSTEM, INTERNAL.to_owned());
     }
     names
-}
-
-/// Formats a time in UTC to the second, as in `2026-03-01 13:30:05`.
-pub(crate) fn date_and_time(time_ms: u64) -> String {
-    let text = utc(time_ms).replace('T', " ");
-    text[..text.len() - ".000Z".len()].to_owned()
 }
 
 /// The mark for omitted text.

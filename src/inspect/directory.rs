@@ -11,12 +11,13 @@
 //! manifest. If the file is gone or referenced by then, it is not reported.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::finding::{Code, Finding};
 use super::frames::{FileExpectation, of_kind};
 use super::live_files::{self, number_of};
 use super::manifest::read_totals;
+use super::rewind::UNDO_PREFIX;
 use super::view::StoreView;
 use crate::Settings;
 use crate::error::{Error, Result};
@@ -137,6 +138,12 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Findi
             FileName::Other if path.file_name().is_some_and(|it| it == CLUSTER_INCOMING) => {
                 "an unfinished transfer of a store from another server"
             }
+            FileName::Other if is_undo_file(&path) => {
+                let what = "this is the undo file of an unfinished `rewind --apply`";
+                let why = "it may have the only copy of some values, so repeat that command";
+                findings.push(Finding::new(Code::UnknownFile, path, what).because(why));
+                continue;
+            }
             FileName::Other => {
                 let what = "this is not a BeachDB file name";
                 let why = "BeachDB never reads or removes it";
@@ -244,4 +251,8 @@ fn recheck(vfs: &dyn Vfs, view: &StoreView, findings: Vec<Finding>) -> Result<Ve
         exists && !(again.state.is_some() && again.contains(&finding.path))
     };
     Ok(findings.into_iter().filter(stays).collect())
+}
+
+fn is_undo_file(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(UNDO_PREFIX))
 }

@@ -5,6 +5,8 @@
 //! then level by level. In an intact store, that is the newest version. If it is not, or if a Bloom
 //! filter hides it, a [`Finding`] is reported.
 
+mod removal;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -22,6 +24,8 @@ use crate::format::keyspace::Keyspace;
 use crate::format::table::{Origin, Properties};
 use crate::types::{SeqNo, ValueKind};
 use crate::vfs::Vfs;
+pub(crate) use removal::Removal;
+use removal::RemovalSearch;
 
 /// The keys to look for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,17 +157,19 @@ pub fn find_among<E: From<Error>>(
     fits: impl Fn(&[u8]) -> bool,
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
-    find_first(None, versions, keys, fits, visit)
+    find_first(None, versions, keys, fits, &mut |item, _| visit(item))
 }
 
-/// Like [`find_among`], but stops after `limit` versions. The limit must not be 0.
+/// Like [`find_among`], but stops after `limit` versions. The limit must not be 0. With a
+/// value that has been removed, `visit` also gets its removal.
 pub(crate) fn find_first<E: From<Error>>(
     limit: Option<u64>,
     mut versions: Versions,
     keys: KeyQuery<'_>,
     fits: impl Fn(&[u8]) -> bool,
-    visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
+    visit: &mut impl FnMut(FindItem<'_>, Option<Removal>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
+    let mut removals = RemovalSearch::default();
     let mut search = Search::default();
     for table in versions.tables() {
         search.add_table(table, keys)?;
@@ -171,11 +177,15 @@ pub(crate) fn find_first<E: From<Error>>(
 
     loop {
         let mut found = std::mem::take(&mut search.early);
-        let more = match versions.next()? {
+        let mut removal = None;
+        let next = versions.next_observed(|version, deletions| {
+            removal = removals.observe(version, deletions);
+        })?;
+        let more = match next {
             Some(version) if !fits(version.key) || search.is_repeated(&version) => true,
             Some(version) => {
                 let (visibility, producer) = search.classify(&version, &mut found);
-                visit(FindItem::Version(&version, visibility, producer.as_ref()))?;
+                visit(FindItem::Version(&version, visibility, producer.as_ref()), removal)?;
                 limit != Some(search.totals.versions)
             }
             None => false,
@@ -185,10 +195,10 @@ pub(crate) fn find_first<E: From<Error>>(
         for finding in &mut found {
             finding.is_foreign = versions.is_foreign();
             search.totals.damaged += u64::from(finding.is_damage());
-            visit(FindItem::Finding(finding))?;
+            visit(FindItem::Finding(finding), None)?;
         }
         if let Some(progress) = versions.progress() {
-            visit(FindItem::Progress(progress))?;
+            visit(FindItem::Progress(progress), None)?;
         }
         if !more {
             return Ok(search.totals);

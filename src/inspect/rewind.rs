@@ -23,7 +23,7 @@ mod reader;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::finding::Finding;
 use super::log_history::LogHistory;
@@ -43,6 +43,9 @@ use reader::{KeyReader, SeenVersion};
 
 pub use copies::CopyRelation;
 pub(super) use evidence::{KeyEvidence, PastSources, Witness, relations_of_later_backups};
+
+/// The start of the names of the undo files, which `rewind --apply` keeps in a store's directory.
+pub(crate) const UNDO_PREFIX: &str = "UNDO-";
 
 /// The keys and the target time of a rewind.
 #[derive(Clone, Debug)]
@@ -93,7 +96,7 @@ pub enum Uncertainty {
 }
 
 /// The result of a rewind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewindTotals {
     /// The last operation that was certainly written by the target time.
     pub seq: SeqNo,

@@ -12,6 +12,7 @@
 mod kinds;
 mod log;
 mod run;
+mod sweep;
 #[cfg(test)]
 mod tests;
 pub(super) mod window;
@@ -40,6 +41,7 @@ use crate::types::{FileNumber, SeqNo, ValueKind};
 use crate::vfs::{File, Vfs};
 
 pub use kinds::{DeadReason, KeyRange, KeyVersion, Progress, VersionDetail, VersionPlace};
+pub(super) use sweep::DeletionSweep;
 
 /// Selects the versions to iterate over.
 #[derive(Clone, Debug, Default)]
@@ -193,7 +195,10 @@ impl Versions {
     /// also in an SSTable is yielded right after the SSTable's copy.
     pub(super) fn with_old_logs(mut self, logs: Vec<StoreLog>) -> Versions {
         match &mut self.source {
-            VersionSource::Native(native) => native.logs.add(logs),
+            VersionSource::Native(native) => {
+                native.logs.add(logs);
+                native.search.wants_history = true;
+            }
             #[cfg(feature = "cli")]
             VersionSource::Foreign(_) => {}
         }
@@ -256,10 +261,18 @@ impl Versions {
     /// The next version; none at the end.
     #[allow(clippy::should_implement_trait, reason = "a version borrows from its source")]
     pub fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
+        self.next_observed(|_, _| {})
+    }
+
+    /// Like [`Versions::next`], and shows the version to `observe`, with the store's range deletes.
+    pub(super) fn next_observed(
+        &mut self,
+        observe: impl FnOnce(&KeyVersion<'_>, &mut DeletionSweep),
+    ) -> Result<Option<KeyVersion<'_>>> {
         match &mut self.source {
-            VersionSource::Native(native) => native.next(),
+            VersionSource::Native(native) => native.next_observed(observe),
             #[cfg(feature = "cli")]
-            VersionSource::Foreign(foreign) => foreign.next(),
+            VersionSource::Foreign(foreign) => foreign.next_observed(observe),
         }
     }
 }
@@ -275,10 +288,16 @@ impl From<NativeVersions> for Versions {
 
 impl NativeVersions {
     fn new(tables: Vec<StoreTable>, logs: Logs, range: KeyRange) -> Result<NativeVersions> {
-        let ranges = range_tombstones(&tables)?;
+        let mut ranges = RangeTombstones::default();
+        let mut deletions = DeletionSweep::default();
+        for tombstone in range_tombstones(&tables)? {
+            delete_range(&mut ranges, &tombstone);
+            deletions.add_tombstone(tombstone, &range);
+        }
+
         let runs = run::of(tables, &range)?;
         Ok(NativeVersions {
-            search: VersionSearch { range, ranges, ..VersionSearch::default() },
+            search: VersionSearch { range, ranges, deletions, ..VersionSearch::default() },
             logs,
             runs,
             source: None,
@@ -288,7 +307,10 @@ impl NativeVersions {
         })
     }
 
-    fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
+    fn next_observed(
+        &mut self,
+        observe: impl FnOnce(&KeyVersion<'_>, &mut DeletionSweep),
+    ) -> Result<Option<KeyVersion<'_>>> {
         if !self.has_begun {
             self.has_begun = true;
             self.logs.read(&mut self.search)?;
@@ -314,6 +336,7 @@ impl NativeVersions {
             None => log_version(&self.logs, self.has_manifest),
         };
         let Some(version) = version else { return Ok(None) };
+        observe(&version, &mut self.search.deletions);
 
         let over = |ranges: &RangeTombstones| Some(ranges.over(version.key, SeqNo::MAX)?.seqno);
         let mut newest = over(&self.search.ranges);
@@ -347,8 +370,8 @@ impl LastKey {
     }
 }
 
-/// Collects the range tombstones of the live SSTables.
-fn range_tombstones(tables: &[StoreTable]) -> Result<RangeTombstones> {
+/// Collects the range tombstones of the live SSTables, oldest first.
+fn range_tombstones(tables: &[StoreTable]) -> Result<Vec<RangeTombstone>> {
     let mut all = Vec::new();
     for table in tables.iter().filter(|table| table.is_live) {
         let ranges = match &table.meta {
@@ -358,11 +381,7 @@ fn range_tombstones(tables: &[StoreTable]) -> Result<RangeTombstones> {
         all.extend(ranges.iter().flat_map(|ranges| &*ranges.tombstones).cloned());
     }
     all.sort_unstable_by_key(|tombstone| tombstone.seqno);
-    let mut ranges = RangeTombstones::default();
-    for tombstone in &all {
-        delete_range(&mut ranges, tombstone);
-    }
-    Ok(ranges)
+    Ok(all)
 }
 
 /// Adds a range tombstone, which must be newer than those in `ranges`. For each key, only the

@@ -72,3 +72,6 @@ pub(crate) const OUTCOME_UNKNOWN: &str = "ERR the outcome is unknown";
 
 /// Redis's error for a client beyond `maxclients`.
 pub(crate) const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";
+
+/// The start of the error for a `COMPACT` that has found corruption. It is part of the protocol.
+pub(crate) const FOUND_CORRUPTION: &str = "IOERR the compaction found corruption: ";

@@ -1,13 +1,18 @@
-//! Parses the dates and times that users type.
+//! Parses the dates and times that users type, and formats those of the terminal views.
+//!
+//! Invariant: [`parse`] reads a formatted time as the second that it was formatted from.
 
-use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
+use std::sync::LazyLock;
+
+use chrono::{DateTime, FixedOffset, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
 
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
+use crate::types::utc;
 
 /// The accepted formats, for error messages and help.
 pub(crate) const FORMS: &str = "5m or 2h (ago), 14:30 (the latest, local time), '2026-03-01 14:30:05' (local time), \
-    2026-03-01T13:30:05Z, or @1772371805";
+    13:30Z, 2026-03-01T13:30:05Z, or @1772371805";
 
 /// The formats that need no local time zone. The WebAssembly build has no time zone and accepts
 /// only these.
@@ -15,8 +20,10 @@ const ZONED_FORMS: &str = "5m or 2h (ago), 2026-03-01T14:30:05+01:00, or @177237
 
 /// Parses a point in time, and returns it in milliseconds since 1970.
 pub(crate) fn parse(text: &str) -> Result<u64, String> {
+    // `find` marks the start of a longer period with a `+`.
+    let text = text.trim().trim_end_matches('+');
     let now = DateTime::from_timestamp_millis(ThreadRuntime::default().now_ms().cast_signed());
-    let time_ms = parse_at(text.trim(), now.unwrap_or_default().with_timezone(&Local));
+    let time_ms = parse_at(text, now.unwrap_or_default().with_timezone(&Local));
     let time_ms = time_ms.and_then(|ms| u64::try_from(ms).ok());
     let forms = if cfg!(target_family = "wasm") { ZONED_FORMS } else { FORMS };
     time_ms.ok_or_else(|| format!("expected a time in 1970 or later, such as {forms}"))
@@ -33,20 +40,86 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
     {
         return Some(now.timestamp_millis() - ago);
     }
-    if let Ok(time) = text.parse::<DateTime<chrono::FixedOffset>>() {
+    if let Ok(time) = text.parse::<DateTime<FixedOffset>>() {
         return Some(time.timestamp_millis());
+    }
+    if let Some((rest, offset)) = split_zone(text) {
+        let time = parse_without_zone(rest.trim_end(), now.with_timezone(&offset).naive_local())?;
+        return Some(time.and_local_timezone(offset).single()?.timestamp_millis());
     }
     if cfg!(target_family = "wasm") {
         return None;
     }
 
-    let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
-    let local = match text.parse::<NaiveTime>() {
-        Ok(time) => now.date_naive().and_time(time) - TimeDelta::days((time > now.time()).into()),
-        Err(_) => NaiveDateTime::new(day.parse::<NaiveDate>().ok()?, time.parse().ok()?),
-    };
     // If a local time occurs twice because daylight saving time ends, use the first occurrence.
+    let local = parse_without_zone(text, now.naive_local())?;
     Some(local.and_local_timezone(Local).earliest()?.timestamp_millis())
+}
+
+/// Splits `Z`, `UTC` or an offset such as `+09:00` from the end of a time.
+fn split_zone(text: &str) -> Option<(&str, FixedOffset)> {
+    if let Some(rest) = ["Z", "z", "UTC", "utc"].iter().find_map(|zone| text.strip_suffix(zone)) {
+        return Some((rest, FixedOffset::east_opt(0)?));
+    }
+    let (rest, offset) = text.split_at(text.rfind(['+', '-'])?);
+    // A hyphen before the time of day belongs to the date.
+    if !rest.contains(':') || offset.len() > "+09:00".len() {
+        return None;
+    }
+    Some((rest, offset.parse().ok()?))
+}
+
+/// Parses a date, a time of day, or both. A time of day alone is its latest occurrence up to `now`.
+fn parse_without_zone(text: &str, now: NaiveDateTime) -> Option<NaiveDateTime> {
+    if let Ok(time) = text.parse::<NaiveTime>() {
+        return Some(now.date().and_time(time) - TimeDelta::days((time > now.time()).into()));
+    }
+    let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
+    Some(NaiveDateTime::new(day.parse::<NaiveDate>().ok()?, time.parse().ok()?))
+}
+
+/// Formats a local time to the second, as in `2026-03-01 14:30:05`. A time that occurs twice,
+/// because daylight saving time ends, also gets its offset.
+pub(crate) fn date_and_time(time_ms: u64) -> String {
+    let Some(time) = local_time(time_ms) else { return clock_reading(time_ms, 0) };
+    let text = clock_reading(time_ms, time.offset().local_minus_utc());
+    if time.naive_local().and_local_timezone(Local).single() == Some(time) {
+        return text;
+    }
+    format!("{text}{}", time.offset())
+}
+
+/// Like [`date_and_time`], but always ends with the offset or with `UTC`.
+pub(crate) fn format_with_zone(time_ms: u64) -> String {
+    match local_time(time_ms).map(|time| *time.offset()) {
+        Some(offset) => format!("{}{offset}", clock_reading(time_ms, offset.local_minus_utc())),
+        None => format!("{} UTC", clock_reading(time_ms, 0)),
+    }
+}
+
+/// Whether local time is UTC all year, so that a heading can say so.
+pub(crate) fn is_utc() -> bool {
+    static IS_UTC: LazyLock<bool> = LazyLock::new(|| {
+        let now = DateTime::from_timestamp_millis(ThreadRuntime::default().now_ms().cast_signed());
+        let mut months = (0..12).map(|ago| now.unwrap_or_default() - TimeDelta::days(30 * ago));
+        months.all(|time| time.with_timezone(&Local).offset().local_minus_utc() == 0)
+    });
+    cfg!(target_family = "wasm") || *IS_UTC
+}
+
+/// Converts a time to the local zone. Returns `None` in UTC, and for a time after the year 9999.
+fn local_time(time_ms: u64) -> Option<DateTime<Local>> {
+    const YEAR_10000_MS: u64 = 253_402_300_800_000;
+    if is_utc() || time_ms >= YEAR_10000_MS {
+        return None;
+    }
+    Some(DateTime::from_timestamp_millis(time_ms.cast_signed())?.with_timezone(&Local))
+}
+
+/// Formats a time as a clock shows it that is `offset_seconds` ahead of UTC.
+fn clock_reading(time_ms: u64, offset_seconds: i32) -> String {
+    let text = utc(time_ms.saturating_add_signed(i64::from(offset_seconds) * 1000));
+    text[..text.len() - ".000Z".len()].replace('T', " ")
 }
 
 #[cfg(test)]
@@ -71,6 +144,11 @@ mod tests {
         assert_eq!(texts.map(ago), [5, 90, 2, 1439, 720, 1500, 60].map(Some));
         for text in ["2026-03-01T13:30:05Z", "2026-03-01 14:30:05+01:00", "@1772371805"] {
             assert_eq!(parse(text), Ok(1_772_371_805_000), "{text}");
+        }
+        let noon = "2026-03-01T12:00:00Z".parse::<DateTime<Local>>().unwrap();
+        for text in ["16:00Z", "16:00 UTC", "2026-02-28 16:00Z", "01:00+09:00", "11:00:00-05:00"] {
+            let expected = noon - TimeDelta::hours(20);
+            assert_eq!(parse_at(text, noon), Some(expected.timestamp_millis()), "{text}");
         }
         for wrong in
             ["", "5", "-5m", "yesterday", "25:00", "2026-02-30", "1969-01-01", "99999d", "@x"]

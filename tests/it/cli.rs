@@ -37,6 +37,7 @@ mod oversized;
 mod package;
 mod piped_dumps;
 mod ports;
+mod printed_times;
 mod privacy;
 mod prompt;
 mod recovery;
@@ -52,11 +53,13 @@ mod stores;
 mod suggestions;
 pub(crate) mod terminal;
 mod tour;
+mod undo;
 mod usage;
 mod user_text;
 mod views;
 mod wal_history;
 mod watch;
+mod way_back;
 #[cfg(feature = "zstd")]
 mod zstd;
 

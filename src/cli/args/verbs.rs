@@ -114,12 +114,12 @@ pub(crate) enum Verb {
     /// Back up the store into a directory of backups and print the backup's path
     ///
     /// Each backup is a complete store, named after the time it was made. Backups are incremental:
-    /// only files that are not in the previous backup take up additional space. These new files are
-    /// read back and verified. Writers are not blocked.
+    /// only files that are not in the previous backup take up additional space. The whole backup is
+    /// read and verified, and a corrupt file of the previous backup is copied again. Writers are not blocked.
     ///
     /// A backup on the same disk as the store shares files with the store. It protects against
-    /// mistakes but not against disk failure, so keep backups on another disk as well. Verify a
-    /// whole backup from time to time, with: beach --db BACKUP check
+    /// mistakes but not against disk failure, so keep backups on another disk as well. Verify an
+    /// older backup with: beach --db BACKUP check
     #[cfg_attr(target_family = "wasm", command(skip))]
     #[cfg_attr(not(target_family = "wasm"), command(mut_arg("dir", |it| it.help("The directory for this store's backups"))))]
     Backup(BackupArgs),
@@ -140,12 +140,20 @@ pub(crate) enum Verb {
     /// needs as much free space as its input SSTables take up. Interrupting it loses no data, and
     /// completed compactions are kept. If a server has the store open, the server runs the
     /// compaction, and continues even if this command is interrupted.
+    ///
+    /// Compacting the whole store also erases its history: the retained WALs and bulk loads, and the
+    /// old manifests if they contain a deleted key. `find`, `rewind`, `repair` and the dumps read
+    /// that history. If an SSTable is corrupt, the history is kept, and the exit status is 3. Every
+    /// form of this command ends the ten minutes in which a delete is sure to be undoable.
     #[cfg_attr(target_family = "wasm", command(skip))]
     Compact {
         #[command(flatten)]
         range: RangeArgs,
         #[command(flatten)]
         compression: super::CompressionArgs,
+        /// Keep the retained WALs and the old manifests, with the deleted data in them
+        #[arg(long)]
+        keep_history: bool,
     },
     /// Show the LSM tree, level by level
     ///
@@ -171,8 +179,8 @@ pub(crate) enum Verb {
     Find(FindArgs),
     /// Print operations that restore keys to an earlier point in time
     ///
-    /// This is point-in-time recovery. The command does not change the store: pass its output to
-    /// `beach apply`, which also works while a server is running. The operations undo all writes to
+    /// This is point-in-time recovery. The command changes the store only with --apply, which also
+    /// works while a server is running. The operations undo all writes to
     /// the selected keys since the given time, and delete the keys that were created since then.
     /// Restored keys keep their original expiry times.
     ///
@@ -339,6 +347,15 @@ pub(crate) struct RewindArgs {
     /// option never deletes a key
     #[arg(long)]
     pub guess: bool,
+    /// Apply the operations instead of printing them
+    ///
+    /// They are first saved in a private undo file in the store's directory, which is removed at the
+    /// end. After an interruption or a failure, the same command finishes the work from that file.
+    #[arg(long)]
+    pub apply: bool,
+    /// With --apply, keep the undo file in this directory, for example on another disk
+    #[arg(long, value_name = "DIR", requires = "apply")]
+    pub undo_dir: Option<PathBuf>,
 }
 
 /// `explain`.
@@ -449,7 +466,7 @@ pub(crate) struct BackupArgs {
     /// After the backup, remove all but the newest N backups
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
-    /// Do not read back and verify what was written
+    /// Do not read and verify the backup; it may then inherit a corrupt file
     #[arg(long)]
     pub no_verify: bool,
 }

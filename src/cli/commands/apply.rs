@@ -14,6 +14,26 @@ use crate::operation::{BatchEnd, Conditions, PendingBatch};
 
 /// Runs operations in atomic batches.
 pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
+    let totals = apply_file(args, options, out)?;
+    let status = if totals.unmet > 0 { Status::Negative } else { Status::Done };
+    out.end(status, totals)
+}
+
+/// The summary of `apply`.
+#[derive(serde::Serialize)]
+pub(super) struct ApplyTotals {
+    operations: u64,
+    batches: u64,
+    seq: SeqNo,
+    unmet: u64,
+}
+
+/// Like [`apply`], but returns the summary instead of printing it.
+pub(super) fn apply_file(
+    args: &Args,
+    options: &ApplyArgs,
+    out: &mut Output,
+) -> CliResult<ApplyTotals> {
     let (input, _) = input::open(&options.file)?;
     let writer = Executor::new(args, store::durability(options.no_sync))?;
     let batch = writer.new_batch();
@@ -30,8 +50,7 @@ pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliRe
     let done = plural(operations, "operation");
     let together = plural(batches, "batch");
     out.hint(format_args!("applied {done} in {together}"));
-    let status = if unmet > 0 { Status::Negative } else { Status::Done };
-    out.end(status, fields!(operations, batches, seq, unmet))
+    Ok(ApplyTotals { operations, batches, seq, unmet })
 }
 
 struct Applier<'a> {

@@ -11,7 +11,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
 use crate::inspect::utc;
-use crate::shell_command::ShellCommand;
+use crate::shell_command::{ShellCommand, with_suffix};
 use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
@@ -32,6 +32,12 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
     // Print the path first, because the backup exists even if removing old backups fails.
     out.name_line(made.path.display())?;
     out.flush_stdout()?;
+    for path in &made.recopied {
+        out.warn(format_args!(
+            "{} is corrupt, so the new backup has a fresh copy from the store; check that disk",
+            path.display()
+        ));
+    }
     let (removed, old) = match backup_args.keep {
         Some(count) => backups.remove_old(count as usize)?,
         None => (0, Vec::new()),
@@ -77,6 +83,14 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
         out.warn(format_args!(
             "{} is newer, but incomplete: it has no CURRENT file",
             newer.display()
+        ));
+    }
+    if let Some(other) = backup::newest_of_other_store(from, &backup)? {
+        let command =
+            ShellCommand::beach(&with_suffix(target, "-earlier")).words("restore").path(&other);
+        out.warn(format_args!(
+            "{} also has backups of another store, which was replaced or restored; for the newest of those, run: {command}",
+            from.display()
         ));
     }
 

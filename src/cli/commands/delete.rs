@@ -62,9 +62,18 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
 
     let has_hint = !out.is_quiet() && (selection.range.is_some() || selection.pattern.is_some());
     let mut undo_point = None;
+    let mut ends_earlier_undo = false;
     let mut seq = None;
+    // Only a clean close saves the undo point of a pattern, and `--no-sync` skips that close.
+    if has_hint && selection.pattern.is_some() && options.no_sync {
+        out.hint("with --no-sync, any later compaction can end the undo of --match");
+    }
     let outcome = with_executor(args, IfMissing::Fail, options.no_sync, out, |executor, out| {
         if has_hint {
+            // A failure to read the keys must not prevent their deletion.
+            if let Some(room) = executor.undo_room(out)? {
+                ends_earlier_undo = selection.reaches_size(args, room).unwrap_or(false);
+            }
             undo_point = executor.undo_point(out)?;
         }
         let outcome = executor.transact(selection.operations(has_hint), out)?;
@@ -77,6 +86,9 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
         Outcome::Written(count) => count.map(i64::unsigned_abs),
         Outcome::Unmet => None,
     };
+    if ends_earlier_undo {
+        out.warn("restoring these keys can end the undo of an earlier delete; if you need both, first save the output of the earlier `rewind`, without --apply");
+    }
     if has_hint {
         print_hint(args, &selection, count, undo_point, out)?;
     }
@@ -116,6 +128,46 @@ impl Selection {
         let range = self.range.clone().map(|range| Operation::DeleteRange(None, range));
         let matches = self.pattern.clone().map(Operation::DeleteMatching);
         check.into_iter().chain(keys).chain(range).chain(matches)
+    }
+
+    /// Whether the range or the pattern selects any pairs, and they have at least `size` bytes. The
+    /// scan ends at that size.
+    fn reaches_size(&self, args: &Args, size: u64) -> CliResult<bool> {
+        let out = &mut Output::silent();
+        let range = match &self.pattern {
+            Some(pattern) => range::of_pattern(pattern),
+            None => self.range.clone().unwrap_or_default(),
+        };
+
+        let selected_size = |key: &[u8], value: &[u8]| match &self.pattern {
+            Some(pattern) if !glob::matches(pattern, key) => 0,
+            _ => (key.len() + value.len()) as u64,
+        };
+        let mut left = size.max(1);
+
+        // A server lists a few pairs much faster than this process can replay its WAL.
+        #[cfg(all(feature = "server", unix))]
+        if let listing = range::listing(&range, usize::MAX, /* is_reverse */ false)
+            && let Some(pairs) =
+                store::remote::RemoteStore::list(args, args.store.dir()?, listing, out)
+        {
+            let total: u64 = pairs.iter().map(|pair| selected_size(&pair.key, &pair.value)).sum();
+            return Ok(total >= left);
+        }
+
+        let mut source = PairSource::open(args, StoreKind::Native, out)?;
+        let keyspace = source.selected_keyspace(args)?;
+        source.visit_pairs(
+            keyspace,
+            range,
+            /* is_reverse */ false,
+            out,
+            |key, value, _, _| {
+                left = left.saturating_sub(selected_size(key, value));
+                Ok(left > 0)
+            },
+        )?;
+        Ok(left == 0)
     }
 
     /// Returns the options of `rewind` that select the range or the pattern.
@@ -234,16 +286,12 @@ fn print_hint(
     };
 
     // The command stays the last line, where a script can find it.
-    if selection.pattern.is_some() {
-        out.hint("an undo works only until later writes cause a compaction");
-    } else {
-        let is_served = store::is_served(args.store.dir()?);
-        let note = if is_served { " (or the server's --old-logs)" } else { "" };
-        out.hint(format_args!(
-            "an undo works for 10 minutes, or until `compact`, a full disk, {}{note} of writes or 100 range deletes",
-            size(retained)
-        ));
-    }
+    let is_served = store::is_served(args.store.dir()?);
+    let note = if is_served { " (or the server's --old-logs)" } else { "" };
+    out.hint(format_args!(
+        "an undo works for 10 minutes, or until `compact`, a full disk, {}{note} of writes or 100 range deletes",
+        size(retained)
+    ));
     let command = undo_command(args, selection, seqno)?.to_string();
     if command.len() > COMMAND_SIZE_MAX {
         out.hint(format_args!("{deleted}; to restore them, rewind them with --to-seq {seqno}"));
@@ -261,8 +309,7 @@ fn retained_size(args: &Args) -> CliResult<u64> {
 }
 
 fn undo_command(args: &Args, selection: &Selection, seqno: SeqNo) -> CliResult<ShellCommand> {
-    let beach = ShellCommand::beach(args.store.dir()?);
-    let mut rewind = beach.clone();
+    let mut rewind = ShellCommand::beach(args.store.dir()?);
     if let Some(name) = &args.store.keyspace {
         rewind = rewind.option("--in", name);
     }
@@ -274,5 +321,5 @@ fn undo_command(args: &Args, selection: &Selection, seqno: SeqNo) -> CliResult<S
     for RewindOption { name, argument, .. } in options {
         rewind = rewind.option(name, Encoding::Escape.encode(argument));
     }
-    Ok(rewind.words(format_args!("--to-seq {seqno}")).pipe(beach.words("apply --batch 1000")))
+    Ok(rewind.words(format_args!("--to-seq {seqno} --apply")))
 }

@@ -14,7 +14,7 @@ use crate::cli::store::kind::StoreKind;
 use crate::cli::store::{foreign, listed_keys};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields};
 use crate::inspect::find::{
-    FindItem, KeyQuery, TableProducer, VersionFate, find_first, past_versions,
+    FindItem, KeyQuery, Removal, TableProducer, VersionFate, find_first, past_versions,
 };
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPlace, Versions};
@@ -30,6 +30,7 @@ pub(crate) use view::short_place;
 #[derive(Clone, Copy)]
 struct PrintContext<'a> {
     timeline: &'a Timeline,
+    removal: Option<Removal>,
     /// Whether values are shown instead of their sizes.
     values: bool,
 }
@@ -83,7 +84,7 @@ pub(super) fn find(
         options.view.is_pretty(out).then(|| FindView::new(out, options, foreign.is_some()));
     let mut inspection = Inspection::begin("find", /* streams */ true, out);
     let mut merged = MergedValues::new(foreign.clone(), options.values);
-    let mut show = |item: FindItem<'_>, timeline: &Timeline, out: &mut Output| {
+    let mut show = |item: FindItem<'_>, removal, timeline: &Timeline, out: &mut Output| {
         merged.observe(&item, table.as_mut(), out)?;
         match item {
             FindItem::Progress(progress) => inspection.progress(progress),
@@ -95,9 +96,9 @@ pub(super) fn find(
             }
             FindItem::Version(version, state, maker) => {
                 out.data.begin_version(version, state);
-                let context = PrintContext { timeline, values: options.values };
+                let context = PrintContext { timeline, removal, values: options.values };
                 match &mut table {
-                    Some(table) => table.print(out, version, state, timeline),
+                    Some(table) => table.print(out, version, state, context),
                     None if out.is_json() => report_version(version, state, maker, context, out),
                     None => out.line(version_line(out, version, state, maker, context)),
                 }
@@ -107,16 +108,16 @@ pub(super) fn find(
 
     let found = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
-        find_first(options.limit, versions, key_query, fits, &mut |item| {
-            show(item, &Timeline::default(), out)
+        find_first(options.limit, versions, key_query, fits, &mut |item, removal| {
+            show(item, removal, &Timeline::default(), out)
         })
     } else {
         let view = store::view(dir)?;
         let history = LogHistory::of(&OsVfs, &view)?;
         let versions =
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
-        find_first(options.limit, versions, key_query, fits, &mut |item| {
-            show(item, &history.timeline, out)
+        find_first(options.limit, versions, key_query, fits, &mut |item, removal| {
+            show(item, removal, &history.timeline, out)
         })
     };
 
@@ -153,7 +154,7 @@ fn version_line(
     version: &KeyVersion<'_>,
     state: VersionFate,
     maker: Option<&TableProducer>,
-    PrintContext { timeline, values }: PrintContext<'_>,
+    PrintContext { timeline, removal, values }: PrintContext<'_>,
 ) -> String {
     let key = out.data.key(version.key);
     let seqno = version.seqno;
@@ -178,6 +179,11 @@ fn version_line(
     if let Some(period) = written(version, timeline) {
         line += &format!("\twritten {period}");
     }
+    if let Some(Removal { seqno, is_range_delete: true }) = removal
+        && version.deleted_by.is_some_and(|newest| newest != seqno)
+    {
+        line += &format!("\tfirst deleted by range delete #{seqno}");
+    }
     line
 }
 
@@ -194,7 +200,7 @@ pub(crate) fn long_place(place: &VersionPlace<'_>) -> String {
     }
 }
 
-/// Names the range delete that hides a version, as in `by range delete #7 at …`.
+/// Names the newest range delete that hides a version, as in `by range delete #7 at …`.
 fn range_delete(
     version: &KeyVersion<'_>,
     state: VersionFate,
@@ -240,7 +246,7 @@ fn report_version(
     version: &KeyVersion<'_>,
     state: VersionFate,
     maker: Option<&TableProducer>,
-    PrintContext { timeline, values }: PrintContext<'_>,
+    PrintContext { timeline, removal, values }: PrintContext<'_>,
     out: &mut Output,
 ) -> CliResult<()> {
     let value = (values && !version.kind.is_tombstone()).then_some(version.value);
@@ -265,6 +271,7 @@ fn report_version(
         ..state,
         written: written(version, timeline),
         deleted_by: version.deleted_by,
+        removed_by: removal.map(|removal| removal.seqno),
         path: ByteString::of(version.place.path),
         level: version.place.level(),
         offset,

@@ -109,13 +109,15 @@ fn warn_of_unused_backups(plan: &RepairPlan, backups: &[StoreView], out: &mut Ou
                 "it has later writes than this store, but cannot be proven to continue its history"
             }
         };
-        let target = with_suffix(&plan.dir, "-restored");
-        let command = ShellCommand::beach(Path::new(&target)).words("restore").path(dir);
-        out.warn(format_args!(
-            "{} is ignored: {why}; to use it instead, run: {command}",
-            dir.display()
-        ));
+        warn_of_backup(plan, dir, &format!("is ignored: {why}"), out);
     }
+}
+
+/// Says what the repair has done with a doubtful backup, and how to restore that backup.
+fn warn_of_backup(plan: &RepairPlan, backup: &Path, what: &str, out: &mut Output) {
+    let target = with_suffix(&plan.dir, "-restored");
+    let command = ShellCommand::beach(&target).words("restore").path(backup);
+    out.warn(format_args!("{} {what}; to use it instead, run: {command}", backup.display()));
 }
 
 /// Writes the data that the store's own live files still have.
@@ -157,11 +159,14 @@ fn fill(
     for (dir, relation) in &filled.doubts {
         let what = match relation {
             CopyRelation::Refuted => "is ignored: it has writes that this store never had",
+            _ if filled.restored + filled.deleted == 0 => {
+                "added nothing to the copy: it cannot be proven to be a past state of this store"
+            }
             _ => {
-                "cannot be proven to be a past state of this store, so its values are listed as older"
+                "cannot be proven to be a past state of this store, so the copy may lack its keys, and any value from it is listed as older"
             }
         };
-        out.warn(format_args!("{} {what}", dir.display()));
+        warn_of_backup(plan, dir, what, out);
     }
     Ok(filled)
 }

@@ -1,15 +1,20 @@
-//! `rewind`: point-in-time recovery. Prints the operations that restore keys to their earlier
-//! values.
+//! `rewind`: point-in-time recovery. Prints or applies the operations that restore keys to their
+//! earlier values.
 
 use std::path::PathBuf;
 
-use crate::cli::args::{RangeArgs, RewindArgs};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::apply::apply_file;
+use crate::cli::args::{ApplyArgs, RangeArgs, RewindArgs};
 use crate::cli::inspection::Inspection;
 use crate::cli::range;
 use crate::cli::store;
 use crate::cli::store::Catalog;
+use crate::cli::undo_file::{self, UndoFile, UndoWriter};
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, waiting,
+    Args, ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural,
+    signals, waiting,
 };
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{
@@ -17,7 +22,8 @@ use crate::inspect::rewind::{
 };
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreView;
-use crate::text::{expiry, glob};
+use crate::text::{datetime, expiry, glob};
+use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 
@@ -25,9 +31,109 @@ use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 /// value cannot be determined. The same limit applies separately to unknown key ranges.
 const LISTED_MAX: u64 = 10;
 
+/// The user keys that a command line selects.
+struct Selection {
+    keys: KeyRange,
+    pattern: Option<Vec<u8>>,
+}
+
+/// The result of comparing the selected keys with their earlier state.
+struct Comparison {
+    totals: RewindTotals,
+    /// The status for the findings in the store's files.
+    status: Status,
+}
+
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
     let pattern = range::pattern(&args.common, options.pattern.as_ref(), out)?;
-    let keys = keys(args, options, pattern.as_deref())?;
+    let selection = Selection { keys: keys(args, options, pattern.as_deref())?, pattern };
+    if let Some(time_ms) = options.to {
+        out.hint(format_args!("the target time is {}", datetime::format_with_zone(time_ms)));
+    }
+
+    let Comparison { totals, status } = if options.apply {
+        save_and_apply(args, options, &selection, out)?
+    } else {
+        compare(args, options, &selection, None, out)?
+    };
+
+    out.summary(totals)?;
+    out.flush_stdout()?;
+    if !out.is_json() {
+        print_conclusion(&totals, options, out);
+    }
+    undo_file::warn_of_leftovers(args.store.dir()?, out);
+    let is_known = totals.unknown + totals.unknown_ranges == 0;
+    Ok(status.combine(if is_known { Status::Done } else { Status::Losses }))
+}
+
+/// Saves the operations in an undo file, unless an interrupted command has done so, and applies them.
+fn save_and_apply(
+    args: &Args,
+    options: &RewindArgs,
+    selection: &Selection,
+    out: &mut Output,
+) -> CliResult<Comparison> {
+    let dir = args.store.dir()?;
+    let undo_dir = options.undo_dir.as_deref().unwrap_or(dir);
+    let file = UndoFile::new(undo_dir, hash_of_undo(args, options, selection)?);
+    let path = file.path();
+
+    let comparison = if OsVfs.exists(&path)? {
+        out.hint(format_args!("continuing the interrupted undo in {}", path.display()));
+        let totals = file.verify()?;
+        let status = if totals.damaged > 0 { Status::Damage } else { Status::Done };
+        Comparison { totals, status }
+    } else {
+        store::catch_up(dir, args.store.wait, out)?;
+        // A signal must not leave the temporary file behind.
+        let shutdown = ShutdownGuard::begin();
+        let mut writer = file.create()?;
+        let comparison = compare(args, options, selection, Some(&mut writer), out)?;
+        writer.finish(comparison.totals)?;
+        shutdown.check()?;
+        comparison
+    };
+    // The file's name must be durable before the store may drop a value.
+    OsVfs.sync_dir(undo_dir)?;
+
+    let apply =
+        ApplyArgs { file: path, batch: 0, require_commit: true, ack: false, no_sync: false };
+    if let Err(error) = apply_file(args, &apply, out) {
+        let path = apply.file.display();
+        out.warn(format_args!("the undo is saved in {path}; repeat this command to finish it"));
+        return Err(error);
+    }
+    file.remove()?;
+    Ok(comparison)
+}
+
+/// Returns a hash that is the same only if a command is repeated on the same store.
+fn hash_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliResult<u64> {
+    let view = store::view(args.store.dir()?)?;
+    let copies: Vec<_> = options.with.iter().map(|path| path.to_string_lossy()).collect();
+    let description = serde_json::json!([
+        view.state.and_then(|state| state.store).map(|store| store.id),
+        args.store.keyspace_name(),
+        selection.keys.from,
+        selection.keys.to,
+        selection.pattern,
+        options.to,
+        options.to_seq,
+        options.guess,
+        copies,
+    ]);
+    Ok(xxh3_64(description.to_string().as_bytes()))
+}
+
+/// Determines the operations, and writes them to the undo file, or else to standard output.
+fn compare(
+    args: &Args,
+    options: &RewindArgs,
+    Selection { keys, pattern }: &Selection,
+    undo: Option<&mut UndoWriter<'_>>,
+    out: &mut Output,
+) -> CliResult<Comparison> {
     let dir = args.store.dir()?;
 
     // Open the files first: an `apply` later in the pipeline is opening the store, and its
@@ -51,13 +157,14 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
 
     let seq = SeqNo(options.to_seq.unwrap_or_default());
     let upto = options.to.map_or((seq, seq), |time_ms| history.timeline.last_at(time_ms));
-    let range = range::in_keyspace(keyspace, keys);
+    let range = range::in_keyspace(keyspace, keys.clone());
     let query = RewindQuery { range, upto, now_ms: catalog.now_ms };
     let copies = open_copies(&options.with)?;
 
-    let inspection = Inspection::begin("rewind", /* streams */ true, out);
+    let inspection = Inspection::begin("rewind", /* streams */ undo.is_none(), out);
     let mut printer = RewindPrinter {
         options,
+        undo,
         ahead_ms: catalog.ahead_ms,
         inspection,
         unknown_keys: 0,
@@ -68,15 +175,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let mut print = |item: RewindItem<'_>| printer.print(item, out);
     let totals =
         rewind_selected(&OsVfs, (&view, &history), &copies, &query, &is_selected, &mut print)?;
-    let status = printer.inspection.end();
-
-    out.summary(totals)?;
-    out.flush_stdout()?;
-    if !out.is_json() {
-        print_conclusion(&totals, options, out);
-    }
-    let is_known = totals.unknown + totals.unknown_ranges == 0;
-    Ok(status.combine(if is_known { Status::Done } else { Status::Losses }))
+    Ok(Comparison { totals, status: printer.inspection.end() })
 }
 
 /// Returns the selected range of user keys.
@@ -105,7 +204,8 @@ fn open_copies(paths: &[PathBuf]) -> CliResult<Vec<StoreView>> {
     dirs.iter().flatten().map(|dir| store::view(dir)).collect()
 }
 
-struct RewindPrinter<'a> {
+struct RewindPrinter<'a, 'f> {
+    undo: Option<&'a mut UndoWriter<'f>>,
     options: &'a RewindArgs,
     ahead_ms: u64,
     inspection: Inspection,
@@ -115,8 +215,9 @@ struct RewindPrinter<'a> {
     unknown_ranges: u64,
 }
 
-impl RewindPrinter<'_> {
+impl RewindPrinter<'_, '_> {
     fn print(&mut self, item: RewindItem<'_>, out: &mut Output) -> CliResult<()> {
+        signals::check()?;
         match item {
             RewindItem::Progress(progress) => self.inspection.progress(progress),
             RewindItem::Finding(finding) => self.inspection.finding(finding, out),
@@ -164,9 +265,9 @@ impl RewindPrinter<'_> {
         }
     }
 
-    /// Prints an operation as `apply` reads it.
+    /// Saves or prints an operation as `apply` reads it.
     fn operation(
-        &self,
+        &mut self,
         key: &[u8],
         value: Option<(&[u8], Attributes)>,
         is_guess: bool,
@@ -179,7 +280,11 @@ impl RewindPrinter<'_> {
         let value = value.map(ByteString);
         let t = out.is_json().then_some("op");
         let guess = is_guess.then_some(true);
-        out.ndjson(fields!(t, op, ..key, value, ..attributes, guess))
+        let operation = fields!(t, op, ..key, value, ..attributes, guess);
+        match &mut self.undo {
+            Some(undo) => undo.add(operation),
+            None => out.ndjson(operation),
+        }
     }
 }
 

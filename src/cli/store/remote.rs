@@ -11,7 +11,8 @@ use super::connection::{self, request_error};
 use crate::cli::{Args, CliResult, CommandError, Output, store};
 use crate::operation::{BatchEnd, Lookup, PendingBatch};
 use crate::server::{
-    Dialect, Failure, FailureKind, NAME_SIZE_MAX, QueuedBatch, RespClient, RespValue,
+    Dialect, FOUND_CORRUPTION, Failure, FailureKind, NAME_SIZE_MAX, QueuedBatch, RespClient,
+    RespValue,
 };
 use crate::{Attributes, Error};
 
@@ -207,7 +208,13 @@ impl RemoteStore {
 
     /// The sequence number of the last operation in the store.
     pub(crate) fn last_seqno(&mut self) -> CliResult<u64> {
-        last_seqno_in(&self.call(&INFO_STATS)?)
+        let reply = self.call(&INFO_STATS)?;
+        number_in(&reply, "last_seqno:").ok_or_else(|| unexpected_reply(&reply))
+    }
+
+    /// See [`crate::Db::undo_room`]. An older server reports no undo.
+    pub(super) fn undo_room(&mut self) -> CliResult<Option<u64>> {
+        Ok(number_in(&self.call(&INFO_STATS)?, "undo_room_bytes:"))
     }
 
     fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> CliResult<RespValue> {
@@ -251,12 +258,11 @@ fn parse_digits(reply: &RespValue) -> Option<u64> {
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// Extracts the last sequence number from the reply to [`INFO_STATS`].
-fn last_seqno_in(answer: &RespValue) -> CliResult<u64> {
-    let RespValue::Bytes(Some(text)) = answer else { return Err(unexpected_reply(answer)) };
+/// Extracts the number after `label` from the reply to [`INFO_STATS`].
+fn number_in(reply: &RespValue, label: &str) -> Option<u64> {
+    let RespValue::Bytes(Some(text)) = reply else { return None };
     let text = String::from_utf8_lossy(text);
-    let field = text.lines().find_map(|line| line.strip_prefix("last_seqno:"));
-    field.and_then(|digits| digits.parse().ok()).ok_or_else(|| unexpected_reply(answer))
+    text.lines().find_map(|line| line.strip_prefix(label))?.parse().ok()
 }
 
 fn check_reply(answer: RespValue) -> CliResult<RespValue> {
@@ -268,6 +274,9 @@ fn check_reply(answer: RespValue) -> CliResult<RespValue> {
 
 /// Maps the error reply to a request that the server has not run, according to its code.
 fn reply_error(why: &str) -> CommandError {
+    if let Some(why) = why.strip_prefix(FOUND_CORRUPTION) {
+        return CommandError::Damaged(why.to_owned());
+    }
     match why.strip_prefix("ERR ") {
         Some(why) => CommandError::Usage(format!("invalid argument: {why}")),
         None => rejection(why),

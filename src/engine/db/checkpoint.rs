@@ -40,7 +40,7 @@ use crate::format::timeline::Timeline;
 use crate::record;
 use crate::record::cleanup::{clean_up_failed, remove_store_files};
 use crate::table::Table;
-use crate::types::{Level, SeqNo, StoreId};
+use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::{self, Access, Advice, File, Fill, Lock, Vfs};
 
 /// Bytes copied with one read and one write.
@@ -66,8 +66,9 @@ pub struct Checkpoint {
 /// How a checkpoint gets its SSTables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TableSource<'a> {
-    /// Hard-link the store's own SSTables, or else those of an `earlier` checkpoint. Copy the rest.
-    Links { earlier: Option<&'a Path> },
+    /// Hard-link the store's own SSTables, or else those of an `earlier` checkpoint. Copy the rest,
+    /// including those that are `corrupt` in the earlier checkpoint.
+    Links { earlier: Option<&'a Path>, corrupt: &'a [FileNumber] },
     /// Always copy, so that corruption in one store's files does not affect the other store.
     Copies,
 }
@@ -98,7 +99,7 @@ impl Db {
     /// failed checkpoint is removed. If that fails too, or after a crash, the checkpoint can be
     /// made again in the same directory.
     pub fn checkpoint(&self, dir: impl AsRef<Path>) -> Result<Checkpoint> {
-        self.checkpoint_from(dir.as_ref(), TableSource::Links { earlier: None })
+        self.checkpoint_from(dir.as_ref(), TableSource::Links { earlier: None, corrupt: &[] })
     }
 
     /// The store's random id, which no checkpoint shares.
@@ -218,12 +219,14 @@ impl CheckpointBuilder<'_> {
         let to = self.files.table_path(number);
 
         let mut linkable = Vec::new();
-        if let TableSource::Links { earlier } = self.source {
+        if let TableSource::Links { earlier, corrupt } = self.source {
             // If a compaction has replaced the SSTable in the meantime, the file has been renamed,
             // so try both names.
             linkable.push(self.reader.files.path(filename::table(number)));
             linkable.push(self.reader.files.path(filename::table_obsolete(number)));
-            if let Some(earlier) = earlier {
+            if let Some(earlier) = earlier
+                && !corrupt.contains(&number)
+            {
                 linkable.push(earlier.join(filename::table(number)));
             }
         }

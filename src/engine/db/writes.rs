@@ -474,21 +474,37 @@ impl Db {
         let bounds = KeyBounds::range_or_everything(range);
         self.reader.check_origin(bounds.origin)?;
         let (from, to) = bounds.outer();
-        self.writer_after_queue()?.compact(from, to)
+        let writer = self.writer_after_queue()?;
+        if from.is_none() && to.is_none() {
+            return writer.compact_and_purge();
+        }
+        writer.compact(from, to)
+    }
+
+    /// Like [`Db::compact_all`], but keeps the retained WALs and the old manifests.
+    #[cfg(feature = "cli")]
+    pub(crate) fn compact_keeping_history(&self) -> Result<()> {
+        self.writer_after_queue()?.compact(None, None)
+    }
+
+    /// Returns how many more bytes of writes the oldest undo survives, if a delete can be undone.
+    #[cfg(feature = "cli")]
+    pub(crate) fn undo_room(&self) -> Option<u64> {
+        self.reader.undo_room()
     }
 
     /// Compacts the whole store into one sorted run, and returns when that is done. It drops the
-    /// tombstones and old versions that no snapshot needs. It also removes the retained WALs, and the
-    /// old manifests if they contain a deleted key. [A handle](crate::KeyspaceHandle::compact)
-    /// compacts only a range.
+    /// tombstones and old versions that no snapshot needs. It then verifies the SSTables that it did
+    /// not rewrite. Finally it removes the retained WALs, and the old manifests if they contain a
+    /// deleted key. [A handle](crate::KeyspaceHandle::compact) compacts only a range.
     ///
     /// The memtables are flushed first, but data written during the call may not be compacted. The
     /// call needs as much free space as its input SSTables. After a crash, each compaction job has
     /// taken effect completely or not at all.
     ///
     /// # Errors
-    /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable is corrupt. That SSTable is
-    /// left unchanged.
+    /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable is corrupt. That SSTable,
+    /// the retained WALs and the old manifests are then kept for a repair.
     pub fn compact_all(&self) -> Result<()> {
         self.compact::<&str, _>(..)
     }

@@ -14,6 +14,8 @@ pub(crate) struct RangeDeletes {
     pub(crate) first: Option<SeqNo>,
     /// The latest batches, oldest first.
     pub(crate) latest: VecDeque<SeqNo>,
+    /// Whether a batch without a range tombstone was added, which a replay of the WAL would not add.
+    pub(crate) needs_flush: bool,
 }
 
 impl RangeDeletes {

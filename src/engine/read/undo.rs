@@ -77,6 +77,18 @@ impl StoreReader {
         points.iter().map(end_ms).collect()
     }
 
+    /// Returns how many more bytes of writes the oldest point is sure to survive.
+    #[cfg(feature = "cli")]
+    pub(crate) fn undo_room(&self) -> Option<u64> {
+        let oldest = *self.current_points(&mut self.undo.lock()).first()?;
+        let mut written = self.flushed_user_bytes();
+        for memtable in self.superversion.load().memtables() {
+            written += memtable.raw_key_bytes() + memtable.raw_value_bytes();
+        }
+        let written_since = written.saturating_sub(oldest.user_bytes);
+        Some(self.options.retained_size().saturating_sub(written_since))
+    }
+
     fn all_points(&self, undo: &UndoPoints) -> Vec<UndoPoint> {
         let superversion = self.superversion.load();
         let mut points = undo.saved.clone();

@@ -239,6 +239,21 @@ impl RetainedWals {
         vfs::is_lack_of_space(error) && self.remove_all(files) && is_retryable_with_space(error)
     }
 
+    /// Returns the paths of the retained WALs and ingest SSTables, newest first.
+    pub(crate) fn list(&self, files: &FileManager) -> Vec<PathBuf> {
+        let _guard = self.rename_lock.lock();
+        newest_first(&*files.vfs, &files.dir, is_retained)
+    }
+
+    /// Deletes the files that [`RetainedWals::list`] has returned.
+    pub(crate) fn remove_listed(&self, files: &FileManager, paths: &[PathBuf]) {
+        let _guard = self.rename_lock.lock();
+        let _removed = std::mem::take(&mut *self.removed.lock());
+        for path in paths.iter().rev() {
+            let _ = files.vfs.remove(path);
+        }
+    }
+
     /// Deletes all retained WALs at once, and returns whether there were any.
     pub(crate) fn remove_all(&self, files: &FileManager) -> bool {
         let _guard = self.rename_lock.lock();
@@ -256,7 +271,7 @@ pub(crate) fn is_retryable_with_space(error: &Error) -> bool {
 /// Removes the retained WALs and ingest SSTables in a store's directory, and returns whether there
 /// were any.
 pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
-    let all = newest_first(vfs, dir, |name| is_old_log(name) || filename::is_table_kept(name));
+    let all = newest_first(vfs, dir, is_retained);
     let mut has_removed = false;
     for path in all.iter().rev() {
         if vfs.remove(path).is_ok() {
@@ -304,6 +319,10 @@ fn trim_zeros(file: &dyn File, size: u64) -> Result<()> {
 fn has_zeros(file: &dyn File, offset: u64, buffer: &mut [u8]) -> Result<bool> {
     let read = file.read_at(buffer, offset)?;
     Ok(read == buffer.len() && buffer.iter().fold(0, |all, byte| all | byte) == 0)
+}
+
+fn is_retained(name: &str) -> bool {
+    is_old_log(name) || filename::is_table_kept(name)
 }
 
 fn is_old_log(name: &str) -> bool {

@@ -1,7 +1,7 @@
 //! The background workers, and the conditions that start their jobs.
 
 pub(super) mod clock_sync;
-mod compaction;
+pub(super) mod compaction;
 pub(super) mod flush;
 mod garbage_check;
 pub(super) mod next_job;

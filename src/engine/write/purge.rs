@@ -1,15 +1,22 @@
-//! Removes the old manifests after a full compaction, if they contain a deleted key.
+//! Erases the history after a full compaction: the retained files, and the old manifests if they
+//! contain a deleted key.
+//!
+//! Invariant: a repair may need the history, so it is erased only once every SSTable has been
+//! rewritten or verified. Only a full disk takes the retained files earlier.
 //!
 //! A manifest contains the first and last key of every SSTable that it ever listed, and the bounds
 //! of their range tombstones. Manifests without a deleted key stay, since they are the store's
 //! history.
 
+use std::path::PathBuf;
+
+use super::background::compaction::stopped_error;
 use super::manifest::manifests_before;
 use super::writer::StoreWriter;
 use crate::engine::read::get::get;
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::engine::tree::log_history::LogHistory;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::edit::{Edit, PastTree};
 use crate::format::filename;
 use crate::format::header::FileKind;
@@ -71,25 +78,95 @@ impl TreeHistory {
     }
 }
 
+/// The state of the store when a full compaction began. Later history is not erased.
+struct CompactionStart {
+    /// The last sequence number in the SSTables.
+    flushed: SeqNo,
+    /// The SSTables from this number on are written later.
+    first_new_file: FileNumber,
+    retained: Vec<PathBuf>,
+}
+
 impl StoreWriter {
-    /// Removes the old manifests if any manifest contains a deleted key. `flushed` is the last
-    /// sequence number that had been flushed when the full compaction began. Change feed positions
-    /// at or after `flushed` stay valid.
-    pub(super) fn purge_manifests(&self, flushed: SeqNo) -> Result<()> {
-        // First look for a deleted key. That needs reads from the store, which take time, so this
-        // pass does not hold the manifest lock.
-        let (current, end) = self.manifest.lock().position();
-        let mut has_deleted_key = false;
-        self.for_each_edit(current, end, |edit, _| {
-            for (_, table) in &edit.tables_added {
-                has_deleted_key = has_deleted_key || self.mentions_deleted_key(table);
+    /// Compacts the whole store, and then erases the history, which still has the deleted data.
+    pub(crate) fn compact_and_purge(&self) -> Result<()> {
+        self.reader.end_undo();
+        self.flush()?;
+
+        let files = &self.reader.files;
+        if self.full_disk.was_full() {
+            self.retained_wals.remove_all(files);
+        }
+        let flushed = self.manifest.lock().state().last_seqno;
+        let retained = self.retained_wals.list(files);
+        let start = CompactionStart { flushed, first_new_file: files.next_number(), retained };
+
+        // A job that runs out of space removes the retained files by itself, and tries again.
+        let mut result = self.compact_tables(None, None);
+        if result.is_ok() {
+            result = self.purge(&start);
+            if let Err(error @ Error::Io { .. }) = &result {
+                self.record_failed_job(error);
+                // If a job has failed before, the next write must not fail for the same reason.
+                self.report_background_error()?;
             }
-        })?;
-        if !has_deleted_key {
-            return Ok(());
         }
 
-        // Then collect the history that must outlive the old manifests.
+        if let Err(Error::Corruption(corruption)) = &mut result
+            && !self.full_disk.is_tight()
+            && start.retained.first().is_none_or(|path| files.vfs.exists(path).unwrap_or(false))
+        {
+            corruption.detail += "; the history was kept, because a repair may need it";
+        }
+        result
+    }
+
+    /// Erases the history from before `start`, unless an SSTable is corrupt.
+    fn purge(&self, start: &CompactionStart) -> Result<()> {
+        let has_deleted_key = self.manifests_have_deleted_key()?;
+        if has_deleted_key || !start.retained.is_empty() {
+            self.verify_tables_before(start.first_new_file)?;
+        }
+
+        self.retained_wals.remove_listed(&self.reader.files, &start.retained);
+        if has_deleted_key {
+            self.purge_manifests(start.flushed)?;
+        }
+        Ok(())
+    }
+
+    fn verify_tables_before(&self, first_new_file: FileNumber) -> Result<()> {
+        let tables: Vec<_> = self.reader.superversion.load().version.tables().cloned().collect();
+        for file in tables {
+            if self.compactions.is_closing() {
+                return Err(if self.queue.is_closed() { Error::Closed } else { stopped_error() });
+            }
+            if file.meta.number < first_new_file {
+                file.table()?.verify()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether any manifest contains a deleted key. That needs reads from the store, which take
+    /// time, so the search does not hold the manifest lock.
+    fn manifests_have_deleted_key(&self) -> Result<bool> {
+        let (current, end) = self.manifest.lock().position();
+        let mut found = Ok(false);
+        self.for_each_edit(current, end, |edit, _| {
+            for (_, table) in &edit.tables_added {
+                if matches!(found, Ok(false)) {
+                    found = self.mentions_deleted_key(table);
+                }
+            }
+        })?;
+        found
+    }
+
+    /// Starts a new manifest, and removes the old ones. Change feed positions at or after `flushed`
+    /// stay valid.
+    fn purge_manifests(&self, flushed: SeqNo) -> Result<()> {
+        // Collect the history that must outlive the old manifests.
         let mut manifest = self.manifest.lock();
         self.poison.check()?;
         let mut logs = LogHistory::default();
@@ -109,16 +186,14 @@ impl StoreWriter {
         self.handle_failure(self.try_write_mark())
     }
 
-    /// Whether the manifest's metadata for this SSTable contains a key that is not in the store. A
-    /// key that cannot be read counts as deleted.
-    fn mentions_deleted_key(&self, table: &TableMeta) -> bool {
+    /// Whether the manifest's metadata for this SSTable contains a key that is not in the store.
+    fn mentions_deleted_key(&self, table: &TableMeta) -> Result<bool> {
         let superversion = self.reader.superversion.load_full();
         let (seqno, _pin) = self.reader.pin_latest(&superversion);
-        let is_deleted =
-            |key: &[u8]| !matches!(get(&superversion, key, seqno, &mut NoObserver), Ok(Some(_)));
-        !table.ranges.tombstones.is_empty()
-            || is_deleted(&table.smallest.user)
-            || is_deleted(&table.largest.user)
+        let value_of = |key: &[u8]| get(&superversion, key, seqno, &mut NoObserver);
+        Ok(!table.ranges.tombstones.is_empty()
+            || value_of(&table.smallest.user)?.is_none()
+            || value_of(&table.largest.user)?.is_none())
     }
 
     /// Calls `visit` for each readable edit in all manifests, oldest first, and passes both the

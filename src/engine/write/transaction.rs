@@ -110,10 +110,13 @@ impl OwnWrites {
 /// # Reading, writing and savepoints
 impl Transaction {
     /// Gives the transaction an undo point, as if it had a range delete. The WAL does not record that
-    /// point, so it outlives this handle only through a flush.
+    /// point, so closing the handle flushes the memtable.
     #[cfg(feature = "cli")]
     pub(crate) fn keep_undoable(&self) {
-        self.reader.superversion.load().memtable.range_deletes.lock().add(self.before);
+        let superversion = self.reader.superversion.load();
+        let mut range_deletes = superversion.memtable.range_deletes.lock();
+        range_deletes.add(self.before);
+        range_deletes.needs_flush = self.reader.options.retained_size() > 0;
     }
 
     pub(crate) fn new(

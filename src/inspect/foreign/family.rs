@@ -1,12 +1,9 @@
-//! Column families: their mapping to keyspaces, their key order, and the tracking of range
-//! deletions.
+//! Column families: their mapping to keyspaces, and their key order.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::BTreeSet;
 
 use crate::format::keyspace::Keyspace;
 use crate::inspect::versions::KeyRange;
-use crate::types::SeqNo;
 
 /// The names of the bytewise comparators: the default of all three engines, and that of MyRocks.
 const BYTEWISE: [&str; 2] = ["leveldb.BytewiseComparator", "RocksDB_SE_v3.10"];
@@ -112,46 +109,11 @@ impl KeyFormat {
     }
 }
 
-/// The sequence number of a range deletion, and its exclusive end key.
-type DeletionEnd = (SeqNo, Vec<u8>);
-
-/// Tracks range deletions during a scan in ascending key order. A deletion may be added at any time
-/// before the scan reaches its first key, and is dropped after its last key.
-#[derive(Debug, Default)]
-pub(super) struct DeletionSweep {
-    /// The deletions that the scan has not reached yet, nearest first.
-    ahead: BinaryHeap<Reverse<(Vec<u8>, DeletionEnd)>>,
-    /// The deletions whose first key the scan has reached, newest first.
-    begun: BinaryHeap<DeletionEnd>,
-}
-
-impl DeletionSweep {
-    pub(super) fn add(&mut self, range: KeyRange, seqno: SeqNo) {
-        if let Some(from) = range.from
-            && let Some(to) = range.to
-            && from < to
-        {
-            self.ahead.push(Reverse((from, (seqno, to))));
-        }
-    }
-
-    /// Returns the sequence number of the newest range deletion that covers this key.
-    pub(super) fn newest_covering(&mut self, key: &[u8]) -> Option<SeqNo> {
-        while self.ahead.peek().is_some_and(|Reverse((from, _))| **from <= *key)
-            && let Some(Reverse((_, end))) = self.ahead.pop()
-        {
-            self.begun.push(end);
-        }
-        while self.begun.peek().is_some_and(|(_, to)| **to <= *key) {
-            self.begun.pop();
-        }
-        self.begun.peek().map(|(seqno, _)| *seqno)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::inspect::versions::DeletionSweep;
+    use crate::types::SeqNo;
 
     /// For every pair of range deletions over four keys, in bytewise and in reversed order,
     /// compares the sweep with a brute-force check.

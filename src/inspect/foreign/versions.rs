@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
 
-use super::family::{DeletionSweep, KeyFormat, KeyOrder};
+use super::family::{KeyFormat, KeyOrder};
 use super::merge::Merger;
 use super::settings::ReadSettings;
 use super::table::ForeignWalk;
@@ -26,7 +26,8 @@ use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::versions::window::SortWindow;
 use crate::inspect::versions::{
-    DeadReason, KeyRange, KeyVersion, LastKey, Progress, VersionDetail, VersionPlace, VersionQuery,
+    DeadReason, DeletionSweep, KeyRange, KeyVersion, LastKey, Progress, VersionDetail,
+    VersionPlace, VersionQuery,
 };
 use crate::types::{SeqNo, ValueKind};
 pub(super) use logs::SortedLogs;
@@ -374,6 +375,14 @@ impl ForeignVersions {
     }
 
     pub(in crate::inspect) fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
+        self.next_observed(|_, _| {})
+    }
+
+    /// Returns the next version, and shows it to `observe`, with the store's range deletions.
+    pub(in crate::inspect) fn next_observed(
+        &mut self,
+        observe: impl FnOnce(&KeyVersion<'_>, &mut DeletionSweep),
+    ) -> Result<Option<KeyVersion<'_>>> {
         if !std::mem::take(&mut self.has_peeked) {
             self.advance()?;
         }
@@ -431,6 +440,7 @@ impl ForeignVersions {
                 table: table.map(|it| (it, block)),
             },
         };
+        observe(&version, deletions);
 
         if matches!(kind, ForeignKind::Blob | ForeignKind::Columns | ForeignKind::TimedValue) {
             let is_live = dead.is_none_or(DeadReason::is_read_if_foreign);

@@ -15,7 +15,7 @@ use crate::format::filename::FileName;
 use crate::format::frame::{BatchPayload, FrameKind};
 use crate::format::header::HEADER_SIZE;
 use crate::format::key::Trailer;
-use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
+use crate::format::range_tombstone::RangeTombstone;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::live_files::name_of;
@@ -171,12 +171,16 @@ impl Logs {
                         dead.get_or_insert(DeadReason::BehindDamage);
                     }
                     let records = self.ops(&frame.content, frame.offset, frame.size, log, dead);
-                    match dead {
-                        None => ranges(&frame.content, self.in_tables, &mut search.ranges),
-                        Some(DeadReason::OldLog) => {
-                            ranges(&frame.content, SeqNo::ZERO, &mut search.old_ranges);
+                    for tombstone in range_tombstones(&frame.content) {
+                        let ranges = match dead {
+                            None if tombstone.seqno > self.in_tables => &mut search.ranges,
+                            Some(DeadReason::OldLog) => &mut search.old_ranges,
+                            _ => continue,
+                        };
+                        super::delete_range(ranges, &tombstone);
+                        if search.wants_history {
+                            search.deletions.add_tombstone(tombstone, &self.range);
                         }
-                        Some(_) => {}
                     }
                     match frame.content {
                         LogRecord::Nonsense => bytes.add(ByteUse::Damaged, frame.size, 0),
@@ -300,14 +304,11 @@ impl Logs {
     }
 }
 
-/// Collects the range tombstones of a record whose sequence numbers are greater than `after`.
-fn ranges(record: &LogRecord<'_>, after: SeqNo, ranges: &mut RangeTombstones) {
-    for (seqno, op) in record.ops().filter(|(seqno, _)| *seqno > after) {
-        if let Op::DeleteRange { from, to } = op {
-            let tombstone = RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno };
-            super::delete_range(ranges, &tombstone);
-        }
-    }
+fn range_tombstones(record: &LogRecord<'_>) -> impl Iterator<Item = RangeTombstone> {
+    record.ops().filter_map(|(seqno, op)| {
+        let Op::DeleteRange { from, to } = op else { return None };
+        Some(RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno })
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::KeyRange;
+use super::{DeletionSweep, KeyRange};
 use crate::error::Result;
 use crate::format::key::Trailer;
 use crate::format::range_tombstone::RangeTombstones;
@@ -32,6 +32,10 @@ pub(super) struct VersionSearch {
     pub(super) ranges: RangeTombstones,
     /// The range tombstones in retained WALs.
     pub(super) old_ranges: RangeTombstones,
+    /// Every range tombstone, even if a newer one covers it.
+    pub(super) deletions: DeletionSweep,
+    /// Whether `deletions` also gets the tombstones in the WALs, which can be many.
+    pub(super) wants_history: bool,
 }
 
 impl VersionSearch {

@@ -13,6 +13,7 @@ use crate::Settings;
 use crate::backup::{BackupDir, CheckOptions};
 use crate::cluster::{CUT_OFF, Replica};
 use crate::runtime::usage;
+use crate::server::FOUND_CORRUPTION;
 use crate::server::admin::metrics;
 use crate::server::store::checkpoint;
 
@@ -32,7 +33,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, "save", "", save, "Makes a checkpoint of the store beside it, and answers when it is there"),
     OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, "bgsave", "[SCHEDULE]", background_save, "Makes a checkpoint of the store beside it, and answers at once"),
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, "backup", "[directory]", back_up, "Makes a verified backup in the server's --backup-dir, and returns its path"),
-    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, "compact", "[LOG | keyspace from to]", compact, "Compacts all SSTables or a key range, and returns statistics. With LOG, it only flushes the memtable"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, "compact", "[LOG | KEEPHISTORY | keyspace from to]", compact, "Compacts all SSTables or a key range, and returns statistics. With LOG, it only flushes the memtable. With KEEPHISTORY, it keeps the retained WALs and old manifests"),
     OPERATION.command(NO_SCRIPT | NO_MULTI | SLOW, "waitaof", "numlocal numreplicas timeout", sync, "Answers once everything written so far is on disk, whatever --durability is"),
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | DANGEROUS, "shutdown", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", shut_down, "Ends the server; everything is in the store"),
     OPERATION.command(ADMIN | NO_SCRIPT | FAST | DANGEROUS, "role", "", role, "Says that this server follows no other"),
@@ -180,7 +181,7 @@ fn persistence_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String
 fn stats_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
     let stats = &server.stats;
     let value = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-    fields(&[
+    let mut section = fields(&[
         ("total_connections_received", &value(&stats.connections)),
         ("total_commands_processed", &value(&stats.commands)),
         ("instantaneous_ops_per_sec", &value(&server.ops_per_sec)),
@@ -197,7 +198,11 @@ fn stats_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, Stri
         ("committed_commands", &value(&stats.committed_commands)),
         ("commands_from_disk", &value(&stats.cold)),
         ("last_seqno", &server.db.stats().last_seqno),
-    ])
+    ]);
+    if let Some(room) = server.db.undo_room() {
+        section.extend(fields(&[("undo_room_bytes", &room)]));
+    }
+    section
 }
 
 fn cpu_section(_: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
@@ -340,6 +345,9 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
     let new_backup =
         BackupDir::open(dir, &server.dir)?.make(&server.db, Some(&CheckOptions::default()))?;
+    for path in &new_backup.recopied {
+        tracing::warn!(path = %path.display(), "an earlier backup is corrupt, so the file was copied again");
+    }
     for error in &new_backup.remains {
         tracing::warn!(%error, "could not remove the leftover files of an earlier backup");
     }
@@ -348,8 +356,10 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
 fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let server = call.server();
+    let keeps_history = call.args.count() == 2 && call.args.is(1, "KEEPHISTORY");
     let (from, to) = match call.args.count() {
         1 => (Bound::Unbounded, Bound::Unbounded),
+        2 if keeps_history => (Bound::Unbounded, Bound::Unbounded),
         2 if call.args.is(1, "LOG") => {
             server.db.flush()?;
             return call.reply.count(server.db.tables().len()).finish();
@@ -376,9 +386,19 @@ fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     }
 
     let before = server.db.stats().compaction_counters();
-    let compacted = server.db.compact((from, to));
+    let compacted = if keeps_history {
+        server.db.compact_keeping_history()
+    } else {
+        server.db.compact((from, to))
+    };
     server.is_compacting.store(false, Ordering::Release);
-    compacted.map_err(|error| RequestError::Error(format!("IOERR {error}").into()))?;
+    match compacted {
+        Ok(()) => {}
+        Err(error @ crate::Error::Corruption(_)) => {
+            return refuse(format!("{FOUND_CORRUPTION}{error}"));
+        }
+        Err(error) => return refuse(format!("IOERR {error}")),
+    }
 
     call.reply.map(before.len());
     let after = server.db.stats().compaction_counters();

@@ -2,17 +2,19 @@
 
 use std::fs;
 
+use super::disk::with_mounts;
 use super::{RunResult, TestDir};
 use crate::support::process::Command;
+use crate::support::skips::Need;
 
 /// Runs a shell script, with `s` as its store, until its first failure.
-fn shell(place: &TestDir, script: &str) -> RunResult {
+pub(super) fn shell(place: &TestDir, script: &str) -> RunResult {
     let mut command = Command::new("sh");
     RunResult::of(command.args(["-ec", script]).current_dir(place.path("")).env("BEACH_DB", "s"))
 }
 
 /// Runs a script in a new directory, whose file `rows` has 3,000 sorted pairs.
-fn prepared(script: &str) -> TestDir {
+pub(super) fn prepared(script: &str) -> TestDir {
     let place = TestDir::new();
     let noise = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let rows = (0..3000).map(|number| format!("order:{number:05}\t{:020}\n", noise(number)));
@@ -183,4 +185,62 @@ fn a_leveldb_wal_may_have_a_later_number_than_its_manifest_records() {
         prepared(&format!("cp -R '{fixture}' s; chmod u+w s; mv s/000004.log s/000009.log"));
     shell(&place, "beach check").expect(0);
     shell(&place, "rm -f s/000009.log; beach check").expect(3);
+}
+
+#[test]
+fn compact_names_the_history_that_it_erases_and_keeps_it_on_request_or_on_corruption() {
+    for is_served in [false, cfg!(feature = "server")] {
+        let place = prepared(
+            "beach load rows; beach compact; beach put secret 1; beach flush; beach del secret",
+        );
+        let _server = is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
+        let has_history =
+            "ls s/*.wal.old; beach-manifest | grep 'compaction, job'; grep -l secret s/MAN*";
+        shell(&place, &format!("beach compact --keep-history; {has_history}")).expect(0).quietly();
+
+        shell(
+            &place,
+            "cp s/*.sst intact; printf sand | dd of=$(ls s/*.sst) bs=1 seek=20000 conv=notrunc",
+        )
+        .expect(0);
+        shell(&place, "beach compact --from a").expect(0);
+        shell(&place, "beach compact").expect(3).stderr_has("the history was kept");
+        shell(&place, has_history).expect(0);
+
+        shell(&place, "dd if=intact of=$(ls s/*.sst) conv=notrunc; beach compact")
+            .expect(0)
+            .stderr_has("erased the retained WALs and the old manifests");
+        shell(&place, "! grep -l secret s/0* s/MAN*").expect(0);
+    }
+}
+
+#[test]
+fn a_backup_copies_only_the_corrupt_inherited_sstable_again() {
+    let place = prepared("beach load rows --sorted; beach load rows --sorted --in other; mkdir b");
+    let script = "cd $DIR; mount -t tmpfs none b || exit 77
+        set -e; export BEACH_DB=s; first=$(beach -q backup b)
+        printf sand | dd of=$(ls -S $first/*.sst | head -n 1) bs=1 seek=20000 conv=notrunc
+        beach backup b --keep 1; beach --db new restore b; beach diff s new";
+    let Some(ran) = with_mounts(&place, Need::Mount, script) else { return };
+    ran.expect(0).stderr_has("fresh copy").stderr_has(", 1 of them new");
+}
+
+#[test]
+fn restore_names_the_backup_of_an_earlier_store() {
+    let place = prepared("beach put old 1; beach backup b; beach put old 2; beach backup b");
+    shell(&place, "beach --db same restore b").expect(0).quietly();
+    shell(&place, "rm -r s; beach put new 1; beach backup b; rm -r s").expect(0);
+    shell(&place, "beach restore b 2>&1 | sed -n 's/.*run: //p' | sh").expect(0);
+    shell(&place, "beach scan; beach --db s-earlier scan").prints("new\t1\nold\t2\n");
+}
+
+#[test]
+fn a_repair_without_a_manifest_says_that_its_backup_added_nothing() {
+    let place = prepared(
+        "beach load rows; beach compact; beach put a 1; beach backup b; rm s/MAN* s/*.sst",
+    );
+    let ran = shell(&place, "beach repair -o saved --with b").expect(6).stderr_has("added nothing");
+    let (_, command) = ran.err.split_once("instead, run: ").expect("a command");
+    shell(&place, command.lines().next().expect("a line")).expect(0);
+    shell(&place, "beach --db s-restored scan --count").prints("3001\n");
 }

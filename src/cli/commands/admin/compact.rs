@@ -1,5 +1,6 @@
 //! `compact`: compacts a range of keys and reports the result.
 
+use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -8,28 +9,80 @@ use crate::cli::args::{CompressionArgs, RangeArgs};
 use crate::cli::{
     Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, size,
 };
-use crate::cli::{range, store};
+use crate::cli::{range, store, undo_file};
 use crate::inspect::versions::KeyRange;
+use crate::vfs::Vfs as _;
+use crate::vfs::os::OsVfs;
 use crate::{Db, Error, LevelStats};
 
 /// How often the progress bar is updated and signals are checked.
 const TICK: Duration = Duration::from_millis(20);
+
+/// The part of a store that the command works on.
+enum Scope {
+    /// A range of user keys in the keyspace of `--in`.
+    Range(KeyRange),
+    /// All SSTables.
+    Tables,
+    /// All SSTables, and the history, which is erased.
+    TablesAndHistory,
+}
 
 /// Compacts everything in the range into one sorted run.
 pub(in crate::cli::commands) fn compact(
     args: &Args,
     options: &RangeArgs,
     compression: CompressionArgs,
+    keep_history: bool,
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(&args.common, options, None)?;
+    if args.store.keyspace.is_some() || range != KeyRange::default() {
+        return compact_scope(args, &Scope::Range(range), compression, out);
+    }
+    if keep_history {
+        return compact_scope(args, &Scope::Tables, compression, out);
+    }
+
+    let dir = args.store.dir()?;
+    let names_before = OsVfs.list(dir).unwrap_or_default();
+    let status = compact_scope(args, &Scope::TablesAndHistory, compression, out)?;
+    out.flush_stdout()?;
+    if !out.is_json() {
+        hint_erased_history(dir, names_before, out);
+    }
+    undo_file::warn_of_leftovers(dir, out);
+    Ok(status)
+}
+
+/// Names the files of the history that are no longer in the store's directory.
+fn hint_erased_history(dir: &Path, mut names: Vec<String>, out: &mut Output) {
+    names.retain(|name| !dir.join(name).exists());
+    let has_retained = names.iter().any(|name| name.contains(".wal") || name.contains(".ingest"));
+    let has_manifests = names.iter().any(|name| name.starts_with("MANIFEST"));
+
+    let erased = match (has_retained, has_manifests) {
+        (true, true) => "the retained WALs and the old manifests",
+        (true, false) => "the retained WALs",
+        (false, true) => "the old manifests",
+        (false, false) => return,
+    };
+    out.hint(format_args!("erased {erased}; --keep-history keeps them"));
+}
+
+fn compact_scope(
+    args: &Args,
+    scope: &Scope,
+    compression: CompressionArgs,
+    out: &mut Output,
+) -> CliResult {
     #[cfg(all(feature = "server", unix))]
     if store::is_served(args.store.dir()?) {
         if compression.is_given() {
             let what = "a server has the store open; to change the compression, restart the server with --compression";
             return Err(CommandError::Usage(what.to_owned()));
         }
-        return compact_via_server(args, &range, out);
+        return compact_via_server(args, scope, out);
     }
 
     if let Some(warning) = compression.warning() {
@@ -46,7 +99,12 @@ pub(in crate::cli::commands) fn compact(
         store::open_writer(args, /* create */ false, out)?
     };
     store::hint_if_unknown_keyspace(args, &db, out);
-    let range = range::within(args, store::existing_keyspace(args, &db)?, range);
+    let range = match scope {
+        Scope::Range(range) => {
+            range::in_keyspace(store::existing_keyspace(args, &db)?, range.clone())
+        }
+        Scope::Tables | Scope::TablesAndHistory => KeyRange::default(),
+    };
 
     // From here on, a signal cancels the running compaction and closes the store cleanly.
     let shutdown = ShutdownGuard::begin();
@@ -54,7 +112,11 @@ pub(in crate::cli::commands) fn compact(
     let flushed = db.stats().memtable_entries;
     if !range::is_empty(&range) {
         let db: &Db = &db;
-        let work = || db.compact(range::bounds(&range));
+        let work = || match scope {
+            Scope::Range(_) => db.compact(range::bounds(&range)),
+            Scope::Tables => db.compact_keeping_history(),
+            Scope::TablesAndHistory => db.compact_all(),
+        };
         run(db, estimated_input_bytes(db, &range), &work, &shutdown, out)?;
     }
 
@@ -69,7 +131,7 @@ pub(in crate::cli::commands) fn compact(
 /// Runs the compaction in the server that has the store open. The statistics include work that the
 /// server does for other clients meanwhile.
 #[cfg(all(feature = "server", unix))]
-fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliResult {
+fn compact_via_server(args: &Args, scope: &Scope, out: &mut Output) -> CliResult {
     use crate::cli::store::remote::RemoteStore;
     use crate::cli::waiting;
 
@@ -77,11 +139,16 @@ fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliRes
         |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
     let (before, flushed) = store::read(args, out, read_totals)?;
 
-    let name = args.store.keyspace.as_deref();
-    let [from, to] = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
-    let words = [name.unwrap_or("default").as_bytes(), from, to];
-    let is_whole = name.is_none() && *range == KeyRange::default();
-    let counters = RemoteStore::compact(args, if is_whole { &[] } else { &words })?;
+    let words: &[&[u8]] = match scope {
+        Scope::Range(range) => &[
+            args.store.keyspace_name().as_bytes(),
+            range.from.as_deref().unwrap_or_default(),
+            range.to.as_deref().unwrap_or_default(),
+        ],
+        Scope::Tables => &[b"KEEPHISTORY"],
+        Scope::TablesAndHistory => &[],
+    };
+    let counters = RemoteStore::compact(args, words)?;
     let Some(Ok(counters)) = counters.map(<[u64; 6]>::try_from) else {
         let why = std::io::ErrorKind::ConnectionReset.into();
         return Err(CommandError::trying("talk to the server that has the store open")(why));

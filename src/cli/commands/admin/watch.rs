@@ -16,6 +16,7 @@ use crate::cli::{Args, CliResult, Nullable, Output, Status, fields, plural, size
 use crate::inspect::utc;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
+use crate::text::datetime::date_and_time;
 use crate::{Db, Options};
 
 /// The period over which the trend of the compaction debt is measured. If it were measured over a
@@ -118,12 +119,13 @@ pub(super) fn watch(
 
         let step = WatchStep::between(&before, &after, now - then, trend);
         out.report(fields!("step", ..step: &step))?;
+        let row = step.row(out.is_terminal());
         if redraws {
             rows.truncate(ROWS_MAX - 1);
-            rows.push_front(step.row());
+            rows.push_front(row);
             draw(dir, &after, &rows, out)?;
         } else {
-            out.line(step.row())?;
+            out.line(row)?;
         }
 
         before = after;
@@ -251,7 +253,7 @@ impl WatchStep {
         }
     }
 
-    fn row(&self) -> String {
+    fn row(&self, has_local_time: bool) -> String {
         // Show decimals for rates below 1, so that a single write in a long interval does not
         // appear as 0.
         let rate = |it: f64| format!("{it:.*}", if it > 0.0 && it < 1.0 { 2 } else { 0 });
@@ -265,8 +267,9 @@ impl WatchStep {
             sign => format!("{}{}", if sign > 0 { '+' } else { '-' }, size(it.unsigned_abs())),
         };
 
+        let time = if has_local_time { date_and_time(self.time_ms) } else { utc(self.time_ms) };
         let cells = [
-            utc(self.time_ms).get(11..19).map(str::to_owned),
+            time.get(11..19).map(str::to_owned),
             self.writes_per_s.0.map(rate),
             self.reads_per_s.0.map(rate),
             self.slowest_us.0.map(slowest),
@@ -321,7 +324,8 @@ mod tests {
 
     /// Formats a row without its time column, which depends on the clock.
     fn cells(a: &StoreSample, b: &StoreSample, trend: Option<i64>) -> String {
-        let row = WatchStep::between(a, b, Duration::from_secs(2), trend).row();
+        let row = WatchStep::between(a, b, Duration::from_secs(2), trend)
+            .row(/* has_local_time */ false);
         row.split_whitespace().skip(1).collect::<Vec<_>>().join(" ")
     }
 

@@ -1,14 +1,15 @@
 //! The terminal view of `find`: one row per version, with rare details on a line below the row.
 
-use super::{details, range_delete, written};
+use super::{PrintContext, details, written};
 use crate::Keyspace;
 use crate::cli::args::FindArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED};
-use crate::cli::view::{Column, PagedRow, PagedTable, date_and_time, print_wrapped};
+use crate::cli::view::{Column, PagedRow, PagedTable, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
-use crate::inspect::find::{FindTotals, VersionFate};
+use crate::inspect::Period;
+use crate::inspect::find::{FindTotals, Removal, VersionFate};
 use crate::inspect::versions::{DeadReason, KeyVersion, VersionPlace};
-use crate::inspect::{Period, Timeline};
+use crate::text::datetime::{date_and_time, is_utc};
 
 /// A table of versions that fits the terminal.
 pub(super) struct FindView {
@@ -30,7 +31,7 @@ impl FindView {
             ("seqno", Column::Number),
             if options.values { ("value", Column::Value) } else { ("value size", Column::Number) },
             ("status", Column::Text),
-            ("written (UTC)", Column::Optional),
+            (if is_utc() { "written (UTC)" } else { "written (local)" }, Column::Optional),
             ("place", Column::Text),
         ];
         FindView {
@@ -48,7 +49,7 @@ impl FindView {
         out: &mut Output,
         version: &KeyVersion<'_>,
         state: VersionFate,
-        timeline: &Timeline,
+        PrintContext { timeline, removal, .. }: PrintContext<'_>,
     ) -> CliResult<()> {
         let key = self.has_keys.then(|| out.data.compact_key(version.key));
         let value = if version.kind.is_tombstone() {
@@ -77,8 +78,12 @@ impl FindView {
         if matches!(status_word, "dead" | "hidden") {
             notes.push(state.to_string());
         }
-        if let Some(by) = range_delete(version, state, timeline) {
-            notes.push(format!("deleted {by}"));
+        if let Some(Removal { seqno, is_range_delete: true }) = removal {
+            let mut note = format!("deleted by range delete #{seqno}");
+            if let Some(period) = timeline.period_of(seqno) {
+                note += &format!(" at {}", self.time(Some(period)));
+            }
+            notes.push(note);
         }
         notes.extend(details(out, version, self.has_values));
         if notes.is_empty() {

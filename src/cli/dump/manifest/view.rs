@@ -7,12 +7,13 @@ use std::path::Path;
 
 use crate::cli::dump::foreign_log::engines;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
-use crate::cli::view::{Rows, Width, date_and_time, print_wrapped};
+use crate::cli::view::{Rows, Width, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
 use crate::inspect::Finding;
 use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
 use crate::inspect::frames::Hole;
 use crate::inspect::manifest::{ManifestEdit, ManifestItem};
+use crate::text::datetime::{date_and_time, is_utc};
 use files::FileList;
 
 /// The widest that a column of files or keys becomes, so that a wide terminal keeps a row together.
@@ -32,6 +33,7 @@ pub(super) struct ManifestView {
     rows: Option<Rows>,
     /// The width of each of the two columns of files.
     files_width: usize,
+    time_width: usize,
     /// Whether the text of a cell was cut.
     is_shortened: bool,
     /// Whether files were counted instead of named.
@@ -134,8 +136,14 @@ impl ManifestView {
 
     fn edit(&mut self, out: &mut Output, report: &ManifestEdit) -> CliResult<()> {
         let Some(edit) = &report.edit else { return Ok(()) };
-        let time =
-            EngineCell { heading: "time (UTC)", width: 19, text: &date_and_time(edit.time_ms) };
+        let text = &date_and_time(edit.time_ms);
+        if text.len() > self.time_width {
+            // A time with an offset needs a wider column, and therefore new headings.
+            self.time_width = text.len();
+            self.rows = None;
+        }
+        let heading = if is_utc() { "time (UTC)" } else { "time (local)" };
+        let time = EngineCell { heading, width: self.time_width, text };
         let cause = EngineCell { heading: "cause", width: 10, text: &edit.reason.to_string() };
         self.row(out, report.number, &[time, cause], &FileList::of(edit))
     }

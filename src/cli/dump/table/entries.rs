@@ -7,11 +7,12 @@ use super::filter::EntryFilter;
 use super::foreign;
 use super::pretty::finding_line;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED};
-use crate::cli::view::{Column, PagedRow, PagedTable, date_and_time, print_wrapped};
+use crate::cli::view::{Column, PagedRow, PagedTable, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural};
 use crate::inspect::Finding;
 use crate::inspect::foreign::parts::{ForeignEntry, ForeignHead, ForeignItem, ForeignKind};
 use crate::inspect::table::{EntryReport, TableItem};
+use crate::text::datetime::{date_and_time, is_utc};
 use crate::vfs::File;
 use crate::{Attributes, Keyspace, Level, SeqNo, ValueKind};
 
@@ -21,7 +22,7 @@ pub(super) fn table(out: &Output) -> PagedTable {
         ("kind", Column::Text),
         ("key", Column::Key),
         ("value", Column::Value),
-        ("expires (UTC)", Column::Optional),
+        (if is_utc() { "expires (UTC)" } else { "expires (local)" }, Column::Optional),
     ];
     PagedTable::new(out, columns)
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::entries::{family_label, foreign_row, native_row};
 use super::foreign;
 use crate::SeqNo;
-use crate::cli::view::{PagedRow, date_and_time};
+use crate::cli::view::PagedRow;
 use crate::cli::{CliResult, CommandError, Dump, Output, plural};
 use crate::inspect::Origin;
 use crate::inspect::foreign::parts::{
@@ -17,6 +17,7 @@ use crate::inspect::foreign::parts::{
 };
 use crate::inspect::table::{TableItem, TableTotals, read_table};
 use crate::inspect::{Filter, Finding, Properties};
+use crate::text::datetime::format_with_zone;
 use crate::vfs::File;
 
 /// The number of entries that a summary keeps.
@@ -278,7 +279,7 @@ fn native_origin(properties: &Properties) -> String {
         (Origin::Flush, _) | (_, 0) => String::new(),
         (_, count) => format!(" of {}", plural(count as u64, "SSTable")),
     };
-    format!("{origin}{inputs} into {level}, job {job}, {} UTC", date_and_time(*created_ms))
+    format!("{origin}{inputs} into {level}, job {job}, {}", format_with_zone(*created_ms))
 }
 
 fn foreign_origin(head: &ForeignHead) -> Option<String> {
@@ -287,7 +288,7 @@ fn foreign_origin(head: &ForeignHead) -> Option<String> {
     let facts = [
         properties.ingested().map(|_| "built for ingestion".to_owned()),
         properties.family_name().map(|name| format!("column family {name}")),
-        created.map(|seconds| format!("{} UTC", date_and_time(seconds.saturating_mul(1000)))),
+        created.map(|seconds| format_with_zone(seconds.saturating_mul(1000))),
     ];
     let facts: Vec<String> = facts.into_iter().flatten().collect();
     (!facts.is_empty()).then(|| facts.join(", "))

@@ -4,22 +4,22 @@ use crate::DEFAULT_NAME;
 use crate::SeqNo;
 use crate::cli::Output;
 use crate::cli::output::{DIM, PLAIN, YELLOW};
-use crate::cli::view::{Column, PagedRow, PagedTable, date_and_time};
-
-const COLUMNS: [(&str, Column); 9] = [
-    ("", Column::Text),
-    ("seqno", Column::Number),
-    ("time UTC", Column::Optional),
-    ("op", Column::Text),
-    ("keyspace", Column::Keyspace),
-    ("key", Column::Key),
-    ("value", Column::Value),
-    ("TTL", Column::Text),
-    ("state", Column::Text),
-];
+use crate::cli::view::{Column, PagedRow, PagedTable};
+use crate::text::datetime::{date_and_time, is_utc};
 
 pub(super) fn table(out: &Output) -> PagedTable {
-    PagedTable::new(out, COLUMNS.to_vec())
+    let columns = vec![
+        ("", Column::Text),
+        ("seqno", Column::Number),
+        (if is_utc() { "time UTC" } else { "time" }, Column::Optional),
+        ("op", Column::Text),
+        ("keyspace", Column::Keyspace),
+        ("key", Column::Key),
+        ("value", Column::Value),
+        ("TTL", Column::Text),
+        ("state", Column::Text),
+    ];
+    PagedTable::new(out, columns)
 }
 
 /// Returns the brackets for the only, first, middle and last row of a batch.

@@ -357,14 +357,11 @@ impl StoreWriter {
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
         self.reader.end_undo();
         self.flush()?;
-        let is_full = from.is_none() && to.is_none();
-        let flushed = self.manifest.lock().state().last_seqno;
-        if is_full {
-            // The retained WALs still hold the deleted data that a full compaction must remove from
-            // the disk.
-            self.retained_wals.remove_all(&self.reader.files);
-        }
+        self.compact_tables(from, to)
+    }
 
+    /// Like [`StoreWriter::compact`], for the data that has already been flushed.
+    pub(crate) fn compact_tables(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
         let manual = Arc::new(ManualCompaction {
             from,
             to,
@@ -385,13 +382,7 @@ impl StoreWriter {
         if !done() {
             self.compactions.state.lock().manual.retain(|other| !Arc::ptr_eq(other, &manual));
         }
-        waited?;
-
-        if is_full && let Err(error) = self.purge_manifests(flushed) {
-            self.record_failed_job(&error);
-            return Err(error);
-        }
-        Ok(())
+        waited
     }
 
     /// Runs the flushes and compactions that the earlier writes have made necessary.
@@ -552,7 +543,7 @@ pub(super) fn job_range(job: &Job, version: &Version) -> JobRange {
 }
 
 /// The error that a cancelled job returns. Threads that wait for the job get it too.
-fn stopped_error() -> Error {
+pub(crate) fn stopped_error() -> Error {
     Error::Poisoned("compactions were stopped on this handle".to_owned())
 }
 

@@ -108,7 +108,7 @@ impl StoreWriter {
         self.notify_waiting();
     }
 
-    pub(super) fn record_failed_job(&self, error: &Error) {
+    pub(crate) fn record_failed_job(&self, error: &Error) {
         self.reader.counters.background_errors.add(1);
         self.reader.report(&Event::JobFailed { error: error.to_string() });
     }

@@ -92,3 +92,20 @@ fn the_commands_for_a_stopped_member_lead_to_a_new_cluster_with_its_data() {
     servers.write_more(1, &mut expected);
     servers.assert_all_hold(&expected);
 }
+
+/// The deleted values together exceed the limit of one transaction in a cluster.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore)]
+fn the_undo_of_large_values_works_through_every_member() {
+    let servers = TestCluster::stable(3);
+    let fill = "run: seq 24 | xargs -n 1 printf 'scan:%s\\t%01000000d\\n' | beach load";
+    assert_eq!(servers.paste(fill, "run: ", 1).0, 0);
+    let (_, before, _) = servers.beach(1, &["scan"]);
+    assert!(before.len() > 24_000_000);
+
+    for member in 1..=3 {
+        let (_, _, hint) = servers.beach(member, &["del", "--prefix", "scan:"]);
+        assert_eq!(servers.paste(&hint, "run:\n", member).0, 0);
+        assert!(servers.beach(1, &["scan"]).1 == before);
+    }
+}

@@ -1,0 +1,189 @@
+//! The undo file, in which `rewind --apply` saves its operations before it applies any of them.
+//!
+//! The undo's own writes can make the store drop the values that are not restored yet. The file is
+//! then their only copy. It is input for `apply`, with a `commit` line after each batch.
+//!
+//! Invariants:
+//! - The file gets its name only when it is complete and durable, and never replaces another file.
+//! - The file never fills its disk, because a store on a full disk drops the deleted values.
+#![allow(clippy::disallowed_methods, reason = "the engine never reads an undo file")]
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
+
+use crate::cli::{CliResult, CommandError, Output};
+use crate::inspect::rewind::{RewindTotals, UNDO_PREFIX};
+use crate::shell_command::ShellCommand;
+use crate::text::json;
+use crate::vfs::Vfs as _;
+use crate::vfs::os::OsVfs;
+
+/// A batch has at most this many operations.
+const BATCH_COUNT: usize = 1000;
+
+/// A batch of several operations has at most this many bytes, which a cluster accepts too.
+const BATCH_SIZE: usize = 4 << 20;
+
+const COMMIT_LINE: &[u8] = b"{\"op\":\"commit\"}\n";
+const SUFFIX: &str = ".ndjson";
+
+/// The last line of the file, which `apply` reads as a commit.
+#[derive(Serialize, Deserialize)]
+struct Trailer {
+    op: String,
+    summary: RewindTotals,
+    /// The checksum of all earlier lines.
+    crc32: u32,
+}
+
+/// The place of one undo's file, which need not exist.
+pub(crate) struct UndoFile {
+    dir: PathBuf,
+    name: String,
+}
+
+impl UndoFile {
+    /// Returns the file for the undo with this hash of its store, keys and target.
+    pub(crate) fn new(dir: &Path, hash: u64) -> UndoFile {
+        UndoFile { dir: dir.to_owned(), name: format!("{UNDO_PREFIX}{hash:016x}{SUFFIX}") }
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.dir.join(&self.name)
+    }
+
+    /// Verifies the file that an earlier command has left, and returns that command's summary.
+    pub(crate) fn verify(&self) -> CliResult<RewindTotals> {
+        let path = self.path();
+        let read_error = CommandError::file("read", &path);
+        let file = File::open(&path).map_err(&read_error)?;
+
+        let mut checksum = crc32fast::Hasher::new();
+        let mut last_line = None;
+        for line in BufReader::new(file).split(b'\n') {
+            if let Some(previous) = last_line.replace(line.map_err(&read_error)?) {
+                checksum.update(&previous);
+                checksum.update(b"\n");
+            }
+        }
+
+        match serde_json::from_slice::<Trailer>(&last_line.unwrap_or_default()) {
+            Ok(trailer) if trailer.crc32 == checksum.finalize() => Ok(trailer.summary),
+            _ => Err(CommandError::Damaged(format!(
+                "the undo file {} is corrupt or was edited, so it was not applied; move it elsewhere, and repeat the command to restore the values that the store still has",
+                path.display()
+            ))),
+        }
+    }
+
+    /// Starts to write the file, under a temporary name and readable only by its owner.
+    pub(crate) fn create(&self) -> CliResult<UndoWriter<'_>> {
+        // A killed command may have left a temporary file, of which nothing was applied.
+        let prefix = format!("{}.tmp-", self.name);
+        for name in OsVfs.list(&self.dir)? {
+            if name.starts_with(&prefix) {
+                let _ = fs::remove_file(self.dir.join(name));
+            }
+        }
+
+        let file = NamedTempFile::with_prefix_in(prefix, &self.dir);
+        let free = OsVfs.space(&self.dir).map_or(u64::MAX, |(free, _)| free);
+        Ok(UndoWriter {
+            target: self,
+            file: BufWriter::new(file.map_err(|error| self.save_error(error))?),
+            checksum: crc32fast::Hasher::new(),
+            room: free / 4 * 3,
+            batch_count: 0,
+            batch_size: 0,
+        })
+    }
+
+    /// Removes the file durably, once all its operations are durable in the store.
+    pub(crate) fn remove(&self) -> CliResult<()> {
+        match OsVfs.remove(&self.path()) {
+            Err(error) if !error.is_not_found() => Err(error.into()),
+            _ => Ok(OsVfs.sync_dir(&self.dir)?),
+        }
+    }
+
+    fn save_error(&self, error: io::Error) -> CommandError {
+        let what = format!(
+            "nothing was restored; name another directory with --undo-dir, because the undo file could not be saved in {}",
+            self.dir.display()
+        );
+        CommandError::Stream(what, error)
+    }
+}
+
+/// An unfinished undo file. Dropping it removes the file.
+pub(crate) struct UndoWriter<'a> {
+    target: &'a UndoFile,
+    file: BufWriter<NamedTempFile>,
+    checksum: crc32fast::Hasher,
+    /// The bytes that the file may still take.
+    room: u64,
+    batch_count: usize,
+    batch_size: usize,
+}
+
+impl UndoWriter<'_> {
+    /// Appends an operation. It begins a new batch if it does not fit into the current one.
+    pub(crate) fn add(&mut self, operation: impl Serialize) -> CliResult<()> {
+        let mut line = Vec::new();
+        json::write(&mut line, &operation).map_err(|error| self.target.save_error(error))?;
+
+        if self.batch_count == BATCH_COUNT || self.batch_size + line.len() > BATCH_SIZE {
+            self.write(COMMIT_LINE)?;
+            self.batch_count = 0;
+            self.batch_size = 0;
+        }
+        self.batch_count += 1;
+        self.batch_size += line.len();
+        self.write(&line)?;
+        self.write(b"\n")
+    }
+
+    /// Completes the file, makes its content durable, and gives it its name.
+    pub(crate) fn finish(self, summary: RewindTotals) -> CliResult<()> {
+        let UndoWriter { target, mut file, checksum, .. } = self;
+        let trailer = Trailer { op: "commit".to_owned(), summary, crc32: checksum.finalize() };
+        let save = move || -> io::Result<()> {
+            serde_json::to_writer(&mut file, &trailer)?;
+            file.write_all(b"\n")?;
+            let file = file.into_inner()?;
+            file.as_file().sync_all()?;
+            file.persist_noclobber(target.path())?;
+            Ok(())
+        };
+        save().map_err(|error| target.save_error(error))
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
+        let Some(room) = self.room.checked_sub(bytes.len() as u64) else {
+            let why = io::Error::new(ErrorKind::StorageFull, "the disk has too little free space");
+            return Err(self.target.save_error(why));
+        };
+        self.room = room;
+        self.checksum.update(bytes);
+        self.file.write_all(bytes).map_err(|error| self.target.save_error(error))
+    }
+}
+
+/// Warns of the undo files that interrupted commands have left in a store's directory.
+pub(crate) fn warn_of_leftovers(store: &Path, out: &mut Output) {
+    let names = OsVfs.list(store).unwrap_or_default();
+    for name in names.iter().filter(|name| name.starts_with(UNDO_PREFIX)) {
+        let path = store.join(name);
+        let what = format!("{} has the values of an interrupted undo", path.display());
+        if name.ends_with(SUFFIX) {
+            let apply = ShellCommand::beach(store).words("apply --batch 0").path(&path);
+            out.warn(format_args!("{what}; to restore them before you remove it, run: {apply}"));
+        } else {
+            out.warn(format_args!("{what}, which has changed nothing; you can remove the file"));
+        }
+    }
+}
