@@ -49,7 +49,8 @@ const COMPACT: Case = Case {
 const UNDO: Case = Case {
     setup: "head -n 1100 ../rows | beach load; beach compact; beach config old-logs=8K memtable=16K
         beach del --prefix order: 2>&1 | tail -n 1 > undo.sh",
-    command: "sh undo.sh",
+    // After a finished undo, the store may be unable to prove that nothing is left to do.
+    command: "sh undo.sh || { [ $? = 6 ] && [ $(beach scan --count) = 1100 ]; }",
     is_done: "[ $(beach scan --count) = 1100 ]",
     // Once keys are back, the store's own upkeep may drop the deleted values at any time.
     recover: "beach exists order:00000 > /dev/null && beach compact > /dev/null
