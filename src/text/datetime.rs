@@ -2,6 +2,7 @@
 //!
 //! Invariant: [`parse`] reads a formatted time as the second that it was formatted from.
 
+use std::cell::RefCell;
 use std::sync::LazyLock;
 
 use chrono::{DateTime, FixedOffset, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
@@ -81,6 +82,22 @@ fn parse_without_zone(text: &str, now: NaiveDateTime) -> Option<NaiveDateTime> {
 /// Formats a local time to the second, as in `2026-03-01 14:30:05`. A time that occurs twice,
 /// because daylight saving time ends, also gets its offset.
 pub(crate) fn date_and_time(time_ms: u64) -> String {
+    thread_local! {
+        /// The last second and its text. Most rows of a dump repeat it, and zone rules are slow.
+        static LAST: RefCell<Option<(u64, String)>> = const { RefCell::new(None) };
+    }
+    let second = time_ms / 1000;
+    LAST.with_borrow_mut(|last| match last {
+        Some((last_second, text)) if *last_second == second => text.clone(),
+        _ => {
+            let text = format_local(time_ms);
+            *last = Some((second, text.clone()));
+            text
+        }
+    })
+}
+
+fn format_local(time_ms: u64) -> String {
     let Some(time) = local_time(time_ms) else { return clock_reading(time_ms, 0) };
     let text = clock_reading(time_ms, time.offset().local_minus_utc());
     if time.naive_local().and_local_timezone(Local).single() == Some(time) {
