@@ -45,6 +45,8 @@ pub mod salvage;
 #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the dump programs select keys"))]
 pub(crate) mod selection;
 pub mod table;
+#[cfg(feature = "cli")]
+pub(crate) mod unclosed;
 pub mod versions;
 pub mod view;
 pub mod wal;

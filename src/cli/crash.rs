@@ -6,6 +6,7 @@ mod campaign;
 #[cfg(all(feature = "server", unix))]
 mod cluster;
 mod damage;
+mod evidence;
 #[cfg(unix)]
 mod mutants;
 mod power;

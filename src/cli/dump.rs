@@ -6,6 +6,7 @@
 
 mod foreign_log;
 mod foreign_value;
+mod hex_dump;
 mod keyspace_legend;
 mod manifest;
 mod selection;
@@ -78,6 +79,7 @@ pub(crate) struct Dump<'o> {
     recovery_command: Option<String>,
     /// Whether the keyspace names of the current store have yet to be printed.
     is_legend_due: bool,
+    lazy_legend: Option<keyspace_legend::LazyLegend>,
 }
 
 impl<'o> Dump<'o> {
@@ -91,6 +93,7 @@ impl<'o> Dump<'o> {
             elsewhere: Vec::new(),
             recovery_command: None,
             is_legend_due: false,
+            lazy_legend: None,
         }
     }
 
@@ -327,6 +330,9 @@ impl<'o> Dump<'o> {
     }
 
     fn header(&mut self, header: &FileHeader) -> CliResult<()> {
+        if let Some(legend) = &mut self.lazy_legend {
+            legend.header = header.header;
+        }
         self.out.report(fields!(
             "header",
             path: ByteString::of(&header.path),

@@ -7,6 +7,7 @@
 mod keys;
 mod paged;
 mod sstables;
+mod unclosed;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use crate::{DEFAULT_NAME, Keyspace, Options, ReadPlan};
 pub(crate) use keys::{KeyRoom, KeyShortener};
 pub(crate) use paged::{Column, PagedRow, PagedTable};
 pub(crate) use sstables::{SstableRow, print_sstables};
+pub(crate) use unclosed::unclosed_notice;
 
 /// The spaces between two columns.
 const GAP: &str = "  ";

@@ -247,6 +247,6 @@ impl<E: From<Error>> Check<'_, E> {
         });
         self.report_result(named)?;
         self.report_result(directory::check_settings(vfs, view).map(Vec::from_iter))?;
-        self.report_all(directory::check_unnamed(vfs, view)?)
+        self.report_all(directory::check_unnamed(vfs, view, self.report.damaged > 0)?)
     }
 }

@@ -39,7 +39,8 @@ use crate::vfs::{File, Vfs, open_if_exists};
 pub fn check_directory(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
     let mut findings = check_named(view)?;
     findings.extend(check_settings(vfs, view)?);
-    findings.extend(check_unnamed(vfs, view)?);
+    let is_corrupt = view.findings.iter().chain(&findings).any(Finding::is_damage);
+    findings.extend(check_unnamed(vfs, view, is_corrupt)?);
     Ok(findings)
 }
 
@@ -118,15 +119,25 @@ fn check_header(
 /// manifests, and non-BeachDB files.
 ///
 /// Without a reliable manifest, only non-BeachDB files and temporary files are reported.
-pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
-    let removed = "a crash can leave this behind; the next writer that opens the store removes it";
+pub(super) fn check_unnamed(
+    vfs: &dyn Vfs,
+    view: &StoreView,
+    is_corrupt: bool,
+) -> Result<Vec<Finding>> {
+    // A writer may refuse to open a corrupt store.
+    let fate = if is_corrupt {
+        "keep it until the store is repaired"
+    } else {
+        "the next writer that opens the store removes it"
+    };
+    let leftover_reason = format!("a crash can leave this behind; {fate}");
     let mut findings: Vec<Finding> = Vec::new();
     for (name, path) in view.others() {
         let leftover = match name {
             FileName::Current | FileName::Lock | FileName::OldLog(_) => continue,
             FileName::TableAside(_) if is_table_kept(&path) => continue,
             FileName::Table(_) | FileName::Log(_) | FileName::Manifest(_) => {
-                findings.extend(check_unreferenced_file(vfs, view, name, path)?);
+                findings.extend(check_unreferenced_file(vfs, view, name, path, fate)?);
                 continue;
             }
             FileName::Other if path.ends_with(RESERVE) || path.ends_with(SETTINGS) => continue,
@@ -156,7 +167,7 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Findi
                 "an SSTable that is unfinished, or is obsolete but still being read"
             }
         };
-        findings.push(Finding::new(Code::Leftover, path, leftover).because(removed));
+        findings.push(Finding::new(Code::Leftover, path, leftover).because(&leftover_reason));
     }
 
     if findings.is_empty() { Ok(findings) } else { recheck(vfs, view, findings) }
@@ -168,6 +179,7 @@ fn check_unreferenced_file(
     view: &StoreView,
     name: FileName,
     path: PathBuf,
+    fate: &str,
 ) -> Result<Option<Finding>> {
     let Some(state) = &view.state else { return Ok(None) };
     let current = view.manifest_number();
@@ -193,7 +205,7 @@ fn check_unreferenced_file(
         let why = "a crash cannot explain this, so the file was copied or moved here";
         return Ok(Some(Finding::new(Code::FileOfAnotherStore, path, what).because(why)));
     }
-    Ok((!is_history).then(|| orphan(path, name, state, current)))
+    Ok((!is_history).then(|| orphan(path, name, state, current, fate)))
 }
 
 /// Whether a manifest records nothing but the creation of an empty store.
@@ -202,7 +214,13 @@ fn is_unused_manifest(file: &dyn File) -> Result<bool> {
     Ok(live_files::is_first_manifest(file)? && totals.edits == 1 && totals.state.tree.count() == 0)
 }
 
-fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumber>) -> Finding {
+fn orphan(
+    path: PathBuf,
+    name: FileName,
+    state: &State,
+    current: Option<FileNumber>,
+    fate: &str,
+) -> Finding {
     let number = name.number().unwrap_or_default();
     let (what, why) = match name {
         FileName::Manifest(_) if current.is_some_and(|current| number > current) => (
@@ -221,7 +239,7 @@ fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumb
             "it was replaced, or a job was interrupted or is still writing it",
         ),
     };
-    let why = format!("{why}; the next writer that opens the store removes it");
+    let why = format!("{why}; {fate}");
     Finding::new(Code::Orphan, path, what).because(why)
 }
 

@@ -4,6 +4,7 @@
 pub(crate) mod bank;
 pub mod concurrent_faults;
 pub(crate) mod controller;
+pub(crate) mod evidence;
 pub(crate) mod expected_state;
 pub(super) mod failpoints;
 mod protocol;

@@ -169,24 +169,25 @@ impl Supervisor {
             };
             if at_call(call) { Reply::Continue } else { Reply::Kill }
         };
-        self.run_detailed(command, at_call, meanwhile)
+        self.run_detailed(command, |_| (), at_call, meanwhile)
     }
 
     /// Like [`Supervisor::run`], but `at_call` learns more about each call, and can end a write
-    /// halfway.
+    /// halfway. `on_start` receives the id of the command's process.
     pub(crate) fn run_detailed(
         self,
         command: Command,
+        on_start: impl FnOnce(u32) + Send,
         at_call: impl FnMut(CallEvent) -> Reply + Send,
         meanwhile: impl FnMut() -> bool,
     ) -> io::Result<ExitStatus> {
         #[cfg(target_os = "linux")]
         if self.is_tracing {
             let mut observer = kill_points::KillPoints::new(at_call);
-            return self.run_observed(command, &mut observer, meanwhile);
+            return self.run_observed(command, on_start, &mut observer, meanwhile);
         }
         drop(at_call);
-        self.supervise(command, |child| ChildProcess::from(child).wait(), meanwhile)
+        self.supervise(command, on_start, |child| ChildProcess::from(child).wait(), meanwhile)
     }
 
     /// Like [`Supervisor::run`], but always traces, and reports every event to `observer`.
@@ -194,18 +195,20 @@ impl Supervisor {
     pub(crate) fn run_observed(
         self,
         mut command: Command,
+        on_start: impl FnOnce(u32) + Send,
         observer: &mut (impl Observer + Send),
         meanwhile: impl FnMut() -> bool,
     ) -> io::Result<ExitStatus> {
         ptrace::prepare(&mut command);
         let follow = move |child: Child| event_loop::follow(Pid::from_child(&child), observer);
-        self.supervise(command, follow, meanwhile)
+        self.supervise(command, on_start, follow, meanwhile)
     }
 
     /// Spawns the command on a new thread, on which `wait` then waits for the child to exit.
     fn supervise(
         self,
         mut command: Command,
+        on_start: impl FnOnce(u32) + Send,
         wait: impl FnOnce(Child) -> io::Result<ExitStatus> + Send,
         mut meanwhile: impl FnMut() -> bool,
     ) -> io::Result<ExitStatus> {
@@ -214,6 +217,7 @@ impl Supervisor {
         let caller = std::thread::current();
         let follow = move || -> io::Result<ExitStatus> {
             let ended = ProcessGroup::spawn(&mut command).and_then(|(child, group)| {
+                on_start(child.id());
                 group_sender.send(group).map_err(io::Error::other)?;
                 wait(child)
             });

@@ -37,3 +37,10 @@ pub(crate) fn set_times(path: &Path, time_ns: i64) -> io::Result<()> {
     let times = Timestamps { last_access: time, last_modification: time };
     Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
+
+/// Creates a FIFO with the permissions of `mode`.
+pub(crate) fn create_fifo(path: &Path, mode: u32) -> io::Result<()> {
+    use rustix::fs::{CWD, FileType, Mode, mknodat};
+
+    Ok(mknodat(CWD, path, FileType::Fifo, Mode::from_raw_mode(mode), 0)?)
+}

@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
 use parking_lot::Mutex;
-use tempfile::TempDir;
+use tempfile::{Builder, TempDir};
 
 use crate::error::{Error, Result};
 
@@ -16,8 +16,23 @@ pub(crate) struct ScratchDir(TempDir);
 impl ScratchDir {
     /// Creates a new directory, whose name begins with `beach-` and `purpose`. An existing directory
     /// is never used, because it may belong to another process.
+    ///
+    /// Only its owner can enter the directory, because it may get a copy of a private store.
     pub(crate) fn create(purpose: &str) -> Result<ScratchDir> {
-        match TempDir::with_prefix(format!("beach-{purpose}-")) {
+        let builder = &mut Builder::new();
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        ScratchDir::build(builder, purpose)
+    }
+
+    /// Like [`ScratchDir::create`], for files that a command of another user may have to read.
+    #[cfg(not(target_family = "wasm"))]
+    pub(crate) fn create_readable(purpose: &str) -> Result<ScratchDir> {
+        ScratchDir::build(&Builder::new(), purpose)
+    }
+
+    fn build(builder: &Builder<'_, '_>, purpose: &str) -> Result<ScratchDir> {
+        match builder.clone().prefix(&format!("beach-{purpose}-")).tempdir() {
             Ok(dir) => Ok(ScratchDir(dir)),
             Err(error) => Err(Error::io("create a directory in", std::env::temp_dir(), error)),
         }

@@ -17,6 +17,8 @@ mod compact;
 mod container;
 mod corruption;
 mod cost;
+#[cfg(target_os = "linux")]
+mod crash_evidence;
 mod delete;
 mod disk;
 mod dump_file;
@@ -52,6 +54,8 @@ mod signals;
 mod stores;
 mod suggestions;
 pub(crate) mod terminal;
+#[cfg(unix)]
+mod tips;
 mod tour;
 mod undo;
 mod usage;

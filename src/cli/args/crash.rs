@@ -36,7 +36,7 @@ pub(crate) enum CrashVerb {
     ///
     /// To test your own program, in any language, put
     /// its command after `--`. The program must write to the store given by --db, or to any
-    /// database that --dump can print. Before each operation, it must print that operation to
+    /// database that --dump can print. No copy is made then, so name a scratch store. Before each operation, it must print that operation to
     /// standard output, unbuffered, in the format of `beach apply`. It must print a line `ok` once
     /// the database has acknowledged all operations so far:
     ///
@@ -229,6 +229,9 @@ pub(crate) struct KillArgs {
     /// to occur
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,
+    /// Print a row for each kill, as on a terminal, even into a pipe
+    #[arg(long)]
+    pub pretty: bool,
 }
 
 /// The default size of a test campaign.

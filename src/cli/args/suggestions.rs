@@ -1,6 +1,7 @@
 //! Improves the tips in usage errors.
 
 use std::ffi::OsString;
+use std::io::IsTerminal;
 use std::path::{self, Path};
 
 use clap::Command;
@@ -29,6 +30,9 @@ const POINTERS: &[(&str, &str)] = &[
     ("use", "`--keyspace NAME` selects a keyspace; `use` works only at the prompt and in scripts"),
 ];
 
+/// The options with which other programs name a store.
+const STORE_OPTIONS: [&str; 3] = ["--dir", "--path", "--store"];
+
 /// The commands of `beach-crash` that only Unix has, besides `cluster`.
 const UNIX_CAMPAIGNS: [&str; 2] = ["server", "mutants"];
 
@@ -43,7 +47,7 @@ fn is_destructive(name: &str) -> bool {
         .any(|row| row.access == Access::Destroys && row.name.rsplit(' ').next() == Some(name))
 }
 
-/// Removes destructive commands from an error's suggestions, and adds a tip for a known habit.
+/// Removes destructive commands and weak matches from an error's suggestions, and adds a tip for a known habit.
 pub(super) fn improve(
     mut error: clap::Error,
     program: &Command,
@@ -57,10 +61,14 @@ pub(super) fn improve(
         return clap::Error::raw(error.kind(), why);
     }
 
+    let typed = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
+    let typed = typed.map(ToString::to_string).unwrap_or_default();
+    let is_usage_guessed = error.get(ContextKind::SuggestedArg).is_some();
+    remove_weak_options(&mut error, &typed);
     if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
         names.retain(|name| {
             let command = program.find_subcommand(name).map_or(name.as_str(), Command::get_name);
-            !is_destructive(command)
+            !is_destructive(command) && is_close(&typed, name)
         });
         if !names.is_empty() {
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));
@@ -68,8 +76,12 @@ pub(super) fn improve(
     }
 
     let tip = match program.get_name() {
+        _ if STORE_OPTIONS.contains(&typed.as_str()) && has_db_option(program, words) => {
+            Some("`--db DIR` names the store".to_owned())
+        }
         "beach" => tip(&error, words),
         "beach-crash" => crash_tip(&error, words),
+        _ if typed.starts_with("--") => pointer(&typed),
         _ => None,
     };
     if let Some(tip) = tip {
@@ -77,22 +89,73 @@ pub(super) fn improve(
         error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
+    // Clap puts its suggestion into the usage line as well.
+    if is_usage_guessed && error.get(ContextKind::SuggestedArg).is_none() {
+        error.remove(ContextKind::Usage);
+    }
     error
 }
 
+/// Whether a typed word is probably a typo of a name, or a shorter or longer form of it.
+fn is_close(typed: &str, name: &str) -> bool {
+    let typed = typed.trim_start_matches('-').to_lowercase();
+    let name = name.trim_start_matches('-');
+    let typos_max = (typed.len().max(name.len()) + 1) / 4;
+    name.starts_with(&typed)
+        || typed.starts_with(name)
+        || strsim::osa_distance(&typed, name) <= typos_max
+}
+
+fn remove_weak_options(error: &mut clap::Error, typed: &str) {
+    if error.get(ContextKind::SuggestedArg).is_some_and(|name| !is_close(typed, &name.to_string()))
+    {
+        error.remove(ContextKind::SuggestedArg);
+    }
+
+    // Clap suggests the option of a subcommand as a sentence, like "'scan --count' exists".
+    if let Some(ContextValue::StyledStrs(mut tips)) = error.remove(ContextKind::Suggested) {
+        tips.retain(|tip| {
+            let text = tip.to_string();
+            let option = text.strip_suffix("' exists").and_then(|it| it.rsplit(' ').next());
+            option.is_none_or(|name| is_close(typed, name))
+        });
+        if !tips.is_empty() {
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+        }
+    }
+}
+
+/// Whether the program, or the subcommand that the words name, takes `--db`.
+fn has_db_option(program: &Command, words: &[OsString]) -> bool {
+    let subcommand = words.iter().skip(1).find_map(|word| program.find_subcommand(word));
+    let mut options = subcommand.into_iter().chain([program]).flat_map(Command::get_arguments);
+    options.any(|option| option.get_long() == Some("db"))
+}
+
+fn pointer(word: &str) -> Option<String> {
+    let is_habit = |habits: &str| habits.split(' ').any(|habit| habit.eq_ignore_ascii_case(word));
+    POINTERS.iter().find(|(habits, _)| is_habit(habits)).map(|(_, tip)| (*tip).to_owned())
+}
+
 fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
+    let has_word = |wanted: &str| words.iter().any(|word| word == wanted);
+    let is_put = has_word("put") || has_word("set");
+    if is_put && error.kind() == ErrorKind::MissingRequiredArgument {
+        let lacks_value = error.get(ContextKind::InvalidArg)?.to_string() == "<VALUE>";
+        return (lacks_value && !std::io::stdin().is_terminal())
+            .then(|| "`beach put KEY -` reads the value from standard input".to_owned());
+    }
+
     let command = error.get(ContextKind::InvalidSubcommand);
     let ContextValue::String(word) = command.or(error.get(ContextKind::InvalidArg))? else {
         return None;
     };
-    let is_habit = |habits: &str| habits.split(' ').any(|habit| habit.eq_ignore_ascii_case(word));
-    if let Some((_, tip)) = POINTERS.iter().find(|(habits, _)| is_habit(habits))
+    if let Some(tip) = pointer(word)
         && (command.is_some() || word.starts_with("--"))
     {
-        return Some((*tip).to_owned());
+        return Some(tip);
     }
 
-    let has_word = |wanted: &str| words.iter().any(|word| word == wanted);
     if command.is_some() {
         let path = Path::new(word);
         let is_path = word.contains(path::is_separator) || live_files::is_dir(&OsVfs, path);
@@ -104,7 +167,7 @@ fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
     }
 
     let is_surplus = error.kind() == ErrorKind::UnknownArgument && !word.starts_with('-');
-    (is_surplus && (has_word("put") || has_word("set"))).then(|| {
+    (is_surplus && is_put).then(|| {
         "`put` takes a key and a value; name the store with --db DIR, and quote a value with spaces"
             .to_owned()
     })
@@ -120,8 +183,9 @@ fn crash_tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
         _ => return None,
     };
     let is_typo = word.starts_with('-') || error.get(ContextKind::SuggestedSubcommand).is_some();
-    if is_typo && !live_files::is_dir(&OsVfs, Path::new(&word)) {
-        return None;
+    if !live_files::is_dir(&OsVfs, Path::new(&word)) {
+        let tip = "`beach-crash run` tests BeachDB, and your own program goes after `run --`";
+        return (!is_typo).then(|| tip.to_owned());
     }
     let command = ShellCommand::new("beach-crash run").option("--db", &word);
     Some(format!("a program goes after `run --`; to test a copy of a store, run: {command}"))

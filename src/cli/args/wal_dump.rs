@@ -64,6 +64,11 @@ pub(crate) struct WalArgs {
     /// Follow from the end, like `tail -f`: show only what is written from now on
     #[arg(long, conflicts_with_all = ["since", "until", "from_seq", "to_seq", "old"])]
     pub tail: bool,
+    /// Show an annotated hex dump, including the bytes of corrupt frames. For keys and values in
+    /// hexadecimal, see --enc
+    #[arg(long, conflicts_with_all = ["ops", "pretty", "json", "old", "follow", "tail", "unverified"])]
+    #[arg(conflicts_with_all = ["since", "until", "from_seq", "to_seq", "op", "last", "stats"])]
+    pub hex: bool,
     /// Print only the readable part of truncated and corrupt records (LevelDB, RocksDB and Pebble)
     #[arg(long, conflicts_with_all = ["ops", "pretty", "physical", "key", "follow", "tail"])]
     #[arg(conflicts_with_all = ["since", "until", "from_seq", "to_seq", "op", "last", "stats"])]

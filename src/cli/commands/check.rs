@@ -3,9 +3,10 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use crate::cli::output::{GREEN, RED};
+use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::store::foreign;
 use crate::cli::store::kind::StoreKind;
+use crate::cli::view::{print_wrapped, unclosed_notice};
 use crate::cli::{
     Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, counted, fields, finding,
     plural, size,
@@ -13,6 +14,7 @@ use crate::cli::{
 use crate::inspect::Code;
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};
+use crate::inspect::unclosed::LogEnd;
 use crate::runtime::limits::processors;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
@@ -38,6 +40,14 @@ pub(super) fn check(
     let dir = args.store.dir()?;
     let mut report = check_store(dir, out)?;
     let covered = if with_coverage { Some(report_coverage(dir, &mut report, out)?) } else { None };
+    if out.is_terminal()
+        && !out.is_json()
+        && report.is_sound()
+        && let Ok(newest) = LogEnd::of_store(dir)
+        && let Some(notice) = unclosed_notice(&newest)
+    {
+        print_wrapped(out, YELLOW, &notice)?;
+    }
     let status = end(&report, covered, /* has_unread_log */ false, out)?;
     if report.damaged > 0 && !out.is_json() {
         out.flush_stdout()?;

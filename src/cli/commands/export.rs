@@ -56,6 +56,11 @@ pub(super) fn dump(
     }
 
     let destination = Destination::open(path, args.store.dir()?)?;
+    if format == Format::Ndjson
+        && let Some(path) = path
+    {
+        hint_at_format(args, path, out);
+    }
     let mut exporter = Exporter::start(destination, format, style, out)?;
     for (name, keyspace) in keyspaces {
         warn_if_unknown(args, keyspace, out);
@@ -81,6 +86,19 @@ pub(super) fn dump(
     // The dump of a corrupt foreign store also gets a valid end line, so that it can be loaded.
     exporter.finish(out)?;
     source.end(out)
+}
+
+/// Says that the name of the file does not select the format, unless `--format` was given.
+fn hint_at_format(args: &Args, path: &Path, out: &mut Output) {
+    let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    let has_format = args.words.iter().any(|word| word.as_encoded_bytes().starts_with(b"--format"));
+    if matches!(extension.as_str(), "csv" | "tsv") && !has_format {
+        let name = extension.to_uppercase();
+        out.hint(format_args!(
+            "{} gets NDJSON; for {name}, add --format {extension}",
+            path.display()
+        ));
+    }
 }
 
 /// Warns if the keyspace of `--in` does not exist. A misspelt name gives a valid but empty dump, so

@@ -5,13 +5,15 @@ mod report;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::evidence::EvidenceView;
 use super::user_commands::parse_dump;
 use super::{INTERRUPT, campaign};
 use crate::cli::args::crash::{KillArgs, ProgramArgs, RunArgs};
-use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, waiting};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, plural, waiting};
 use crate::lab::program::criterion::Criterion;
+use crate::lab::program::kill::execution::Aim;
 use crate::lab::program::kill::judge::ProgramFailure;
-use crate::lab::program::kill::{KillOptions, KillTest, Round};
+use crate::lab::program::kill::{Judge, KillOptions, KillTest, Round};
 
 /// The default of `--wait`.
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
@@ -30,6 +32,7 @@ pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
         kill_at: &own.kill_at,
         wants_tracing: !own.no_trace,
         wait: own.wait,
+        duration: args.kills.duration.map(Duration::from_secs),
         seed: campaign::seed_or_random(args.kills.seed),
         interrupt: INTERRUPT,
     })?;
@@ -37,7 +40,22 @@ pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
         out.warn("cannot trace system calls here (this needs ptrace, on Linux 5.3 or later): the program is killed only at random moments");
     }
 
-    match run_rounds(&mut test, &args.kills, out)? {
+    if let (None, Criterion::Db(store), Judge::Keys(judge)) =
+        (&args.dir, test.options.criterion, &test.judge)
+        && judge.key_count() > 0
+    {
+        let keys = plural(judge.key_count(), "key");
+        out.warn(format_args!(
+            "the program writes to the store {} itself, which already has {keys}",
+            store.display()
+        ));
+    }
+
+    let mut view = EvidenceView::new(&args.kills, Some(test.options.criterion), out);
+    let failure = run_rounds(&mut test, &args.kills, &mut view, out)?;
+    view.print(&test.take_evidence(), out)?;
+    view.end(out)?;
+    match failure {
         None => test.conclude(out),
         Some(failure) => test.report_failure(failure, out),
     }
@@ -47,6 +65,7 @@ pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
 fn run_rounds(
     test: &mut KillTest<'_>,
     extent: &KillArgs,
+    view: &mut EvidenceView,
     out: &mut Output,
 ) -> CliResult<Option<ProgramFailure>> {
     let usual = match test.options.kill_at.len() as u64 {
@@ -55,47 +74,34 @@ fn run_rounds(
     };
     let cycles = extent.cycles.or(extent.duration.is_none().then_some(usual));
     let began = waiting::now();
-    let has_used = |share: f64| {
-        extent.duration.is_some_and(|it| began.elapsed().as_secs_f64() >= it as f64 * share)
-    };
+    let is_late = || extent.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
 
     if test.chooses_steps() && cycles != Some(0) {
-        let mut progress = out.count_bar("steps of the first start", None);
-        let failure = test.kill_first_start(&mut |steps| {
-            progress.set(steps);
-            !has_used(0.5)
-        })?;
-        drop(progress);
-        if failure.is_some() {
+        let failure = kill_first_start(test, view, out)?;
+        if failure.is_some() || test.runs_once {
             return Ok(failure);
-        }
-
-        if !test.is_first_start_done {
-            let why = if has_used(0.5) {
-                "half of the time was used; raise --duration"
-            } else {
-                "it has too many for this test"
-            };
-            out.warn(format_args!(
-                "the program's first start was not killed at all of its steps, because {why}"
-            ));
         }
     }
 
-    let mut progress = out.count_bar("cycles", cycles);
+    let mut progress = view.bar("cycles", cycles, out);
     for cycle in 1..=cycles.unwrap_or(u64::MAX) {
-        let execution = test.execute(Round::Cycle(cycle))?;
+        let execution = test.execute_cycle(cycle)?;
         progress.set(cycle);
         let is_checked = execution.plan.is_checked
             || execution.site.is_none()
             || execution.has_timed_out()
             || cycles == Some(cycle)
-            || has_used(1.0);
-        report::cycle(cycle, &execution, is_checked, out)?;
-        if let Some(failure) = test.end_round(execution, is_checked)? {
+            || is_late();
+
+        let cycle_fields = report::cycle_fields(cycle, &execution, is_checked);
+        let failure = test.end_round(execution, is_checked);
+        let evidence = test.take_evidence();
+        report::cycle(cycle_fields, evidence.last(), out)?;
+        view.print(&evidence, out)?;
+        if let Some(failure) = failure? {
             return Ok(Some(failure));
         }
-        if is_checked && has_used(1.0) {
+        if is_checked && is_late() {
             break;
         }
     }
@@ -103,8 +109,50 @@ fn run_rounds(
     if !test.needs_last_start() {
         return Ok(None);
     }
-    let execution = test.execute(Round::LastStart)?;
-    Ok(test.end_round(execution, /* is_checked */ true)?)
+    Ok(test.start(Round::LastStart, Aim::Progress)?)
+}
+
+/// Kills the first start for up to half of `--duration`, and warns of whatever that leaves out.
+fn kill_first_start(
+    test: &mut KillTest<'_>,
+    view: &mut EvidenceView,
+    out: &mut Output,
+) -> CliResult<Option<ProgramFailure>> {
+    let time_limit = test.options.duration.map_or(Duration::MAX, |duration| duration / 2);
+    let mut progress = view.bar("steps of the first start", None, out);
+    let mut first_kill = None;
+    let mut is_late = false;
+    let mut printed = Ok(());
+    let failure = test.kill_first_start(&mut |steps, evidence| {
+        progress.set(steps);
+        printed = view.print(&evidence, out);
+        is_late = first_kill.get_or_insert_with(waiting::now).elapsed() >= time_limit;
+        printed.is_ok() && !is_late
+    })?;
+    drop(progress);
+    printed?;
+    view.print(&test.take_evidence(), out)?;
+
+    if test.is_data_outside() {
+        out.warn("the program's data lies outside --dir, so the test continues without restoring the starting contents");
+    }
+    if failure.is_some() {
+        return Ok(failure);
+    }
+    if test.was_learning_cut {
+        out.warn("the undisturbed start was ended early, and may have further steps; raise --duration, or lower --wait");
+    }
+    if !test.is_first_start_done {
+        let why = if is_late {
+            "half of the time was used; raise --duration"
+        } else {
+            "it has too many for this test"
+        };
+        out.warn(format_args!(
+            "the program's first start was not killed at all of its steps, because {why}"
+        ));
+    }
+    Ok(None)
 }
 
 impl ProgramArgs {

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::evidence::{EvidenceView, dump_commands};
 use super::program;
 use super::{artifacts, campaign};
 use crate::Db;
@@ -16,10 +17,12 @@ use crate::cli::{
     waiting,
 };
 use crate::lab::kill::controller;
-use crate::lab::{self, Config, EarlyEnd, FAILPOINTS, Report, StreamKind, WorkerConfig};
+use crate::lab::kill::evidence::Evidence;
+use crate::lab::{self, Config, Cycle, EarlyEnd, FAILPOINTS, Report, StreamKind, WorkerConfig};
 use crate::runtime::Runtime;
 use crate::runtime::processes::own_executable;
 use crate::runtime::threads::ThreadRuntime;
+use crate::vfs::Lock;
 
 /// The number of threads that continuously check the bank's total.
 const READERS: u64 = 2;
@@ -74,15 +77,15 @@ pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliR
         Some(dir) => TestPlace::Named(dir),
         None => TestPlace::Temporary(ScratchDir::create("crash")?),
     };
-    match &args.own.db {
+    let lock = match &args.own.db {
         Some(store) => copy_store(store, place.path())?,
         None => controller::prepare(place.path(), None)?,
-    }
-    kill_and_verify(place, &args.kills, StreamKind::Workload, args.failpoints, out)
+    };
+    kill_and_verify(place, lock, &args.kills, StreamKind::Workload, args.failpoints, out)
 }
 
 /// Checks the user's store, and copies it into the directory of the test.
-fn copy_store(store: &Path, dir: &Path) -> CliResult<()> {
+fn copy_store(store: &Path, dir: &Path) -> CliResult<Box<dyn Lock>> {
     let db = waiting::retry_while_moved(|| Db::open_read_only(store))?;
     let real_store = store.canonicalize().map_err(CommandError::file("find", store))?;
     let whole_dir = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
@@ -102,9 +105,10 @@ fn copy_store(store: &Path, dir: &Path) -> CliResult<()> {
 /// `bank`: like `run`, but the workers transfer money between accounts.
 pub(super) fn bank(args: &BankArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
-    controller::prepare(&args.dir, None)?;
+    let lock = controller::prepare(&args.dir, None)?;
     kill_and_verify(
         TestPlace::Named(&args.dir),
+        lock,
         &args.kills,
         StreamKind::Bank,
         /* failpoints */ false,
@@ -138,6 +142,7 @@ impl TestPlace<'_> {
 /// Runs the cycles and prints the result. The caller holds a [`ShutdownGuard`].
 fn kill_and_verify(
     place: TestPlace<'_>,
+    lock: Box<dyn Lock>,
     args: &KillArgs,
     kind: StreamKind,
     failpoints: bool,
@@ -159,36 +164,40 @@ fn kill_and_verify(
         worker: worker_command(place.path(), kind)?,
     };
 
-    let mut progress = out.count_bar("cycles", cycles);
+    let mut view = EvidenceView::new(args, None, out);
+    let mut progress = view.bar("cycles", cycles, out);
     let mut printed = Ok(());
     let mut killed = 0;
     let mut slowest_us = 0;
     let stopping = || signals::caught().is_some();
+    let mut on_worker = |evidence: &Evidence, cycle: Option<&Cycle>| {
+        if printed.is_ok() {
+            printed = print_worker(&mut view, evidence, cycle, out);
+        }
+        let Some(cycle) = cycle else { return };
+        killed += u64::from(cycle.killed);
+        slowest_us = cycle.reopen_us.max(slowest_us);
+        progress.set(cycle.cycle);
+        progress.note(format!(
+            "{}, opened in {} us, {slowest_us} us at most",
+            plural(killed, "kill"),
+            cycle.reopen_us
+        ));
+    };
     let (report, ended) =
-        controller::run_prepared(&config, &ThreadRuntime::default(), &stopping, &mut |cycle| {
-            killed += u64::from(cycle.killed);
-            slowest_us = cycle.reopen_us.max(slowest_us);
-            progress.set(cycle.cycle);
-            progress.note(format!(
-                "{}, opened in {} us, {slowest_us} us at most",
-                plural(killed, "kill"),
-                cycle.reopen_us
-            ));
-            if out.is_json() && printed.is_ok() {
-                printed = out.report(fields!("cycle", ..cycle)).and_then(|()| out.flush_stdout());
-            }
-        });
+        controller::run_prepared(&config, &ThreadRuntime::default(), &stopping, &mut on_worker);
     drop(progress);
+    drop(lock);
+    let printed = printed.and_then(|()| view.end(out));
     let earlier_keys = ended.as_ref().ok().copied().flatten();
     let ended = ended.map(drop);
 
     // Keep the evidence first, because any of the output below can fail.
-    let is_temporary = matches!(place, TestPlace::Temporary(_));
+    let is_named = matches!(place, TestPlace::Named(_));
     if matches!(ended, Err(EarlyEnd::Violation(..))) {
         place.keep();
     } else if let Err(interruption) = signals::check() {
-        // The summary is all that remains of a test in a temporary directory.
-        if is_temporary && ended.is_ok() {
+        if ended.is_ok() {
             print_report(out, seed, &report, 0, &[], None)?;
         }
         return Err(interruption);
@@ -210,6 +219,9 @@ fn kill_and_verify(
         }
     }
     print_report(out, seed, &report, u64::from(violation.is_some()), &missing, earlier_keys)?;
+    if view.is_shown() && (is_named || violation.is_some()) {
+        print_dump_commands(&config.dir.join("store"), out)?;
+    }
     if !missing.is_empty() {
         out.flush_stdout()?;
         out.error(format!(
@@ -225,6 +237,32 @@ fn kill_and_verify(
     let describe =
         |(cycle, broken)| format!("seed {seed}, cycle {cycle}: {broken}; {left} {artifact}");
     campaign::verdict(violation.map(describe), out)
+}
+
+fn print_worker(
+    view: &mut EvidenceView,
+    evidence: &Evidence,
+    cycle: Option<&Cycle>,
+    out: &mut Output,
+) -> CliResult<()> {
+    if let Some(cycle) = cycle {
+        let Evidence { pid, killed_at, replay, verdict, .. } = evidence;
+        let dropped_bytes = replay.map(|replay| replay.dropped_bytes);
+        out.report(fields!("cycle", ..cycle, pid, phase: killed_at, dropped_bytes, verdict))?;
+        out.flush_stdout()?;
+    }
+    view.print(std::slice::from_ref(evidence), out)
+}
+
+fn print_dump_commands(store: &Path, out: &mut Output) -> CliResult<()> {
+    let commands = dump_commands(store);
+    if commands.is_empty() {
+        return Ok(());
+    }
+    out.lines(format_args!(
+        "\nto see the store as the last process left it, run:\n  {}",
+        commands.join("\n  ")
+    ))
 }
 
 /// The command line that runs this program as the worker.
@@ -287,7 +325,7 @@ fn print_report(
         violations,
     ))?;
 
-    out.line(format!(
+    out.sentence("", &format!(
         "{}, {} ({} while opening, {} while closing, {} with an operation in flight), {}, {}, seed \
          {seed}",
         plural(report.cycles, "cycle"),
@@ -299,13 +337,16 @@ fn print_report(
         plural(violations, "violation"),
     ))?;
     let edits = |name: &str| report.edits.get(name).copied().unwrap_or(0);
-    out.line(format!(
-        "the test covered {}, {} and {}; reopening after a kill took at most {:.1} ms",
-        plural(edits("flush"), "flush"),
-        plural(edits("compaction"), "compaction"),
-        plural(report.recoveries, "recovery"),
-        report.reopen_max_us as f64 / 1000.0,
-    ))?;
+    out.sentence(
+        "",
+        &format!(
+            "the test covered {}, {} and {}; reopening after a kill took at most {:.1} ms",
+            plural(edits("flush"), "flush"),
+            plural(edits("compaction"), "compaction"),
+            plural(report.recoveries, "recovery"),
+            report.reopen_max_us as f64 / 1000.0,
+        ),
+    )?;
 
     if let Some(count) = earlier_keys {
         out.line(format!("the copy still has the store's {}, unchanged", plural(count, "key")))?;

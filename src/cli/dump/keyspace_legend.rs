@@ -1,12 +1,23 @@
 //! Names the keyspaces of a store in the physical view and in JSON, which show them by number.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::Dump;
 use crate::cli::{CliResult, view};
-use crate::inspect::{Op, live_files};
+use crate::inspect::{Header, Op, live_files};
+use crate::vfs::os::OsVfs;
 use crate::{Db, Keyspace};
+
+/// The legend for a single file or a lookup. It names only the keyspaces that are printed, and reads
+/// the store only when it needs a name.
+pub(super) struct LazyLegend {
+    dir: PathBuf,
+    /// The header of a WAL, which may have been copied here from another store.
+    pub(super) header: Option<Header>,
+    /// The names that have not been printed, once they have been read.
+    names: Option<BTreeMap<Keyspace, String>>,
+}
 
 impl Dump<'_> {
     /// Starts a path argument. If it is a BeachDB store, this looks up the names of its keyspaces.
@@ -16,6 +27,31 @@ impl Dump<'_> {
         names.remove(&Keyspace::DEFAULT);
         self.is_legend_due = names.keys().any(|keyspace| *keyspace != Keyspace::SYSTEM);
         self.out.data.legend = names;
+        self.lazy_legend = None;
+        if !is_store {
+            self.defer_legend(path);
+        }
+    }
+
+    pub(super) fn defer_legend(&mut self, path: &Path) {
+        let dir = view::store_of(path).to_owned();
+        self.lazy_legend = Some(LazyLegend { dir, header: None, names: None });
+    }
+
+    /// Names the keyspace of a stored key that is about to be printed, if the legend was deferred.
+    pub(super) fn name_keyspace_of(&mut self, key: &[u8]) -> CliResult<()> {
+        let Some(legend) = &mut self.lazy_legend else { return Ok(()) };
+        let (keyspace, _) = Keyspace::split(key);
+        if keyspace == Keyspace::DEFAULT || (keyspace == Keyspace::SYSTEM && !self.out.is_json()) {
+            return Ok(());
+        }
+
+        let read = || names_for_file(&legend.dir, legend.header.as_ref()).unwrap_or_default();
+        if let Some(name) = legend.names.get_or_insert_with(read).remove(&keyspace) {
+            self.print_name(keyspace, &name)?;
+            self.out.data.legend.insert(keyspace, name);
+        }
+        Ok(())
     }
 
     /// Returns the names for the JSON header of the store's first file.
@@ -40,6 +76,7 @@ impl Dump<'_> {
     pub(super) fn extend_legend(&mut self, op: Op<'_>) -> CliResult<()> {
         let legend = &mut self.out.data.legend;
         if !legend.is_empty()
+            && self.lazy_legend.is_none()
             && let Some((keyspace, name)) = Db::keyspace_named(op)
             && !legend.contains_key(&keyspace)
         {
@@ -52,4 +89,17 @@ impl Dump<'_> {
     fn print_name(&mut self, keyspace: Keyspace, name: &str) -> CliResult<()> {
         self.out.line(format_args!("keyspace {keyspace} is {name}"))
     }
+}
+
+/// Returns `None` if the directory holds no readable store, or the header is from another store.
+pub(super) fn names_for_file(
+    dir: &Path,
+    header: Option<&Header>,
+) -> Option<BTreeMap<Keyspace, String>> {
+    let state = live_files::live(&OsVfs, dir).ok()?.state?;
+    let store = state.store.as_ref()?.id;
+    if header.is_some_and(|header| header.store != store) {
+        return None;
+    }
+    Some(view::keyspace_names(dir))
 }

@@ -50,7 +50,7 @@ fn reject_own(file: &dyn File) -> CliResult<()> {
     match identify(file)? {
         FileType::Unknown => Ok(()),
         _ => Err(CommandError::Usage(format!(
-            "--unverified reads only the WALs and SSTables of LevelDB, RocksDB and Pebble, but not {}",
+            "--unverified reads only the WALs and SSTables of LevelDB, RocksDB and Pebble, but not {}; for BeachDB's files, see --hex",
             file.path().display()
         ))),
     }

@@ -1,5 +1,6 @@
 //! `beach-walDump`: dumps, follows and salvages WAL files.
 
+mod bytes;
 mod filter;
 mod follow;
 mod foreign;
@@ -55,6 +56,11 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     if args.unverified {
         args.select.refuse("--unverified")?;
         return super::unverified::logs(Dump::new(out), &paths);
+    }
+
+    if args.hex {
+        args.select.refuse("--hex")?;
+        return bytes::hex(Dump::new(out), &paths);
     }
 
     out.select_view(args.view);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::evidence::{Evidence, Replay, Verdict};
 use super::expected_state::ExpectedState;
 use super::failpoints::FAILPOINTS;
 use super::protocol::{AckedOp, WorkOrder, WorkerReport};
@@ -19,6 +20,7 @@ use crate::lab::model::rng::SeededRng;
 use crate::lab::model::tool_checks;
 use crate::runtime::Runtime;
 use crate::runtime::processes::was_killed;
+use crate::vfs::Lock;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Error, Result};
 
@@ -28,6 +30,12 @@ const WORKER_TIMEOUT_US: u64 = 60_000_000;
 
 /// How long to wait for an armed failpoint to fire, in microseconds.
 const FAILPOINT_US: u64 = 250_000;
+
+/// A kill while opening comes after at most this many calls, which is about a whole recovery.
+const OPENING_CALLS_MAX: u64 = 16;
+
+/// Receives the evidence of each worker, and its cycle unless the check has failed.
+type OnWorker<'a> = &'a mut dyn FnMut(&Evidence, Option<&Cycle>);
 
 /// The settings of a run.
 #[derive(Clone, Debug)]
@@ -80,7 +88,7 @@ pub struct Report {
     pub kills: u64,
     /// Kills before the store was open.
     pub kills_while_opening: u64,
-    /// Kills after the worker was asked to stop, just before or while it closed the store.
+    /// Kills while the worker stopped its threads or closed the store.
     pub kills_while_closing: u64,
     /// Kills after which the store held an unacknowledged operation.
     pub kills_in_flight: u64,
@@ -139,18 +147,26 @@ pub fn run(
     stopping: &dyn Fn() -> bool,
     on_cycle: &mut dyn FnMut(&Cycle),
 ) -> (Report, Result<(), EarlyEnd>) {
-    if let Err(error) = prepare(&config.dir, None) {
-        return (Report { stores: 1, ..Report::default() }, Err(error.into()));
-    }
-    let (report, ended) = run_prepared(config, runtime, stopping, on_cycle);
+    let _lock = match prepare(&config.dir, None) {
+        Ok(lock) => lock,
+        Err(error) => return (Report { stores: 1, ..Report::default() }, Err(error.into())),
+    };
+    let (report, ended) = run_prepared(config, runtime, stopping, &mut |_, cycle| {
+        if let Some(cycle) = cycle {
+            on_cycle(cycle);
+        }
+    });
     (report, ended.map(drop))
 }
 
 /// Claims the directory of a test, and copies the user's store into it if there is one.
-pub(crate) fn prepare(dir: &Path, source: Option<&Db>) -> Result<()> {
+pub(crate) fn prepare(dir: &Path, source: Option<&Db>) -> Result<Box<dyn Lock>> {
     let test_dir = TestDir::new(dir);
-    test_dir.begin()?;
-    source.map_or(Ok(()), |source| test_dir.import(source))
+    let lock = test_dir.begin()?;
+    if let Some(source) = source {
+        test_dir.import(source)?;
+    }
+    Ok(lock)
 }
 
 /// Like [`run`], after [`prepare`]. For a copy, also returns the number of unchanged earlier keys.
@@ -158,7 +174,7 @@ pub(crate) fn run_prepared(
     config: &Config,
     runtime: &dyn Runtime,
     stopping: &dyn Fn() -> bool,
-    on_cycle: &mut dyn FnMut(&Cycle),
+    on_worker: OnWorker<'_>,
 ) -> (Report, Result<Option<u64>, EarlyEnd>) {
     let expected = ExpectedState::new(Streams::new(config.kind, config.seed, 0));
     let test_dir = TestDir::new(&config.dir);
@@ -173,7 +189,7 @@ pub(crate) fn run_prepared(
         maintenance_ops: 0,
     };
 
-    let ended = run.run_cycles(stopping, on_cycle).and_then(|()| run.finish(stopping));
+    let ended = run.run_cycles(stopping, on_worker).and_then(|()| run.finish(stopping));
 
     run.reopen_times_us.sort_unstable();
     run.report.reopen_p50_us =
@@ -225,6 +241,7 @@ pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Resul
         cycle: number("cycle")?,
         expected: ExpectedState::as_of(streams, &done, seqno),
         report: &mut Report::default(),
+        replay: &mut None,
     };
     check.run(&acked)?;
     Ok(())
@@ -260,7 +277,8 @@ struct ArmedFailpoint {
 struct KillPlan {
     fresh: bool,
     failpoint: Option<ArmedFailpoint>,
-    early: bool,
+    /// See [`WorkOrder::opening_calls_max`].
+    opening_calls_max: Option<u64>,
     orderly: bool,
     delay_us: u64,
     /// How much time a worker gets to close the store.
@@ -271,7 +289,7 @@ impl KillRun<'_> {
     fn run_cycles(
         &mut self,
         stopping: &dyn Fn() -> bool,
-        on_cycle: &mut dyn FnMut(&Cycle),
+        on_worker: OnWorker<'_>,
     ) -> Result<(), EarlyEnd> {
         let config = self.config;
         let streams = Streams::new(config.kind, config.seed, 0);
@@ -293,10 +311,9 @@ impl KillRun<'_> {
                     ExpectedState::new(Streams::new(config.kind, config.seed, self.epoch()));
             }
 
-            let Some(cycle) = self.cycle(number, &plan, stopping)? else { break };
+            let Some(cycle) = self.cycle(number, &plan, stopping, on_worker)? else { break };
             self.report.cycles = number;
             self.reopen_times_us.push(cycle.reopen_us);
-            on_cycle(&cycle);
         }
         Ok(())
     }
@@ -322,15 +339,17 @@ impl KillRun<'_> {
         let failpoint = if armed { Some(self.arm(&mut rng)) } else { None };
         let begins = |start: &str| failpoint.is_some_and(|it| it.name.starts_with(start));
         let fresh = number > 1 && (rng.below(20) == 0 || begins("open_create"));
-        let orderly = rng.below(8) == 0 || begins("close");
+        // The last worker is killed while it writes, so that its store is worth a look.
+        let is_last = self.config.cycles == Some(number);
+        let orderly = (rng.below(8) == 0 && !is_last) || begins("close");
 
         // Kill some workers during recovery, while they open the store.
-        let early = !orderly && failpoint.is_none() && rng.below(5) == 0;
-        let early_us = rng.below(6_000);
-        let delay_us = if early { rng.below(1 + early_us) } else { rng.below(50_000) };
+        let early = !orderly && failpoint.is_none() && rng.below(5) == 0 && !is_last;
+        let opening_calls_max = early.then_some(1 + rng.below(OPENING_CALLS_MAX));
+        let delay_us = if early { rng.below(1_000) } else { rng.below(50_000) };
         let has_grace = failpoint.is_none() && rng.below(2) == 0;
         let grace_us = if has_grace { Some(rng.below(4_000)) } else { None };
-        KillPlan { fresh, failpoint, early, orderly, delay_us, grace_us }
+        KillPlan { fresh, failpoint, opening_calls_max, orderly, delay_us, grace_us }
     }
 
     /// Returns the next failpoint in round-robin order. It fires at its first visit until it has
@@ -352,27 +371,36 @@ impl KillRun<'_> {
         number: u64,
         plan: &KillPlan,
         stopping: &dyn Fn() -> bool,
+        on_worker: OnWorker<'_>,
     ) -> Result<Option<Cycle>, EarlyEnd> {
         let failpoint = plan.failpoint.map(|it| format!("{}:{}", it.name, it.visit));
         let mut done = self.expected.model.done.to_vec();
         done.push(self.maintenance_ops);
-        let order = WorkOrder { seed: self.config.seed, epoch: self.epoch(), done };
+        let order = WorkOrder {
+            seed: self.config.seed,
+            epoch: self.epoch(),
+            done,
+            opening_calls_max: plan.opening_calls_max,
+        };
         let words = &self.config.worker;
         let worker = WorkerProcess::start(words, failpoint.as_deref(), self.runtime, &order);
         let mut worker = worker.map_err(EarlyEnd::Process)?;
 
         let over = |output: &WorkerReport| output.ended || output.failure().is_some();
-        if !plan.early {
-            worker.wait(WORKER_TIMEOUT_US, stopping, |output| {
-                !output.acked.is_empty() || over(output)
-            });
-        }
+        worker.wait(WORKER_TIMEOUT_US, stopping, |output| {
+            let has_outlived_plan = plan.opening_calls_max.is_some() && output.is_open;
+            has_outlived_plan || !output.acked.is_empty() || over(output)
+        });
         let more_us = if failpoint.is_some() && !plan.orderly { FAILPOINT_US } else { 0 };
         worker.wait(plan.delay_us + more_us, stopping, over);
         if plan.orderly {
             worker.finish();
+            worker.wait(WORKER_TIMEOUT_US, stopping, |output| {
+                output.is_closing || !output.is_open || over(output)
+            });
             worker.wait(plan.grace_us.unwrap_or(WORKER_TIMEOUT_US), stopping, over);
         }
+        let pid = worker.pid();
         let ended = worker.has_ended();
         let (status, output) = worker.kill().map_err(EarlyEnd::Process)?;
         if stopping() {
@@ -390,23 +418,35 @@ impl KillRun<'_> {
                 "the worker exited unexpectedly with {status}; see its error message above"
             ));
         }
-        if let Some(found) = failure {
+
+        let mut evidence = Evidence {
+            label: number.to_string(),
+            pid,
+            killed_at: was_killed(status).then(|| output.phase()),
+            acknowledged: output.acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64,
+            in_flight: None,
+            replay: None,
+            verdict: Verdict::Failed,
+        };
+        let checked = if let Some(found) = failure {
             let broken = Violation::new("a worker that runs without errors", found);
-            return Err(self.violation(number, broken, &output));
+            Err(self.violation(number, broken, &output))
+        } else {
+            self.count_worker_exit(&output, fired, closed);
+            self.check_store(number, &output, &mut evidence.replay)
+        };
+        if let Err(EarlyEnd::Violation(..)) = checked {
+            on_worker(&evidence, None);
         }
 
-        self.count_worker_exit(plan, &output, fired, closed);
-        let cycle = self.check_store(number, &output)?;
-        Ok(Some(Cycle { killed: !closed, failpoint: fired, ..cycle }))
+        let cycle = Cycle { killed: !closed, failpoint: fired, ..checked? };
+        evidence.in_flight = Some(cycle.in_flight);
+        evidence.verdict = Verdict::Passed;
+        on_worker(&evidence, Some(&cycle));
+        Ok(Some(cycle))
     }
 
-    fn count_worker_exit(
-        &mut self,
-        plan: &KillPlan,
-        output: &WorkerReport,
-        fired: Option<&str>,
-        closed: bool,
-    ) {
+    fn count_worker_exit(&mut self, output: &WorkerReport, fired: Option<&str>, closed: bool) {
         if let Some(count) = fired.and_then(|name| self.report.fired.get_mut(name)) {
             *count += 1;
         }
@@ -420,18 +460,24 @@ impl KillRun<'_> {
         report.kills += u64::from(!closed);
         report.closed += u64::from(closed);
         report.kills_while_opening += u64::from(!closed && !output.is_open);
-        report.kills_while_closing += u64::from(!closed && plan.orderly);
+        report.kills_while_closing += u64::from(!closed && output.is_closing);
         report.snapshots += output.snapshots_checked;
     }
 
     /// Checks the store that the worker left.
-    fn check_store(&mut self, number: u64, output: &WorkerReport) -> Result<Cycle, EarlyEnd> {
+    fn check_store(
+        &mut self,
+        number: u64,
+        output: &WorkerReport,
+        replay: &mut Option<Replay>,
+    ) -> Result<Cycle, EarlyEnd> {
         let check = RecoveryCheck {
             test_dir: &self.test_dir,
             runtime: self.runtime,
             cycle: number,
             expected: self.expected.clone(),
             report: &mut self.report,
+            replay,
         };
         let (cycle, expected) = check.run(&output.acked).map_err(|end| match end {
             EarlyEnd::Violation(_, broken) => self.violation(number, broken, output),
@@ -444,8 +490,16 @@ impl KillRun<'_> {
     }
 
     /// Writes `artifact.json` for a violation, and returns the violation as the reason to end the
-    /// run.
+    /// run. A failure for lack of space is no violation, and becomes an I/O error.
     fn violation(&self, cycle: u64, mut broken: Violation, output: &WorkerReport) -> EarlyEnd {
+        let about_space = output.errors.iter().chain([&broken.found]).find(|it| is_about_space(it));
+        if output.violation.is_none()
+            && let Some(message) = about_space
+        {
+            let why = format!("{message}; --dir names another place for the test");
+            return EarlyEnd::Process(std::io::Error::new(std::io::ErrorKind::StorageFull, why));
+        }
+
         let acked =
             output.acked.iter().map(|ack| json!([ack.stream, ack.n, ack.seqno, ack.checkpoint]));
         let dir = std::path::absolute(&self.config.dir).unwrap_or_else(|_| self.config.dir.clone());
@@ -476,6 +530,12 @@ impl KillRun<'_> {
     }
 }
 
+/// Whether an error is the system's report of a full disk. A worker's errors arrive only as text.
+fn is_about_space(message: &str) -> bool {
+    let message = message.to_lowercase();
+    ["no space left", "quota exceeded", "not enough space"].iter().any(|it| message.contains(it))
+}
+
 /// A check of the store after a kill. It runs on a copy, so that the original stays unchanged.
 struct RecoveryCheck<'l> {
     test_dir: &'l TestDir,
@@ -483,6 +543,8 @@ struct RecoveryCheck<'l> {
     cycle: u64,
     expected: ExpectedState,
     report: &'l mut Report,
+    /// Receives what the recovery did, even if the check then fails.
+    replay: &'l mut Option<Replay>,
 }
 
 impl RecoveryCheck<'_> {
@@ -497,6 +559,7 @@ impl RecoveryCheck<'_> {
         let db = expect_ok("opening the store", db).map_err(violated)?;
         let reopen_us = self.runtime.monotonic_us() - began;
         self.report.recoveries += u64::from(!db.recovery().clean);
+        *self.replay = Some(Replay::of(&db));
 
         self.check_checkpoints(&db, acked)?;
         let in_flight = self.expected.check_recovered(&db, acked, u64::MAX).map_err(violated)?;

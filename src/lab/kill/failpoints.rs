@@ -124,9 +124,32 @@ pub fn with_failpoint(
     })))
 }
 
-/// Returns the name of the failpoint for a file system call, or `None` if the call changes nothing.
-fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
-    let does = match op {
+/// Returns a file system that allows `calls_max` calls with an effect, counted from the first change
+/// of a file. Instead of the next one, it announces that call and kills the process, unless `is_open`
+/// has been set by then.
+pub(super) fn with_kill_while_opening(
+    calls_max: u64,
+    vfs: Arc<dyn Vfs>,
+    is_open: Arc<AtomicBool>,
+    announce: impl Fn(&str) + Send + Sync + 'static,
+) -> Arc<dyn Vfs> {
+    let calls = AtomicU64::new(0);
+    Arc::new(FaultVfs::watched(vfs, move |op, path, _| {
+        let Some(verb) = verb_of(op) else { return Ok(()) };
+        let is_change = !matches!(op, OpKind::Sync | OpKind::Lock) && !path.is_dir();
+        let has_begun = is_change || calls.load(Ordering::SeqCst) > 0;
+        let counts = has_begun && op != OpKind::Lock && !is_open.load(Ordering::SeqCst);
+        if counts && calls.fetch_add(1, Ordering::SeqCst) == calls_max {
+            announce(verb);
+            kill_this_process();
+        }
+        Ok(())
+    }))
+}
+
+/// Returns the word for a kind of call, or `None` if such a call changes nothing.
+fn verb_of(op: OpKind) -> Option<&'static str> {
+    Some(match op {
         OpKind::Create => "create",
         OpKind::Write => "write",
         OpKind::Allocate => "allocate",
@@ -136,7 +159,12 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
         OpKind::Remove => "remove",
         OpKind::Lock => "take",
         OpKind::Open | OpKind::Read | OpKind::List => return None,
-    };
+    })
+}
+
+/// Returns the name of the failpoint for a file system call, or `None` if the call changes nothing.
+fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
+    let does = verb_of(op)?;
 
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let within = path.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();

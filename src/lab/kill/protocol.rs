@@ -16,6 +16,9 @@ pub(crate) struct WorkOrder {
     pub(super) epoch: u64,
     /// The last completed operation of each stream.
     pub(crate) done: Vec<u64>,
+    /// The worker kills itself if opening the store needs more than this many calls, counted from the
+    /// first change of a file.
+    pub(super) opening_calls_max: Option<u64>,
 }
 
 /// An acknowledged operation.
@@ -37,6 +40,10 @@ pub(crate) struct AckedOp {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "t", rename_all = "snake_case")]
 pub(crate) enum WorkerMessage {
+    /// The worker is opening the store, and kills itself instead of making this call.
+    Dying { call: String },
+    /// The worker begins to stop its threads and to close the store.
+    Closing,
     /// The store is open.
     Open {
         /// Bytes of WAL replayed.
@@ -63,6 +70,9 @@ pub(crate) enum WorkerMessage {
 pub(crate) struct WorkerReport {
     /// Whether the worker has opened the store.
     pub(super) is_open: bool,
+    pub(super) is_closing: bool,
+    /// The call at which the worker killed itself while opening.
+    pub(super) fatal_call: Option<String>,
     /// The acknowledged operations, in output order.
     pub(super) acked: Vec<AckedOp>,
     /// The number of snapshots that passed their check.
@@ -79,10 +89,23 @@ impl WorkerReport {
     pub(crate) fn record(&mut self, message: WorkerMessage) {
         match message {
             WorkerMessage::Open { .. } => self.is_open = true,
+            WorkerMessage::Dying { call } => self.fatal_call = Some(call),
+            WorkerMessage::Closing => self.is_closing = true,
             WorkerMessage::Ack(acked) => self.acked.push(acked),
             WorkerMessage::Looked => self.snapshots_checked += 1,
             WorkerMessage::Failed { detail } => self.errors.push(detail),
             WorkerMessage::Broken { detail } => self.violation = Some(detail),
+        }
+    }
+
+    /// What the worker was doing, according to its last messages.
+    pub(super) fn phase(&self) -> String {
+        match &self.fatal_call {
+            Some(call) => format!("opening: {call}"),
+            None if !self.is_open => "opening".to_owned(),
+            None if self.is_closing => "closing".to_owned(),
+            None if self.acked.is_empty() => "after opening".to_owned(),
+            None => "writing".to_owned(),
         }
     }
 
@@ -126,7 +149,7 @@ mod tests {
             assert_eq!(parse(&line), Some(message));
             assert!((0..line.len()).all(|cut| parse::<WorkerMessage>(&line[..cut]).is_none()));
         }
-        let order = WorkOrder { seed: 1, epoch: 2, done: vec![3, 4] };
+        let order = WorkOrder { seed: 1, epoch: 2, done: vec![3, 4], opening_calls_max: Some(5) };
         assert_eq!(parse(&line(&order)), Some(order));
     }
 }

@@ -13,7 +13,7 @@ use super::store_origin::{self, StoreOrigin};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::vfs::os::OsVfs;
-use crate::vfs::{self, Access, Vfs};
+use crate::vfs::{self, Access, Lock, Vfs};
 use crate::{Db, Error, Options, Result};
 
 /// The maximum size of a file to copy. The test stores have much smaller files.
@@ -89,8 +89,8 @@ impl TestDir {
         self.dir.join("artifact.json")
     }
 
-    /// Claims the directory, and removes the stores of an earlier test.
-    pub(crate) fn begin(&self) -> Result<()> {
+    /// Claims the directory, and removes the stores of an earlier test. The lock keeps other tests out.
+    pub(crate) fn begin(&self) -> Result<Box<dyn Lock>> {
         let refused = |why: &str| {
             Err(Error::InvalidArgument(format!(
                 "{} {why}; choose another directory",
@@ -99,17 +99,19 @@ impl TestDir {
         };
 
         self.vfs.create_dir_all(&self.dir)?;
-        if self.is_empty(&self.dir)? {
-            return self.write(&self.dir.join(MARKER_FILE), MARKER_TEXT);
-        }
-
         if self.vfs.exists(&self.artifact())? {
             return refused("holds the evidence of an earlier violation (artifact.json)");
         }
-        if !self.has_marker()? || self.has_linked_store() {
+        if !self.is_empty(&self.dir)? && (!self.has_marker()? || self.has_linked_store()) {
             return refused("holds files that do not belong to a crash test");
         }
-        self.wipe_all()
+
+        let lock = match self.vfs.lock(&self.dir.join(MARKER_FILE), MARKER_TEXT) {
+            Err(Error::Locked { .. }) => return refused("is in use by another test"),
+            locked => locked?,
+        };
+        self.wipe_all()?;
+        Ok(lock)
     }
 
     /// Whether a crash test has marked the directory. The name alone is no proof, because the
@@ -259,7 +261,9 @@ mod tests {
         assert!(matches!(TestDir::new(&theirs).begin(), Err(Error::InvalidArgument(_))));
 
         let test_dir = TestDir::new(&ours);
-        test_dir.begin().unwrap();
+        let lock = test_dir.begin().unwrap();
+        assert!(test_dir.begin().is_err(), "a running test keeps its directory");
+        drop(lock);
         test_dir.begin().unwrap();
         std::fs::write(test_dir.artifact(), "{}").unwrap();
         assert!(matches!(test_dir.begin(), Err(Error::InvalidArgument(_))));
@@ -276,7 +280,7 @@ mod tests {
         make_marker(&home.path().join(MARKER_FILE)).unwrap();
 
         let is_claimed = match test_dir.begin() {
-            Ok(()) => true,
+            Ok(_) => true,
             Err(Error::InvalidArgument(_)) => false,
             Err(error) => panic!("{error}"),
         };

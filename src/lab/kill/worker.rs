@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::bank;
+use super::failpoints::with_kill_while_opening;
 use super::protocol::{self, AckedOp, WorkOrder, WorkerMessage};
 use super::snapshots;
 use super::store_origin::StoreOrigin;
@@ -70,37 +71,64 @@ pub fn work(
     input: &mut dyn BufRead,
     output: Box<dyn Write + Send>,
 ) -> Result<()> {
-    let test_dir = TestDir::new(&config.dir);
-    let origin = test_dir.origin()?;
-    let db = origin.options().vfs(Arc::clone(&config.vfs)).open(test_dir.store())?;
-    if config.bank {
-        bank::create_accounts(&db)?;
-    }
-
-    let mut text = String::new();
-    // If no work order arrives, the controller has exited.
-    let order = input.read_line(&mut text).ok().and_then(|_| protocol::parse::<WorkOrder>(&text));
-    let Some(order) = order else { return db.close() };
-
-    let kind = if config.bank { StreamKind::Bank } else { StreamKind::Workload };
     let output = Mutex::new(output);
-    let send = move |message: WorkerMessage| {
+    let send: Sender = Arc::new(move |message| {
         let mut output = output.lock();
         // Ignore write errors: if the controller has closed the output, it has closed the input
         // too.
         let _ = output.write_all(protocol::line(&message).as_bytes()).and_then(|()| output.flush());
-    };
+    });
+
+    let worked = follow_order(config, runtime, input, &send);
+    if let Err(error) = &worked {
+        send(WorkerMessage::Failed { detail: error.to_string() });
+    }
+    worked
+}
+
+/// Sends a message to the controller.
+type Sender = Arc<dyn Fn(WorkerMessage) + Send + Sync>;
+
+fn follow_order(
+    config: &WorkerConfig,
+    runtime: &Arc<dyn Runtime>,
+    input: &mut dyn BufRead,
+    send: &Sender,
+) -> Result<()> {
+    let mut text = String::new();
+    let order = input.read_line(&mut text).ok().and_then(|_| protocol::parse::<WorkOrder>(&text));
+
+    let is_open = Arc::new(AtomicBool::new(false));
+    let mut vfs = Arc::clone(&config.vfs);
+    if let Some(calls_max) = order.as_ref().and_then(|order| order.opening_calls_max) {
+        let send = Arc::clone(send);
+        let announce = move |call: &str| send(WorkerMessage::Dying { call: call.to_owned() });
+        vfs = with_kill_while_opening(calls_max, vfs, Arc::clone(&is_open), announce);
+    }
+
+    let test_dir = TestDir::new(&config.dir);
+    let origin = test_dir.origin()?;
+    let db = origin.options().vfs(vfs).open(test_dir.store())?;
+    if config.bank {
+        bank::create_accounts(&db)?;
+    }
+    is_open.store(true, Ordering::SeqCst);
+
+    // If no work order has arrived, the controller has exited.
+    let Some(order) = order else { return db.close() };
     send(WorkerMessage::Open { replayed_bytes: db.recovery().replayed_bytes });
 
+    let kind = if config.bank { StreamKind::Bank } else { StreamKind::Workload };
     let streams = Streams::new(kind, order.seed, order.epoch).with_origin(origin);
     // The check of a checkpoint needs exact sequence numbers, which a copy does not have.
     let slots = if origin == StoreOrigin::New { CHECKPOINT_SLOTS } else { 0 };
+    let sender = Arc::clone(send);
     let shared = WorkerContext {
         db,
         streams,
         runtime: Arc::clone(runtime),
         checkpoints: (0..slots).map(|slot| test_dir.checkpoint(slot)).collect(),
-        send: Box::new(send),
+        send: Box::new(move |message| sender(message)),
     };
     let threads = WriterThreads::start(
         shared,
@@ -112,6 +140,7 @@ pub fn work(
 
     // The controller sends nothing more. It closes the input when the worker should stop.
     let _ = input.read_line(&mut text);
+    send(WorkerMessage::Closing);
     let db = threads.stop();
     config.closing.store(true, Ordering::Relaxed);
     match db {
@@ -415,7 +444,12 @@ pub(crate) mod tests {
     /// Runs a worker until its output reaches this size, lets it close its store, and returns the output.
     pub(crate) fn collect_messages(config: &WorkerConfig, bytes: usize) -> Vec<WorkerMessage> {
         let pipe = Pipe::default();
-        let order = protocol::line(&WorkOrder { seed: 2, epoch: 0, done: Vec::new() });
+        let order = protocol::line(&WorkOrder {
+            seed: 2,
+            epoch: 0,
+            done: Vec::new(),
+            opening_calls_max: None,
+        });
         let mut input = BufReader::new(ScriptedInput {
             order: Some(order),
             output: pipe.clone(),
@@ -447,7 +481,9 @@ pub(crate) mod tests {
                     slots += u64::from(checkpoint.is_some());
                 }
                 WorkerMessage::Looked => snapshots_checked += 1,
-                WorkerMessage::Open { .. } => {}
+                WorkerMessage::Open { .. }
+                | WorkerMessage::Closing
+                | WorkerMessage::Dying { .. } => {}
                 WorkerMessage::Failed { detail } | WorkerMessage::Broken { detail } => {
                     panic!("{detail}")
                 }

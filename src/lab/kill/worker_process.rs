@@ -19,7 +19,7 @@ const POLL_INTERVAL_US: u64 = 20_000;
 #[derive(Default)]
 struct SharedReport {
     report: Mutex<WorkerReport>,
-    /// Notified at the first acknowledgement, at a failure, and at the end of the output.
+    /// Notified at each new phase, at a failure, and at the end of the output.
     changed: Condvar,
 }
 
@@ -84,6 +84,10 @@ impl<'r> WorkerProcess<'r> {
         self.child.close_input();
     }
 
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Whether the worker has exited by itself.
     pub(super) fn has_ended(&self) -> bool {
         self.shared.report.lock().ended
@@ -118,7 +122,8 @@ fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &SharedReport) -> 
     };
 
     let mut report = shared.report.lock();
-    let before = (report.acked.is_empty(), report.failure());
+    let state = |it: &WorkerReport| (it.is_open, it.acked.is_empty(), it.is_closing, it.failure());
+    let before = state(&report);
     if !matches!(read, Ok(1..)) {
         report.ended = true;
     }
@@ -127,7 +132,7 @@ fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &SharedReport) -> 
         report.record(message);
     }
 
-    if report.ended || before != (report.acked.is_empty(), report.failure()) {
+    if report.ended || before != state(&report) {
         shared.changed.notify_all();
     }
     if report.ended { Step::Idle } else { Step::Worked }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::commands::{CommandRunner, Ending, UserCommand};
 use super::transcript::{NamedKey, StoreContents, ValueDigest};
 use crate::lab::error::{TestError, TestResult};
+use crate::lab::kill::evidence::Replay;
 use crate::operation::Record;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, waiting};
@@ -100,7 +101,8 @@ fn scan_store(dir: &Path) -> crate::Result<StoreContents> {
     }
 
     let now_ms = ThreadRuntime::default().now_ms();
-    Ok(StoreContents { pairs: pairs.into_iter().collect(), now_ms, has_attributes: true })
+    let replay = Some(Replay::of(&db));
+    Ok(StoreContents { pairs: pairs.into_iter().collect(), now_ms, has_attributes: true, replay })
 }
 
 fn parse_dump(printed: Vec<u8>, parser: DumpParser) -> TestResult<StoreContents> {

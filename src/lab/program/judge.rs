@@ -42,7 +42,7 @@ impl<'a> Judge<'a> {
         let mut judge = Judge {
             trial,
             forgiven_count: 0,
-            scratch: ScratchDir::create("power")?,
+            scratch: ScratchDir::create_readable("power")?,
             judged: HashSet::new(),
             before: None,
             readings: HashMap::new(),

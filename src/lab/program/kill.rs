@@ -7,11 +7,13 @@
 //! Two kinds of execution are not cycles. Those of `first_start` come before the cycles. After the
 //! cycles, one more start may have to show that the program does not hang.
 
+mod activity;
 mod controls;
 pub(crate) mod execution;
 mod first_start;
 pub(crate) mod judge;
 pub(crate) mod kill_point;
+mod monitor;
 mod place;
 mod planner;
 mod steps;
@@ -28,8 +30,11 @@ use super::server::ServerCommands;
 use super::transcript::Transcript;
 use crate::lab::SeededRng;
 use crate::lab::error::{Interrupt, TestError, TestResult};
+use crate::lab::kill::evidence::{Evidence, Verdict};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
+use activity::Activity;
+use controls::UndisturbedStarts;
 use execution::{Aim, KillPlan, OkWait, ProgramExecution, ProgramOutput};
 use judge::{CommandJudge, KeyJudge, ProgramFailure};
 use kill_point::{KillPoint, KillSite, KillTrigger};
@@ -56,6 +61,8 @@ pub(crate) struct KillOptions<'a> {
     pub(crate) wants_tracing: bool,
     /// How long to wait for the next `ok`, and for a command.
     pub(crate) wait: Duration,
+    /// The time for the whole test, if it is limited.
+    pub(crate) duration: Option<Duration>,
     /// The seed of the first cycle.
     pub(crate) seed: u64,
     pub(crate) interrupt: Interrupt,
@@ -70,7 +77,7 @@ impl KillOptions<'_> {
 /// The purpose of an execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Round {
-    /// Shows what the program does up to its first confirmation, if nothing disturbs it.
+    /// Shows what the program does at its first start, if nothing disturbs it.
     Learning,
     FirstStart,
     /// Shows whether the program works after a kill of its first start.
@@ -126,6 +133,17 @@ pub(crate) struct KillTest<'a> {
     /// The program and its arguments.
     words: Vec<OsString>,
     dir: Option<Box<dyn OwnDir>>,
+    /// Holds the directory instead of `dir`, if the program's data lies outside it.
+    unrestored_dir: Option<Box<dyn OwnDir>>,
+    undisturbed: Option<UndisturbedStarts>,
+    /// See [`OkWait::before_idle`].
+    before_idle: Option<Activity>,
+    /// Whether the program is a job that fails once it has been done, so that it gets no cycles.
+    pub(crate) runs_once: bool,
+    /// Whether the undisturbed start was ended to fit `--duration`.
+    pub(crate) was_learning_cut: bool,
+    /// The evidence of the executions that have not been reported yet.
+    evidence: Vec<Evidence>,
     /// The executions since the data was last found acceptable.
     unchecked: Vec<ProgramExecution>,
     /// The kills that would explain a failure now: those of `unchecked`, and for a hang also the last
@@ -184,6 +202,12 @@ impl<'a> KillTest<'a> {
             counts: ProgramCounts::default(),
             words,
             dir,
+            unrestored_dir: None,
+            undisturbed: None,
+            before_idle: None,
+            runs_once: false,
+            was_learning_cut: false,
+            evidence: Vec::new(),
             unchecked: Vec::new(),
             suspects: Vec::new(),
             last_working: None,
@@ -203,6 +227,20 @@ impl<'a> KillTest<'a> {
     /// Whether the test chooses the system calls at which it kills.
     pub(crate) fn chooses_steps(&self) -> bool {
         self.runner.supervisor.is_tracing && self.options.kill_at.is_empty()
+    }
+
+    /// Whether the test can restore the starting contents.
+    pub(crate) fn restores(&self) -> bool {
+        self.dir.is_some()
+    }
+
+    /// Whether `--dir` was given, but does not hold the program's data.
+    pub(crate) fn is_data_outside(&self) -> bool {
+        self.unrestored_dir.is_some()
+    }
+
+    pub(crate) fn take_evidence(&mut self) -> Vec<Evidence> {
+        std::mem::take(&mut self.evidence)
     }
 
     /// Whether the program may hang without the cycles having shown it. They wait only for lines.
@@ -227,17 +265,8 @@ impl<'a> KillTest<'a> {
         }
     }
 
-    fn plan(&self, round: Round, seed: u64) -> KillPlan {
+    fn plan(&self, cycle: u64, seed: u64) -> KillPlan {
         let KillOptions { kill_at, wait, .. } = self.options;
-        let cycle = match round {
-            Round::FirstStart => return self.plan_from_start(Aim::FirstStart),
-            Round::Learning => return self.plan_from_start(Aim::Confirmation),
-            Round::Restart if self.planner.prints_lines == Some(true) => {
-                return self.plan_from_start(Aim::Confirmation);
-            }
-            Round::Restart | Round::LastStart => return self.plan_from_start(Aim::Progress),
-            Round::Cycle(cycle) => cycle,
-        };
         if kill_at.is_empty() {
             return self.planner.plan(cycle, &mut SeededRng::new(seed, 0));
         }
@@ -248,15 +277,13 @@ impl<'a> KillTest<'a> {
     }
 
     /// Runs the program up to its kill. The caller must pass the result to [`KillTest::end_round`].
-    pub(crate) fn execute(&mut self, round: Round) -> TestResult<ProgramExecution> {
-        let seed = self.options.seed.wrapping_add(match round {
-            Round::Cycle(cycle) => cycle - 1,
-            _ => {
-                self.extra_count += 1;
-                EXTRA_SEED_OFFSET + self.extra_count
-            }
-        });
-        if self.unchecked.is_empty()
+    pub(crate) fn execute_cycle(&mut self, cycle: u64) -> TestResult<ProgramExecution> {
+        let seed = self.options.seed.wrapping_add(cycle - 1);
+        self.execute(Round::Cycle(cycle), seed, self.plan(cycle, seed))
+    }
+
+    fn execute(&mut self, round: Round, seed: u64, plan: KillPlan) -> TestResult<ProgramExecution> {
+        if self.suspects.is_empty()
             && let Some(dir) = &mut self.dir
         {
             dir.remember()?;
@@ -264,8 +291,11 @@ impl<'a> KillTest<'a> {
 
         let command = self.runner.program(&self.words, seed)?;
         let output = self.new_output();
-        let wait = OkWait { time: self.options.wait, may_hang: self.last_working.is_some() };
-        let plan = self.plan(round, seed);
+        let wait = OkWait {
+            time: self.options.wait,
+            may_hang: self.last_working.is_some(),
+            before_idle: self.before_idle.as_ref(),
+        };
         let coverage = match round {
             Round::Learning | Round::FirstStart => &mut self.first_steps,
             Round::Restart => &mut StepCoverage::default(),
@@ -274,6 +304,7 @@ impl<'a> KillTest<'a> {
         let execution = ProgramExecution::run(&self.runner, wait, command, plan, output, coverage)?;
 
         self.count(round, &execution);
+        self.evidence.push(evidence_of(round, &execution));
         let site = execution.site.clone();
         // To repeat an execution that exited by itself, the test must let it get as far again.
         let planned = KillPoint { oks: plan.point.oks.max(execution.oks + 1), ..plan.point };
@@ -311,6 +342,32 @@ impl<'a> KillTest<'a> {
         execution: ProgramExecution,
         is_checked: bool,
     ) -> TestResult<Option<ProgramFailure>> {
+        let checks_before = self.counts.states;
+        let failure = self.judge_round(execution, is_checked)?;
+        let was_checked = self.counts.states > checks_before;
+
+        let Some(evidence) = self.evidence.last_mut() else { return Ok(failure) };
+        evidence.verdict = match (&failure, &self.judge) {
+            (Some(ProgramFailure::Violation(_)), _) => Verdict::Failed,
+            (None, Judge::Keys(judge)) if was_checked && judge.first_error.is_none() => {
+                Verdict::Passed
+            }
+            (None, Judge::Command(judge)) if was_checked && judge.has_accepted_data => {
+                Verdict::Passed
+            }
+            _ => Verdict::Open,
+        };
+        if was_checked && let Judge::Keys(judge) = &mut self.judge {
+            evidence.replay = judge.take_replay();
+        }
+        Ok(failure)
+    }
+
+    fn judge_round(
+        &mut self,
+        execution: ProgramExecution,
+        is_checked: bool,
+    ) -> TestResult<Option<ProgramFailure>> {
         // A planned kill can come before the server is up.
         let has_ended_early = execution.site.is_none() || execution.has_timed_out();
         match self.runner.server_failure() {
@@ -324,7 +381,7 @@ impl<'a> KillTest<'a> {
             Some(_) => {}
             None => self.has_server_run = true,
         }
-        if let Some(hang) = self.track_progress(&execution) {
+        if let Some(hang) = self.track_progress(&execution)? {
             return Ok(Some(hang));
         }
 
@@ -340,7 +397,10 @@ impl<'a> KillTest<'a> {
 
         let (changed, unchanged) = self.key_changes();
         if let Some(last) = self.unchecked.last() {
-            if !matches!(last.plan.aim, Aim::FirstStart | Aim::Progress | Aim::Confirmation) {
+            if !matches!(
+                last.plan.aim,
+                Aim::FirstStart | Aim::Progress | Aim::Confirmation | Aim::Whole(_)
+            ) {
                 let is_repeating = unchanged > changed / 4;
                 self.planner.learn(last, is_repeating);
             }
@@ -356,21 +416,36 @@ impl<'a> KillTest<'a> {
 
         if is_checked && failure.is_none() {
             self.unchecked.clear();
-            self.suspects.clear();
+            // If the check still lacks its files, the restart shows whether this kill did harm.
+            let is_open = matches!(&self.judge, Judge::Command(judge) if !judge.has_accepted_data);
+            if !is_open || self.dir.is_none() {
+                self.suspects.clear();
+            }
         }
         Ok(failure)
     }
 
     /// Notes whether an execution made progress. Returns a failure if it has stalled, although the
     /// program worked before a kill.
-    fn track_progress(&mut self, execution: &ProgramExecution) -> Option<ProgramFailure> {
+    fn track_progress(
+        &mut self,
+        execution: &ProgramExecution,
+    ) -> TestResult<Option<ProgramFailure>> {
         // A program that writes but never confirms has more likely forgotten to flush its output.
         let may_buffer =
             matches!(self.judge, Judge::Keys(_)) && !self.has_seen_ok && execution.has_changed_file;
-        if execution.has_stalled && !may_buffer && self.last_working.is_some() {
+        if execution.has_stalled
+            && !may_buffer
+            && self.last_working.is_some()
+            && !self.is_idle_as_usual(execution)?
+        {
             self.suspect_last_working();
             let is_tracing = self.runner.supervisor.is_tracing;
-            return Some(ProgramFailure::hang(self.options.wait, is_tracing, &execution.errors));
+            return Ok(Some(ProgramFailure::hang(
+                self.options.wait,
+                is_tracing,
+                &execution.errors,
+            )));
         }
 
         let is_tracing = self.runner.supervisor.is_tracing;
@@ -386,7 +461,7 @@ impl<'a> KillTest<'a> {
                 dir.mark_working();
             }
         }
-        None
+        Ok(None)
     }
 
     /// Adds the last kill of a program that still worked to the suspects.
@@ -412,5 +487,28 @@ impl<'a> KillTest<'a> {
             Judge::Keys(judge) => (judge.changed, judge.unchanged),
             Judge::Command(_) => (0, 0),
         }
+    }
+}
+
+/// Returns the evidence of an execution that has not been judged yet.
+fn evidence_of(round: Round, execution: &ProgramExecution) -> Evidence {
+    let label = match round {
+        Round::Learning => "learn".to_owned(),
+        Round::FirstStart => "first".to_owned(),
+        Round::Restart | Round::LastStart => "again".to_owned(),
+        Round::Cycle(cycle) => cycle.to_string(),
+    };
+    let acknowledged = match execution.output {
+        ProgramOutput::Operations(_) => execution.confirmed(),
+        ProgramOutput::Text(_) => execution.oks,
+    };
+    Evidence {
+        label,
+        pid: execution.pid,
+        killed_at: execution.site.as_ref().map(KillSite::brief),
+        acknowledged,
+        in_flight: execution.in_flight(),
+        replay: None,
+        verdict: Verdict::Open,
     }
 }

@@ -130,8 +130,10 @@ pub(super) fn record(
             || count > limits.calls;
         !is_late && runner.interrupt.check().is_ok()
     };
-    let status =
-        runner.supervisor.run_observed(command, &mut recorder, meanwhile).map_err(&failed)?;
+    let status = runner
+        .supervisor
+        .run_observed(command, |_| (), &mut recorder, meanwhile)
+        .map_err(&failed)?;
     runner.interrupt.check()?;
 
     let Observations { record, notices, allocations } = recorder.finish()?;

@@ -20,6 +20,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::Attributes;
+use crate::lab::kill::evidence::Replay;
 use crate::operation::{Operation, parse_operation};
 use crate::text::{ByteString, Encoding, fields};
 
@@ -104,6 +105,8 @@ pub(crate) struct StoreContents {
     pub(crate) now_ms: u64,
     /// Whether the source reports expiry times and tags.
     pub(crate) has_attributes: bool,
+    /// What the recovery did, if the source is a BeachDB store.
+    pub(crate) replay: Option<Replay>,
 }
 
 impl StoreContents {
@@ -180,16 +183,22 @@ pub(crate) struct WrongKey {
     /// The line that wrote the expected value. `None` if the value predates this execution.
     line: Option<u64>,
     expected: String,
+    should_be_absent: bool,
     found: String,
     /// The [`fingerprint`] of the value that was found.
     fingerprint: Option<u64>,
 }
 
 impl WrongKey {
+    /// Whether the lost write is a delete.
+    fn is_resurrected(&self) -> bool {
+        self.kind == "lost" && self.should_be_absent
+    }
+
     pub(crate) fn fields(&self) -> impl Serialize {
         let WrongKey { kind, line, expected, found, .. } = self;
         let (keyspace, key) = self.key.parts();
-        fields!("wrong", kind, keyspace, key: ByteString(key), line, expected, found)
+        fields!("wrong", kind, keyspace, key: ByteString(key), line, expected, found, resurrected: self.is_resurrected().then_some(true))
     }
 }
 
@@ -201,6 +210,7 @@ impl fmt::Display for WrongKey {
             (Some(line), _) => format!("line {line}, confirmed"),
             (None, _) => "as before this cycle".to_owned(),
         };
+        let kind = if self.is_resurrected() { "resurrected" } else { kind };
         write!(f, "{kind} {key}: expected {expected} ({source}), found {found}")
     }
 }
@@ -439,12 +449,13 @@ impl KeyChecker {
         let last = standing.iter().copied().find(|it| it.confirmed != UNCONFIRMED);
         let is_old = after.matches(old, found);
         let wrong = |kind, by: Option<&PrintedOp>| {
-            let expected = shown(by.map_or(old, |it| it.value.as_ref()));
+            let expected = by.map_or(old, |it| it.value.as_ref());
             WrongKey {
                 kind,
                 key: key.clone(),
                 line: by.map(|it| it.line),
-                expected,
+                expected: shown(expected),
+                should_be_absent: expected.is_none(),
                 found: shown(found),
                 fingerprint: found.map(|value| fingerprint(key, value)),
             }

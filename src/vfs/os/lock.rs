@@ -85,6 +85,12 @@ impl OsVfs {
         let awaited = AwaitedLock(Mutex::new(Some(lock)));
         Ok(OsVfs { awaited_lock: Some(awaited.into()), ..OsVfs })
     }
+
+    /// Returns the process that holds the lock file `path`, if that process is visible from here.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn lock_holder(path: &Path) -> Option<u32> {
+        holder(&OsVfs, path)
+    }
 }
 
 fn dir_of(path: &Path) -> &Path {

@@ -87,8 +87,7 @@ fn the_removal_that_find_shows_leads_back_to_the_value() -> beachdb::Result<()> 
             ambiguous_count += usize::from(time.len() > "2023-11-14 22:13:20+".len());
 
             let ops = run(&format!("beach-walDump --pretty --since '{time}' --until '{time}'"));
-            let clock = &time["2023-11-14 ".len()..];
-            let has_row = |line: &str| line.contains(&format!(" {removal}  {clock}"));
+            let has_row = |line: &str| line.contains(&format!(" {removal}  {time}"));
             assert!(ops.text().lines().any(has_row), "{zone} {time}: {}", ops.text());
 
             let rewind = format!("beach rewind cart:1 --to-time '{time}'");

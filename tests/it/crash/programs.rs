@@ -4,6 +4,8 @@
 
 #[cfg(target_os = "linux")]
 mod controls;
+#[cfg(target_os = "linux")]
+mod variants;
 
 use std::fs;
 
@@ -495,7 +497,7 @@ fn a_slow_first_start_shows_its_progress_and_names_the_time_limit() {
     }
     let yard = ShellDir::new();
     yard.script("while echo row >> db; do echo saved; done");
-    let mut command = yard.shell("beach-crash run --duration 2 --check 'sleep 1' -- sh w.sh");
+    let mut command = yard.shell("beach-crash run --duration 2 --check 'sleep 1' -- sh w.sh > out");
     command.env("TERM", "xterm");
 
     let (_, shown) = terminal::run(command);

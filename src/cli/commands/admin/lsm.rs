@@ -203,10 +203,13 @@ impl TreeReport {
     /// Prints the flushes and compactions over the store's lifetime, and the compaction debt.
     fn print_work(&self, out: &mut Output) -> CliResult<()> {
         let life = &self.stats.lifetime;
+        // In a tiny store, the two units would suggest that a compaction enlarges the data.
+        let [blocks, files] =
+            if out.is_terminal() { [" of data blocks", " of SSTables"] } else { ["", ""] };
         out.sentence(
             "",
             &format!(
-                "so far {} wrote {}, {} read {} and wrote {}",
+                "so far {} wrote {}, {} read {}{blocks} and wrote {}{files}",
                 plural(life.flushes, "flush"),
                 size(life.flushed_bytes),
                 plural(life.compactions, "compaction"),

@@ -5,9 +5,11 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::DEFAULT_WAIT;
+use crate::cli::crash::evidence::dump_commands;
 use crate::cli::crash::run::NOTHING_LOST;
 use crate::cli::crash::{BLIND_CHECK, campaign};
 use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
+use crate::lab::kill::evidence::Evidence;
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::kill::execution::ProgramExecution;
 use crate::lab::program::kill::judge::{HOW_TO_PRINT, ProgramFailure, Violation};
@@ -21,16 +23,27 @@ const LISTED_MAX: usize = 10;
 
 const HOW_TO_VARY: &str = "let the program put $BEACH_SEED into its values";
 
-/// Prints the JSON object of a cycle.
-pub(super) fn cycle(
+/// Returns the JSON fields of a cycle that are known before its check.
+pub(super) fn cycle_fields(
     cycle: u64,
     execution: &ProgramExecution,
     checked: bool,
-    out: &mut Output,
-) -> CliResult<()> {
+) -> impl Serialize + use<> {
     let site = execution.site.as_ref();
     let acknowledged = execution.confirmed();
-    out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged, checked, ..site: site.map(site_fields)))?;
+    fields!(cycle, killed: site.is_some(), acknowledged, checked, ..site: site.map(site_fields))
+}
+
+/// Prints the JSON object of a cycle.
+pub(super) fn cycle(
+    known: impl Serialize,
+    evidence: Option<&Evidence>,
+    out: &mut Output,
+) -> CliResult<()> {
+    let observed = evidence.map(|Evidence { pid, in_flight, replay, verdict, .. }| {
+        fields!(pid, in_flight, ..replay, verdict)
+    });
+    out.report(fields!("cycle", ..known, ..observed))?;
     out.flush_stdout()
 }
 
@@ -44,17 +57,21 @@ impl KillTest<'_> {
         if unchanged > changed {
             out.warn(format_args!("most writes set a key to its existing value, so losing them could not be detected; {HOW_TO_VARY}"));
         }
-        if self.has_stopped_working {
+        if self.has_stopped_working && !self.runs_once {
             out.warn("after a kill, the program exited without doing any work, so the later cycles tested nothing");
         }
         if self.is_check_blind()? {
-            out.warn(match self.options.dir {
-                Some(_) => BLIND_CHECK,
-                None => "the check does not read BEACH_PRINTED, so it probably cannot notice a lost write",
+            out.warn(if self.restores() {
+                BLIND_CHECK
+            } else {
+                "the check does not read BEACH_PRINTED, so it probably cannot notice a lost write"
             });
         }
 
         self.summarize(0, out)?;
+        if self.runs_once {
+            out.sentence("", "the job runs only once, so there were no cycles: a second run fails even without a kill, and every killed run was complete or could be finished")?;
+        }
         out.line(match self.judge {
             Judge::Keys(_) => NOTHING_LOST,
             Judge::Command(_) => "no damage was found: the check passed each time after the kills",
@@ -97,6 +114,13 @@ impl KillTest<'_> {
             lines.push(format!(
                 "the data is kept in {after}, and the data from before the kill in {before}"
             ));
+        } else if !needs_repair {
+            lines.push("the failure may need the data from before the kill, which only a test with --dir keeps".to_owned());
+        }
+        if let (Some([_, after]), Criterion::Db(db)) = (&kept, self.options.criterion) {
+            lines.extend(
+                dump_commands(&after.join(db)).iter().map(|command| format!("  {command}")),
+            );
         }
         let first = if !needs_repair {
             ""
@@ -116,8 +140,14 @@ impl KillTest<'_> {
     /// Returns the reason why a run without a violation has tested nothing, if there is a reason.
     fn why_vacuous(&self) -> Option<String> {
         let is_idle = self.runner.supervisor.is_tracing && !self.has_changed_file;
-        let is_start_covered = self.options.dir.is_some() && self.counts.first_start_kills > 0;
+        let is_start_covered = self.restores() && self.counts.first_start_kills > 0;
+        let kill_at = self.options.kill_at;
+        let kills_before_ok = !kill_at.is_empty() && kill_at.iter().all(|point| point.oks == 0);
         Some(match &self.judge {
+            Judge::Keys(_) if self.runs_once && is_start_covered && self.counts.first_start_operations > 0 => return None,
+            Judge::Keys(_) if self.counts.operations == 0 && kills_before_ok && self.counts.kills > 0 => {
+                "--kill-at ended each start before its first `ok`; a failure at that point needs earlier data, which a test with --dir keeps".to_owned()
+            }
             Judge::Keys(_) if self.counts.operations == 0 => {
                 format!("no operation was confirmed; {HOW_TO_PRINT}")
             }
@@ -145,8 +175,15 @@ impl KillTest<'_> {
             // A test in the same directory would first remove the kept data.
             let setup = format!("cd \"$BEACH_START_DIR\" && cp -a {}/. \"$OLDPWD\"", quote(before));
             command = command.option("--dir", with_suffix(dir, ".again")).option("--setup", setup);
-        } else if needs_repair && let Some(setup) = self.options.setup {
-            command = command.option("--setup", setup);
+        } else {
+            if let Some(dir) = dir {
+                command = command.option("--dir", dir);
+            }
+            if let Some(setup) = self.options.setup
+                && (needs_repair || dir.is_some())
+            {
+                command = command.option("--setup", setup);
+            }
         }
         command = match criterion {
             Criterion::Check(text) => command.option("--check", text),
@@ -194,6 +231,7 @@ impl KillTest<'_> {
             step_kinds: traced.then_some(kinds),
             step_kinds_killed: traced.then_some(killed),
             traced,
+            runs_once: self.runs_once.then_some(true),
             power_loss_tested: false,
             violations,
         ))?;
@@ -202,12 +240,15 @@ impl KillTest<'_> {
             Judge::Keys(_) => plural(operations, "confirmed operation"),
             Judge::Command(_) => plural(states, "check"),
         };
-        out.line(format_args!(
-            "{}, {} ({kills_at_calls} at system calls), {work}, {}, seed {seed}",
-            plural(cycles, "cycle"),
-            plural(kills, "kill"),
-            plural(violations, "violation"),
-        ))?;
+        out.sentence(
+            "",
+            &format!(
+                "{}, {} ({kills_at_calls} at system calls), {work}, {}, seed {seed}",
+                plural(cycles, "cycle"),
+                plural(kills, "kill"),
+                plural(violations, "violation"),
+            ),
+        )?;
         if kinds > 0 {
             out.line(format_args!(
                 "killed at {killed} of {} of step (a step is a pair of consecutive system calls)",
@@ -215,9 +256,10 @@ impl KillTest<'_> {
             ))?;
         }
         if self.is_first_start_done && violations == 0 {
-            out.line(match self.options.dir {
-                Some(_) => "before the cycles, the first start was killed at each kind of step",
-                None => "before the cycles, the first start was killed too; only --dir can cover all its steps",
+            out.line(if self.restores() {
+                "before the cycles, the first start was killed at each kind of step"
+            } else {
+                "before the cycles, the first start was killed too; only --dir can cover all its steps"
             })?;
         }
         out.line("power loss was not tested: use `beach-crash power` to find a missing fsync")

@@ -50,7 +50,7 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
                 ("rejects the final contents, perhaps because the final kill of the server lost data", complaint)
             }
             NoVerdict::RejectsLastState(complaint) => {
-                ("rejects the final contents, although nothing was lost", complaint)
+                ("rejects the final contents, so the data or the check is wrong without any crash", complaint)
             }
             NoVerdict::Unstable(complaint) => {
                 ("rejected a state, and then accepted the same state", complaint)

@@ -269,8 +269,12 @@ impl Report<'_> {
             CauseKind::Gap { after, before } => {
                 let first = after + 1;
                 let last = before + 1;
+                let is_removal = self.record.calls[after].verb == "unlink";
                 let advice = match self.record.printed_line(after) {
                     Some(_) => format!("Print this line only after call {last} is on the disk"),
+                    None if is_removal => format!(
+                        "Swap the steps, so that call {first} comes only after call {last} is on the disk. Otherwise make them one atomic step, such as a rename, or let recovery handle this state"
+                    ),
                     None => format!(
                         "Make calls {first} to {last} one atomic step, such as a rename, or let recovery handle this state"
                     ),

@@ -3,14 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use super::print;
+use crate::cli::dump::hex_dump::{self, LINE_SIZE};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::table::{self, BytePlace, PartBytes, PartName};
 use crate::vfs::{Access, Vfs};
-
-/// Bytes per line of a hex dump.
-const LINE_SIZE: usize = 16;
 
 /// Lists every field of every SSTable.
 pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
@@ -28,6 +26,7 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
                 if region.purpose == Purpose::Unexplained {
                     unexplained += region.size;
                     is_intact = false;
+                    dump.add_status(Status::Damage);
                 }
             }
 
@@ -138,17 +137,8 @@ fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool
     let mark = if region.is_packed { '+' } else { ' ' };
     for (number, bytes) in part.bytes_of(region).chunks(LINE_SIZE).enumerate() {
         let at = region.offset + (number * LINE_SIZE) as u64;
-        let mut digits = String::with_capacity(3 * LINE_SIZE);
-        for byte in bytes {
-            digits += &format!("{byte:02x} ");
-        }
-        let label = match (number, region.value.as_str()) {
-            (0, "") => region.name.clone(),
-            (0, value) => format!("{}: {value}", region.name),
-            _ => String::new(),
-        };
-        let line = format!("{mark}{at:#010x}  {digits:<48} {label}");
-        dump.out.line(line.trim_end())?;
+        let label = if number == 0 { hex_dump::label(region) } else { String::new() };
+        dump.out.line(format_args!("{mark}{}", hex_dump::line(at, bytes, &label)))?;
     }
     Ok(())
 }

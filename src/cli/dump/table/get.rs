@@ -50,6 +50,11 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
         return Err(Error::NotOurs { path: path.to_owned(), expected: "store", detail }.into());
     }
 
+    dump.defer_legend(path);
+    if dump.out.is_json() {
+        dump.name_keyspace_of(user)?;
+    }
+
     let totals = if live_files::is_dir(&dump.vfs, path) {
         in_store(&mut dump, path, user)?
     } else {

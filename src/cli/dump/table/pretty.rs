@@ -63,9 +63,12 @@ pub(super) fn dump(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     dump.out.flush_stdout()?;
     if let Some(path) = &view.first_row {
         let command = ShellCommand::new("beach-sstDump").path(path);
-        dump.out.hint(format_args!("--entries shows everything; for one SSTable, run: {command}"));
+        dump.out.hint(format_args!(
+            "--pretty --entries lists the entries; for one SSTable, run: {command}"
+        ));
     } else if view.is_abridged {
-        dump.out.hint("--entries shows every entry and every finding in full");
+        dump.out
+            .hint("--pretty --entries lists every entry; --entries alone also shortens nothing");
     }
     if let Some(command) = &view.next_step {
         dump.out.hint(format_args!("to examine the corruption, run: {command}"));

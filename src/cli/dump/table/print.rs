@@ -29,6 +29,7 @@ impl<'f> Printer<'f> {
     /// one.
     pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
         if let TableItem::Entry(report) = item {
+            dump.name_keyspace_of(report.key)?;
             return entry(dump, report);
         }
         self.print(dump, item)?;

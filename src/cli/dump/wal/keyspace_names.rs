@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use crate::cli::dump::keyspace_legend::names_for_file;
 use crate::cli::view;
 use crate::inspect::frames::FileHeader;
-use crate::inspect::{Header, Op, live_files};
-use crate::vfs::os::OsVfs;
+use crate::inspect::{Header, Op};
 use crate::{Db, Keyspace};
 
 /// The keyspace names of the store whose WAL is being read.
@@ -73,18 +73,8 @@ impl KeyspaceNames {
     fn read_store_once(&mut self) {
         if !self.has_read_store {
             self.has_read_store = true;
-            self.names.extend(self.read_store().unwrap_or_default());
+            self.names.extend(names_for_file(&self.dir, self.header.as_ref()).unwrap_or_default());
             self.names.remove(&Keyspace::SYSTEM);
         }
-    }
-
-    /// Returns `None` if the directory holds no readable store, or the WAL is from another store.
-    fn read_store(&self) -> Option<BTreeMap<Keyspace, String>> {
-        let state = live_files::live(&OsVfs, &self.dir).ok()?.state?;
-        let store = state.store.as_ref()?.id;
-        if self.header.as_ref().is_some_and(|header| header.store != store) {
-            return None;
-        }
-        Some(view::keyspace_names(&self.dir))
     }
 }

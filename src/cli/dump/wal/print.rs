@@ -41,6 +41,7 @@ pub(super) fn item(
                     announce(dump, frame, filter)?;
                 }
                 if filter.with_ops {
+                    dump.name_keyspace_of(op.key())?;
                     print_op(dump, seqno, op)?;
                     #[cfg(all(feature = "server", unix))]
                     print_raft_entry(dump, op)?;

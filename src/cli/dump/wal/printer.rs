@@ -127,7 +127,7 @@ impl LogPrinter {
         totals: &LogTotals,
     ) -> CliResult<()> {
         let Some(view) = &mut self.view else { return print::end_of_file(dump, path, totals) };
-        view.flush(dump.out)?;
+        view.end_of_file(dump.out)?;
         dump.report_corrupt_file(path, totals.damaged)
     }
 }

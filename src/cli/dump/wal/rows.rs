@@ -50,7 +50,8 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn into_cells(self, brackets: [&str; 4]) -> PagedRow {
+    /// A row of an unabridged view has its own date, because `grep` would drop a caption.
+    pub(super) fn into_cells(self, brackets: [&str; 4], is_unabridged: bool) -> PagedRow {
         let bracket = match self.batch_edges {
             (true, true) => brackets[0],
             (true, false) => brackets[1],
@@ -58,7 +59,11 @@ impl Row {
             (false, true) => brackets[3],
         };
         let written = self.written_ms.map_or(String::new(), date_and_time);
-        let (date, time) = written.split_once(' ').unwrap_or_default();
+        let (date, time) = if is_unabridged {
+            ("", written.as_str())
+        } else {
+            written.split_once(' ').unwrap_or_default()
+        };
         let keyspace = if self.is_secondary { "" } else { DEFAULT_NAME };
         let data = if self.is_secondary { DIM } else { PLAIN };
         let cells = vec![

@@ -4,15 +4,21 @@ use super::filter::{RecordFilter, Shown};
 use super::keyspace_names::KeyspaceNames;
 use super::rows::{self, Row};
 use super::stats::OpStats;
-use crate::cli::dump::attributes_text;
+use crate::cli::dump::{attributes_text, hex_dump};
 use crate::cli::output::{BOLD, PLAIN, RED, YELLOW};
-use crate::cli::view::{PagedTable, print_wrapped};
+use crate::cli::view::{PagedTable, print_wrapped, unclosed_notice};
 use crate::cli::{CliResult, Dump, Output, Status, finding, plural};
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::ingests::Ingest;
+use crate::inspect::unclosed::LogEnd;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
 use crate::inspect::{Finding, Op};
+use crate::vfs::os::OsVfs;
+use crate::vfs::{Access, Vfs};
 use crate::{Attributes, Keyspace};
+
+/// The most bytes of a corrupt region that are shown.
+const UNVERIFIED_SIZE_MAX: u64 = 150;
 
 /// The state of the terminal view, over all files of a dump.
 #[derive(Debug)]
@@ -30,6 +36,9 @@ pub(super) struct TerminalView {
     ops_shown: u64,
     ingests_shown: u64,
     torn_tails: u64,
+    end: LogEnd,
+    /// The sentences about WALs that are not closed, for the summary.
+    notices: Vec<String>,
 }
 
 impl TerminalView {
@@ -46,6 +55,8 @@ impl TerminalView {
             ops_shown: 0,
             ingests_shown: 0,
             torn_tails: 0,
+            end: LogEnd::default(),
+            notices: Vec::new(),
         }
     }
 
@@ -57,6 +68,7 @@ impl TerminalView {
         filter: &mut RecordFilter,
     ) -> CliResult<()> {
         let shown = filter.item(item);
+        self.end.add(item);
         match item {
             LogItem::Header(header) => {
                 self.title(out, header.path.display().to_string())?;
@@ -66,7 +78,13 @@ impl TerminalView {
                 }
             }
             LogItem::Frame(frame) if shown != Shown::No => self.frame(out, frame, filter),
-            LogItem::Hole(hole) => self.hole(out, hole),
+            LogItem::Hole(hole) => {
+                self.hole(out, hole)?;
+                if filter.stats.is_none() {
+                    self.unverified_bytes(out, hole)?;
+                }
+                Ok(())
+            }
             LogItem::Frame(_) | LogItem::Unused { .. } => Ok(()),
         }
     }
@@ -186,7 +204,7 @@ impl TerminalView {
     /// Shows a row without counting it as an operation.
     pub(super) fn row(&mut self, out: &mut Output, row: Row) -> CliResult<()> {
         self.print_title(out)?;
-        self.table.row(out, row.into_cells(self.brackets))
+        self.table.row(out, row.into_cells(self.brackets, out.is_unabridged()))
     }
 
     pub(super) fn hole(&mut self, out: &mut Output, hole: &Hole) -> CliResult<()> {
@@ -199,6 +217,34 @@ impl TerminalView {
         }
         let found = hole.finding.clone().at(hole.offset, hole.size);
         self.describe(out, if is_torn_tail { "Torn tail" } else { "Hole" }, &found, &missing)
+    }
+
+    /// Shows the start of a corrupt region as text, which often still has a key.
+    fn unverified_bytes(&mut self, out: &mut Output, hole: &Hole) -> CliResult<()> {
+        if !hole.is_damage() || hole.class == HoleClass::ZeroFilled {
+            return Ok(());
+        }
+        // A flush may have renamed the WAL meanwhile.
+        let Ok(file) = OsVfs.open(&self.end.path, Access::Read) else { return Ok(()) };
+        let mut bytes = vec![0; hole.size.min(UNVERIFIED_SIZE_MAX) as usize];
+        let size = file.read_at(&mut bytes, hole.offset)?;
+
+        let heading = "It begins with these unverified bytes (see also --hex):".to_owned();
+        self.table.text(out, YELLOW, heading)?;
+        for line in bytes[..size].chunks(out.view_width().saturating_sub(4).max(1)) {
+            self.table.text(out, PLAIN, format!("  |{}|", hex_dump::as_text(line)))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_of_file(&mut self, out: &mut Output) -> CliResult<()> {
+        let end = std::mem::take(&mut self.end);
+        if !self.is_following
+            && let Some(notice) = unclosed_notice(&end)
+        {
+            self.notices.push(notice);
+        }
+        self.flush(out)
     }
 
     pub(super) fn finding(&mut self, out: &mut Output, found: &Finding) -> CliResult<()> {
@@ -294,6 +340,13 @@ impl TerminalView {
         }
         if let Some(stats) = stats {
             stats.print(dump.out)?;
+        }
+        // A corrupt store does not open, and `--stats` has this view even in a plain pipe.
+        let is_plain_pipe = stats.is_some() && !dump.out.is_terminal();
+        if !is_corrupt && !is_plain_pipe {
+            for notice in &self.notices {
+                print_wrapped(dump.out, YELLOW, notice)?;
+            }
         }
         let color = if is_corrupt { RED } else { PLAIN };
         print_wrapped(dump.out, color, &format!("{}.", parts.join(", ")))?;

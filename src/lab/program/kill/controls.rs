@@ -1,10 +1,28 @@
 //! The control experiments, which show whether a failure or a pass means anything.
 
+use std::ffi::OsString;
+
+use super::activity::Activity;
 use super::execution::{Aim, OkWait, ProgramExecution};
 use super::judge::ProgramFailure;
 use super::steps::StepCoverage;
 use super::{Judge, KillTest};
 use crate::lab::error::TestResult;
+
+/// Runs a program, and outlives it for a moment after SIGTERM. A wrapper such as `sh -c` dies at
+/// once, and the test would then kill the service behind it during its cleanup.
+const PATIENT_SHELL: [&str; 4] = ["sh", "-c", r#"trap 'sleep 1' TERM; "$@""#, "sh"];
+
+/// The result of two starts without a kill, the first of them on the starting contents.
+#[derive(Default)]
+pub(super) struct UndisturbedStarts {
+    /// Whether the second start worked as the first did.
+    works_twice: bool,
+    /// Whether the first start exited with 0, and the second with an error.
+    pub(super) runs_once: bool,
+    /// If the first start became idle, the work that both starts did.
+    before_idle: Option<Activity>,
+}
 
 impl KillTest<'_> {
     /// Judges an execution that exited with an error. A kill is to blame only if the program can
@@ -16,33 +34,76 @@ impl KillTest<'_> {
     ) -> TestResult<ProgramFailure> {
         if follows_kill {
             self.suspect_last_working();
-            if self.has_started_twice || self.starts_twice_undisturbed()? {
+            if self.has_started_twice || self.undisturbed_starts()?.works_twice {
                 return Ok(ProgramFailure::damage(format!(
                     "the program fails after the kill, although a second start works otherwise {how}"
                 )));
             }
         }
-        Ok(ProgramFailure::Undecided(format!("the program failed {how}")))
+        let what = if self.runs_once {
+            "the job runs only once, and failed to finish the killed run"
+        } else {
+            "the program failed"
+        };
+        Ok(ProgramFailure::Undecided(format!("{what} {how}")))
     }
 
-    /// Runs the program twice from the starting contents, which needs `--dir`.
-    fn starts_twice_undisturbed(&mut self) -> TestResult<bool> {
-        let Some(mut dir) = self.dir.take() else { return Ok(false) };
-        let works =
-            dir.with_start(&mut || Ok(self.works_undisturbed(0)? && self.works_undisturbed(1)?));
-        self.dir = Some(dir);
-        works
+    /// Whether an execution that has stalled is only idle, as the program is without a kill.
+    pub(super) fn is_idle_as_usual(&mut self, stalled: &ProgramExecution) -> TestResult<bool> {
+        self.before_idle = self.undisturbed_starts()?.before_idle.clone();
+        Ok(self.before_idle.as_ref().is_some_and(|usual| stalled.activity.includes(usual)))
     }
 
-    /// Whether the program exits with 0, or is still at work when the wait ends.
-    fn works_undisturbed(&self, number: u64) -> TestResult<bool> {
-        let command = self.runner.program(&self.words, self.options.seed.wrapping_add(number))?;
-        let wait = OkWait { time: self.options.wait, may_hang: false };
+    /// Runs the program twice from the starting contents, unless that has been done. It needs `--dir`.
+    pub(super) fn undisturbed_starts(&mut self) -> TestResult<&UndisturbedStarts> {
+        if self.undisturbed.is_none()
+            && let Some(mut dir) = self.dir.take()
+        {
+            let ran = dir.with_start(&mut || {
+                self.undisturbed = Some(self.start_twice()?);
+                Ok(true)
+            });
+            self.dir = Some(dir);
+            ran?;
+        }
+        Ok(self.undisturbed.get_or_insert_default())
+    }
+
+    fn start_twice(&self) -> TestResult<UndisturbedStarts> {
+        let first = self.run_undisturbed(0)?;
+        if first.has_failed() {
+            return Ok(UndisturbedStarts::default());
+        }
+
+        let second = self.run_undisturbed(1)?;
+        // A program that never changes a file may hang on the starting contents already.
+        let becomes_idle = first.has_stalled && first.has_changed_file;
+        Ok(UndisturbedStarts {
+            works_twice: !second.has_failed() && (becomes_idle || !second.has_stalled),
+            runs_once: first.site.is_none() && second.has_failed(),
+            before_idle: becomes_idle.then(|| first.activity.shared_with(&second.activity)),
+        })
+    }
+
+    fn run_undisturbed(&self, number: u64) -> TestResult<ProgramExecution> {
+        let words = [&PATIENT_SHELL.map(OsString::from), &self.words[..]].concat();
+        let command = self.runner.program(&words, self.options.seed.wrapping_add(number))?;
+        let wait = OkWait { time: self.options.wait, may_hang: true, before_idle: None };
         let plan = self.plan_from_start(Aim::Exit);
         let steps = &mut StepCoverage::default();
-        let execution =
-            ProgramExecution::run(&self.runner, wait, command, plan, self.new_output(), steps)?;
-        Ok(!execution.has_failed() && !execution.has_stalled)
+        ProgramExecution::run(&self.runner, wait, command, plan, self.new_output(), steps)
+    }
+
+    /// Whether restoring `--dir` fails to undo the undisturbed start, which had this activity.
+    pub(super) fn has_data_outside(&mut self, learned: &Activity) -> TestResult<bool> {
+        let Some(dir) = &mut self.dir else { return Ok(false) };
+        if learned.change_count > 0 && !learned.has_used_dir {
+            return Ok(true);
+        }
+        dir.with_start(&mut || match &self.judge {
+            Judge::Keys(judge) => judge.differs_from_start(&self.runner),
+            Judge::Command(judge) => judge.differs_from_start(&self.runner),
+        })
     }
 
     /// Whether `--check` passes although every write is lost. Without `--dir`, the test cannot undo
@@ -64,5 +125,6 @@ impl KillTest<'_> {
             && self.counts.oks == 0
             && self.counts.kills > 0
             && !self.has_stopped_working
+            && self.before_idle.is_none()
     }
 }

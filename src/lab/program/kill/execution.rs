@@ -1,31 +1,24 @@
 //! One execution of the user's program: runs it up to the planned kill, and records where the kill
 //! happened.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::kill_point::{KillPoint, KillSite, KillTrigger, ShownCall};
-use super::steps::{Step, StepCoverage, StepEvent, StepId};
+use super::activity::Activity;
+use super::kill_point::{KillPoint, KillSite};
+use super::monitor::Monitor;
+use super::steps::{StepCoverage, StepId};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::commands::CommandRunner;
 use crate::lab::program::pipes::CommandPipes;
 use crate::lab::program::transcript::Transcript;
-use crate::lab::tracer::{CallEvent, FileChange, Reply, TracedCall};
-use crate::runtime::processes::was_killed;
-use crate::runtime::waiting;
+use crate::lab::tracer::CallEvent;
 
 /// An execution counts as long if it runs for this time after its first `ok`. This is also the
 /// usual wait for the system call of a planned kill.
 pub(crate) const LONG_EXECUTION: Duration = Duration::from_millis(500);
-/// How long a timed kill waits for a running system call to return. After the return, it is certain
-/// that the call took effect, so the position of the next call repeats the kill.
-const RETURN_WAIT: Duration = Duration::from_millis(20);
-/// How long a kill halfway through a write waits for the first half.
-const HALF_WRITE_WAIT: Duration = Duration::from_secs(2);
 
 /// When to kill one execution.
 #[derive(Clone, Copy, Debug)]
@@ -56,14 +49,45 @@ pub(crate) enum Aim {
     Step(StepId, u64),
     /// Like `Step`, but no later than the first call after the first `ok`.
     Startup(Option<(StepId, u64)>),
-    /// The first untried step. Without one, the program is killed once it has finished its start.
+    /// The first untried step. Without one, the program is killed at its first confirmation.
     FirstStart,
     /// No call. The program is killed once it has printed a line, or has kept changing files.
     Progress,
-    /// No call. The program is killed once it has finished its start.
+    /// No call. The program is killed at its first confirmation.
     Confirmation,
-    /// No call. The program is killed only if it has not exited within the wait.
+    /// The program may run until its start is over, whatever it prints.
+    Whole(WholeStart),
+    /// No call. The program gets SIGTERM if it has not exited within the wait.
     Exit,
+}
+
+/// A start that ends when the program no longer makes [new calls](super::activity).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WholeStart {
+    pub(crate) goal: StartGoal,
+    /// How long the program must go without a new call.
+    pub(crate) settling_time: Duration,
+    /// Whether the start cannot be over before its first `ok`.
+    pub(crate) needs_ok: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StartGoal {
+    /// Learns the steps, at least up to the first confirmation. A program that has changed a file
+    /// runs no longer than the time limit.
+    Learn { time_limit: Duration },
+    /// Kills the program at this occurrence of an untried kind of step.
+    Kill { occurrence: u64 },
+    /// Shows that the program works after a kill.
+    Restart(StartEnd),
+}
+
+/// What the program did at the end of its undisturbed start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StartEnd {
+    Exited,
+    Busy,
+    Idle,
 }
 
 /// The standard output of one execution.
@@ -84,17 +108,25 @@ pub(crate) struct OkGaps {
 
 /// How long an execution may go without an `ok`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OkWait {
+pub(super) struct OkWait<'a> {
     pub(crate) time: Duration,
     /// Whether a kill may have made the program hang. To tell that, the time begins again at a
     /// change of a file in its first half.
     pub(crate) may_hang: bool,
+    /// For a service that becomes idle even without a kill, the work that it always does first.
+    pub(super) before_idle: Option<&'a Activity>,
 }
 
 /// One finished execution of the program.
 #[derive(Debug)]
 pub(crate) struct ProgramExecution {
     pub(crate) plan: KillPlan,
+    pub(crate) pid: u32,
+    pub(super) activity: Activity,
+    /// The time from the last change of a file, or else from the start, to the end.
+    pub(super) idle_time: Duration,
+    /// Whether the time limit of [`StartGoal::Learn`] ended the execution.
+    pub(super) was_out_of_time: bool,
     pub(crate) output: ProgramOutput,
     pub(crate) oks: u64,
     /// Where the program was killed. `None` if it exited by itself.
@@ -109,8 +141,7 @@ pub(crate) struct ProgramExecution {
     pub(crate) has_changed_file: bool,
     /// Whether the program confirmed an operation, or printed a line after changing a file.
     pub(crate) has_started: bool,
-    /// Whether the program was killed after it had printed no `ok` and changed no file for the whole
-    /// wait.
+    /// Whether the program was killed after it had made no progress for the whole wait.
     pub(crate) has_stalled: bool,
     pub(crate) gaps: OkGaps,
     /// The time from the first `ok` to the last.
@@ -121,9 +152,9 @@ pub(crate) struct ProgramExecution {
 
 impl ProgramExecution {
     /// Runs the command until the planned kill, or until it has printed no `ok` for too long.
-    pub(crate) fn run(
+    pub(super) fn run(
         runner: &CommandRunner,
-        wait: OkWait,
+        wait: OkWait<'_>,
         mut command: Command,
         plan: KillPlan,
         output: ProgramOutput,
@@ -142,8 +173,9 @@ impl ProgramExecution {
             monitor.lock().may_continue(&pipes) && runner.interrupt.check().is_ok()
         };
 
-        let status =
-            runner.supervisor.run_detailed(command, at_call, meanwhile).map_err(&failed)?;
+        let on_start = |pid| monitor.lock().pid = pid;
+        let ended = runner.supervisor.run_detailed(command, on_start, at_call, meanwhile);
+        let status = ended.map_err(&failed)?;
         runner.interrupt.check()?;
         monitor.into_inner().finish(&pipes, status)
     }
@@ -156,10 +188,21 @@ impl ProgramExecution {
         }
     }
 
+    /// The number of operations that the program printed but did not confirm, if it prints any.
+    pub(crate) fn in_flight(&self) -> Option<u64> {
+        match &self.output {
+            ProgramOutput::Operations(transcript) => {
+                Some(transcript.printed() - transcript.confirmed)
+            }
+            ProgramOutput::Text(_) => None,
+        }
+    }
+
     /// Whether the program was killed because its first `ok` did not arrive in time.
     pub(crate) fn has_timed_out(&self) -> bool {
         let has_waited = match self.plan.aim {
             Aim::FirstStart | Aim::Confirmation => self.killed_step.is_none(),
+            Aim::Whole(start) => start.needs_ok && self.killed_step.is_none(),
             _ => self.plan.point.oks > 0,
         };
         self.site.is_some() && self.oks == 0 && has_waited
@@ -172,375 +215,5 @@ impl ProgramExecution {
 
     pub(crate) fn has_made_progress(&self) -> bool {
         self.oks > 0 || self.has_changed_file
-    }
-}
-
-/// Follows a running execution, and decides when to kill it.
-struct Monitor<'c> {
-    coverage: &'c mut StepCoverage,
-    plan: KillPlan,
-    wait: OkWait,
-    is_tracing: bool,
-    current_dir: Option<PathBuf>,
-    output: ProgramOutput,
-    bad_line: Option<String>,
-    oks: u64,
-    first_ok: Option<Instant>,
-    /// The time of the last `ok`, or the start time if there has been no `ok`.
-    last_ok: Instant,
-    gaps: OkGaps,
-    /// The number of system calls since `last_ok`, by name.
-    calls: BTreeMap<&'static str, u64>,
-    /// The number of steps since `last_ok`, by kind.
-    steps: BTreeMap<StepId, u64>,
-    last_call: Option<ShownCall>,
-    last_event: StepEvent,
-    /// Whether `last_call` may still be running.
-    is_in_call: bool,
-    /// When a system call first and last changed a file.
-    first_change: Option<Instant>,
-    last_change: Option<Instant>,
-    /// Whether the program has mapped a file, whose changes cannot be seen.
-    has_mapped_file: bool,
-    /// Whether the program has finished its start: it has confirmed an operation, or has printed a
-    /// line after changing a file.
-    has_started: bool,
-    has_stalled: bool,
-    /// When the write began that the kill ends halfway.
-    tearing_since: Option<Instant>,
-    calling_threads: BTreeSet<i32>,
-    printing_threads: BTreeSet<i32>,
-    /// When the program had printed as many `ok` lines as the kill point requires.
-    armed_at: Option<Instant>,
-    /// The number of calls since `armed_at` that match the plan's aim.
-    matches: u64,
-    site: Option<KillSite>,
-    killed_step: Option<StepId>,
-}
-
-impl<'c> Monitor<'c> {
-    fn new(
-        runner: &CommandRunner,
-        wait: OkWait,
-        plan: KillPlan,
-        output: ProgramOutput,
-        coverage: &'c mut StepCoverage,
-    ) -> Monitor<'c> {
-        let now = waiting::now();
-        Monitor {
-            coverage,
-            plan,
-            wait,
-            is_tracing: runner.supervisor.is_tracing,
-            current_dir: std::env::current_dir().ok(),
-            output,
-            bad_line: None,
-            oks: 0,
-            first_ok: None,
-            last_ok: now,
-            gaps: OkGaps::default(),
-            calls: BTreeMap::new(),
-            steps: BTreeMap::new(),
-            last_call: None,
-            last_event: StepEvent::Start,
-            is_in_call: false,
-            first_change: None,
-            last_change: None,
-            has_mapped_file: false,
-            has_started: false,
-            has_stalled: false,
-            tearing_since: None,
-            calling_threads: BTreeSet::new(),
-            printing_threads: BTreeSet::new(),
-            armed_at: (plan.point.oks == 0).then_some(now),
-            matches: 0,
-            site: None,
-            killed_step: None,
-        }
-    }
-
-    fn finish(mut self, pipes: &CommandPipes, status: ExitStatus) -> TestResult<ProgramExecution> {
-        self.read_output(pipes);
-        if let Some(why) = self.bad_line.take() {
-            return Err(TestError::Usage(why));
-        }
-
-        // The program may have exited just before the kill.
-        if !was_killed(status) {
-            self.site = None;
-            self.killed_step = None;
-            self.has_stalled = false;
-        }
-        // For a program that prints nothing, the first gap is the whole execution.
-        let is_silent = self.oks == 0 && self.plan.point.oks > 0;
-        if self.site.is_none() || is_silent {
-            self.end_gap();
-        }
-
-        let working_time = self.working_time();
-        Ok(ProgramExecution {
-            plan: self.plan,
-            output: self.output,
-            oks: self.oks,
-            site: self.site,
-            killed_step: self.killed_step,
-            status,
-            errors: pipes.errors(),
-            printing_threads: self.printing_threads.len(),
-            has_changed_file: self.last_change.is_some(),
-            has_started: self.has_started,
-            has_stalled: self.has_stalled,
-            gaps: self.gaps,
-            ok_span: self.last_ok - self.first_ok.unwrap_or(self.last_ok),
-            working_time,
-        })
-    }
-
-    fn read_output(&mut self, pipes: &CommandPipes) {
-        let oks = pipes.take(|bytes| match &mut self.output {
-            ProgramOutput::Operations(transcript) => {
-                let fed = transcript.feed(bytes);
-                if self.bad_line.is_none() {
-                    self.bad_line = fed.err();
-                }
-                transcript.oks
-            }
-            ProgramOutput::Text(text) => {
-                text.extend_from_slice(bytes);
-                self.oks + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
-            }
-        });
-        if oks <= self.oks {
-            return;
-        }
-
-        self.end_gap();
-        self.oks = oks;
-        self.last_ok = waiting::now();
-        self.calls.clear();
-        self.steps.clear();
-        self.last_event = StepEvent::Acknowledgment;
-        self.has_started |=
-            self.last_change.is_some() || matches!(self.output, ProgramOutput::Operations(_));
-
-        if self.first_ok.is_none() {
-            self.first_ok = Some(self.last_ok);
-        }
-        if self.armed_at.is_none() && oks >= self.plan.point.oks {
-            self.armed_at = Some(self.last_ok);
-        }
-    }
-
-    fn end_gap(&mut self) {
-        let gap = if self.oks == 0 { &mut self.gaps.before_first } else { &mut self.gaps.between };
-        *gap = self.last_ok.elapsed().max(*gap);
-    }
-
-    fn working_time(&self) -> Duration {
-        self.first_ok.unwrap_or(self.last_ok).elapsed()
-    }
-
-    /// Returns when the program last printed an `ok` or changed a file, or else when it started.
-    fn last_progress(&self) -> Instant {
-        self.last_change.map_or(self.last_ok, |change| change.max(self.last_ok))
-    }
-
-    /// Returns how long to wait for the program, from the moment `since`.
-    fn wait_from(&self, since: Instant) -> Duration {
-        let OkWait { time, may_hang } = self.wait;
-        let busy_time = self.last_progress() - since;
-        if may_hang && busy_time <= time / 2 { time.saturating_add(busy_time) } else { time }
-    }
-
-    /// The time until the program is killed, unless an `ok` or a system call comes first.
-    fn time_left(&self) -> Duration {
-        let (since, limit) = match (self.armed_at, self.plan.aim, self.plan.point.trigger) {
-            (None, ..) => (self.last_ok, self.wait_from(self.last_ok)),
-            (Some(at), Aim::FirstStart | Aim::Progress | Aim::Confirmation | Aim::Exit, _) => {
-                (at, self.wait_from(at))
-            }
-            (Some(at), _, KillTrigger::Delay(delay)) => (at, delay),
-            (Some(at), ..) => (at, self.plan.patience),
-        };
-        let extra = if self.is_in_call { RETURN_WAIT } else { Duration::ZERO };
-        limit.saturating_add(extra).saturating_sub(since.elapsed())
-    }
-
-    /// Whether the program has done what a plan without a call waits for.
-    fn has_reached_aim(&self) -> bool {
-        match self.plan.aim {
-            Aim::FirstStart | Aim::Confirmation => self.has_started,
-            Aim::Progress => {
-                // A program may write a log or a pid file before it hangs.
-                let changes = self.first_change.zip(self.last_change);
-                self.oks > 0
-                    || self.has_mapped_file
-                    || changes.is_some_and(|(first, last)| last - first >= LONG_EXECUTION)
-            }
-            _ => false,
-        }
-    }
-
-    fn reply(&mut self, pipes: &CommandPipes, event: CallEvent) -> Reply {
-        self.is_in_call = matches!(event, CallEvent::Entry(_));
-        let may_continue = match event {
-            CallEvent::Entry(call) if self.site.is_none() => {
-                self.read_output(pipes);
-                if self.has_reached_aim() {
-                    self.kill_now();
-                } else if let Some(size) = self.count(&call) {
-                    self.tearing_since = Some(waiting::now());
-                    return Reply::KillAfter(size);
-                }
-                self.site.is_none() && self.bad_line.is_none()
-            }
-            CallEvent::Entry(_) => self.may_continue(pipes),
-            CallEvent::Exit(change) => {
-                if let Some(change) = change {
-                    self.last_change = Some(waiting::now());
-                    self.first_change = self.first_change.or(self.last_change);
-                    self.has_mapped_file |= change == FileChange::Mapped;
-                }
-                self.may_continue(pipes)
-            }
-        };
-        if may_continue { Reply::Continue } else { Reply::Kill }
-    }
-
-    /// Returns whether the program may keep running.
-    fn may_continue(&mut self, pipes: &CommandPipes) -> bool {
-        if self.site.is_some() {
-            return self.tearing_since.is_some_and(|since| since.elapsed() < HALF_WRITE_WAIT);
-        }
-        self.read_output(pipes);
-        if self.has_reached_aim() {
-            self.kill_now();
-        } else if self.time_left().is_zero() {
-            self.has_stalled =
-                !self.has_mapped_file && self.last_progress().elapsed() >= self.wait.time;
-            self.kill_now();
-        }
-        self.site.is_none() && self.bad_line.is_none()
-    }
-
-    fn kill_now(&mut self) {
-        let trigger = match self.plan.point.trigger {
-            planned @ KillTrigger::Delay(_) if self.oks == self.plan.point.oks => planned,
-            _ => KillTrigger::Delay(self.last_ok.elapsed()),
-        };
-        let next_call = KillTrigger::Call(None, self.calls.values().sum::<u64>() + 1);
-        self.set_site(trigger, if self.is_tracing { next_call } else { trigger });
-
-        // To repeat a stall, the test must wait for the line that never came.
-        if self.has_stalled
-            && let Some(site) = &mut self.site
-        {
-            site.repeat_point =
-                KillPoint { oks: self.oks + 1, trigger: KillTrigger::Delay(Duration::ZERO) };
-        }
-    }
-
-    fn set_site(&mut self, trigger: KillTrigger, repeat_trigger: KillTrigger) {
-        self.site = Some(KillSite {
-            point: KillPoint { oks: self.oks, trigger },
-            repeat_point: KillPoint { oks: self.oks, trigger: repeat_trigger },
-            call: self.last_call.take(),
-            has_several_threads: self.calling_threads.len() > 1,
-            unit: if matches!(self.output, ProgramOutput::Text(_)) { "line" } else { "ok" },
-        });
-    }
-
-    /// Counts a system call, and sets `site` if the program is to be killed at this call. Returns
-    /// the number of bytes that the call may still write, if the kill comes halfway through it.
-    fn count(&mut self, traced: &TracedCall) -> Option<u64> {
-        self.calling_threads.insert(traced.thread);
-        let name = traced.call.name;
-        let (call, event) = if traced.is_standard_output {
-            self.printing_threads.insert(traced.thread);
-            (ShownCall { name, file: Some("standard output".to_owned()) }, StepEvent::Output)
-        } else {
-            let file = traced.call.file.as_deref().map(|file| self.show_file(file));
-            let call = ShownCall { name, file };
-            let event = StepEvent::of(&call);
-            (call, event)
-        };
-        self.last_call = Some(call);
-        *self.calls.entry(name).or_default() += 1;
-
-        let number = self.calls[name];
-        let previous = std::mem::replace(&mut self.last_event, event.clone());
-        let step = self.count_step(previous, event.clone());
-        if self.kills_at(KillTrigger::Call(Some(name), number), step) {
-            return None;
-        }
-
-        let torn_size = traced.torn_size?;
-        let step = self.count_step(event, StepEvent::RestOfWrite);
-        self.kills_at(KillTrigger::Halfway(name, number), step).then_some(torn_size)
-    }
-
-    /// Sets `site` and returns true, if the plan selects this place in a call.
-    fn kills_at(&mut self, place: KillTrigger, step: Option<StepId>) -> bool {
-        let is_target = self.armed_at.is_some() && self.is_target(place, step);
-        if is_target {
-            self.set_site(place, place);
-            self.killed_step = step;
-        }
-        is_target
-    }
-
-    fn count_step(&mut self, previous: StepEvent, call: StepEvent) -> Option<StepId> {
-        let is_startup = match &self.output {
-            ProgramOutput::Operations(transcript) => transcript.printed() == 0,
-            ProgramOutput::Text(_) => self.oks == 0,
-        };
-        let working_time = self.working_time();
-        let step = Step { is_startup, previous, call };
-        let id = self.coverage.record(step, self.oks, working_time)?;
-
-        let count = self.steps.entry(id).or_default();
-        *count += 1;
-        // An ordinary execution does not wait long enough for later occurrences.
-        if self.last_ok.elapsed() < LONG_EXECUTION {
-            let kind = &mut self.coverage.kinds[id];
-            kind.repeats = kind.repeats.max(*count);
-        }
-        Some(id)
-    }
-
-    fn is_target(&mut self, place: KillTrigger, step: Option<StepId>) -> bool {
-        let is_untried =
-            self.plan.is_checked && step.is_some_and(|id| !self.coverage.kinds[id].is_tried);
-        let (is_match, number) = match (self.plan.aim, self.plan.point.trigger) {
-            (Aim::Progress | Aim::Confirmation | Aim::Exit, _)
-            | (Aim::Point, KillTrigger::Delay(_)) => return false,
-            (Aim::Point, planned @ KillTrigger::Halfway(..)) => return place == planned,
-            (Aim::Point, KillTrigger::Call(target, number)) => {
-                let KillTrigger::Call(name, _) = place else { return false };
-                (target.is_none() || target == name, number)
-            }
-            _ if is_untried => return true,
-            (Aim::Startup(_), _) if self.oks > 0 => return true,
-            (Aim::Untried { .. } | Aim::Startup(None) | Aim::FirstStart, _) => return false,
-            (Aim::Step(id, number) | Aim::Startup(Some((id, number))), _) => {
-                (step == Some(id), number)
-            }
-        };
-
-        if is_match {
-            self.matches += 1;
-        }
-        self.matches == number
-    }
-
-    /// Formats the file of a system call. A path below the current directory is made relative.
-    fn show_file(&self, file: &Path) -> String {
-        let inside = self.current_dir.as_ref().and_then(|here| file.strip_prefix(here).ok());
-        let text = inside.unwrap_or(file).to_string_lossy();
-        match text.split_once(":[") {
-            Some((kind @ ("pipe" | "socket"), _)) => format!("a {kind}"),
-            _ if text.is_empty() => ".".to_owned(),
-            _ => text.into_owned(),
-        }
     }
 }

@@ -6,9 +6,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::execution::{Aim, ProgramExecution, ProgramOutput};
+use super::activity::Activity;
+use super::execution::{Aim, ProgramExecution, ProgramOutput, StartEnd, StartGoal, WholeStart};
 use crate::backup::{self, CheckOptions};
 use crate::lab::error::{TestError, TestResult};
+use crate::lab::kill::evidence::Replay;
 use crate::lab::model::tool_checks::damage_in;
 use crate::lab::program::commands::{CommandRunner, UserCommand};
 use crate::lab::program::contents::{self, ContentSource, Reading};
@@ -49,7 +51,7 @@ impl ProgramFailure {
             ));
         }
         ProgramFailure::damage(format!(
-            "the program hangs: it worked before the kill, and has now printed no line and changed no file for {seconds} s (see --wait){errors}"
+            "the program hangs: it worked before the kill, and has now changed no file for {seconds} s (see --wait){errors}"
         ))
     }
 
@@ -69,7 +71,7 @@ pub(crate) struct KeyJudge {
     contents: StoreContents,
     history: ValueHistory,
     /// Why `--dump` failed before the first cycle. It is `None` once the dump has worked.
-    first_error: Option<String>,
+    pub(super) first_error: Option<String>,
     has_seen_key: bool,
     /// Whether the user's server, if there is one, has come up at least once.
     has_server_run: bool,
@@ -123,6 +125,23 @@ impl KeyJudge {
         (self.contents, self.first_error) = self.starting.clone();
     }
 
+    /// Whether the database now has other keys than the starting contents had.
+    pub(super) fn differs_from_start(&self, runner: &CommandRunner) -> TestResult<bool> {
+        let Reading::Contents(found) = self.source.read(runner)? else { return Ok(false) };
+        let (starting, _) = &self.starting;
+        Ok(!Transcript::default().check(starting, &found).wrong.is_empty())
+    }
+
+    /// The number of keys at the last reading.
+    pub(crate) fn key_count(&self) -> u64 {
+        self.contents.pairs.len() as u64
+    }
+
+    /// What the recovery of a BeachDB store did for the last reading.
+    pub(super) fn take_replay(&mut self) -> Option<Replay> {
+        self.contents.replay.take()
+    }
+
     /// Judges the database after the executions since the last reading, and takes their
     /// transcripts.
     pub(crate) fn judge(
@@ -139,6 +158,7 @@ impl KeyJudge {
         self.has_flushed |= transcript.has_announced;
 
         let was_killed = has_kill(executions);
+        self.contents.replay = None;
         let reading = self.read(runner, was_killed)?;
         self.has_server_run |= transcript.oks > 0 || !matches!(reading, Reading::ServerDown(_));
         let is_missing = matches!(reading, Reading::NoStore);
@@ -274,7 +294,9 @@ pub(crate) struct CommandJudge {
     printed_path: PathBuf,
     accepts_start: bool,
     /// Whether the check has passed since the directory had its starting contents.
-    has_accepted_data: bool,
+    pub(super) has_accepted_data: bool,
+    /// The calls of the first killed start whose data the check has accepted.
+    first_accepted: Option<Activity>,
     _scratch: ScratchDir,
 }
 
@@ -282,7 +304,7 @@ impl CommandJudge {
     /// Runs the check on the starting contents. It may fail until the program has created its
     /// files.
     pub(crate) fn begin(command: UserCommand, runner: &CommandRunner) -> TestResult<CommandJudge> {
-        let scratch = ScratchDir::create("crash-run")?;
+        let scratch = ScratchDir::create_readable("crash-run")?;
         let path = scratch.path().join("printed");
         let printed = File::create(&path).map_err(TestError::file("create", &path))?;
         let mut judge = CommandJudge {
@@ -291,6 +313,7 @@ impl CommandJudge {
             printed_path: path,
             accepts_start: false,
             has_accepted_data: false,
+            first_accepted: None,
             _scratch: scratch,
         };
         judge.accepts_start = judge.passes(runner)?;
@@ -309,6 +332,14 @@ impl CommandJudge {
     /// Whether the check accepts the present contents together with the lines so far.
     pub(super) fn passes(&self, runner: &CommandRunner) -> TestResult<bool> {
         Ok(self.run(runner)?.is_none())
+    }
+
+    /// Whether the check accepted the starting contents, but now fails without any printed line.
+    pub(super) fn differs_from_start(&self, runner: &CommandRunner) -> TestResult<bool> {
+        let empty = self.printed_path.with_extension("empty");
+        File::create(&empty).map_err(TestError::file("create", &empty))?;
+        let variables = [("BEACH_PRINTED", empty.as_os_str())];
+        Ok(self.accepts_start && runner.complaint(&self.command, &variables)?.is_some())
     }
 
     /// Whether the check is known to run without a look at the printed lines.
@@ -338,16 +369,13 @@ impl CommandJudge {
 
         let Some(complaint) = self.run(runner)? else {
             self.has_accepted_data = true;
+            if self.first_accepted.is_none() {
+                let killed = executions.iter().find(|it| it.killed_step.is_some());
+                self.first_accepted = killed.map(|it| it.activity.clone());
+            }
             return Ok(None);
         };
-        // The check may need files that the first start has not created yet.
-        let is_early = |it: &ProgramExecution| {
-            let has_finished_start = it.has_started || it.site.is_none();
-            let is_start =
-                matches!(it.plan.aim, Aim::FirstStart | Aim::Confirmation | Aim::Progress);
-            is_start && !(has_finished_start && self.command.has_passed())
-        };
-        if !self.has_accepted_data && executions.iter().all(is_early) {
+        if !self.has_accepted_data && executions.iter().all(|it| self.is_too_early(it)) {
             return Ok(None);
         }
 
@@ -355,12 +383,27 @@ impl CommandJudge {
             ProgramFailure::Undecided(format!(
                 "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
             ))
-        } else if has_kill(executions) {
+        } else if has_kill(executions)
+            || (!self.has_accepted_data && executions.iter().any(is_restart))
+        {
             ProgramFailure::damage(format!("the check fails after this kill:\n  {complaint}"))
         } else {
             ProgramFailure::Undecided(format!("the check fails without a kill:\n  {complaint}"))
         };
         Ok(Some(failure))
+    }
+
+    /// Whether a start may have ended before it had created the files that the check needs.
+    fn is_too_early(&self, execution: &ProgramExecution) -> bool {
+        let has_created_files = match execution.plan.aim {
+            Aim::Whole(WholeStart { goal: StartGoal::Restart(end), .. }) => end != StartEnd::Exited,
+            Aim::Whole(_) => {
+                self.first_accepted.as_ref().is_some_and(|it| execution.activity.includes(it))
+            }
+            Aim::FirstStart | Aim::Confirmation | Aim::Progress => execution.has_started,
+            _ => return false,
+        };
+        !self.command.has_passed() || (execution.site.is_some() && !has_created_files)
     }
 
     /// Returns the complaint of the check, indented for an error message.
@@ -369,6 +412,10 @@ impl CommandJudge {
         let complaint = runner.complaint(&self.command, &variables)?;
         Ok(complaint.map(|text| text.replace('\n', "\n  ")))
     }
+}
+
+fn is_restart(execution: &ProgramExecution) -> bool {
+    matches!(execution.plan.aim, Aim::Whole(WholeStart { goal: StartGoal::Restart(_), .. }))
 }
 
 fn has_kill(executions: &[ProgramExecution]) -> bool {

@@ -107,6 +107,21 @@ impl KillSite {
         !matches!(self.point.trigger, KillTrigger::Delay(_))
     }
 
+    /// Describes the kill in a few words, as in `at write total`.
+    pub(crate) fn brief(&self) -> String {
+        let Some(call) = &self.call else { return "by the clock".to_owned() };
+        let place = match self.point.trigger {
+            KillTrigger::Call(..) => "at",
+            KillTrigger::Halfway(..) => "in",
+            KillTrigger::Delay(_) => "after",
+        };
+        let name = match call.file.as_deref().unwrap_or_default() {
+            "standard output" => "stdout",
+            path => path.rsplit('/').next().unwrap_or(path),
+        };
+        format!("{place} {} {name}", call.name)
+    }
+
     /// Returns the reason why `repeat_point` may have another result, if there is one.
     pub(crate) fn why_unrepeatable(&self) -> Option<&'static str> {
         // The repetition of a stall waits for the next line, so its timing does not matter.

@@ -100,25 +100,38 @@ fn in_own_dir(options: &KillOptions<'_>, dir: &Path) -> TestResult<Place> {
 
 #[cfg(target_os = "linux")]
 mod linux {
+    use std::os::unix::fs::{FileTypeExt, MetadataExt};
     use std::path::PathBuf;
 
-    use crate::lab::error::TestResult;
+    use crate::lab::error::{TestError, TestResult};
     use crate::lab::power_loss::DiskState;
     use crate::lab::program::kept_states::KeptStates;
     use crate::lab::program::recorder::read_contents;
+    use crate::lab::program::tree;
     use crate::lab::program::workspace::Workspace;
+    use crate::runtime::inodes::create_fifo;
 
     pub(super) struct ClaimedDir {
         workspace: Workspace,
         kept: KeptStates,
         starting: DiskState,
+        /// The path and mode of each FIFO that the setup has made. A disk state leaves them out.
+        fifos: Vec<(PathBuf, u32)>,
         remembered: DiskState,
         working: DiskState,
     }
 
     impl ClaimedDir {
         pub(super) fn new(workspace: Workspace, kept: KeptStates) -> TestResult<ClaimedDir> {
+            let mut fifos = Vec::new();
+            tree::walk(workspace.path(), &mut |path, entry| {
+                if entry.file_type().is_fifo() {
+                    fifos.push((path.to_owned(), entry.mode()));
+                }
+            })?;
+
             Ok(ClaimedDir {
+                fifos,
                 starting: read_contents(workspace.path())?,
                 workspace,
                 kept,
@@ -126,11 +139,23 @@ mod linux {
                 working: DiskState::default(),
             })
         }
+
+        fn restore_fifos(&self) -> TestResult {
+            for (path, mode) in &self.fifos {
+                // The program may have replaced the FIFO, or its directory.
+                let dir = path.parent().unwrap_or(path);
+                if dir.canonicalize().is_ok_and(|real| real == dir) && tree::find(path)?.is_none() {
+                    create_fifo(path, *mode).map_err(TestError::file("create", path))?;
+                }
+            }
+            Ok(())
+        }
     }
 
     impl super::OwnDir for ClaimedDir {
         fn restore_start(&mut self) -> TestResult {
-            self.workspace.build(&self.starting)
+            self.workspace.build(&self.starting)?;
+            self.restore_fifos()
         }
 
         fn with_start(&mut self, work: &mut dyn FnMut() -> TestResult<bool>) -> TestResult<bool> {
@@ -138,6 +163,7 @@ mod linux {
             self.restore_start()?;
             let answer = work()?;
             self.workspace.build(&present)?;
+            self.restore_fifos()?;
             Ok(answer)
         }
 

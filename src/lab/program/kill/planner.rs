@@ -120,7 +120,12 @@ impl KillPlanner {
 
         let is_at_call = execution.site.as_ref().is_some_and(KillSite::is_at_call);
         match plan.aim {
-            Aim::Point | Aim::FirstStart | Aim::Progress | Aim::Confirmation | Aim::Exit => {}
+            Aim::Point
+            | Aim::FirstStart
+            | Aim::Progress
+            | Aim::Confirmation
+            | Aim::Whole(_)
+            | Aim::Exit => {}
             Aim::Step(id, _) => {
                 if !is_at_call {
                     self.coverage.kinds[id].misses += 1;

@@ -34,6 +34,11 @@ impl StepEvent {
     pub(crate) fn of(call: &ShownCall) -> StepEvent {
         StepEvent::Call(call.name, call.file.as_deref().map(mask_name).unwrap_or_default())
     }
+
+    /// Whether this is a call that cannot be a log line on standard output or standard error.
+    pub(super) fn is_on_file(&self) -> bool {
+        matches!(self, StepEvent::Call(_, file) if file != "a pipe" && file != "a socket")
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -41,6 +46,9 @@ pub(crate) struct Step {
     /// Whether the program had printed no operation yet. Recovery often makes the same calls as
     /// normal writing, and this field keeps the two apart.
     pub(crate) is_startup: bool,
+    /// In the first start, the last call on a file. Without it, log lines would make different
+    /// steps look alike.
+    pub(crate) last_on_file: Option<StepEvent>,
     pub(crate) previous: StepEvent,
     pub(crate) call: StepEvent,
 }
@@ -59,6 +67,8 @@ pub(crate) struct StepKind {
     pub(crate) first_seen_after: Duration,
     /// The most occurrences between two consecutive `ok` lines.
     pub(crate) repeats: u64,
+    /// The number of occurrences in the undisturbed start.
+    pub(crate) learned: u64,
     pub(crate) kills: u64,
     /// Whether the data was checked directly after a kill at this step. A restart before the check
     /// can overwrite the damage, so such a kill does not count here.

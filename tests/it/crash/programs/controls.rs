@@ -71,3 +71,69 @@ fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
     let (_, err) = ShellDir::new().test("--dir d --wait 1 --cycles 3 --check true", script, 4);
     assert!(err.contains("confirmed nothing in any cycle"), "{err}");
 }
+
+#[test]
+fn a_job_that_runs_once_passes_only_if_every_killed_run_can_be_finished() {
+    let options = "--dir d --setup 'echo 1 > a' --check 'test -s a -o -s b'";
+    let job = "echo begin; cp a b || exit 1; rm a; echo done";
+    let (objects, _) = ShellDir::new().test(options, job, 0);
+    assert_eq!(objects.last().expect("a summary")["runs_once"], true);
+
+    let (_, err) = ShellDir::new().test(options, &format!("[ ! -e b ] || exit 1; {job}"), 4);
+    assert!(err.contains("failed to finish the killed run"), "{err}");
+}
+
+#[test]
+fn data_outside_the_directory_gets_a_warning_and_the_right_verdict() {
+    let options = "--dir d --cycles 6 --wait 5 --dump 'touch ../db; cat ../db'";
+    for (before, status) in [(":", 0), ("echo ok", 7)] {
+        let script = format!(
+            "echo up >> log; cd ..; {}",
+            super::endless(&format!("sleep 0.01; [ $n = 1 ] || {before}"), ":")
+        );
+        let (_, err) = ShellDir::new().test(options, &script, status);
+        assert!(status == 7 || err.contains("lies outside --dir"), "{err}");
+    }
+}
+
+#[test]
+fn a_fifo_of_the_setup_is_restored() {
+    let options = "--dir d --cycles 2 --setup 'mkfifo pipe' --check 'test -p pipe'";
+    ShellDir::new().test(options, "echo row >> log", 0);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_stale_lock_of_a_service_is_a_violation_even_behind_a_wrapper() {
+    let service = "mkdir lock || exit 1; trap 'rmdir lock; exit 0' TERM
+        while :; do echo row >> log; echo saved; sleep 0.05; done";
+    for script in [service, &format!("({service}); exit $?")] {
+        let (_, err) = ShellDir::new().test("--dir d --wait 2 --check true", script, 7);
+        assert!(err.contains("a second start works otherwise"), "{err}");
+    }
+}
+
+#[test]
+fn a_store_with_keys_is_named_and_a_lost_delete_is_called_a_resurrection() {
+    let yard = ShellDir::new();
+    yard.script(r#"echo '{"op":"del","key":"a"}'; echo 1 > other; echo ok"#);
+    let (out, err) =
+        yard.run("export BEACH_DB=shop; beach -q put a 1; beach-crash run -- sh w.sh", 7);
+    assert!(
+        out.starts_with("resurrected \"a\"") && err.contains("the store shop itself"),
+        "{out}{err}"
+    );
+
+    let (_, err) = yard.run("beach-crash run --db fresh --kill-at 0:any:1 -- sh w.sh", 4);
+    assert!(err.contains("--kill-at ended each start before its first `ok`"), "{err}");
+    let (_, err) =
+        yard.run("beach-crash power --dir d --db s --setup 'beach --db s put a 1' -- sh w.sh", 4);
+    assert!(err.contains("wrong without any crash"), "{err}");
+}
+
+#[test]
+fn an_early_removal_gets_the_advice_to_swap_the_steps() {
+    let test = "beach-crash power --dir d --setup 'echo 1 > a' --check 'test -s a -o -s b'";
+    let (out, _) = ShellDir::new().run(&format!("{test} -- sh -c 'rm a; echo 1 > b; sync b .'"), 7);
+    assert!(out.contains("Swap the steps"), "{out}");
+}

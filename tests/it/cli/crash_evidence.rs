@@ -1,0 +1,128 @@
+//! What `beach-crash`, `check` and the dumps show of a kill and its recovery.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::bad_day::{prepared, shell};
+use super::disk::with_mounts;
+use super::{TestDir, terminal};
+use crate::support::process::Command;
+use crate::support::skips::Need;
+
+fn printed(place: &TestDir, script: &str, status: i32) -> String {
+    shell(place, &format!("exec 2>&1; {script}")).expect(status).text().to_owned()
+}
+
+#[test]
+fn each_kill_gets_a_row_and_the_last_commands_dump_the_killed_store() {
+    let place = TestDir::new();
+    let shown = printed(&place, "beach-crash run --dir 'a b' --cycles 8 --seed 5 --pretty", 0);
+    let rows: Vec<&str> = shown.lines().filter(|line| line.ends_with("  ok")).collect();
+    assert!(rows.len() == 8 && rows.iter().all(|row| row.len() <= 80), "{shown}");
+
+    let (_, commands) = shown.split_once("run:\n").expect("commands");
+    let dumps = printed(&place, &commands.replace("walDump", "walDump --pretty"), 0);
+    assert!(dumps.contains("MANIFEST-"), "{dumps}");
+    assert_eq!(printed(&place, "beach-crash run --dir d --cycles 2", 0).lines().count(), 3);
+}
+
+#[test]
+fn the_row_of_a_programs_fatal_kill_names_its_call() {
+    let test = "beach-crash run --pretty --setup 'echo 0 > total' --check 'test -s total'";
+    let shown = printed(&TestDir::new(), &format!("{test} -- sh -c 'echo 1 > total'"), 7);
+    assert!(
+        shown.lines().any(|row| row.contains("at write total") && row.ends_with("FAILED")),
+        "{shown}"
+    );
+}
+
+#[test]
+fn every_kill_while_opening_interrupts_a_call_of_the_recovery() {
+    let shown = printed(&TestDir::new(), "beach-crash run --cycles 25 --seed 3 --json", 0);
+    let summary: Value = serde_json::from_str(shown.lines().last().expect("a line")).expect("JSON");
+    let aimed = shown.matches(r#""phase":"opening: "#).count();
+    assert!(aimed > 0 && summary["kills_while_opening"] == aimed, "{shown}");
+}
+
+#[test]
+fn a_running_test_keeps_its_directory_and_prints_its_summary_after_a_signal() {
+    let script =
+        "beach-crash run --dir d --duration 60 --json > out & until [ -s out ]; do sleep 0.05; done
+        beach-crash run --dir d --cycles 1 || true; kill $!; wait; tail -n 1 out";
+    let shown = printed(&TestDir::new(), script, 0);
+    assert!(shown.contains("in use by another test") && shown.contains(r#""kills":"#), "{shown}");
+}
+
+#[test]
+fn the_copy_of_a_store_is_private_but_the_printed_lines_are_not() {
+    let script = r#"umask 022; mkdir t; export TMPDIR=$PWD/t
+        beach-crash run --db s --duration 60 --json > out & until [ -s out ]; do sleep 0.05; done
+        stat -c %a t/* > modes; kill $!; wait
+        beach-crash run --cycles 2 --dir d --check 'stat -c %a "${BEACH_PRINTED%/*}" > ../mode' -- mkdir -p a
+        cat modes mode"#;
+    let shown = printed(&prepared("beach put token secret"), script, 0);
+    assert!(shown.ends_with("700\n755\n"), "{shown}");
+}
+
+#[test]
+fn a_full_disk_is_an_error_and_no_violation() {
+    let script = r#"for size in 16 48 96 160; do
+        mount -t tmpfs -o size=${size}k none /mnt; TMPDIR=/mnt "$BEACH"-crash run --seed 1; echo "status $? $(ls /mnt)"
+    done"#;
+    if let Some(result) = with_mounts(&TestDir::new(), Need::Mount, script) {
+        assert_eq!(result.text(), "status 5 \n".repeat(4));
+    }
+}
+
+#[cfg(feature = "server")]
+#[test]
+fn the_terminal_views_tell_a_killed_writer_from_a_running_one_and_from_a_closed_store() {
+    if !terminal::is_available() {
+        return;
+    }
+    let place = TestDir::new();
+    let script = r#"look() { beach check; beach-walDump; beach-walDump s/*.wal; echo ====; }
+        beach put a 1; look
+        beach serve --listen 127.0.0.1:0 > said 2> log & until [ -s said ]; do sleep 0.02; done
+        beach put b 2; look
+        kill -9 $!; wait; look; look | cat
+        beach checkpoint copy; beach --db copy check; beach put c 3; look"#;
+    let mut command = Command::new("sh");
+    command.args(["-ec", script]).current_dir(place.path("")).env("BEACH_DB", "s");
+    let (is_success, shown) = terminal::run(command);
+
+    let counts =
+        |words: &str| shown.split("====").map(|it| it.matches(words).count()).collect::<Vec<_>>();
+    assert!(is_success, "{shown}");
+    assert_eq!(counts("is still open"), [0, 3, 0, 0, 0, 0], "{shown}");
+    assert_eq!(counts("was not closed"), [0, 0, 3, 0, 0, 0], "{shown}");
+}
+
+#[test]
+fn the_bytes_of_a_corrupt_frame_are_shown_as_unverified() {
+    let place = prepared("beach put a 1; beach put invoice unpaid; beach put z 1");
+    let path = place.path("s/000001.wal");
+    let mut bytes = fs::read(&path).expect("a WAL");
+    let at = bytes.windows(6).position(|it| it == b"unpaid").expect("the value");
+    bytes[at..at + 2].copy_from_slice(b"\x1b[");
+    fs::write(&path, &bytes).expect("a WAL");
+
+    let shown = printed(&place, "beach-walDump --pretty", 3);
+    assert!(shown.contains("unverified") && shown.contains("invoice..[paid"), "{shown}");
+
+    // The hex dump has every byte before the unused space, exactly once.
+    let shown = printed(&place, "beach-walDump --hex", 3);
+    let lines = shown.lines().filter(|line| line.starts_with(" 0x") && !line.ends_with(" bytes"));
+    let digits: String = lines.map(|line| line[13..line.len().min(61)].replace(' ', "")).collect();
+    let (used, unused) = bytes.split_at(digits.len() / 2);
+    assert_eq!(digits, hex::encode(used));
+    assert!(unused.iter().all(|byte| *byte == 0) && shown.contains("unverified"), "{shown}");
+}
+
+#[test]
+fn check_does_not_promise_that_a_writer_tidies_a_store_that_it_cannot_open() {
+    let place = prepared("beach put a 1; cp s/000001.wal s/000009.wal");
+    let shown = printed(&place, "beach check", 3);
+    assert!(shown.contains("BM014") && !shown.contains("next writer"), "{shown}");
+}

@@ -1,0 +1,62 @@
+//! A first guess gets a right tip or none, and a row of a dump can be read on its own.
+
+use super::bad_day::{prepared, shell};
+
+#[test]
+fn a_first_guess_gets_a_right_tip_or_none() {
+    let place = prepared("beach put a 1");
+    for (command, tip) in [
+        ("beach put k v --sync", None),
+        ("beach --sync put k v", None),
+        ("beach-crash bank --store s", None),
+        ("beach scan --prefx a", Some("--prefix")),
+        ("beach sacn", Some("scan")),
+        ("beach get --dir s a", Some("--db")),
+        ("beach --store=s get a", Some("--db")),
+        ("beach-sstDump --path s", Some("--db")),
+        ("beach-crash run --store s", Some("--db")),
+        ("beach-manifest --hex s", Some("--enc hex")),
+        ("beach-walDump --key_hex s", Some("--enc hex")),
+        ("echo v | beach put k", Some("put KEY -")),
+        ("beach-crash verify s", Some("goes after `run --`")),
+    ] {
+        let result = shell(&place, &format!("{command} 2>&1")).expect(2);
+        let text = result.text();
+        let line = text.lines().find(|line| line.contains("tip:"));
+        assert_eq!(line.is_some(), tip.is_some(), "{command}: {text}");
+        assert!(line.unwrap_or_default().contains(tip.unwrap_or_default()), "{command}: {text}");
+        assert!(!text.contains("--db verify"), "{text}");
+    }
+
+    shell(&place, "beach dump -o k.csv 2>&1 | grep -e '--format csv'; grep '^{' k.csv").expect(0);
+    shell(&place, "beach dump -o l.csv --format ndjson 2>&1 | grep -e --format").expect(1);
+}
+
+#[test]
+fn the_dump_of_a_file_names_only_the_keyspaces_that_it_prints() {
+    let place = prepared("beach --in users put ada 1; beach --in jobs put wash 1; beach flush");
+    for dump in ["beach-sstDump --key ada s/*.sst", "beach-walDump --key ada s/*.old"] {
+        shell(&place, &format!("{dump} | grep ^keyspace")).prints("keyspace #2 is users\n");
+        shell(&place, &format!(r#"{dump} --json | grep '"keyspace_name":"users"'"#)).expect(0);
+    }
+    shell(&place, r#"beach-sstDump get s ada --in users --json | grep '"keyspace_name":"users"'"#)
+        .expect(0);
+
+    let stranger = "beach --db t --in other put a 1; cp t/*.wal s/t.wal; beach-walDump s/t.wal";
+    assert!(!shell(&place, stranger).expect(0).text().contains("users"));
+}
+
+#[test]
+fn a_row_of_the_unabridged_wal_view_has_its_date() {
+    let script = "unset COLUMNS; beach-walDump --pretty | grep '[0-9]-[0-9][0-9]-[0-9].*release'";
+    shell(&prepared("beach put release v1"), script).expect(0);
+}
+
+#[test]
+fn a_layout_that_has_shown_corruption_keeps_its_status_in_a_closed_pipe() {
+    let place = prepared(
+        "beach load --sorted rows; printf XYZ | dd of=$(ls s/*.sst) bs=1 seek=99 conv=notrunc",
+    );
+    shell(&place, "(beach-sstDump --layout s || echo $? > status) | head -n 3 > first; cat status")
+        .prints("3\n");
+}
