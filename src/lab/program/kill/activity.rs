@@ -26,7 +26,11 @@ pub(super) struct Activity {
     pub(super) has_used_dir: bool,
     /// The time of the last new call, or else of the start.
     pub(super) last_new_call: Instant,
-    /// The longest time before a new call.
+    /// The longest time from one new call to the next.
+    pub(super) longest_gap: Duration,
+    /// The time of the last call that was new or was on a file.
+    last_work: Instant,
+    /// The longest time without such work before a new call.
     longest_pause: Duration,
 }
 
@@ -37,6 +41,8 @@ impl Activity {
             change_count: 0,
             has_used_dir: false,
             last_new_call: start,
+            longest_gap: Duration::ZERO,
+            last_work: start,
             longest_pause: Duration::ZERO,
         }
     }
@@ -46,15 +52,21 @@ impl Activity {
             return;
         }
 
+        let is_on_file = call.is_on_file();
         let count = self.calls.entry(call).or_default();
         *count += 1;
-        if *count <= OCCURRENCES_MAX {
-            self.longest_pause = self.longest_pause.max(now - self.last_new_call);
+        let is_new = *count <= OCCURRENCES_MAX;
+        if is_new {
+            self.longest_gap = self.longest_gap.max(now - self.last_new_call);
+            self.longest_pause = self.longest_pause.max(now - self.last_work);
             self.last_new_call = now;
+        }
+        if is_new || is_on_file {
+            self.last_work = now;
         }
     }
 
-    /// The time without a new call after which another start of this program is over.
+    /// The time without a new call after which a restart of this program has shown that it works.
     pub(super) fn settling_time(&self) -> Duration {
         REPETITION_TIME + self.longest_pause * 2
     }

@@ -140,8 +140,7 @@ impl KillTest<'_> {
 
     fn kill_and_restart(&mut self, search: &mut Search, occurrence: u64) -> Outcome {
         let needs_ok = search.needs_ok;
-        let short_time = search.learned.settling_time();
-        let ample_time = short_time.max(LONGEST_PAUSE);
+        let ample_time = LONGEST_PAUSE.max(search.learned.longest_gap * 2);
         search.step_count += 1;
 
         self.restore_start()?;
@@ -166,7 +165,9 @@ impl KillTest<'_> {
         let settling_time = match &self.judge {
             _ if self.runs_once => Duration::MAX,
             Judge::Command(judge) if !judge.has_accepted_data => ample_time,
-            _ => short_time,
+            Judge::Command(_) if !needs_ok => search.learned.settling_time(),
+            // An `ok`, or a line from the client of a server, shows that the program works.
+            _ => Duration::ZERO,
         };
         let goal = StartGoal::Restart(search.end);
         let failure =

@@ -290,7 +290,8 @@ impl<'c> Monitor<'c> {
             }
             StartGoal::Kill { .. } => is_settled,
             StartGoal::Restart(end) => {
-                let is_repeating = self.last_progress() - last_new_call >= start.settling_time;
+                let is_repeating = self.last_progress().saturating_duration_since(last_new_call)
+                    >= start.settling_time;
                 let may_be_idle = match self.wait.before_idle {
                     Some(usual) => self.activity.includes(usual),
                     None => end == StartEnd::Idle && self.last_change.is_some(),
