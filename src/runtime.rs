@@ -9,6 +9,8 @@ pub(crate) mod cgroup;
 #[cfg(unix)]
 mod clock;
 pub(crate) mod cpu_cache;
+#[cfg(all(feature = "server", unix))]
+pub(crate) mod free_memory;
 pub(crate) mod heap;
 #[cfg(target_family = "wasm")]
 pub mod host;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use super::clock::PeerClock;
 use super::members::Metrics;
 use super::shared::NodeShared;
 use crate::{Db, Error};
@@ -140,13 +141,18 @@ impl NodeShared {
         }
     }
 
-    /// Returns whether this member's clock disagrees with a majority of the voters.
-    fn compare_clocks(&self, metrics: &Metrics) -> bool {
+    /// Returns whether this member's clock is overruled, or is disputed and was never confirmed.
+    pub(super) fn compare_clocks(&self, metrics: &Metrics) -> bool {
         let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
         let mut observations = self.observations.lock();
         observations.log_skew(self.clock.own_origin_ms());
-        let peers = voters.iter().filter_map(|node| observations.clock_of(*node)).collect();
-        self.clock.compare(peers, voters.len())
+
+        let own = PeerClock::exact(self.clock.own_origin_ms());
+        let clock_of = |node: &u64| {
+            let takes_own = *node == metrics.id || observations.hides_clock(*node);
+            if takes_own { Some(own) } else { observations.clock_of(*node) }
+        };
+        self.clock.compare(voters.iter().filter_map(clock_of).collect(), voters.len())
     }
 
     /// Records whether this member has an impairment, and logs a change.

@@ -71,6 +71,8 @@ struct PeerState {
     is_logged_unreachable: bool,
     /// The peer's clock, if it answered the latest probe.
     clock: Option<PeerClock>,
+    /// Whether the peer has answered without its time, as an older version does.
+    hides_clock: bool,
     /// Whether the server log last described that clock as different from this server's.
     is_logged_skewed: bool,
 }
@@ -154,6 +156,10 @@ impl Observations {
 
     pub(super) fn clock_of(&self, node: u64) -> Option<PeerClock> {
         self.peers.get(&node)?.clock
+    }
+
+    pub(super) fn hides_clock(&self, node: u64) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.hides_clock)
     }
 
     /// Returns the last entry that is known to be durable in the stores of all other members.
@@ -346,6 +352,7 @@ impl NodeShared {
                 report: None,
                 is_logged_unreachable: false,
                 clock: None,
+                hides_clock: false,
                 is_logged_skewed: false,
             };
             observations.peers.insert(node, state);
@@ -372,6 +379,7 @@ impl NodeShared {
                 match answer {
                     Ok(Ok(report)) => {
                         let now_ms = report.as_ref().and_then(|report| report.now_ms);
+                        peer.hides_clock = now_ms.is_none();
                         peer.clock = now_ms.map(|now_ms| {
                             PeerClock::measure(now_ms, sent_ms, self.clock.monotonic_ms())
                         });
@@ -381,6 +389,7 @@ impl NodeShared {
                     _ => {
                         peer.failed_at = Some(Instant::now());
                         peer.clock = None;
+                        peer.hides_clock = false;
                     }
                 }
             }

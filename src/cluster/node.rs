@@ -141,8 +141,17 @@ impl NodeShared {
                 (now.state.is_leader(), leader)
             };
 
+            // A leader's time expires keys, so it must first be compared with a majority's clocks.
+            if is_leader
+                && !self.clock.is_compared()
+                && let Some(metrics) = self.metrics()
+            {
+                self.compare_clocks(&metrics);
+            }
+
             // Once the call succeeds, everything that earlier leaders committed is applied.
             let term = if is_leader
+                && self.clock.is_compared()
                 && let Ok(upto) = raft.ensure_linearizable(ReadPolicy::ReadIndex).await
             {
                 upto.committed_leader_id().term
@@ -308,6 +317,12 @@ impl Replica {
         self.continued_ms().max(self.shared.clock.now_ms())
     }
 
+    /// Returns the time at which a TTL begins, for a request that runs at `now_ms`. While the clocks
+    /// disagree, that is the latest time that may be true, so that the key cannot expire early.
+    pub(crate) fn ttl_start_ms(&self, now_ms: u64) -> u64 {
+        self.shared.clock.ttl_start_ms(now_ms)
+    }
+
     /// Returns the committed time, plus the time that has passed since this server first saw it.
     fn continued_ms(&self) -> u64 {
         let committed_ms = self.shared.db.now_ms();
@@ -321,7 +336,7 @@ impl Replica {
     /// or of the majority's if that overrules it. That happens when another server's clock was ahead.
     #[must_use]
     pub fn ahead_ms(&self) -> u64 {
-        let ahead_ms = self.continued_ms().saturating_sub(self.shared.clock.now_ms());
+        let ahead_ms = self.continued_ms().saturating_sub(self.shared.clock.latest_ms());
         // The two clocks are rounded separately, which must not change an absolute expiry time.
         if ahead_ms > 1 { ahead_ms } else { 0 }
     }

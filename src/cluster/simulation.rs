@@ -1,6 +1,6 @@
 //! Simulates whole clusters in one thread, with all events and their timing determined by a seed.
 //! Messages are delayed or lost, the power fails, disks stall, fill up and become corrupt, and clocks
-//! jump. Clients must still see one consistent store, and a fit majority must serve them.
+//! jump or start wrong. Clients must still see one consistent store, and a fit majority must serve them.
 //!
 //! `SEEDS=5000 cargo test-full --lib cluster::simulation` runs 5,000 seeds, `SEED=17` a single one.
 
@@ -129,6 +129,17 @@ fn an_unfit_server_leads_if_no_server_is_fit() {
     });
 }
 
+#[test]
+fn wrong_clocks_at_a_start_expire_no_key_early() {
+    for seed in 0..by_tier(4, 24) {
+        SimRuntime::with_seed(seed).block_on(async {
+            let world = World::start(seed, if seed % 4 == 3 { 5 } else { 3 }).await;
+            expect_service(&world, |_| true).await;
+            faults::restart_with_wrong_clocks(&world).await.unwrap();
+        });
+    }
+}
+
 /// Runs a workload under random faults, checks it, and returns a digest of the run.
 async fn simulate(seed: u64, workload_time: Duration) -> String {
     let world = World::start(seed, if seed % 3 == 2 { 5 } else { 3 }).await;
@@ -148,6 +159,10 @@ async fn simulate(seed: u64, workload_time: Duration) -> String {
 
     let injected = faults::inject_faults(&world, workload_time).await;
     injected.unwrap_or_else(|why| panic!("seed {seed}: {why}"));
+    if seed.is_multiple_of(2) {
+        let restarted = faults::restart_with_wrong_clocks(&world).await;
+        restarted.unwrap_or_else(|why| panic!("seed {seed}: {why}"));
+    }
     writer.abort();
     for task in clients {
         task.await.expect("it ends");

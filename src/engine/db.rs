@@ -8,6 +8,8 @@ mod writes;
 pub(super) mod changes;
 pub(super) mod checkpoint;
 mod increment;
+#[cfg(all(feature = "server", unix))]
+mod key_count;
 mod keyspaces;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod memtable_summary;

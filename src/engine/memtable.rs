@@ -20,6 +20,8 @@ mod entry;
 mod hash_index;
 mod node;
 mod range_deletes;
+#[cfg(all(feature = "server", unix))]
+mod sample;
 mod tree;
 
 mod iter;

@@ -144,10 +144,13 @@ impl Options {
     /// The smallest default memory budget, in bytes. With less, a store would flush constantly.
     pub(crate) const MEMORY_SIZE_MIN: u64 = 4 << 20;
 
-    /// Returns the default memory budget, in whole MiB. It takes at most a quarter of a container's
+    /// Returns the default memory budget, in whole MiB. It takes at most a quarter of the process's
     /// limit, which leaves room for the rest of the program and for the page cache.
     pub(crate) fn default_memory_size() -> u64 {
-        let quarter = cgroup::memory_limit().map_or(MEMORY_SIZE, |limit| limit / 4);
+        let limit = cgroup::memory_limit();
+        #[cfg(unix)]
+        let limit = limit.into_iter().chain(crate::runtime::limits::data_size_max()).min();
+        let quarter = limit.map_or(MEMORY_SIZE, |limit| limit / 4);
         (quarter - quarter % (1 << 20)).clamp(Options::MEMORY_SIZE_MIN, MEMORY_SIZE)
     }
 

@@ -55,6 +55,10 @@ pub(crate) trait BatchTransaction {
     fn raise_append_counter(&mut self, prefix: &[u8], last: u64) -> Result<(), Self::Error>;
     /// The store's time, in milliseconds since 1970.
     fn now_ms(&self) -> u64;
+    /// The time from which a new TTL counts. It is later than now if a cluster's clocks disagree.
+    fn ttl_start_ms(&self) -> u64 {
+        self.now_ms()
+    }
     /// How far the store's time is ahead of the system clock.
     fn ahead_ms(&self) -> u64;
 }
@@ -177,7 +181,8 @@ fn delete_matching<T: BatchTransaction>(tx: &mut T, pattern: &[u8]) -> Result<Ex
 
 /// The expiry time for a TTL that starts now.
 fn expiry_after(tx: &impl BatchTransaction, ttl_ms: u64) -> Option<u64> {
-    Attributes::expiring_after(tx.now_ms(), ttl_ms.into()).expires_ms
+    let start_ms = if ttl_ms == 0 { tx.now_ms() } else { tx.ttl_start_ms() };
+    Attributes::expiring_after(start_ms, ttl_ms.into()).expires_ms
 }
 
 fn attributes(tx: &impl BatchTransaction, options: &[&[u8]]) -> Result<Attributes, Error> {

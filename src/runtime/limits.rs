@@ -23,6 +23,16 @@ pub fn open_files_max() -> u64 {
     usable(getrlimit(Resource::Nofile), OPEN_FILES_CEILING)
 }
 
+/// The limit of `ulimit -d`, in bytes. Only Linux applies it to all allocations.
+pub(crate) fn data_size_max() -> Option<u64> {
+    static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
+    if cfg!(target_os = "linux") {
+        *LIMIT.get_or_init(|| getrlimit(Resource::Data).current)
+    } else {
+        None
+    }
+}
+
 /// Raises the limit on open files to the hard limit, and on macOS to at most 10,240. The tools open
 /// all files of a store at once, so that a writer cannot remove any of them mid-read, and the usual
 /// limit of 1024 or 256 may be too low for that.

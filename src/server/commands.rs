@@ -380,7 +380,13 @@ impl<'a, 'd> CommandContext<'a, 'd> {
 
     /// Reads the key named by argument `index`, whatever the type of its value.
     fn lookup(&mut self, index: usize) -> Result<Option<Value>, RequestError> {
-        self.data.get(self.session.database, self.arg(index))
+        let found = self.data.get(self.session.database, self.arg(index))?;
+        if let Some(value) = &found
+            && self.command.is(VALUES)
+        {
+            self.reply.reserve(value.len())?;
+        }
+        Ok(found)
     }
 
     /// Reads the key named by argument `index`, and fails if its value is not a string.
@@ -463,7 +469,7 @@ impl CommandContext<'_, '_> {
     #[inline]
     fn run_and_reply(
         &mut self,
-        attempt: impl Fn(&mut Self) -> Result<(), RequestError>,
+        attempt: impl FnOnce(&mut Self) -> Result<(), RequestError>,
     ) -> Result<(), RequestError> {
         if let Err(error) = attempt(self) {
             self.server().note_error(&error);

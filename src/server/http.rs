@@ -5,6 +5,7 @@
 mod changes;
 mod events;
 mod keys;
+mod lookup;
 mod ranges;
 mod response;
 mod web_ui;
@@ -395,6 +396,9 @@ pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Str
 
 impl From<io::Error> for HttpError {
     fn from(error: io::Error) -> HttpError {
+        if error.kind() == io::ErrorKind::OutOfMemory {
+            return HttpError::Command(super::request_error::OUT_OF_MEMORY.to_owned());
+        }
         HttpError::unavailable(format!(
             "the server is stopping, its leader has changed, or it has given up waiting for this client: {error}"
         ))

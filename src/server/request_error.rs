@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::Error;
+use crate::runtime::free_memory;
 
 /// Why a command was not run.
 #[derive(Debug)]
@@ -40,6 +41,10 @@ impl RequestError {
         }
     }
 
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        matches!(self, RequestError::Error(text) if text == OUT_OF_MEMORY)
+    }
+
     /// An error with the generic code `ERR`.
     pub(crate) fn plain(why: String) -> RequestError {
         RequestError::Error(format!("ERR {why}").into())
@@ -59,6 +64,14 @@ impl From<Error> for RequestError {
 pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, RequestError> {
     Err(RequestError::Error(text.into()))
 }
+
+/// Fails with [`OUT_OF_MEMORY`] unless `size` more bytes may be allocated.
+pub(crate) fn check_memory(size: usize) -> Result<(), RequestError> {
+    if free_memory::fits(size) { Ok(()) } else { refuse(OUT_OF_MEMORY) }
+}
+
+/// The error for a request that does not fit. It rolls back a whole transaction or script.
+pub(crate) const OUT_OF_MEMORY: &str = "OOM the request does not fit into the server's memory limit; use less data at a time, or try again";
 
 /// The error for a value of the wrong type.
 pub(crate) const WRONG_TYPE: &str =

@@ -20,9 +20,10 @@ use super::clients::auth::DEFAULT_USER;
 use super::clients::client::ClientSession;
 use super::commands::CommandContext;
 use super::lua::{Exhausted, ScriptBudget};
-use super::request_error::{RequestError, refuse};
+use super::request_error::{OUT_OF_MEMORY, RequestError, refuse};
 use crate::runtime::Runtime;
-use interpreter::{Interpreter, MEMORY_MAX};
+use crate::runtime::free_memory::{self, Demand};
+use interpreter::{Interpreter, MEMORY_MAX, SHORT_MEMORY_MAX};
 
 /// The longest script, in bytes.
 const TEXT_SIZE_MAX: usize = 4 << 20;
@@ -224,6 +225,14 @@ impl Scripts {
         self.users.lock().values().map(|own| own.running.len()).sum()
     }
 
+    /// The memory for a long-running script that has just begun. The others may still grow.
+    fn memory_for_latest(&self) -> usize {
+        let of_others = self.running().saturating_sub(1) * MEMORY_MAX;
+        free_memory::room(Demand::Bulk)
+            .saturating_sub(of_others)
+            .clamp(SHORT_MEMORY_MAX, MEMORY_MAX)
+    }
+
     /// The number of cached scripts, and their size in bytes.
     pub(crate) fn cache_stats(&self) -> (usize, usize) {
         let users = self.users.lock();
@@ -312,7 +321,7 @@ fn within_limits(
         (true, true) => READING_US.saturating_sub(spent_us),
         (false, _) => server.parameters.script_ms() * 1000,
     };
-    interpreter.start(Duration::from_micros(time_us), is_short);
+    interpreter.start(Duration::from_micros(time_us));
     let budget = Arc::clone(&interpreter.budget);
     if !is_short {
         server.scripts.with_user(call.session, |own| own.running.push(Arc::clone(&budget)));
@@ -320,6 +329,8 @@ fn within_limits(
             budget.exhaust(Exhausted::Stopped);
         }
     }
+    let memory_max = if is_short { SHORT_MEMORY_MAX } else { server.scripts.memory_for_latest() };
+    interpreter.limit_memory(memory_max);
 
     let done = work(call, &mut interpreter);
     // A script can be slow, so make the dispatcher read the clock after this command and check
@@ -343,6 +354,7 @@ fn within_limits(
         Some(Exhausted::Time) => {
             format!("ran for more than {} ms (lua-time-limit)", time_us / 1000)
         }
+        Some(Exhausted::Memory) if memory_max < MEMORY_MAX => return refuse(OUT_OF_MEMORY),
         Some(Exhausted::Memory) => format!("needs more than {} MiB of memory", MEMORY_MAX >> 20),
         Some(_) if server.scripts.is_closed.load(Ordering::Acquire) => {
             "was aborted because the server is stopping".to_owned()

@@ -16,8 +16,11 @@ mod events;
 mod hanging_fsync;
 mod hostile;
 pub(crate) mod http;
+mod key_counts;
 mod large;
 mod many_clients;
+#[cfg(target_os = "linux")]
+mod memory_limit;
 mod metrics;
 mod permissions;
 mod ranges;

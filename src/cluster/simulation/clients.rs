@@ -47,12 +47,18 @@ pub(super) async fn act(
     if term == 0 {
         return None;
     }
-    let error_ms = node.shared.clock.now_ms().abs_diff(world.now_ms());
+
+    let now_ms = node.shared.clock.now_ms();
+    let ttl_start_ms = node.shared.clock.ttl_start_ms(now_ms);
+    let expires_early = now_ms > world.now_ms() + CLOCK_ERROR_MS_MAX;
+    let shortens_ttls = ttl_start_ms + CLOCK_ERROR_MS_MAX < world.now_ms();
     assert!(
-        error_ms <= CLOCK_ERROR_MS_MAX,
+        !expires_early && !shortens_ttls,
         "a wrong clock expires keys, with {}",
         world.describe()
     );
+    let may_be_late = !world.clock_errors_ms.lock().is_empty();
+    assert!(may_be_late || ttl_start_ms == now_ms, "keys expire late, with {}", world.describe());
 
     let name = key.to_owned();
     let evaluate = move |tx: &mut Transaction| {

@@ -9,7 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::sleep;
 
 use super::clients::expect_service;
-use super::world::{DIR, SimNode, World, ms};
+use super::world::{DIR, SKEW_MS, SimNode, World, ms};
 use crate::cluster::{Impairment, io_error};
 use crate::vfs::sim::SimVfs;
 use crate::vfs::{Access, Vfs};
@@ -69,6 +69,33 @@ async fn crash_some(world: &Arc<World>, victim: u64) -> io::Result<()> {
         purge_logs(world).await;
         world.boot(number, disk).await?;
     }
+    Ok(())
+}
+
+/// Cuts the power of all servers. A minority returns with wrong clocks, and another minority is late.
+pub(super) async fn restart_with_wrong_clocks(world: &Arc<World>) -> io::Result<()> {
+    let minority = world.node_count / 2;
+    let mut stopped: Vec<_> = world.numbers().map(|number| (number, world.crash(number))).collect();
+    for _ in 0..minority {
+        let error_ms = [SKEW_MS, -SKEW_MS, 5000, -5000][world.below(4) as usize];
+        world.clock_errors_ms.lock().insert(1 + world.below(world.node_count), error_ms);
+    }
+
+    while !stopped.is_empty() {
+        let (number, disk) = stopped.swap_remove(world.below(stopped.len() as u64) as usize);
+        world.boot(number, disk).await?;
+        if stopped.len() as u64 <= minority {
+            expect_service(world, |_| true).await;
+        }
+        sleep(ms(world.below(2000))).await;
+    }
+
+    // Every server has now seen a majority agree, so keys expire on time again.
+    sleep(ms(3000)).await;
+    for node in world.numbers().filter_map(|number| world.node(number)) {
+        assert_eq!(node.shared.clock.uncertainty_ms(), 0, "{}", world.describe());
+    }
+    world.clock_errors_ms.lock().clear();
     Ok(())
 }
 

@@ -36,7 +36,7 @@ pub(super) const DIR: &str = "node";
 const START_MS: u64 = 1_800_000_000_000;
 
 /// How far a skewed clock is ahead.
-const SKEW_MS: u64 = 7_200_000;
+pub(super) const SKEW_MS: i64 = 7_200_000;
 
 /// The Raft log is so small that a lagging server soon needs a snapshot.
 const LOG_SIZE: u64 = 16 << 10;
@@ -66,6 +66,8 @@ pub(super) struct World {
     incarnations: Mutex<u64>,
     /// Broken links: no message gets from the first server to the second.
     pub(super) broken_links: Mutex<BTreeSet<(u64, u64)>>,
+    /// How far the clocks of some servers are ahead, also across their restarts.
+    pub(super) clock_errors_ms: Mutex<BTreeMap<u64, i64>>,
     pub(super) histories: Mutex<BTreeMap<String, Vec<ClientAction>>>,
 }
 
@@ -106,6 +108,7 @@ impl World {
             nodes: Mutex::default(),
             incarnations: Mutex::default(),
             broken_links: Mutex::default(),
+            clock_errors_ms: Mutex::default(),
             histories: Mutex::default(),
         });
         for number in world.numbers() {
@@ -201,7 +204,10 @@ impl World {
 
         let world = Arc::clone(self);
         let is_skewed = has_fault(Impairment::ClockSkew);
-        let clock = Box::new(move || world.now_ms() + u64::from(is_skewed()) * SKEW_MS);
+        let clock = Box::new(move || {
+            let lasting_ms = world.clock_errors_ms.lock().get(&number).copied().unwrap_or(0);
+            world.now_ms().saturating_add_signed(if is_skewed() { SKEW_MS } else { lasting_ms })
+        });
         let end = Arc::new(Mutex::new(None));
         let reported_end = Arc::clone(&end);
         let on_event = Box::new(move |event| {

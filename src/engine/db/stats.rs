@@ -210,7 +210,7 @@ impl StoreWriter {
 }
 
 /// Size, in bytes, of the data blocks that may hold keys from `from` (inclusive) to `to` (exclusive).
-fn size_between<'a>(
+pub(super) fn size_between<'a>(
     files: impl Iterator<Item = &'a Arc<TableFile>>,
     from: Option<&[u8]>,
     to: Option<&[u8]>,

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::auth::{OWNER, User};
 use super::memory_pool::{LargeValues, MemoryClaim};
 use super::watches::{DatabaseKey, WatchedKey};
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, free_memory};
 use crate::server::admin::log::Waits;
 use crate::server::commands::{self, Command};
 use crate::server::limits::{DATABASES, LARGE_SIZE, QUEUE_SIZE_MAX};
@@ -131,6 +131,17 @@ impl InputBuffer {
         is_small || (!self.is_claim_spent && large.admit(&mut self.claim, size))
     }
 
+    /// Makes room for the next reads of a large, incomplete request. Returns whether the rest of it
+    /// fits into memory.
+    pub(crate) fn reserve(&mut self) -> bool {
+        let size = self.parser.announced_size();
+        if size <= LARGE_SIZE || self.size() < READ_SIZE {
+            return true;
+        }
+        free_memory::fits(size.saturating_sub(self.size()))
+            && free_memory::reserve(&mut self.bytes, 2 * SPARE_BUFFER_SIZE_MAX)
+    }
+
     /// The arguments of the current, complete request.
     pub(crate) fn request(&self) -> Arguments<'_> {
         self.parser.arguments(&self.bytes[self.start..self.end])
@@ -179,14 +190,17 @@ pub(crate) struct QueuedRequests {
 
 impl QueuedRequests {
     /// Queues a request. If the queue would exceed its size limit, the whole transaction is
-    /// aborted.
-    pub(crate) fn add(&mut self, request: &[u8]) {
-        if self.is_aborted || self.bytes.len() + request.len() > QUEUE_SIZE_MAX {
+    /// aborted. So it is if the request does not fit into memory, and only then is the result false.
+    pub(crate) fn add(&mut self, request: &[u8]) -> bool {
+        let is_refused = self.is_aborted || self.bytes.len() + request.len() > QUEUE_SIZE_MAX;
+        let fits = is_refused || free_memory::reserve(&mut self.bytes, request.len());
+        if is_refused || !fits {
             *self = QueuedRequests { is_aborted: true, ..QueuedRequests::default() };
         } else {
             self.bytes.extend_from_slice(request);
             self.count += 1;
         }
+        fits
     }
 
     /// Returns the requests that build this queue again on another server.

@@ -2,7 +2,7 @@
 
 use super::ranges::check_reply_size;
 use super::*;
-use crate::operation::{self, BatchTransaction, Executed, Keys, ReadView, execute};
+use crate::operation::{BatchTransaction, Executed, Keys, execute};
 use crate::server::batch::failure::{Failure, FailureKind};
 use crate::server::limits::PAIR_SIZE;
 use crate::text::expiry;
@@ -64,27 +64,33 @@ fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let database = call.data.databases.find(&call.text(2)).map_err(|_| not_served())?;
     let has_keyspace = database.is_some_and(|it| call.data.keyspace(it).is_some());
 
-    let keys: Vec<&[u8]> = call.args.from(3).collect();
-    let mut view = ServedView { data: call.data, database, is_too_large: false };
-    let found = operation::look_up(&mut view, &keys);
-    if view.is_too_large {
-        return Err(not_served().into());
-    }
-    let found = match found {
-        Ok(found) => found,
-        Err(error) => {
-            call.server().note_error(&error);
-            return Err(Failure::reply_for(error, None, call.session));
-        }
-    };
+    let ahead_ms = call.data.ahead_ms();
+    let now_ms = call.data.now_ms().saturating_sub(ahead_ms);
+    let key_count = call.args.count() - 3;
+    call.reply.array(2 + key_count).bulk(now_ms.to_string()).flag(has_keyspace);
 
-    call.reply.array(2 + keys.len()).bulk(found.now_ms.to_string()).flag(has_keyspace);
-    for found in found.values {
+    let mut size = 0;
+    for key in call.args.from(3) {
+        let found = match database.map_or(Ok(None), |it| call.data.get(it, key)) {
+            Ok(found) => found,
+            Err(error) if error.is_out_of_memory() => return Err(not_served().into()),
+            Err(error) => {
+                call.server().note_error(&error);
+                return Err(Failure::reply_for(error, None, call.session));
+            }
+        };
+        let value_size = found.as_ref().map_or(0, |value| value.len());
+        size += value_size;
+        if check_reply_size(size).is_err() || call.reply.reserve(value_size).is_err() {
+            return Err(not_served().into());
+        }
+
         call.data.count_read(found.is_some());
-        let Some((value, attributes)) = found else {
+        let Some(value) = found else {
             call.reply.null();
             continue;
         };
+        let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
         call.reply.array(3);
         reply_with_value(call, value, attributes);
     }
@@ -126,7 +132,7 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         return Err(not_served().into());
     }
 
-    call.reply.array(pairs.len());
+    call.reply.reserve(size).map_err(|_| not_served())?.array(pairs.len());
     for (key, value) in pairs {
         let attributes = expiry::to_system_clock(value.attributes(), call.data.ahead_ms());
         call.reply.array(4).bulk(key);
@@ -142,44 +148,6 @@ fn not_served() -> Failure {
 fn reply_with_value(call: &mut CommandContext<'_, '_>, value: Value, attributes: Attributes) {
     let expires_ms = attributes.expires_ms.map(|ms| ms.to_string());
     call.reply.bulk(value).bulk_or_null(expires_ms).integer(attributes.tag.into());
-}
-
-/// One keyspace, as the running command sees it.
-struct ServedView<'a, 'd> {
-    data: &'a mut Dataset<'d>,
-    /// The keyspace's database, or `None` if the server has never seen its name.
-    database: Option<usize>,
-    /// Whether the values have exceeded the size limit of a reply.
-    is_too_large: bool,
-}
-
-impl ReadView for ServedView<'_, '_> {
-    type Error = RequestError;
-
-    fn get_all(&mut self, keys: &[&[u8]]) -> Result<Vec<Option<Value>>, RequestError> {
-        let Some(database) = self.database else { return Ok(vec![None; keys.len()]) };
-
-        let mut values = Vec::new();
-        let mut size = 0;
-        for key in keys {
-            let value = self.data.get(database, key)?;
-            size += value.as_ref().map_or(0, |value| value.len());
-            if let Err(error) = check_reply_size(size) {
-                self.is_too_large = true;
-                return Err(error);
-            }
-            values.push(value);
-        }
-        Ok(values)
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.data.now_ms()
-    }
-
-    fn ahead_ms(&self) -> u64 {
-        self.data.ahead_ms()
-    }
 }
 
 impl BatchTransaction for CommandContext<'_, '_> {
@@ -243,6 +211,10 @@ impl BatchTransaction for CommandContext<'_, '_> {
 
     fn now_ms(&self) -> u64 {
         self.data.now_ms()
+    }
+
+    fn ttl_start_ms(&self) -> u64 {
+        self.data.ttl_start_ms()
     }
 
     fn ahead_ms(&self) -> u64 {

@@ -2,6 +2,8 @@
 
 use super::strings::{clamp_range, is_backwards};
 use super::*;
+use crate::server::limits::LARGE_SIZE;
+use crate::server::request_error::check_memory;
 
 const BITS: Family = Family { group: "bitmap", flags: 0, keys: ONE_KEY };
 
@@ -49,6 +51,7 @@ fn set_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut new = value.as_deref().unwrap_or_default().to_vec();
     let old = bit(&new, offset);
     if old != is_one || new.len() <= offset / 8 {
+        check_memory(2 * (offset / 8))?;
         new.resize(new.len().max(offset / 8 + 1), 0);
         put_bit(&mut new, offset, is_one);
         call.put(1, &new, attributes_of(value.as_ref()))?;
@@ -155,11 +158,18 @@ fn combine(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         return refuse("ERR BITOP NOT must be called with a single source key.");
     }
 
-    let sources = (3..call.args.count()).map(|index| call.string(index));
-    let sources = sources.collect::<Result<Vec<_>, _>>()?;
+    let mut sources = Vec::new();
+    let mut total_size = 0;
+    for index in 3..call.args.count() {
+        let source = call.string(index)?;
+        total_size += source.as_ref().map_or(0, |value| value.len());
+        check_memory(total_size.min(LARGE_SIZE))?;
+        sources.push(source);
+    }
     let sources: Vec<&[u8]> = sources.iter().map(|it| it.as_deref().unwrap_or_default()).collect();
     let size = sources.iter().map(|source| source.len()).max().unwrap_or(0);
 
+    check_memory(size)?;
     let mut result = sources[0].to_vec();
     result.resize(size, 0);
     if is_not {
@@ -301,6 +311,7 @@ fn bitfield(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut bytes = value.as_deref().unwrap_or_default().to_vec();
     let old_size = bytes.len();
     let size = operations.iter().filter(writes).map(|it| it.field.size()).max().unwrap_or(0);
+    check_memory(2 * size)?;
     bytes.resize(old_size.max(size), 0);
 
     let mut answers = Vec::new();

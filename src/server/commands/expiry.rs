@@ -98,7 +98,9 @@ impl TimeUnit {
     /// Converts a time argument to milliseconds since 1970. Returns `None` if it is out of range.
     fn to_expires_ms(self, call: &CommandContext<'_, '_>, time: i64) -> Option<i64> {
         let ms = if self.is_seconds { time.checked_mul(1000)? } else { time };
-        ms.checked_add(i64::try_from(self.origin_ms(call)).ok()?)
+        let is_ttl = !self.is_absolute && ms > 0;
+        let origin_ms = if is_ttl { call.data.ttl_start_ms() } else { self.origin_ms(call) };
+        ms.checked_add(i64::try_from(origin_ms).ok()?)
     }
 
     /// Returns the milliseconds to add to a time argument to get an expiry time on the store's

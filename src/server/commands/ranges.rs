@@ -1,6 +1,5 @@
 //! Commands on many keys: scanning, counting, deleting.
 
-use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
 use super::*;
@@ -82,7 +81,8 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     // The cursor may come from a scan with another pattern, and lie past all matches.
     let from = if end.is_empty() { from } else { from.min(&end) };
 
-    let mut keys = Vec::new();
+    let begin = call.reply.size();
+    let mut found_count = 0;
     let mut next = None;
     let mut size = 0;
     let pairs = call.data.range(call.session.database, from, &end);
@@ -98,7 +98,8 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         if is_wanted {
             size += key.len() + 16;
             check_reply_size(size)?;
-            keys.push(key);
+            call.reply.reserve(key.len())?.bulk(key);
+            found_count += 1;
         }
     }
 
@@ -106,12 +107,15 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         Some(key) => call.server().cursors.lock().insert(key),
         None => 0,
     };
-    call.reply.array(2).bulk(cursor.to_string()).bulks(&keys).finish()
+    call.reply
+        .insert(begin, |reply| reply.array(2).bulk(cursor.to_string()).array(found_count))
+        .finish()
 }
 
 fn all_matching(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let pattern = call.arg(1);
-    let mut keys = Vec::new();
+    let begin = call.reply.size();
+    let mut count = 0;
     let mut size = 0;
     let (first, end) = matching_range(pattern);
     for pair in call.data.range(call.session.database, &first, &end) {
@@ -119,10 +123,11 @@ fn all_matching(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         if glob::matches(pattern, &key) {
             size += key.len() + 32;
             check_reply_size(size)?;
-            keys.push(key);
+            call.reply.reserve(key.len())?.bulk(key);
+            count += 1;
         }
     }
-    call.reply.bulks(&keys).finish()
+    call.reply.insert(begin, |reply| reply.array(count)).finish()
 }
 
 /// Returns the bounds of `RANGE` or `DELRANGE`, narrowed to its `PREFIX`. Permission checks use
@@ -177,7 +182,13 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
     let pairs: Box<dyn Iterator<Item = _>> =
         if is_reversed { Box::new(pairs.rev()) } else { Box::new(pairs) };
-    let mut found = Vec::new();
+
+    // Reply with nested pairs in RESP3 and with a flat list in RESP2, as Redis does for the members
+    // and scores of a sorted set.
+    let is_nested = call.reply.is_resp3 && !only_keys;
+    let elements_per_pair = if only_keys || is_nested { 1 } else { 2 };
+    let begin = call.reply.size();
+    let mut count = 0;
     let mut size = 0;
     for pair in pairs.take(limit) {
         let (key, value) = pair?;
@@ -185,26 +196,21 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         size += key.len() + PAIR_SIZE + value_size;
         check_reply_size(size)?;
         call.data.count_value(value_size)?;
-        found.push((key, (!only_keys).then_some(value)));
+
+        call.reply.reserve(key.len() + value_size)?;
+        if is_nested {
+            call.reply.array(2);
+        }
+        call.reply.bulk(key);
+        if !only_keys {
+            call.reply.bulk(value);
+        }
+        count += elements_per_pair;
         if size as i64 >= size_max {
             break;
         }
     }
-
-    // Reply with nested pairs in RESP3 and with a flat list in RESP2, as Redis does for the members
-    // and scores of a sorted set.
-    let is_flat = only_keys || !call.reply.is_resp3;
-    call.reply.array(if only_keys || !is_flat { found.len() } else { 2 * found.len() });
-    for (key, value) in found {
-        if !is_flat {
-            call.reply.array(2);
-        }
-        call.reply.bulk(key);
-        if let Some(value) = value {
-            call.reply.bulk(value);
-        }
-    }
-    Ok(())
+    call.reply.insert(begin, |reply| reply.array(count)).finish()
 }
 
 /// `RANDOMKEY`: returns the first key after a random byte string. Keys that are close together are
@@ -269,24 +275,22 @@ pub(super) fn count_keys(
     counted_max: usize,
 ) -> Result<usize, RequestError> {
     let mut count = 0;
+    let mut first = None;
     let mut last = None;
     for pair in data.range(database, b"", b"").take(counted_max) {
         let (key, _) = pair?;
         count += 1;
+        first.get_or_insert_with(|| key.clone());
         last = Some(key);
     }
-    let Some(last) = last else { return Ok(0) };
+    let Some((first, last)) = first.zip(last) else { return Ok(0) };
     let Some(keyspace) = data.keyspace(database) else { return Ok(0) };
     if count < counted_max {
         return Ok(count);
     }
 
-    // Extrapolate, assuming that the remaining keys have the same average size.
-    let db = &data.server.db;
-    let first = keyspace.key(b"");
-    let counted = db.approximate_size(first.clone()..keyspace.key(last))?.max(1);
-    let all = db.approximate_size((Bound::Included(first), Bound::Unbounded))?.max(counted);
-    Ok((u128::from(all) * count as u128 / u128::from(counted)) as usize)
+    let estimate = data.server.db.extrapolate_count(keyspace, &first, &last, count as u64)?;
+    Ok(estimate as usize)
 }
 
 fn check_flush(call: &CommandContext<'_, '_>) -> Result<(), RequestError> {

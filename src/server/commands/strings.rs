@@ -4,6 +4,7 @@ use super::expiry::{ExpiryOption, MS, S, TimeUnit};
 use super::ranges::check_reply_size;
 use super::*;
 use crate::server::execution::prefetch::prefetch_more;
+use crate::server::request_error::check_memory;
 
 const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 
@@ -60,7 +61,7 @@ fn get_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         let found = call.lookup(index)?.filter(is_string);
         check_reply_size(call.reply.size() - begin)?;
         call.data.count_read(found.is_some());
-        call.reply.bulk_or_null(found);
+        call.reply.reserve(0)?.bulk_or_null(found);
     }
     Ok(())
 }
@@ -278,6 +279,7 @@ fn set_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
     let end = offset.saturating_add(part.len());
     check_size(end)?;
+    check_memory(2 * end)?;
     let mut new = old.as_deref().unwrap_or_default().to_vec();
     new.resize(new.len().max(end), 0);
     new[offset..end].copy_from_slice(part);
@@ -326,6 +328,7 @@ fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestEr
         );
     }
 
+    check_memory((a.len() + 1) * (b.len() + 1) * size_of::<u32>())?;
     let (common, mut matches) = longest_common(a, b);
     if only_length {
         return call.reply.count(common.len()).finish();

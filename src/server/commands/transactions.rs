@@ -82,7 +82,7 @@ fn run_queued(
 
         let attempt = |call: &mut CommandContext<'_, '_>| {
             check_reply_size(call.reply.size() - begin)?;
-            let at = call.reply.size();
+            let at = call.reply.reserve(0)?.size();
             call.attempt_nested()?;
             // A script writes its error as a reply instead of failing. After `ATOMIC`, turn such a
             // reply into a failure, so that the transaction rolls back.
@@ -95,12 +95,14 @@ fn run_queued(
         let lacks_script = command.uses_script_cache()
             && call.server().node.get().is_some()
             && call.server().scripts.find(call.session, call.arg(1)).is_none();
-        if !is_atomic && command.name != EXPECT && !lacks_script {
-            return call.run_and_reply(attempt);
+        let done = attempt(&mut call);
+        let lacks_memory = done.as_ref().is_err_and(RequestError::is_out_of_memory);
+        if !is_atomic && command.name != EXPECT && !lacks_script && !lacks_memory {
+            return call.run_and_reply(|_| done);
         }
 
         // A failure of this command rolls back the whole transaction.
-        let Err(why) = attempt(&mut call) else { return Ok(()) };
+        let Err(why) = done else { return Ok(()) };
         call.server().note_error(&why);
         if is_typed {
             return Err(Failure::reply_for(why, Some(number), call.session));

@@ -97,9 +97,11 @@ impl EventLoop {
     /// quiet cluster can free its space.
     pub(super) fn commit_time_if_due(&mut self) {
         let Some(node) = self.state.node.get() else { return };
+        // A follower reads the time too, so that it can continue from there when it becomes the leader.
+        let now_ms = node.now_ms();
         self.is_time_due = self.state.is_leader()
             && !self.state.handover.is_paused()
-            && self.state.db.has_expiry_until(node.now_ms());
+            && self.state.db.has_expiry_until(now_ms);
         self.commit();
     }
 

@@ -11,7 +11,7 @@ use crate::server::commands::{
     self, ADMIN, Command, EXEC, GROWS, IMMEDIATE, LOCAL, NO_AUTH, NO_MULTI, ORDERED, READ,
     SCRIPTED, SLOW, VALUES, WRITE,
 };
-use crate::server::request_error::RequestError;
+use crate::server::request_error::{OUT_OF_MEMORY, RequestError};
 use crate::server::resp::parser::{Arguments, RequestLimits};
 use crate::server::resp::reply::Reply;
 use crate::server::state::{ServerState, SlowCommand, count};
@@ -130,6 +130,10 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         match client.input.has_request(limits(client, server)) {
             Ok(true) => {}
             Ok(false) if client.input.is_admitted(&server.large_values) => {
+                if !client.input.reserve() {
+                    Reply::new(&mut client.output, /* is_resp3 */ false).error(OUT_OF_MEMORY);
+                    client.session.close_after_reply = true;
+                }
                 break BlockReason::Input;
             }
             Ok(false) => break BlockReason::Memory,
@@ -226,9 +230,14 @@ fn process_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Block
         }
         Ok(command) => match &mut session.queue {
             Some(queue) if !command.is(IMMEDIATE) => {
-                queue.add(input.request_bytes());
-                queue.uses_script_cache |= command.uses_script_cache();
-                Reply::new(output, session.is_resp3).simple("QUEUED");
+                let mut reply = Reply::new(output, session.is_resp3);
+                if queue.add(input.request_bytes()) {
+                    queue.uses_script_cache |= command.uses_script_cache();
+                    reply.simple("QUEUED");
+                } else {
+                    reply.error(OUT_OF_MEMORY);
+                    data.server.record_error(OUT_OF_MEMORY);
+                }
                 false
             }
             _ => match run_now(command, args, data, session, output) {
@@ -380,7 +389,8 @@ pub(crate) fn check_allowed(
         let why = "ERR this connection is forwarded to the leader; to run this command on a specific server, reconnect and send it before any command that uses keys";
         return Err(why.to_owned());
     }
-    if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) {
+    // A follower forwards the command, so only the leader's disk counts.
+    if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) && server.is_leader() {
         return Err(DISK_FULL.to_owned());
     }
 

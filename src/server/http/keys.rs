@@ -10,6 +10,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
+use super::lookup::FoundValue;
 use super::response::{HttpError, HttpResponse, empty, object, text};
 use super::{
     AsyncRespClient, HttpClient, Query, RespValue, check_reply, duration_in, find, keyspace_in,
@@ -18,13 +19,15 @@ use super::{
 use crate::operation::{
     BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
 };
+use crate::runtime::free_memory;
 use crate::server::batch::{Dialect, QueuedBatch};
 use crate::server::commands::UNMET;
 use crate::server::limits::{IDLE_TIMEOUT, STRING_SIZE_MAX};
 use crate::server::network::body_memory::{MemoryPermit, SHARES};
 use crate::server::network::client_socket::{PAUSE_MAX, RECHECK_INTERVAL};
 use crate::server::network::listener_state::ListenerState;
-use crate::server::resp::client::{RespHeader, write_bulk, write_request};
+use crate::server::request_error::OUT_OF_MEMORY;
+use crate::server::resp::client::{write_bulk, write_request};
 use crate::text::{ByteString, fields};
 
 /// The maximum size of a batch, and of any request body that has no `Content-Length`.
@@ -202,11 +205,12 @@ impl HttpClient<'_> {
             Method::GET | Method::HEAD | Method::DELETE => query_of(request, &["in"])?,
             _ => return Err(HttpError::MethodNotAllowed("GET, HEAD, PUT, DELETE, POST")),
         };
+        if matches!(*request.method(), Method::GET | Method::HEAD) {
+            return self.get(request.headers(), keyspace_in(&query), key).await;
+        }
+
         let mut session = self.take_session(request.headers(), Some(keyspace_in(&query))).await?;
         let response = match *request.method() {
-            Method::GET | Method::HEAD => {
-                self.get(&mut session.conn, request.headers(), key).await?
-            }
             Method::POST => self.append(&mut session.conn, request, key, &query).await?,
             _ => self.write(&mut session.conn, request, key, &query).await?,
         };
@@ -279,29 +283,12 @@ impl HttpClient<'_> {
 
     async fn get(
         &self,
-        conn: &mut AsyncRespClient,
         headers: &HeaderMap,
+        keyspace: &[u8],
         key: &[u8],
     ) -> Result<HttpResponse, HttpError> {
-        let mut requests = Vec::new();
-        write_request(&mut requests, &[b"GET", key]);
-        write_request(&mut requests, &[b"PEXPIRETIME", key]);
-        conn.send(&requests).await?;
-
-        let value = match conn.read_header().await? {
-            RespHeader::Bytes(size) => {
-                let held =
-                    self.peer.memory.acquire(size).await.ok_or_else(HttpError::memory_exhausted)?;
-                Some(HeldValue { value: conn.read_bulk(size).await?, _held: held })
-            }
-            RespHeader::Whole(answer) => {
-                check_reply(answer)?;
-                None
-            }
-            RespHeader::List(_) => return Err(RespValue::List(None).into()),
-        };
-        let expires = conn.read_reply().await?;
-        let Some(value) = value else {
+        let Some(FoundValue { value, expires_ms }) = self.look_up(headers, keyspace, key).await?
+        else {
             let what = "there is no such key".to_owned();
             return Err(HttpError::Status(StatusCode::NOT_FOUND, what));
         };
@@ -316,7 +303,7 @@ impl HttpClient<'_> {
         } else {
             empty(StatusCode::NOT_MODIFIED)
         };
-        if let RespValue::Number(expires_ms @ 0..) = expires {
+        if let Some(expires_ms) = expires_ms {
             response.headers_mut().insert(EXPIRES_MS, expires_ms.into());
         }
         Ok(with_etag(response, &tag))
@@ -411,6 +398,9 @@ impl HttpClient<'_> {
         let mut hash = Xxh3::new();
         match request.body().size_hint().exact() {
             Some(size) if size > STRING_SIZE_MAX as u64 => return Err(too_large(STRING_SIZE_MAX)),
+            Some(size) if !free_memory::fits(size as usize) => {
+                return Err(HttpError::Command(OUT_OF_MEMORY.to_owned()));
+            }
             Some(size) => {
                 conn.send(&begin(size)).await?;
                 while let Some(data) = next_chunk(request.body_mut()).await? {
@@ -472,6 +462,10 @@ impl HttpClient<'_> {
                 error = self.paused_too_long(progress_time) => return Err(error),
             };
             let Some(chunk) = chunk else { return Ok((all, held)) };
+            // The body is copied when it is parsed, and again when it is sent on.
+            if !free_memory::fits(2 * all.len()) || !free_memory::reserve(&mut all, chunk.len()) {
+                return Err(HttpError::Command(OUT_OF_MEMORY.to_owned()));
+            }
             all.extend_from_slice(&chunk);
             if all.len() > BODY_SIZE_MAX {
                 return Err(too_large(BODY_SIZE_MAX));

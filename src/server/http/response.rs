@@ -9,7 +9,7 @@ use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
 
-use crate::server::request_error::{OUTCOME_UNKNOWN, TOO_MANY_CLIENTS};
+use crate::server::request_error::{OUT_OF_MEMORY, OUTCOME_UNKNOWN, TOO_MANY_CLIENTS};
 use crate::text::{fields, json};
 
 /// A response whose body is complete, or streamed.
@@ -83,7 +83,9 @@ fn status_of(why: &str) -> StatusCode {
         "NOPERM" => StatusCode::FORBIDDEN,
         // Nothing was written, and a retry may succeed.
         "MISCONF" | "TRYAGAIN" | "CLUSTERDOWN" => StatusCode::SERVICE_UNAVAILABLE,
-        _ if why == TOO_MANY_CLIENTS => StatusCode::SERVICE_UNAVAILABLE,
+        _ if why == TOO_MANY_CLIENTS || why.ends_with(OUT_OF_MEMORY) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         _ if why.starts_with(OUTCOME_UNKNOWN) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::BAD_REQUEST,
     }

@@ -14,6 +14,10 @@ use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
 use super::body_memory::MemoryAccount;
+use crate::runtime::free_memory::{self, Demand};
+
+/// Larger HTTP headers are read only while the process has memory to spare.
+const USUAL_HEADER_SIZE: usize = 16 << 10;
 
 /// A client that pauses for this long loses its memory, if another client is waiting for it.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -37,12 +41,27 @@ pub(crate) struct ClientSocket {
 pub(crate) struct ClientHandle {
     stream: Weak<Mutex<TcpStream>>,
     pub(crate) memory: MemoryAccount,
+    pub(crate) reading: Mutex<Reading>,
+}
+
+/// The part of a request that a client is sending.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reading {
+    /// HTTP headers, of which this many bytes have arrived.
+    Headers(usize),
+    /// HTTP headers that do not fit into memory.
+    Refused,
+    Other,
 }
 
 impl ClientSocket {
     pub(crate) fn new(stream: TcpStream, memory: MemoryAccount) -> ClientSocket {
         let stream = Arc::new(Mutex::new(stream));
-        let handle = Arc::new(ClientHandle { stream: Arc::downgrade(&stream), memory });
+        let handle = Arc::new(ClientHandle {
+            stream: Arc::downgrade(&stream),
+            memory,
+            reading: Mutex::new(Reading::Other),
+        });
         ClientSocket { stream, handle, pause: None }
     }
 
@@ -104,7 +123,19 @@ impl AsyncRead for ClientSocket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.stream.lock()).poll_read(cx, buffer)
+        let size_before = buffer.filled().len();
+        ready!(Pin::new(&mut *self.stream.lock()).poll_read(cx, buffer))?;
+
+        let mut reading = self.handle.reading.lock();
+        if let Reading::Headers(size) = &mut *reading {
+            *size += buffer.filled().len() - size_before;
+            if *size > USUAL_HEADER_SIZE && *size > free_memory::room(Demand::Anonymous) {
+                *reading = Reading::Refused;
+                buffer.set_filled(size_before);
+                return Poll::Ready(Err(ErrorKind::OutOfMemory.into()));
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -20,10 +20,11 @@ use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 
 use super::body_memory::MemoryAccount;
-use super::client_socket::{ClientHandle, ClientSocket};
+use super::client_socket::{ClientHandle, ClientSocket, Reading};
 use super::listener_state::ListenerState;
 use super::tls::TlsConfig;
 use crate::cluster::relay_to_event_loop;
+use crate::runtime::free_memory::{self, Demand};
 use crate::runtime::sockets::keep_alive;
 use crate::server::execution::worker_pool::LoopNotifier;
 use crate::server::http::HttpClient;
@@ -196,9 +197,9 @@ async fn serve(
     socket.set_write_timeout(Some(
         idle_s.map_or(IDLE_TIMEOUT, Duration::from_secs).min(IDLE_TIMEOUT),
     ));
-    let socket = Box::pin(socket);
+    let mut socket = Box::pin(socket);
 
-    if !has_slot {
+    if !has_slot || free_memory::room(Demand::Ordinary) == 0 {
         state.server.with(|server| count(&server.stats.rejected, 1));
         return reject(socket, protocol).await;
     }
@@ -209,8 +210,26 @@ async fn serve(
         return;
     }
 
-    let client = HttpClient::new(state, address, handle);
-    let service = service_fn(|request| client.handle(request));
+    serve_http(state, &mut socket, &handle, address).await;
+    if *handle.reading.lock() == Reading::Refused {
+        reject(socket, protocol).await;
+    }
+}
+
+async fn serve_http(
+    state: &Arc<ListenerState>,
+    socket: impl AsyncRead + AsyncWrite + Unpin,
+    handle: &Arc<ClientHandle>,
+    address: SocketAddr,
+) {
+    let client = &HttpClient::new(state, address, Arc::clone(handle));
+    *handle.reading.lock() = Reading::Headers(0);
+    let service = service_fn(|request| async move {
+        *handle.reading.lock() = Reading::Other;
+        let response = client.handle(request).await;
+        *handle.reading.lock() = Reading::Headers(0);
+        response
+    });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)

@@ -6,6 +6,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::client::{RespHeader, RespValue, write_request};
+use crate::runtime::free_memory;
 
 /// A connection to the event loop.
 #[derive(Debug)]
@@ -47,6 +48,9 @@ impl AsyncRespClient {
 
     /// Reads the payload of a bulk string whose header announced `size` bytes.
     pub(crate) async fn read_bulk(&mut self, size: usize) -> io::Result<Vec<u8>> {
+        if !free_memory::fits(size) {
+            return Err(ErrorKind::OutOfMemory.into());
+        }
         let mut bytes = Vec::with_capacity(size + 2);
         (&mut self.stream).take(size as u64 + 2).read_to_end(&mut bytes).await?;
         if bytes.len() != size + 2 {

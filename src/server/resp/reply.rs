@@ -1,5 +1,9 @@
 //! Encodes replies: RESP2, or RESP3 after `HELLO 3`.
 
+use crate::runtime::free_memory;
+use crate::server::limits::LARGE_SIZE;
+use crate::server::request_error::{OUT_OF_MEMORY, RequestError, refuse};
+
 /// Appends replies to a client's output. Calls can be chained.
 #[derive(Debug)]
 pub(crate) struct Reply<'a> {
@@ -26,7 +30,30 @@ impl<'a> Reply<'a> {
 
     /// Truncates the output to `size` bytes.
     pub(crate) fn truncate(&mut self, size: usize) {
+        let was_large = self.out.len() > size + LARGE_SIZE;
         self.out.truncate(size);
+        if was_large {
+            self.out.shrink_to(size + LARGE_SIZE / 8);
+        }
+    }
+
+    /// Makes room for `size` more bytes, if they fit into the process's memory limit.
+    #[inline]
+    pub(crate) fn reserve(&mut self, size: usize) -> Result<&mut Self, RequestError> {
+        if free_memory::reserve(self.out, size) { Ok(self) } else { refuse(OUT_OF_MEMORY) }
+    }
+
+    /// Inserts a short header before the output from `begin` on. A command can therefore write its
+    /// elements before it knows their number.
+    pub(crate) fn insert(
+        &mut self,
+        begin: usize,
+        write: impl FnOnce(&mut Self) -> &mut Self,
+    ) -> &mut Self {
+        let end = self.size();
+        let header_size = write(self).size() - end;
+        self.out[begin..].rotate_right(header_size);
+        self
     }
 
     /// Returns `Ok(())`, so that a command can end with a chain of reply calls.

@@ -20,7 +20,7 @@ use crate::server::commands::{
 };
 use crate::server::execution::dispatch::{DISK_FULL, check_allowed};
 use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, native};
-use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE};
+use crate::server::request_error::{OUT_OF_MEMORY, RequestError, TRANSACTION_TOO_LARGE};
 use crate::server::resp::parser::Arguments;
 use crate::server::resp::reply::Reply;
 
@@ -135,8 +135,18 @@ pub(super) fn run(
     let result = interpreter.checked(result)?;
 
     let begin = call.reply.size();
-    let mut writer = ReplyWriter { reply: &mut call.reply, interpreter, has_booleans, begin };
-    interpreter.checked(writer.write(&result, 0))?;
+    let mut writer = ReplyWriter {
+        reply: &mut call.reply,
+        interpreter,
+        has_booleans,
+        begin,
+        lacks_memory: false,
+    };
+    let written = writer.write(&result, 0);
+    if writer.lacks_memory {
+        return Err(RequestError::Error(OUT_OF_MEMORY.into()));
+    }
+    interpreter.checked(written)?;
     if let [b'-', why @ ..] = &call.reply.output()[begin..] {
         // The error statistics group errors by their first word. A script can choose that word
         // freely, so count any unknown code as `ERR`.
@@ -252,6 +262,9 @@ impl ScriptHost<'_, '_, '_> {
                 Ok(()) if this.call.data.written_size > this.written_max => {
                     this.abort(call, RequestError::Error(TRANSACTION_TOO_LARGE.into()))
                 }
+                Ok(()) if !this.interpreter.has_room_for(this.output.len()) => {
+                    this.abort(call, RequestError::Error(OUT_OF_MEMORY.into()))
+                }
                 Ok(()) => {
                     let read = || read_reply(call, &mut &this.output[..]);
                     this.interpreter.with_relaxed_limit(this.output.len(), read)
@@ -259,7 +272,7 @@ impl ScriptHost<'_, '_, '_> {
                 // A full disk or a store failure aborts the script, because scripts are not written
                 // to handle such an error half-way.
                 Err(RequestError::Error(why))
-                    if why != TRANSACTION_TOO_LARGE && why != DISK_FULL =>
+                    if why != TRANSACTION_TOO_LARGE && why != DISK_FULL && why != OUT_OF_MEMORY =>
                 {
                     failure(call, &why)
                 }

@@ -9,6 +9,7 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, 
 
 use super::replies::ReplyFields;
 use super::{LuaScript, ScriptName, host};
+use crate::runtime::free_memory::{self, Demand};
 use crate::runtime::inline::SplitMix64;
 use crate::server::lua::{
     self, Exhausted, NativeCall, NativeError, READ_ONLY_FIELD, ScriptBudget, SharedJsonSettings,
@@ -24,6 +25,7 @@ pub(super) const MEMORY_MAX: usize = 64 << 20;
 /// use twice this amount. That limit keeps strings and tables small, so that no single instruction
 /// is slow.
 const IDLE_MEMORY_MAX: usize = 4 << 20;
+pub(super) const SHORT_MEMORY_MAX: usize = 2 * IDLE_MEMORY_MAX;
 
 /// The number of Lua instructions between two checks of the script's budget. A single instruction
 /// can be slow, because it may copy a large string.
@@ -91,14 +93,22 @@ impl Interpreter {
         })
     }
 
-    /// Sets the limits for the next script, and resets all state that the last script could change.
-    pub(super) fn start(&mut self, time: Duration, is_short: bool) {
+    /// Sets the time for the next script, and resets all state that the last script could change.
+    pub(super) fn start(&mut self, time: Duration) {
         self.json_settings.reset();
         self.random_state.store(self.seeds.next_u64(), Ordering::Relaxed);
         self.budget.start(time);
-        let limited =
-            self.lua.set_memory_limit(if is_short { 2 * IDLE_MEMORY_MAX } else { MEMORY_MAX });
+    }
+
+    pub(super) fn limit_memory(&mut self, memory_max: usize) {
+        let limited = self.lua.set_memory_limit(memory_max);
         limited.expect("setting a memory limit fails only when mlua is built as a Lua module");
+    }
+
+    /// Whether the process has the memory to convert a reply of this size into Lua values.
+    pub(super) fn has_room_for(&self, size: usize) -> bool {
+        self.lua.used_memory() + size < IDLE_MEMORY_MAX / 2
+            || size < free_memory::room(Demand::Bulk)
     }
 
     /// Runs `make`, which converts `size` bytes into Lua values. If memory use is far below the

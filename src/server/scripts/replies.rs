@@ -98,6 +98,8 @@ pub(super) struct ReplyWriter<'w, 'a> {
     pub(super) has_booleans: bool,
     /// The offset in the output at which this reply begins.
     pub(super) begin: usize,
+    /// Whether the reply has failed to fit into the process's memory limit.
+    pub(super) lacks_memory: bool,
 }
 
 impl ReplyWriter<'_, '_> {
@@ -105,6 +107,12 @@ impl ReplyWriter<'_, '_> {
         // Charge for every value, because even a small table can produce a huge reply: it may
         // contain another table many times, or contain itself.
         self.interpreter.budget.spend(VALUE_STEPS)?;
+        let size = value.as_string().map_or(0, |text| text.as_bytes().len());
+        if self.reply.reserve(size).is_err() {
+            self.lacks_memory = true;
+            return Err(Exhausted::Refused.into());
+        }
+
         match value {
             Value::Table(_) if depth > DEPTH_MAX => self.reply.error("ERR reached lua stack limit"),
             Value::Table(table) => return self.table(table, depth + 1),

@@ -16,7 +16,7 @@ use crate::format::keyspace::Key;
 use crate::server::clients::memory_pool::MemoryClaim;
 use crate::server::execution::prefetch::PrefetchedKeys;
 use crate::server::limits::{DATABASES, LARGE_SIZE, NAME_SIZE_MAX};
-use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE, refuse};
+use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE, check_memory, refuse};
 use crate::server::state::{self, ServerState};
 use crate::web_ui::live::trace_line;
 use crate::{
@@ -211,7 +211,11 @@ impl<'a> Dataset<'a> {
                 });
                 match read {
                     Ok(found) => break found,
-                    Err(size) => self.claim(usize::try_from(size).unwrap_or(usize::MAX))?,
+                    Err(size) => {
+                        let size = usize::try_from(size).unwrap_or(usize::MAX);
+                        self.claim(size)?;
+                        check_memory(size)?;
+                    }
                 }
             },
             (None, false) => {
@@ -359,6 +363,10 @@ impl<'a> Dataset<'a> {
         let written_size = self.written_size + key_size + value.len() + OPERATION_SIZE;
         if self.is_inline && (value.len() > LARGE_SIZE || written_size > self.inline_room) {
             return Err(RequestError::TooExpensive);
+        }
+        if written_size / LARGE_SIZE > self.written_size / LARGE_SIZE {
+            // The batch may double as it grows, and its commit and flush copy it.
+            check_memory(2 * written_size)?;
         }
         self.written_size = written_size;
         // Dry runs skip large values: many dry runs are in flight at once, and their writes are

@@ -7,6 +7,7 @@ mod expiry;
 mod fitness;
 mod handover;
 mod health;
+mod machine_faults;
 mod mistakes;
 mod procedures;
 mod scripts;

@@ -630,3 +630,23 @@ fn if_match_compares_the_value_at_the_commit() {
         assert!(response.starts_with(&format!("HTTP/1.1{status}")), "{meanwhile:?}: {response}");
     }
 }
+
+/// The script runs until it is killed, so a GET that waited for it would never return.
+#[test]
+fn a_get_does_not_wait_for_a_script() {
+    let (_home, server) = super::served(&["--http", "127.0.0.1:0"]);
+    let mut writer = server.connect();
+    writer.call(&["CONFIG", "SET", "lua-time-limit", "20000"]);
+    writer.call(&["SET", "page", "1", "PXAT", "9000000000000"]);
+    writer.call(&["APPLY", "PUT", "tagged", "1", "TAG", "7"]);
+    writer.send(&super::request(&["EVAL", "while true do end", "0"]));
+    std::thread::sleep(std::time::Duration::from_millis(300));
+
+    let page = http_call(&server, "GET /v1/keys/page", "");
+    assert_eq!((page.body.as_str(), page.header("beach-expires-ms")), ("1", "9000000000000"));
+    assert_eq!(http_call(&server, "GET /v1/keys/page?in=unused", "").status, 404);
+    assert!(http_call(&server, "GET /v1/keys/tagged", "").body.contains("WRONGTYPE"));
+    super::until("the script still runs", || {
+        (server.connect().call(&["SCRIPT", "KILL"]) == "+OK\r\n").then_some(())
+    });
+}

@@ -22,6 +22,12 @@ impl Dataset<'_> {
         })
     }
 
+    /// Returns the time from which a new TTL counts: see [`Replica::ttl_start_ms`].
+    pub(crate) fn ttl_start_ms(&self) -> u64 {
+        let now_ms = self.now_ms();
+        self.server.node.get().map_or(now_ms, |node| node.ttl_start_ms(now_ms))
+    }
+
     /// Returns how many milliseconds the server's time is ahead of the system clock.
     pub(crate) fn ahead_ms(&self) -> u64 {
         self.server.node.get().map_or_else(|| self.server.db.ahead_ms(), Replica::ahead_ms)

@@ -33,7 +33,7 @@ fn lab_cluster() -> TestCluster {
 
 impl TestCluster {
     /// Injects a fault into a server of [`lab_cluster`]. An empty name heals the server.
-    fn set_fault(&self, number: usize, fault: &str) {
+    pub(super) fn set_fault(&self, number: usize, fault: &str) {
         let next = self.home.path().join("next-fault");
         fs::write(&next, fault).expect("a control file");
         fs::rename(next, self.dir(number).with_extension("fault")).expect("a control file");

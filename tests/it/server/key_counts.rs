@@ -1,0 +1,56 @@
+//! An estimated count of keys is within a factor of two, wherever the keys are.
+
+use super::{Connection, served};
+use crate::support::process::Command;
+
+/// Makes `count` writes, which cycle through `distinct` keys in a scattered order.
+fn fill(client: &mut Connection, prefix: &str, distinct: u64, count: u64) {
+    for first in (0..count).step_by(1000) {
+        let keys: Vec<String> = (first..first + 1000)
+            .map(|it| format!("{prefix}{:08}", it * 7919 % distinct))
+            .collect();
+        let mut words = vec!["MSET"];
+        words.extend(keys.iter().flat_map(|key| [key.as_str(), key]));
+        assert_eq!(client.call(&words), "+OK\r\n");
+    }
+}
+
+#[track_caller]
+fn assert_plausible(client: &mut Connection, real: u64) {
+    let info = client.call(&["INFO", "keyspace"]);
+    let digits = info.split("db0:keys=").nth(1).and_then(|rest| rest.split(',').next());
+    let shown: u64 = digits.and_then(|it| it.parse().ok()).expect("a count");
+    assert!((real / 2..=real * 2).contains(&shown), "{shown} for {real} keys");
+    assert_eq!(client.call(&["DBSIZE"]), format!(":{real}\r\n"));
+}
+
+#[test]
+fn the_key_count_of_info_is_plausible_throughout_a_stores_life() {
+    let (home, server) = served(&["--durability", "none"]);
+    let client = &mut server.connect();
+    let flush = || {
+        let output =
+            Command::new("beach").arg("--db").arg(home.path().join("sand")).arg("flush").output();
+        assert!(output.expect("a flush").status.success());
+    };
+
+    fill(client, "session:", 40_000, 40_000);
+    assert_plausible(client, 40_000);
+    flush();
+    assert_plausible(client, 40_000);
+
+    // The versions of one busy key do not count, and neither does another database.
+    fill(client, "counter", 1, 40_000);
+    assert_plausible(client, 40_001);
+    fill(client, "cache:", 12_000, 12_000);
+    assert_plausible(client, 52_001);
+    client.call(&["SELECT", "1"]);
+    fill(client, "other:", 20_000, 20_000);
+    client.call(&["SELECT", "0"]);
+
+    client.call(&["FLUSHDB"]);
+    fill(client, "new:", 12_000, 12_000);
+    assert_plausible(client, 12_000);
+    flush();
+    assert_plausible(client, 12_000);
+}

@@ -1,0 +1,113 @@
+//! A request that does not fit into the process's memory limit gets an error, and the server lives.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use beachdb::Db;
+use tempfile::TempDir;
+
+use super::http::http_call;
+use super::{ServerProcess, request};
+use crate::support::by_tier;
+use crate::support::process::Command;
+
+const LIMIT_MIB: usize = 160;
+const VALUE_SIZE: usize = 500_000;
+
+/// Starts a server under the limit, on a store with this many large values named `doc:N`.
+fn limited_server(count: usize) -> (TempDir, ServerProcess) {
+    let home = tempfile::tempdir().expect("a directory");
+    let db = Db::open(home.path()).expect("a store");
+    let value = vec![b'x'; VALUE_SIZE];
+    for number in 0..count {
+        db.put(format!("doc:{number}"), &value).expect("a put");
+    }
+    db.flush().and_then(|()| db.close()).expect("a flush");
+
+    let serve = "beach --db \"$0\" serve -q --listen 127.0.0.1:0 --http 127.0.0.1:0 --memory 16M";
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("ulimit -d {}; exec {serve}", LIMIT_MIB << 10)]).arg(home.path());
+    (home, ServerProcess::run(command, /* has_http */ true))
+}
+
+fn assert_serves(server: &ServerProcess) {
+    assert_eq!(server.connect().call(&["SET", "small", "1"]), "+OK\r\n");
+    assert_eq!(http_call(server, "GET /v1/keys/small", "").body, "1");
+}
+
+#[test]
+fn a_reply_that_does_not_fit_is_refused_even_for_many_clients_at_once() {
+    let (_home, server) = limited_server(by_tier(250, 1000));
+    let keys = ["doc:0"; 400];
+    let collect =
+        "local all = {} for n = 1, 120 do all[n] = redis.call('get', 'doc:0') .. n end return all";
+    for words in [
+        vec!["RANGE", "", ""],
+        [&["MGET"], &keys[..]].concat(),
+        [&["APPLY", "GET", "default"], &keys[..]].concat(),
+        vec!["EVAL_RO", "return redis.call('range', '', '')", "0"],
+        vec!["EVAL_RO", collect, "0"],
+        vec!["SETRANGE", "huge", "200000000", "x"],
+    ] {
+        let mut clients: Vec<_> = (0..by_tier(3, 20)).map(|_| server.connect()).collect();
+        for client in &mut clients {
+            client.send(&request(&words));
+        }
+        assert_serves(&server);
+        for client in &mut clients {
+            let reply = client.read_reply();
+            assert!(reply.starts_with(b"-"), "{} gave {} bytes", words[0], reply.len());
+            assert_eq!(client.call(&["PING"]), "+PONG\r\n");
+        }
+    }
+    assert!(server.connect().call(&["RANGE", "", "", "LIMIT", "10"]).len() > 10 * VALUE_SIZE);
+}
+
+#[test]
+fn a_transaction_that_does_not_fit_writes_nothing() {
+    let (_home, server) = limited_server(1);
+    let value = "y".repeat(VALUE_SIZE);
+    // In turn, the queue, the batch and the reply are too large.
+    for (words, count) in
+        [(&["SET", "k", &value][..], 400), (&["SET", "k", &value], 100), (&["GET", "doc:0"], 400)]
+    {
+        let mut client = server.connect();
+        client.call(&["MULTI"]);
+        client.call(&["SET", "first", "1"]);
+        let mut replies: String = (0..count).map(|_| client.call(words)).collect();
+        assert_serves(&server);
+        replies += &client.call(&["EXEC"]);
+        assert!(
+            replies.contains("OOM") && replies.contains("-EXECABORT"),
+            "{count} of {}",
+            words[0]
+        );
+        assert_eq!(client.call(&["EXISTS", "first", "k"]), ":0\r\n");
+    }
+}
+
+#[test]
+fn unfinished_http_headers_cannot_take_all_memory() {
+    let (_home, server) = limited_server(0);
+    let long_request = format!("GET /v1/keys/{}", "k".repeat(60_000));
+    assert_eq!(http_call(&server, &long_request, "").status, 404);
+
+    // A waiting transaction takes most of the memory, so that one connection is enough.
+    let mut hoarder = server.connect();
+    let value = "y".repeat(VALUE_SIZE);
+    hoarder.call(&["MULTI"]);
+    let room = (0..400).take_while(|_| hoarder.call(&["ECHO", &value]).starts_with('+')).count();
+    hoarder.call(&["DISCARD"]);
+    hoarder.call(&["MULTI"]);
+    for _ in 0..room - 12 {
+        hoarder.call(&["ECHO", &value]);
+    }
+
+    let mut socket =
+        TcpStream::connect(("127.0.0.1", server.http.expect("a port"))).expect("a socket");
+    write!(socket, "GET / HTTP/1.1\r\nCookie: {}", "c".repeat(300_000)).expect("a write");
+    let mut status = [0; 12];
+    socket.read_exact(&mut status).expect("a response");
+    assert_eq!(&status, b"HTTP/1.1 503");
+    assert_serves(&server);
+}
