@@ -359,7 +359,16 @@ impl TableWriter {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if no entry was added; otherwise any error from the file.
-    pub fn finish(mut self) -> Result<TableMeta> {
+    pub fn finish(self) -> Result<TableMeta> {
+        let file = Arc::clone(&self.file);
+        let meta = self.finish_without_sync()?;
+        // Rule 8: sync now, so that the SSTable is durable before a manifest edit references it.
+        file.sync()?;
+        Ok(meta)
+    }
+
+    /// Like [`TableWriter::finish`], but leaves the fsync to the caller.
+    pub fn finish_without_sync(mut self) -> Result<TableMeta> {
         self.check()?;
         let Some(smallest) = self.smallest.take() else {
             return Err(Error::InvalidArgument("an SSTable needs at least one entry".to_owned()));
@@ -409,8 +418,6 @@ impl TableWriter {
         footer.encode(&mut self.buffer, offset);
         self.write_out()?;
 
-        // Rule 8: sync now, so that the SSTable is durable before a manifest edit references it.
-        self.sync()?;
         Ok(TableMeta::of(&properties, &footer, offset + FOOTER_SIZE as u64))
     }
 

@@ -14,3 +14,5 @@ mod repo;
 mod server;
 #[path = "../support/mod.rs"]
 mod support;
+#[cfg(unix)]
+mod tiny_lsm;

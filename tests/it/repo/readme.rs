@@ -21,6 +21,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::tidy::Tree;
 use crate::support::process::Command;
@@ -112,6 +113,10 @@ fn printed(exchanges: &[Exchange], dir: &Path, scratch: &Path) -> Vec<String> {
     fs::write(&script, format!("exec 2>&1\n{}", commands.collect::<String>())).expect("a file");
 
     let mut shell = Command::new("sh");
+    if exchanges.iter().any(|exchange| exchange.command.starts_with("cargo build")) {
+        shell = Command::toolchain("sh");
+        shell.timeout(Duration::from_mins(20));
+    }
     shell.arg(&script).current_dir(dir);
     // The sessions show what a terminal of this width displays.
     shell.env("COLUMNS", "80");

@@ -34,6 +34,7 @@ const FILE_USERS: &[&str] = &[
     "src/lab/program/",
     "src/lab/tracer/",
     "src/runtime/cgroup.rs",
+    "src/runtime/free_memory.rs",
     "src/runtime/scratch.rs",
     "src/runtime/streams.rs",
     "src/runtime/usage.rs",
