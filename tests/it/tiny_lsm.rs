@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use beachdb::inspect::check::{CheckOptions, check};
 use beachdb::lab::SeededRng;
-use beachdb::vfs::OsVfs;
+use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Error, Result};
 
 use crate::support::by_tier;

@@ -34,7 +34,7 @@ fn holdings(pairs: &str) -> StoreContents {
         let value = ValueDigest::new(value.as_bytes(), Attributes::default());
         (key, value)
     });
-    StoreContents { pairs: pairs.collect(), now_ms: 100, has_attributes: true }
+    StoreContents { pairs: pairs.collect(), now_ms: 100, has_attributes: true, replay: None }
 }
 
 fn wrong(before: &StoreContents, text: &str, after: &StoreContents) -> String {
