@@ -10,12 +10,14 @@ seconds, status, and what was printed in the end) and writes the page. A run tha
 failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs
 cargo-fuzz, `syscalls` strace, and `cluster` and `wine` root.
 
+Each call takes new seeds, unless FIRST_SEED is set. A run prints the command that repeats it.
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
 """
 
 import datetime
 import json
 import os
+import random
 import re
 import shutil
 import subprocess
@@ -30,6 +32,7 @@ PAGE = os.path.join(ROOT, "docs", "internals", "evidence.md")
 FUZZ_PAGE = os.path.join(ROOT, "fuzz", "README.md")
 # A record can name a commit only if these paths have no uncommitted changes.
 SOURCES = ["src", "Cargo.toml", "Cargo.lock"]
+FIRST_SEED = int(os.environ.get("FIRST_SEED") or random.randrange(1, 10**9))
 RELEASE = "target/release/beach-crash"
 # Only development builds have failpoints and know where their sources are.
 DEVELOPMENT = "cargo run --bin beach-crash --"
@@ -70,10 +73,14 @@ WITH_STORE = ("run", "bank", "server", "cluster")
 
 def campaign(*words, program=RELEASE):
     """A campaign of beach-crash: the summary, and the rows before it."""
+    if words[0] != "mutants":
+        words += ("--seed", str(FIRST_SEED))
 
     def run(_):
         scratch = tempfile.mkdtemp(dir=os.environ.get("CRASH_LAB_DIR", shm()))
         place = ["--dir", os.path.join(scratch, "store")] if words[0] in WITH_STORE else []
+        if words[0] not in (*WITH_STORE, "crowd", "mutants"):
+            place = ["--artifacts", scratch]
         start = [os.path.join(target_dir(), "release", "beach-crash")] if program == RELEASE else program.split()
         status, text = output_of([*start, *words, *place, "--json", "-q"])
         if status == 0:
@@ -128,7 +135,7 @@ def run_fuzzer(target: str, build: list[str], found: str, end: str) -> tuple[int
     """Fuzzes a target until the flag `end` stops it. Returns its inputs and edges, or zeros after a crash."""
     words = ["cargo", "fuzz", "run", *FUZZ_DIR, *build, target, found, f"fuzz/corpus/{target}"]
     # With thousands of edges, libFuzzer's default schedule and its naming of functions would take most of the time.
-    flags = [end, "-timeout=20", "-entropic=0", "-print_funcs=0", *fuzz_limits(target)]
+    flags = [end, f"-seed={FIRST_SEED}", "-timeout=20", "-entropic=0", "-print_funcs=0", *fuzz_limits(target)]
     env = {**os.environ, "RUSTC_BOOTSTRAP": "1"}
     done = subprocess.run(
         [*words, "--", *flags], cwd=ROOT, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
@@ -178,7 +185,7 @@ def sameness_with_seed(seed: str) -> dict:
 def sameness(name: str) -> tuple[int, dict]:
     """Compares the server with Redis in ten parts, because a test kills its servers after 20 minutes."""
     commands = 0
-    for seed in range(1, 11):
+    for seed in range(FIRST_SEED, FIRST_SEED + 10):
         status, result = sameness_with_seed(str(seed))["run"](name)
         if status != 0:
             return status, result
@@ -193,18 +200,18 @@ RUNS = {
     "bits": campaign("damage", "--every-bit", "--profile", "full"),
     "repair": campaign("repair", "--profile", "full"),
     "variants": campaign("variants", "--profile", "full"),
-    "mixed": campaign("mixed", "--seed", "1000", "--duration", "180"),
+    "mixed": campaign("mixed", "--duration", "180"),
     "crowd": campaign("crowd", "--profile", "full"),
-    "run": campaign("run", "--profile", "full", "--seed", "31"),
-    "failpoints": campaign("run", "--profile", "full", "--seed", "32", "--failpoints", program=OPTIMIZED_DEVELOPMENT),
-    "bank": campaign("bank", "--profile", "full", "--seed", "33"),
-    "server": campaign("server", "--cycles", "3000", "--seed", "34"),
-    "cluster": campaign("cluster", "--servers", "5", "--networks", "--duration", "3600", "--seed", "36"),
+    "run": campaign("run", "--profile", "full"),
+    "failpoints": campaign("run", "--profile", "full", "--failpoints", program=OPTIMIZED_DEVELOPMENT),
+    "bank": campaign("bank", "--profile", "full"),
+    "server": campaign("server", "--cycles", "3000"),
+    "cluster": campaign("cluster", "--servers", "5", "--networks", "--duration", "3600"),
     "simulation": script(
         "cargo test-full --lib cluster::simulation",
         PASSED,
         ("tests", "failed"),
-        {"SEEDS": "2000"},
+        {"FIRST_SEED": str(FIRST_SEED), "SEEDS": "2000"},
     ),
     "sameness": {"command": sameness_with_seed("SEED")["command"], "build": False, "run": sameness},
     "mutants": campaign("mutants", program=DEVELOPMENT),
@@ -220,7 +227,10 @@ RUNS = {
         ("flips", "bytes", "files"),
     ),
     "hostile": script(
-        "cargo test-full --test it hostile::", PASSED, ("tests", "failed"), {"BEACH_HOSTILE_CASES": "20000"}
+        "cargo test-full --test it hostile::",
+        PASSED,
+        ("tests", "failed"),
+        {"BEACH_HOSTILE_CASES": "20000", "BEACH_SEED": str(FIRST_SEED)},
     ),
     "orderings": script("cargo test-full --test it orderings::", PASSED, ("tests", "failed")),
     "queue": script("cargo test-full --lib queue_tests", PASSED, ("tests", "failed")),
@@ -257,6 +267,8 @@ def run(names):
     failed = []
     for name in names:
         print(f"==> {name}: {RUNS[name]['command']}", flush=True)
+        # This comes first, so that a run that hangs can be repeated too.
+        print(f"==> to repeat it: FIRST_SEED={FIRST_SEED} tests/evidence.py run {name}", flush=True)
         began = time.monotonic()
         status, result = RUNS[name]["run"](name)
         took = round(time.monotonic() - began)
@@ -274,6 +286,8 @@ def run(names):
             file.write("\n")
         print(f"==> {name}: status {status} after {took} s", flush=True)
         failed += [name] if status != 0 else []
+    if failed:
+        print(f"to repeat what failed: FIRST_SEED={FIRST_SEED} tests/evidence.py run {' '.join(failed)}", flush=True)
     page()
     if failed:
         sys.exit(f"failed: {', '.join(failed)}")
@@ -305,7 +319,7 @@ SENTENCES = {
     "and with {corruptions} corrupt stores, {stalled_disks} stalled disks, {full_disks} full disks and {skewed_clocks} wrong clocks. "
     "A fit majority always accepted a write within {unserved_ms} ms.",
     "simulation": "2,000 simulated clusters",
-    "sameness": "{commands} commands with the same replies as Redis 7.0, from the seeds 1 to 10",
+    "sameness": "{commands} commands with the same replies as Redis 7.0, from ten seeds",
     "mutants": "{caught} of {mutants} deliberate bugs caught",
     "syscalls": "{kills} kills at system calls",
     "flips": "{flips} flipped bits, each located by `beach check`",

@@ -10,7 +10,7 @@ permissions:
 
 jobs:
   linux:
-    name: Everything, on Linux
+    name: Linters, quick tier and short campaigns, on Linux
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The script installs Debian's packages, and the tests mount file systems and need ext4 for their temporary files.
@@ -19,18 +19,9 @@ jobs:
       options: --privileged --init --volume /dev:/dev --volume /mnt:/tmp
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - name: Prepare the container
-        run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          chmod 1777 /tmp
-          rustup component add clippy rustfmt
-      - run: .ci/run --all
+      - uses: ./.github/actions/prepare
+      - uses: Swatinem/rust-cache@v2
+      - run: .ci/run
 
   macos:
     name: Quick tier, on macOS

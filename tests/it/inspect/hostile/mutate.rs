@@ -32,6 +32,9 @@ impl<'e> Mutator<'e> {
     pub(super) fn new(target: &str, examples: &'e [Vec<u8>]) -> Mutator<'e> {
         let mut hasher = DefaultHasher::new();
         target.hash(&mut hasher);
+        if let Ok(seed) = std::env::var("BEACH_SEED") {
+            seed.hash(&mut hasher);
+        }
         Mutator { examples, random: SplitMix64::new(hasher.finish()) }
     }
 
