@@ -18,34 +18,20 @@ pub(crate) struct TextTable {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Column {
+struct Column {
     name: String,
     is_optional: bool,
 }
 
-impl Column {
-    pub(crate) fn always(name: &str) -> Column {
-        Column { name: name.to_owned(), is_optional: false }
-    }
-
-    /// Returns a column that is hidden if the terminal is too narrow.
-    pub(crate) fn optional(name: &str) -> Column {
-        Column { name: name.to_owned(), is_optional: true }
-    }
-}
-
 impl TextTable {
-    pub(crate) fn with_columns(columns: impl IntoIterator<Item = Column>) -> TextTable {
-        TextTable { header: columns.into_iter().collect(), ..TextTable::default() }
-    }
-
     /// Creates a table from tab-separated column names. A column whose name ends in `?` is
     /// optional, and is hidden if the terminal is too narrow.
     pub(crate) fn new(header: &str) -> TextTable {
-        TextTable::with_columns(cells(header).iter().map(|name| match name.strip_suffix('?') {
-            Some(name) => Column::optional(name),
-            None => Column::always(name),
-        }))
+        let column = |name: &String| Column {
+            name: name.trim_end_matches('?').to_owned(),
+            is_optional: name.ends_with('?'),
+        };
+        TextTable { header: cells(header).iter().map(column).collect(), ..TextTable::default() }
     }
 
     /// Makes the rightmost optional column the first to be hidden, instead of the leftmost.

@@ -18,7 +18,6 @@ use tokio::time::{sleep, timeout};
 
 use super::Impairment;
 use crate::lab::model::linearizability::{ClientAction, KeyAction, is_linearizable};
-use crate::support::by_tier;
 use crate::{Db, Key, Keyspace};
 use clients::{Outcome, SERVICE_TIMEOUT, act, expect_service, next_moment, run_client};
 use runtime::SimRuntime;
@@ -47,6 +46,7 @@ async fn wait_for_leader(world: &World, is_selected: impl Fn(u64) -> bool) -> u6
 /// A re-elected leader has missed the entries that other leaders committed in between, so its reads
 /// from the earlier term are stale.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn reads_from_an_earlier_term_are_not_confirmed() {
     SimRuntime::with_seed(1).block_on(async {
         let world = World::start(1, 3).await;
@@ -73,6 +73,7 @@ fn reads_from_an_earlier_term_are_not_confirmed() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_connected_majority_elects_a_leader_in_a_partial_partition() {
     SimRuntime::with_seed(1).block_on(async {
         let world = World::start(1, 5).await;
@@ -84,6 +85,7 @@ fn a_connected_majority_elects_a_leader_in_a_partial_partition() {
 
 /// A higher term would depose the current leader as soon as the restarted server reaches it.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_restarted_leader_keeps_its_term_until_a_majority_would_vote_for_it() {
     SimRuntime::with_seed(1).block_on(async {
         let world = World::start(1, 3).await;
@@ -103,6 +105,7 @@ fn a_restarted_leader_keeps_its_term_until_a_majority_would_vote_for_it() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn an_unfit_leader_gives_way() {
     for impairment in Impairment::KNOWN {
         SimRuntime::with_seed(1).block_on(async {
@@ -116,6 +119,7 @@ fn an_unfit_leader_gives_way() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn an_unfit_server_leads_if_no_server_is_fit() {
     SimRuntime::with_seed(1).block_on(async {
         let world = World::start(1, 3).await;
@@ -130,8 +134,9 @@ fn an_unfit_server_leads_if_no_server_is_fit() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn wrong_clocks_at_a_start_expire_no_key_early() {
-    for seed in 0..by_tier(4, 24) {
+    for seed in 0..24 {
         SimRuntime::with_seed(seed).block_on(async {
             let world = World::start(seed, if seed % 4 == 3 { 5 } else { 3 }).await;
             expect_service(&world, |_| true).await;
@@ -204,11 +209,13 @@ async fn simulate(seed: u64, workload_time: Duration) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn client_histories_are_linearizable_under_faults() {
     let number = |name: &str| std::env::var(name).ok().and_then(|it| it.parse::<u64>().ok());
+    let first = number("FIRST_SEED").unwrap_or(0);
     let seeds = match number("SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("SEEDS").unwrap_or(by_tier(1, 24)),
+        None => first..first + number("SEEDS").unwrap_or(24),
     };
     for seed in seeds {
         SimRuntime::with_seed(seed).block_on(simulate(seed, WORKLOAD_TIME));

@@ -12,3 +12,5 @@ mod mutants;
 mod power_loss;
 #[cfg(unix)]
 mod programs;
+#[cfg(unix)]
+mod trial;

@@ -37,7 +37,7 @@ mod rewind;
 mod salvage;
 #[cfg(unix)]
 pub(crate) mod schema;
-#[cfg(unix)]
+#[cfg_attr(windows, allow(dead_code, reason = "only the dumps are tested there"))]
 mod stores;
 #[cfg(unix)]
 mod table;

@@ -20,7 +20,8 @@ thread_local! {
     static SEED: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Tokio with a paused clock, which jumps to the next timer whenever all tasks wait.
+/// Tokio with a paused clock, which jumps to the next timer whenever all tasks wait. Only the
+/// full tier can pause the clock.
 #[derive(Debug)]
 pub struct SimRuntime(tokio::runtime::Runtime);
 
@@ -28,7 +29,9 @@ impl SimRuntime {
     pub(in crate::cluster) fn with_seed(seed: u64) -> SimRuntime {
         SEED.set(seed << 32);
         let mut builder = tokio::runtime::Builder::new_current_thread();
-        SimRuntime(builder.enable_time().start_paused(true).build().expect("a runtime"))
+        #[cfg(feature = "full-tests")]
+        builder.start_paused(true);
+        SimRuntime(builder.enable_time().build().expect("a runtime"))
     }
 }
 

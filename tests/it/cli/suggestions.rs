@@ -1,5 +1,5 @@
 //! Every suggested command works when it is pasted into a shell. The store's path has a space and
-//! both kinds of quote. `tests/suggestions.txt` lists the messages that suggest a command.
+//! both kinds of quote.
 
 use std::fs;
 use std::path::PathBuf;

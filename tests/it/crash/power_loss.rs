@@ -17,16 +17,15 @@ mod servers;
 mod workspace;
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
 use serde_json::Value;
-use tempfile::TempDir;
 
+use super::trial::Trial;
 use crate::inspect::schema::assert_valid;
-use crate::support::process::{Child, Command};
+use crate::support::process::Child;
 use crate::support::skips::{Need, has};
 
 /// The options that test the scripts of a [`Trial`].
@@ -46,45 +45,18 @@ fn python(program: &str) -> String {
     format!("exec python3 -S -u - <<'END'\n{program}\nEND")
 }
 
-/// A directory with the scripts `setup.sh`, `run.sh` and `check.sh`.
-struct Trial(TempDir);
-
 impl Trial {
+    /// Creates the scripts `setup.sh`, `run.sh` and `check.sh`.
     fn new(setup: &str, program: &str, check: &str) -> Trial {
-        let trial = Trial(tempfile::tempdir().expect("a directory"));
+        let trial = Trial::empty();
         trial.write("setup.sh", &format!("set -e\n{setup}\n"));
         trial.write("run.sh", &format!("set -e\n{program}\n"));
         trial.write("check.sh", &format!("{check}\n"));
         trial
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        fs::write(self.path(name), text).expect(name);
-    }
-
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).expect(name)
-    }
-
-    fn shell(&self, text: &str) -> Command {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", text]).current_dir(&self.0);
-        shell
-    }
-
-    /// Runs a shell command, asserts that it exits with `code`, and returns its standard output and
-    /// standard error.
-    #[track_caller]
-    fn run(&self, text: &str, code: i32) -> (String, String) {
-        let output = self.shell(text).output().expect("a shell");
-        let [out, err] =
-            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
-        assert_eq!(output.status.code(), Some(code), "{text}\n{}{out}{err}", self.read("run.sh"));
-        (out, err)
     }
 
     /// Tests the scripts, and returns the text report and the standard error.

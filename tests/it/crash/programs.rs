@@ -10,42 +10,17 @@ mod variants;
 use std::fs;
 
 use serde_json::Value;
-use tempfile::TempDir;
 
+use super::trial::Trial;
 use crate::inspect::schema::assert_valid;
-use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 
 /// Shell functions for the scripts: `say KEY VALUE` prints a put.
 const SAY: &str = r#"say() { printf '{"op":"put","key":"%s","value":"%s"%s}\n' "$1" "$2" "$3"; }"#;
 
-/// A directory in which shell commands run.
-struct ShellDir(TempDir);
-
-impl ShellDir {
-    fn new() -> ShellDir {
-        ShellDir(tempfile::tempdir().expect("a directory"))
-    }
-
-    fn shell(&self, text: &str) -> Command {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", text]).current_dir(&self.0);
-        shell
-    }
-
-    /// Runs a shell command, asserts that it exits with `code`, and returns its standard output and
-    /// standard error.
-    #[track_caller]
-    fn run(&self, text: &str, code: i32) -> (String, String) {
-        let output = self.shell(text).output().expect("a shell");
-        let [out, err] =
-            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
-        assert_eq!(output.status.code(), Some(code), "{text}\n{out}{err}");
-        (out, err)
-    }
-
+impl Trial {
     fn script(&self, text: &str) {
-        fs::write(self.0.path().join("w.sh"), format!("{SAY}\n{text}\n")).expect("a file");
+        self.write("w.sh", &format!("{SAY}\n{text}\n"));
     }
 
     /// Runs `beach-crash run` on a script, and returns the JSON objects that it prints and its
@@ -93,7 +68,7 @@ fn repeat_command(err: &str) -> &str {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_examples_for_testing_your_program_work() {
-    let (page, yard) = (include_str!("../../../docs/crash-testing.md"), ShellDir::new());
+    let (page, yard) = (include_str!("../../../docs/crash-testing.md"), Trial::empty());
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
     let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
@@ -121,7 +96,7 @@ fn the_examples_for_testing_your_program_work() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writers_that_use_a_server_lose_nothing() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.run("beach --db db put old 1 && beach --db db --in users put old 2", 0);
     let script = r#"
         batch='{"op":"del_range","keyspace":"users","from":"p"}
@@ -149,12 +124,12 @@ fn writers_that_use_a_server_lose_nothing() {
 #[test]
 fn the_system_call_at_which_data_is_lost_is_reported() {
     let script = r#"while n=$((n+1)); say k $n.$BEACH_SEED; do printf 'k\t%s\n' $n.$BEACH_SEED > db; echo ok; done"#;
-    let (objects, _) = ShellDir::new().test(FILE, script, 7);
+    let (objects, _) = Trial::empty().test(FILE, script, 7);
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
-    let (objects, err) = ShellDir::new().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
+    let (objects, err) = Trial::empty().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
     assert!(err.contains("killed at the system call write (db), after ok number 3"), "{err}");
     assert_eq!((&objects[1]["line"], &objects[2]["file"]), (&5.into(), &"db".into()));
-    ShellDir::new().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
+    Trial::empty().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
 }
 
 /// The script acknowledges one write too early. Once a run gets past that point, the value is
@@ -163,17 +138,17 @@ fn the_system_call_at_which_data_is_lost_is_reported() {
 #[test]
 fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
     let script = r#"for n in $(seq 20); do say k$n v; [ $n = 13 ] && echo ok; printf 'k%s\tv\n' $n >> db; echo ok; done"#;
-    let (objects, _) = ShellDir::new().test(FILE, script, 7);
+    let (objects, _) = Trial::empty().test(FILE, script, 7);
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["key"], "k13");
 }
 
 /// A `beach-crash` that runs under another `beach-crash` is not allowed to use ptrace.
 #[test]
 fn without_ptrace_kills_come_at_random_moments() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.script(&endless(":", ":"));
     let inner = format!("beach-crash run {FILE} --cycles 6 -- sh w.sh > out 2>&1");
-    fs::write(yard.0.path().join("inner.sh"), inner).expect("a file");
+    fs::write(yard.path("inner.sh"), inner).expect("a file");
     yard.run("beach-crash run --dump true --cycles 1 --kill-at 1:0us --wait 60 -- sh inner.sh", 4);
     let (out, _) = yard.run("cat out", 0);
     assert!(
@@ -203,7 +178,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),
         ("--cycles 2", "echo nonsense >> db", 2, "the output of --dump"),
     ] {
-        let yard = ShellDir::new();
+        let yard = Trial::empty();
         yard.run(r"printf 'a\t0\n' > db", 0);
         let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
         assert!(
@@ -211,7 +186,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
             "{script}: {err}"
         );
     }
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     assert!(yard.test("--dump false", HONEST, 4).1.contains("--dump failed"));
     assert!(
         yard.run("beach-crash run --db new -- ./absent", 5).1.contains("could not start ./absent")
@@ -227,7 +202,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
 fn no_child_process_outlives_beach_crash() {
     let daemon = "rm -f up; (setsid sh -c 'echo $$ >> pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
     for options in ["", "--no-trace"] {
-        let yard = ShellDir::new();
+        let yard = Trial::empty();
         yard.test(
             &format!("{FILE} {options} --cycles 3"),
             &format!("{daemon}; {}", endless(":", ":")),
@@ -244,7 +219,7 @@ fn no_child_process_outlives_beach_crash() {
 #[test]
 fn a_database_that_a_kill_makes_unreadable_is_a_violation() {
     let options = "--dump '[ ! -e db ] || grep . db' --kill-at 3:write:1";
-    let (objects, err) = ShellDir::new().test(options, &endless(":", "[ $n != 3 ] || : > db"), 7);
+    let (objects, err) = Trial::empty().test(options, &endless(":", "[ $n != 3 ] || : > db"), 7);
     assert!(err.contains("cannot be read after this kill: --dump failed"), "{err}");
     assert!(err.contains("write (standard output), after ok number 3"), "{err}");
     assert!(repeat_command(&err).contains("--seed 1 --kill-at 3:write:1"), "{err}");
@@ -255,7 +230,7 @@ fn a_database_that_a_kill_makes_unreadable_is_a_violation() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_dump_that_hangs_after_a_kill_is_a_violation() {
     let options = "--dump '[ ! -e db ] || sleep 600' --wait 2";
-    let (_, err) = ShellDir::new().test(options, &endless(":", ":"), 7);
+    let (_, err) = Trial::empty().test(options, &endless(":", ":"), 7);
     assert!(err.contains("after this kill: --dump did not finish within 2 s"), "{err}");
 }
 
@@ -272,14 +247,14 @@ fn the_recovery_of_the_program_is_killed_too() {
           say a $v; say b $v; echo '{"op":"commit"}'
           echo $v > journal; apply; : > journal; echo ok
         done"#;
-    let (dump, yard) = ("--dump 'sh w.sh dump'", ShellDir::new());
+    let (dump, yard) = ("--dump 'sh w.sh dump'", Trial::empty());
     yard.test(&format!("{dump} --kill-at 1:openat:3 --cycles 2"), script, 0);
     let (objects, err) = yard.test(&format!("{dump} --kill-at 1:openat:3,0:openat:2"), script, 7);
     assert!(objects[0]["checked"] == false && objects[2]["kind"] == "torn", "{objects:?}");
     assert!(err.contains("openat (db), before its first ok"), "{err}");
     yard.run(repeat_command(&err), 7);
     if cfg!(feature = "full-tests") {
-        let (_, err) = ShellDir::new().test(&format!("{dump} --cycles 600"), script, 7);
+        let (_, err) = Trial::empty().test(&format!("{dump} --cycles 600"), script, 7);
         assert!(err.contains("then cycle"), "{err}");
     }
 }
@@ -290,7 +265,7 @@ fn the_recovery_of_the_program_is_killed_too() {
 fn a_key_that_goes_back_to_an_older_value_is_lost() {
     let undo = "if [ -s db ]; then head -n 1 db > old; mv old db; exit; fi";
     let script = format!("{undo}; {}", endless(":", ":"));
-    let (objects, err) = ShellDir::new().test(&format!("{FILE} --kill-at 3:any:1"), &script, 7);
+    let (objects, err) = Trial::empty().test(&format!("{FILE} --kill-at 3:any:1"), &script, 7);
     assert!(objects[2]["kind"] == "lost" && !err.contains("flush"), "{objects:?} {err}");
 }
 
@@ -303,7 +278,7 @@ fn a_rare_step_is_killed() {
     let rarely = |command: &str| format!("[ $((n % 300)) != 0 ] || {command}");
     let moving = endless(":", &rarely("{ mv db old; mv old db; }"));
     for script in [moving, endless(&rarely("echo ok"), ":")] {
-        let (objects, _) = ShellDir::new().test(FILE, &script, 7);
+        let (objects, _) = Trial::empty().test(FILE, &script, 7);
         assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
     }
 }
@@ -313,7 +288,7 @@ fn a_rare_step_is_killed() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn few_kills_are_spent_on_standard_output_and_the_coverage_is_reported() {
-    let (objects, _) = ShellDir::new().test(&format!("{FILE} --cycles 30"), &endless(":", ":"), 0);
+    let (objects, _) = Trial::empty().test(&format!("{FILE} --cycles 30"), &endless(":", ":"), 0);
     let is_at_call = |it: &&Value| it["kill_at"].as_str().is_some_and(|at| !at.ends_with("us"));
     let (at_output, at_files): (Vec<&Value>, Vec<&Value>) =
         objects.iter().filter(is_at_call).partition(|it| it["file"] == "standard output");
@@ -329,17 +304,17 @@ fn few_kills_are_spent_on_standard_output_and_the_coverage_is_reported() {
 #[test]
 fn a_timed_kill_is_repeated_at_a_system_call() {
     let (options, script) = ("--dump true --kill-at 1:0us", "say a 1; say b 1; echo ok; sleep 60");
-    let (_, err) = ShellDir::new().test(options, script, 7);
+    let (_, err) = Trial::empty().test(options, script, 7);
     assert!(repeat_command(&err).contains("--kill-at 1:any:1"), "{err}");
     assert!(err.contains("the dump has never printed a key") && !err.contains("threads"), "{err}");
-    let (_, err) = ShellDir::new().test(&format!("{options} --no-trace"), script, 7);
+    let (_, err) = Trial::empty().test(&format!("{options} --no-trace"), script, 7);
     assert!(repeat_command(&err).contains("1:0us") && err.contains("may differ"), "{err}");
 }
 
 /// The dump fails before the first cycle, because the file does not exist yet.
 #[test]
 fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.script(&endless(":", ":"));
     let (out, err) = yard.run("beach-crash run --dump 'cat db' --cycles 2 -- sh w.sh", 0);
     let last = "nothing was lost: after each kill, every acknowledged write was there";
@@ -355,7 +330,7 @@ fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_command_that_repeats_a_kill_repeats_the_setup() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     let options = "--setup 'mkdir data && echo 0 > data/total' --check 'test -s data/total'";
     let (_, err) = yard.test(options, "while echo 1 > data/total; do echo saved; done", 7);
 
@@ -368,7 +343,7 @@ fn the_command_that_repeats_a_kill_repeats_the_setup() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_summary_counts_the_operations_of_the_first_start() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.script("say tide low; echo ok; echo low > elsewhere");
     let (out, _) = yard.run("beach -q --db db put crab 1; beach-crash run --db db -- sh w.sh", 7);
     assert!(out.contains("\n0 cycles, ") && out.contains(" confirmed operation"), "{out}");
@@ -380,14 +355,14 @@ fn the_summary_counts_the_operations_of_the_first_start() {
 #[test]
 fn a_check_command_judges_a_program_that_prints_no_operations() {
     let check = "--check '[ ! -e file ] || [ -s file ]'";
-    let (objects, _) = ShellDir::new().test(
+    let (objects, _) = Trial::empty().test(
         &format!("{check} --cycles 7"),
         "echo a > new; mv new file; echo saved",
         0,
     );
     assert!(objects.last().expect("a summary")["kills"].as_u64() > Some(0), "{objects:?}");
     for script in ["while :; do echo a > file; echo saved; done", "echo a > file"] {
-        let yard = ShellDir::new();
+        let yard = Trial::empty();
         let (_, err) = yard.test(check, script, 7);
         assert!(err.contains("the check fails after this kill"), "{script}: {err}");
         yard.run(&format!("rm file; {}", repeat_command(&err)), 7);
@@ -398,7 +373,7 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
         ("--check true --db db", 2, "cannot be used with"),
         ("--check true --dump true", 2, "cannot be used with"),
     ] {
-        let (_, err) = ShellDir::new().test(options, "echo hello", code);
+        let (_, err) = Trial::empty().test(options, "echo hello", code);
         assert!(err.contains(why), "{options}: {err}");
     }
 }
@@ -406,7 +381,7 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_check_sees_the_whole_lines_of_all_cycles() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     let options = r#"--check 'cp "$BEACH_PRINTED" seen' --kill-at 1:openat:1 --cycles 2"#;
     yard.test(options, "echo 1 > file; echo saved $BEACH_SEED; printf half; : > file", 0);
     assert_eq!(yard.run("cat seen", 0).0, "saved 1\nsaved 2\n");
@@ -422,7 +397,7 @@ fn sendfile_is_a_kill_point() {
     }
     let copy = "import os; os.sendfile(1, 0, 0, 9999)";
     let script = endless(":", &format!("cp db copy; python3 -c '{copy}' < copy > db"));
-    let (_, err) = ShellDir::new().test(&format!("{FILE} --kill-at 1:sendfile:1"), &script, 7);
+    let (_, err) = Trial::empty().test(&format!("{FILE} --kill-at 1:sendfile:1"), &script, 7);
     assert!(err.contains("killed at the system call sendfile (db)"), "{err}");
 }
 
@@ -437,7 +412,7 @@ fn sigstop_pauses_a_traced_process() {
         sleep 0.2; [ ! -e resumed ] || exit 1
         until [ -e resumed ]; do kill -CONT $!; sleep 0.01; done"#;
     let script = format!("{pause}\n{}", endless(":", ":"));
-    ShellDir::new().test(&format!("{FILE} --cycles 1"), &script, 0);
+    Trial::empty().test(&format!("{FILE} --cycles 1"), &script, 0);
 }
 
 /// The script takes a lock for each update, and waits for ever if a kill has left the lock behind.
@@ -450,7 +425,7 @@ fn a_program_that_hangs_after_a_kill_is_a_violation() {
     {
         let update =
             format!("until mkdir lock; do sleep 0.1; done; echo 1 > total; rmdir lock; {report}");
-        let yard = ShellDir::new();
+        let yard = Trial::empty();
         let script = format!("{start}; while :; do {update}; done");
         let (_, err) = yard.test("--dir scratch --check true --wait 2", &script, 7);
         assert!(err.contains("the program hangs"), "{script}: {err}");
@@ -465,14 +440,14 @@ fn a_program_that_hangs_after_a_kill_is_a_violation() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_slow_start_gets_the_whole_wait() {
     let script = "[ -e started ] || sleep 6; : >> started; echo 1 > total; echo saved";
-    ShellDir::new().test("--setup 'echo 0 > total' --check 'test -s total' --cycles 1", script, 7);
+    Trial::empty().test("--setup 'echo 0 > total' --check 'test -s total' --cycles 1", script, 7);
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn a_program_that_changes_no_file_gets_no_verdict() {
     let script = "echo starting >&2; sleep 60";
-    let (_, err) = ShellDir::new().test("--check true --cycles 2 --wait 0.3", script, 4);
+    let (_, err) = Trial::empty().test("--check true --cycles 2 --wait 0.3", script, 4);
     assert!(err.contains("the program changed no file"), "{err}");
 }
 
@@ -482,7 +457,7 @@ fn a_program_that_changes_no_file_gets_no_verdict() {
 fn the_first_start_is_killed_at_each_step() {
     let script = "[ -e db ] || echo header > db; while echo row >> db; do echo saved; done";
     let check = "--check '[ ! -e db ] || head -n 1 db | grep -q header'";
-    let (_, err) = ShellDir::new().test(check, script, 7);
+    let (_, err) = Trial::empty().test(check, script, 7);
     assert!(err.contains("the first start, killed at the system call write (db)"), "{err}");
 }
 
@@ -495,7 +470,7 @@ fn a_slow_first_start_shows_its_progress_and_names_the_time_limit() {
     if !terminal::is_available() {
         return;
     }
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.script("while echo row >> db; do echo saved; done");
     let mut command = yard.shell("beach-crash run --duration 2 --check 'sleep 1' -- sh w.sh > out");
     command.env("TERM", "xterm");
@@ -511,7 +486,7 @@ fn a_slow_first_start_shows_its_progress_and_names_the_time_limit() {
 fn a_large_write_is_ended_at_a_page_boundary_and_the_data_from_before_is_kept() {
     let script = "while dd if=/dev/zero of=log bs=20000 count=1 oflag=append conv=notrunc; do echo saved; done";
     let options = "--dir scratch --setup ': > log' --check '[ $(($(wc -c < log) % 20000)) = 0 ]'";
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     let (_, err) = yard.test(options, script, 7);
     assert!(err.contains("halfway through the system call write ("), "{err}");
     assert_eq!(

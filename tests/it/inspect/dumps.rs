@@ -16,108 +16,10 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
 use serde_json::Value;
 
+use super::stores::{Beach, MANIFEST, SST, WAL};
 use crate::engine::history::{DIR, tiny};
 use crate::support::by_tier;
 use crate::support::process::Command;
-
-const WAL: &str = "beach-walDump";
-const SST: &str = "beach-sstDump";
-const MANIFEST: &str = "beach-manifest";
-
-/// The result of running a tool.
-struct ToolOutput {
-    code: i32,
-    out: String,
-    err: String,
-}
-
-impl ToolOutput {
-    /// Parses the output as NDJSON, and asserts that the last line is the summary.
-    fn objects(&self) -> Vec<Value> {
-        let objects: Vec<Value> = self.out.lines().map(parsed).collect();
-        let last = objects.last().expect("a summary");
-        assert_eq!((&last["t"], &last["complete"]), (&"summary".into(), &true.into()), "{last}");
-        objects
-    }
-
-    fn of_kind(&self, kind: &str) -> Vec<Value> {
-        self.objects().into_iter().filter(|object| object["t"] == kind).collect()
-    }
-}
-
-fn parsed(line: &str) -> Value {
-    let object: Value = serde_json::from_str(line).unwrap_or_else(|e| panic!("{line}: {e}"));
-    assert!(object["t"].is_string(), "{line}");
-    object
-}
-
-/// Runs a tool in `dir`.
-fn run_tool(tool: &str, dir: &Path, words: &[&str]) -> ToolOutput {
-    let mut command = Command::new(tool);
-    let output = command.current_dir(dir).args(words).output().expect("it runs");
-    let text = |bytes: &[u8]| {
-        let text = String::from_utf8(bytes.to_vec()).expect("text");
-        // The tests expect Unix paths. JSON doubles a backslash.
-        if cfg!(windows) {
-            text.replace(r"sand\\", "sand/").replace(r"sand\", "sand/")
-        } else {
-            text
-        }
-    };
-    let code = output.status.code().expect("an exit");
-    ToolOutput { code, out: text(&output.stdout), err: text(&output.stderr) }
-}
-
-/// A store named `sand` in its own directory.
-struct StoreDir {
-    home: tempfile::TempDir,
-}
-
-impl StoreDir {
-    fn new() -> StoreDir {
-        StoreDir { home: tempfile::tempdir().expect("a directory") }
-    }
-
-    fn dir(&self) -> &Path {
-        self.home.path()
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.home.path().join("sand").join(name)
-    }
-
-    fn names(&self, end: &str) -> Vec<String> {
-        let listed = fs::read_dir(self.path("")).expect("the store");
-        let names = listed.map(|entry| entry.expect("a name").file_name().into_string());
-        let mut names: Vec<String> = names.map(|name| name.expect("text")).collect();
-        names.retain(|name| name.ends_with(end) || name.starts_with(end));
-        names.sort();
-        names
-    }
-
-    fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
-        let mut bytes = fs::read(self.path(name)).expect("the file");
-        change(&mut bytes);
-        fs::write(self.path(name), bytes).expect("the file");
-    }
-
-    fn run(&self, tool: &str, words: &[&str]) -> ToolOutput {
-        run_tool(tool, self.dir(), words)
-    }
-}
-
-/// Creates a closed store whose WAL has `count` records of one operation each.
-fn log_of(count: u32) -> StoreDir {
-    let beach = StoreDir::new();
-    let db = Options::new().open(beach.path("")).expect("open");
-    for n in 0..count {
-        let mut batch = WriteBatch::new();
-        batch.put(format!("key{n:05}"), format!("value of {n}"));
-        db.write(batch, Durability::Buffered).expect("write");
-    }
-    db.close().expect("close");
-    beach
-}
 
 /// Creates a store on the simulated disk that has the same bytes in every run. It has SSTables, a
 /// tombstone, a batch and a live WAL.
@@ -140,8 +42,8 @@ fn deterministic_store() -> SimVfs {
 }
 
 /// Copies the contents of a simulated disk to real files.
-fn on_disk(vfs: &SimVfs) -> StoreDir {
-    let beach = StoreDir::new();
+fn on_disk(vfs: &SimVfs) -> Beach {
+    let beach = Beach::new();
     fs::create_dir(beach.path("")).expect("the directory");
     for (path, bytes) in vfs.dump() {
         let name = path.file_name().expect("a name");
@@ -183,7 +85,7 @@ fn the_dumps_of_a_fixed_store_match_the_golden_files() {
 /// Compares the counts in each of the three dumps with what was written.
 #[test]
 fn a_dump_shows_every_record_entry_and_edit() {
-    let beach = log_of(300);
+    let beach = Beach::log_of(300);
     let dump = beach.run(WAL, &["--ops", "--json", "sand"]);
     assert_eq!((dump.code, dump.err.as_str()), (0, ""));
     let ops = dump.of_kind("op");
@@ -214,7 +116,7 @@ fn a_dump_shows_every_record_entry_and_edit() {
 }
 
 /// Returns the offset, size and kind of each frame in the dump of a WAL.
-fn frames(beach: &StoreDir, log: &str) -> Vec<(u64, u64, String)> {
+fn frames(beach: &Beach, log: &str) -> Vec<(u64, u64, String)> {
     let dump = beach.run(WAL, &["--json", &format!("sand/{log}")]);
     let part = |frame: &Value| {
         let number = |name: &str| frame[name].as_u64().expect("a number");
@@ -228,7 +130,7 @@ fn frames(beach: &StoreDir, log: &str) -> Vec<(u64, u64, String)> {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn one_corrupt_byte_loses_one_record_and_is_reported() {
-    let beach = log_of(3000);
+    let beach = Beach::log_of(3000);
     let log = beach.names(".wal").remove(0);
     let batches: Vec<_> =
         frames(&beach, &log).into_iter().filter(|frame| frame.2 == "batch").collect();
@@ -261,7 +163,7 @@ fn holes_are_classified() {
     /// The offset and size of a frame.
     type Place = (usize, usize);
     let class = |damage: &dyn Fn(&mut Vec<u8>, Place, Place)| {
-        let beach = log_of(50);
+        let beach = Beach::log_of(50);
         let log = beach.names(".wal").remove(0);
         let batches: Vec<_> = frames(&beach, &log)
             .into_iter()
@@ -280,7 +182,7 @@ fn holes_are_classified() {
         bytes.copy_within(from..from + size, to);
     };
     assert_eq!(class(&copied), "misplaced");
-    let other = log_of(50);
+    let other = Beach::log_of(50);
     let foreign = fs::read(other.path(&other.names(".wal")[0])).expect("a log");
     let pasted = |bytes: &mut Vec<u8>, (at, size): Place, _: Place| {
         bytes[at..at + size].copy_from_slice(&foreign[at..at + size]);
@@ -292,7 +194,7 @@ fn holes_are_classified() {
 /// count it as corruption.
 #[test]
 fn a_torn_tail_is_shown_and_is_not_corruption() {
-    let beach = StoreDir::new();
+    let beach = Beach::new();
     let db = Options::new().open(beach.path("")).expect("open");
     for n in 0..20 {
         let mut batch = WriteBatch::new();
@@ -300,7 +202,7 @@ fn a_torn_tail_is_shown_and_is_not_corruption() {
         db.write(batch, Durability::Buffered).expect("write");
     }
     let log = beach.names(".wal").remove(0);
-    let copy = StoreDir::new();
+    let copy = Beach::new();
     fs::create_dir(copy.path("")).expect("the directory");
     fs::copy(beach.path(&log), copy.path(&log)).expect("a copy");
     drop(db);
@@ -320,7 +222,7 @@ fn a_torn_tail_is_shown_and_is_not_corruption() {
 /// The dump shows every record of a WAL whose header is wiped.
 #[test]
 fn a_wal_without_its_header_is_still_dumped() {
-    let beach = log_of(30);
+    let beach = Beach::log_of(30);
     let log = beach.names(".wal").remove(0);
     for fill in [0, 0x5a] {
         beach.damage(&log, |bytes| bytes[..64].fill(fill));
@@ -335,7 +237,7 @@ fn a_wal_without_its_header_is_still_dumped() {
 /// entry and exits with status 3.
 #[test]
 fn a_corrupt_table_is_dumped_as_far_as_possible() {
-    let beach = log_of(3000);
+    let beach = Beach::log_of(3000);
     Db::open(beach.path("")).expect("open").flush().expect("flush");
     let name = beach.names(".sst").remove(0);
     let dump = || beach.run(SST, &["--entries", "--json", "sand"]);
@@ -395,7 +297,7 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
         assert_eq!((dump.code, dump.out.as_str()), (5, ""), "{tool} {file}: {}", dump.err);
         assert!(dump.err.contains(says), "{tool} {file}: {}", dump.err);
     }
-    fs::create_dir(beach.dir().join("empty")).expect("a directory");
+    fs::create_dir(beach.home().join("empty")).expect("a directory");
     assert_eq!(beach.run(WAL, &["empty"]).code, 5);
     assert_eq!(beach.run(WAL, &[]).code, 2);
 }
@@ -426,10 +328,10 @@ fn a_store_without_its_manifest_is_still_dumped() {
 /// The reader closes the pipe after one line of a long dump: the tool ends quietly, with status 0.
 #[test]
 fn a_closed_pipe_ends_a_dump_quietly() {
-    let beach = log_of(3000);
+    let beach = Beach::log_of(3000);
     let mut child = Command::new("beach-walDump")
         .args(["--ops", "sand"])
-        .current_dir(beach.dir())
+        .current_dir(beach.home())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use beachdb::{Db, Durability, Options, WriteBatch};
 use serde_json::Value;
 
-use super::schema;
 use crate::support::process::Command;
 
 pub(super) const BEACH: &str = "beach";
@@ -28,6 +27,7 @@ impl ToolOutput {
             serde_json::from_str(line).unwrap_or_else(|e| panic!("{line}: {e}"))
         };
         let objects: Vec<Value> = self.out.lines().map(parsed).collect();
+        assert!(objects.iter().all(|object| object["t"].is_string()), "{}", self.out);
         let last = objects.last().unwrap_or_else(|| panic!("no output; {}", self.err));
         assert_eq!((&last["t"], &last["complete"]), (&"summary".into(), &true.into()), "{last}");
         objects
@@ -38,8 +38,9 @@ impl ToolOutput {
     }
 
     /// Checks the output against `docs/json/NAME.schema.json`.
+    #[cfg(unix)]
     pub(super) fn assert_valid(&self, name: &str) {
-        schema::assert_valid(name, &self.out);
+        super::schema::assert_valid(name, &self.out);
     }
 }
 
@@ -131,7 +132,15 @@ impl Beach {
     pub(super) fn run(&self, tool: &str, words: &[&str]) -> ToolOutput {
         let mut command = Command::new(tool);
         let output = command.current_dir(self.home()).args(words).output().expect("it runs");
-        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
+        let text = |bytes: &[u8]| {
+            let text = String::from_utf8(bytes.to_vec()).expect("text");
+            // The tests expect Unix paths. JSON doubles a backslash.
+            if cfg!(windows) {
+                text.replace(r"sand\\", "sand/").replace(r"sand\", "sand/")
+            } else {
+                text
+            }
+        };
         let code = output.status.code().expect("an exit");
         ToolOutput { code, out: text(&output.stdout), err: text(&output.stderr) }
     }

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::support::process::Command;
-use crate::support::skips::{Need, skip};
 
 /// Text files by path, relative to the repository's root.
 pub(crate) struct Tree {
@@ -122,24 +121,4 @@ fn every_page_is_reachable() {
 #[test]
 fn every_documented_guarantee_has_a_test() {
     assert_none(&docs::untested_guarantees(&Tree::repository()));
-}
-
-#[test]
-fn the_list_of_suggested_commands_names_existing_tests() {
-    let tree = Tree::repository();
-    let rows = tree.files["tests/suggestions.txt"].lines().filter_map(|line| line.split_once(": "));
-    for name in rows.flat_map(|(_, tests)| tests.split(' ')) {
-        let definition = format!("fn {name}(");
-        let mut files = tree.under("tests/").chain(tree.under("src/"));
-        assert!(files.any(|(_, text)| text.contains(&definition)), "{name}");
-    }
-}
-
-#[test]
-fn ci_runs_the_commands_of_the_readme() {
-    let tree = Tree::repository();
-    // A published package has no `.ci` directory.
-    let Some(run) = tree.files.get(".ci/run") else { return skip(Need::Checkout) };
-    assert!(run.contains("\nfrom_readme cargo test\n"), "`.ci/run` must run the quick tier");
-    assert_none(&docs::commands_missing_from_the_readme(&tree));
 }

@@ -10,7 +10,6 @@ use crate::Durability;
 use crate::bench::{
     Percentiles, Settings, Verification, WorkloadKind, WorkloadReport, stall_count, stall_us,
 };
-use crate::cli::text_table::Column;
 use crate::cli::{CliResult, Nullable, Output, TextTable, fields, size};
 use crate::vfs::os::OsVfs;
 use crate::{Options, Setting};
@@ -108,38 +107,14 @@ pub(super) fn line(row: &WorkloadRun) -> String {
 
 /// Prints two tables: the performance reached, and the resources used.
 pub(super) fn tables(rows: &[WorkloadRun], out: &mut Output) -> CliResult<()> {
-    let mut performance = TextTable::with_columns([
-        Column::always("workload"),
-        Column::optional("ops"),
-        Column::optional("found"),
-        Column::always("seconds"),
-        Column::always("ops/s"),
-        Column::optional("worst s"),
-        Column::always("MB/s"),
-        Column::always("p50 us"),
-        Column::always("p99 us"),
-        Column::optional("p99.9 us"),
-        Column::always("max us"),
-        Column::always("written"),
-        Column::always("size"),
-    ]);
-    let mut resources = TextTable::with_columns([
-        Column::always("workload"),
-        Column::optional("blocks/get"),
-        Column::optional("cache hits"),
-        Column::optional("filtered"),
-        Column::optional("log"),
-        Column::optional("syncs"),
-        Column::optional("sync us"),
-        Column::always("flushed"),
-        Column::always("compacted"),
-        Column::always("write amp"),
-        Column::optional("read amp"),
-        Column::always("space amp"),
-        Column::optional("stalled ms"),
-        Column::always("CPU s"),
-        Column::always("memory"),
-    ]);
+    let mut performance = TextTable::new(
+        "workload\tops?\tfound?\tseconds\tops/s\tworst s?\tMB/s\t\
+         p50 us\tp99 us\tp99.9 us?\tmax us\twritten\tsize",
+    );
+    let mut resources = TextTable::new(
+        "workload\tblocks/get?\tcache hits?\tfiltered?\tlog?\tsyncs?\tsync us?\t\
+         flushed\tcompacted\twrite amp\tread amp?\tspace amp\tstalled ms?\tCPU s\tmemory",
+    );
 
     for WorkloadRun { name, report } in rows {
         let WorkloadReport { ops, seconds, .. } = report;

@@ -1,13 +1,13 @@
 //! Tests of programs and checks with which a pass, or a failure, could mean nothing.
 
-use super::ShellDir;
+use super::Trial;
 
 #[test]
 fn kills_during_the_creation_of_a_store_leave_it_intact_and_a_ttl_is_no_violation() {
     let script = r#"while n=$((n+1)); say k$n $BEACH_SEED ',"ttl":"1h"'; do
         beach put k$n $BEACH_SEED --ttl 1h || exit 1; echo ok
     done"#;
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.test("--db shop --cycles 3 --duration 5m", script, 0);
     yard.run("beach --db shop put after 1 && beach --db shop check", 0);
 }
@@ -16,29 +16,29 @@ fn kills_during_the_creation_of_a_store_leave_it_intact_and_a_ttl_is_no_violatio
 fn the_initial_check_does_not_create_the_data_for_the_program() {
     let open = "[ -e db ] || echo header > db; grep -q header db";
     let script = format!("{open} || exit 1; while echo row >> db; do echo saved; done");
-    ShellDir::new().test(&format!("--dir scratch --check '{open}'"), &script, 7);
+    Trial::empty().test(&format!("--dir scratch --check '{open}'"), &script, 7);
 }
 
 #[test]
 fn an_early_kill_does_not_hide_the_later_steps_of_a_job_that_runs_once() {
     let script = "[ -e backup ] && exit 0; cp data backup; echo new > data; echo migrated";
     let options = "--setup 'echo old > data' --check 'test -s data' --cycles 4";
-    ShellDir::new().test(&format!("--dir scratch {options}"), script, 7);
+    Trial::empty().test(&format!("--dir scratch {options}"), script, 7);
 }
 
 #[test]
 fn a_failed_start_is_a_violation_only_if_a_second_start_works_without_a_kill() {
     let options = "--dir scratch --check true --cycles 4";
     let work = "mkdir lock || exit 1; echo row >> log; echo saved";
-    let (_, err) = ShellDir::new().test(options, &format!("{work}; rmdir lock"), 7);
+    let (_, err) = Trial::empty().test(options, &format!("{work}; rmdir lock"), 7);
     assert!(err.contains("a second start works otherwise"), "{err}");
-    ShellDir::new().test(options, work, 4);
+    Trial::empty().test(options, work, 4);
 }
 
 #[test]
 fn a_program_that_gives_up_after_a_kill_gets_a_warning() {
     let script = "[ -e lock ] && exit 0; : > lock; echo row >> log; echo saved; rm lock";
-    let (_, err) = ShellDir::new().test("--dir scratch --check true --cycles 4", script, 0);
+    let (_, err) = Trial::empty().test("--dir scratch --check true --cycles 4", script, 0);
     assert!(err.contains("without doing any work"), "{err}");
 }
 
@@ -47,12 +47,12 @@ fn a_program_that_gives_up_after_a_kill_gets_a_warning() {
 fn a_start_that_outlasts_the_duration_still_reaches_its_first_confirmation() {
     let script = "echo ready > state; sleep 2; while sleep 0.05; do echo saved; done";
     let options = "--dir scratch --duration 1 --check '! grep -q saved $BEACH_PRINTED'";
-    ShellDir::new().test(options, script, 7);
+    Trial::empty().test(options, script, 7);
 }
 
 #[test]
 fn every_test_warns_of_a_check_that_cannot_notice_a_loss() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.script("echo row >> log && sync log . && echo saved");
     for test in ["run --cycles 6", "power", "disk-full", "fsync-fails"] {
         for (word, is_blind) in [("Saved", true), ("saved", false)] {
@@ -68,7 +68,7 @@ fn every_test_warns_of_a_check_that_cannot_notice_a_loss() {
 fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
     let script = "if [ -s log ]; then while sleep 0.02; do echo row >> log; done; fi
         echo row >> log; echo saved; sleep 60";
-    let (_, err) = ShellDir::new().test("--dir d --wait 1 --cycles 3 --check true", script, 4);
+    let (_, err) = Trial::empty().test("--dir d --wait 1 --cycles 3 --check true", script, 4);
     assert!(err.contains("confirmed nothing in any cycle"), "{err}");
 }
 
@@ -76,10 +76,10 @@ fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
 fn a_job_that_runs_once_passes_only_if_every_killed_run_can_be_finished() {
     let options = "--dir d --setup 'echo 1 > a' --check 'test -s a -o -s b'";
     let job = "echo begin; cp a b || exit 1; rm a; echo done";
-    let (objects, _) = ShellDir::new().test(options, job, 0);
+    let (objects, _) = Trial::empty().test(options, job, 0);
     assert_eq!(objects.last().expect("a summary")["runs_once"], true);
 
-    let (_, err) = ShellDir::new().test(options, &format!("[ ! -e b ] || exit 1; {job}"), 4);
+    let (_, err) = Trial::empty().test(options, &format!("[ ! -e b ] || exit 1; {job}"), 4);
     assert!(err.contains("failed to finish the killed run"), "{err}");
 }
 
@@ -91,7 +91,7 @@ fn data_outside_the_directory_gets_a_warning_and_the_right_verdict() {
             "echo up >> log; cd ..; {}",
             super::endless(&format!("sleep 0.01; [ $n = 1 ] || {before}"), ":")
         );
-        let (_, err) = ShellDir::new().test(options, &script, status);
+        let (_, err) = Trial::empty().test(options, &script, status);
         assert!(status == 7 || err.contains("lies outside --dir"), "{err}");
     }
 }
@@ -99,7 +99,7 @@ fn data_outside_the_directory_gets_a_warning_and_the_right_verdict() {
 #[test]
 fn a_fifo_of_the_setup_is_restored() {
     let options = "--dir d --cycles 2 --setup 'mkfifo pipe' --check 'test -p pipe'";
-    ShellDir::new().test(options, "echo row >> log", 0);
+    Trial::empty().test(options, "echo row >> log", 0);
 }
 
 #[test]
@@ -108,14 +108,14 @@ fn the_stale_lock_of_a_service_is_a_violation_even_behind_a_wrapper() {
     let service = "mkdir lock || exit 1; trap 'rmdir lock; exit 0' TERM
         while :; do echo row >> log; echo saved; sleep 0.05; done";
     for script in [service, &format!("({service}); exit $?")] {
-        let (_, err) = ShellDir::new().test("--dir d --wait 2 --check true", script, 7);
+        let (_, err) = Trial::empty().test("--dir d --wait 2 --check true", script, 7);
         assert!(err.contains("a second start works otherwise"), "{err}");
     }
 }
 
 #[test]
 fn a_store_with_keys_is_named_and_a_lost_delete_is_called_a_resurrection() {
-    let yard = ShellDir::new();
+    let yard = Trial::empty();
     yard.script(r#"echo '{"op":"del","key":"a"}'; echo 1 > other; echo ok"#);
     let (out, err) =
         yard.run("export BEACH_DB=shop; beach -q put a 1; beach-crash run -- sh w.sh", 7);
@@ -134,6 +134,6 @@ fn a_store_with_keys_is_named_and_a_lost_delete_is_called_a_resurrection() {
 #[test]
 fn an_early_removal_gets_the_advice_to_swap_the_steps() {
     let test = "beach-crash power --dir d --setup 'echo 1 > a' --check 'test -s a -o -s b'";
-    let (out, _) = ShellDir::new().run(&format!("{test} -- sh -c 'rm a; echo 1 > b; sync b .'"), 7);
+    let (out, _) = Trial::empty().run(&format!("{test} -- sh -c 'rm a; echo 1 > b; sync b .'"), 7);
     assert!(out.contains("Swap the steps"), "{out}");
 }

@@ -6,7 +6,7 @@
 
 use beachdb::lab::SeededRng;
 
-use super::ShellDir;
+use super::Trial;
 use crate::support::by_tier;
 
 /// In the scripts, `@` stands for a place where a variant may add noise.
@@ -82,7 +82,7 @@ fn check_variant(seed: u64) {
         let parts: Vec<String> =
             steps.split('@').map(|part| format!("{part}{}", rng.one_of(noises))).collect();
         let script = format!("{} {ending}", parts.concat());
-        let yard = ShellDir::new();
+        let yard = Trial::empty();
         yard.script(&script);
         yard.run(r"printf 'all:\n\tsh $(BEACH_START_DIR)/w.sh\n' > Makefile", 0);
 
@@ -112,13 +112,13 @@ fn chatter_and_pace_do_not_change_a_verdict() {
 #[test]
 fn a_log_line_does_not_hide_the_rest_of_the_first_start() {
     let script = "mkdir -p data; echo starting; grep -q v2 conf || echo v2 > conf";
-    ShellDir::new().test(&format!("--dir d --cycles 3 {}", JOBS[0].options), script, 7);
+    Trial::empty().test(&format!("--dir d --cycles 3 {}", JOBS[0].options), script, 7);
 }
 
 #[test]
 fn learning_a_silent_service_leaves_time_for_its_kills() {
     let script = "while date >> log; do sleep 0.05; echo v2 > conf; sleep 0.05; done";
     let (_, err) =
-        ShellDir::new().test(&format!("--dir d --duration 16 {}", JOBS[0].options), script, 7);
+        Trial::empty().test(&format!("--dir d --duration 16 {}", JOBS[0].options), script, 7);
     assert!(err.contains("the first start, killed"), "{err}");
 }

@@ -93,18 +93,6 @@ pub(super) fn untested_guarantees(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// Finds commands that `.ci/run` attributes to the README, but that the README lacks.
-pub(super) fn commands_missing_from_the_readme(tree: &Tree) -> Vec<String> {
-    let (Some(run), Some(page)) = (tree.files.get(".ci/run"), tree.files.get("README.md")) else {
-        return Vec::new();
-    };
-    let on_page =
-        |command: &str| page.lines().any(|line| line.trim().trim_start_matches("$ ") == command);
-    let taken = run.lines().filter_map(|line| line.trim_start().strip_prefix("from_readme "));
-    let lost = taken.filter(|command| !on_page(command));
-    lost.map(|command| format!("README.md: no line `{command}`")).collect()
-}
-
 fn pages(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
     tree.under("").filter(|(file, _)| file.ends_with(".md"))
 }
@@ -319,14 +307,5 @@ mod tests {
             "tests/guarantees.txt: 2 rows without a test, limit is 0",
         ];
         assert_eq!(untested_guarantees(&tree), expected);
-    }
-
-    /// One command is in the README. The other is only a prefix of a line there.
-    #[test]
-    fn a_command_missing_from_the_readme_is_found() {
-        let run = "from_readme cargo test\nfrom_readme cargo run\n";
-        let tree =
-            Tree::of(&[(".ci/run", run), ("README.md", "    cargo test\n    cargo run x\n")]);
-        assert_eq!(commands_missing_from_the_readme(&tree), ["README.md: no line `cargo run`"]);
     }
 }

@@ -1,4 +1,4 @@
-//! The commands that a cluster's messages suggest. `tests/suggestions.txt` lists all such messages.
+//! The commands that a cluster's messages suggest.
 
 use super::*;
 use crate::procedures::store::Contents;
