@@ -1,8 +1,8 @@
 //! A whole LSM engine, to be read from top to bottom.
 //!
 //! It promises that **a write survives any crash once `put` or `delete` has returned**. A power cut
-//! keeps only what was fsynced. The fsync of a file saves its bytes, and the fsync of a directory
-//! saves the names in it. The engine keeps its promise with three rules:
+//! keeps what was fsynced, and may keep or lose any other change. The fsync of a file saves its
+//! bytes, and the fsync of a directory saves the names in it. The promise rests on three rules:
 //!
 //! 1. A file counts only while the manifest lists it.
 //! 2. A file and its name are fsynced before the manifest lists it.
@@ -73,8 +73,8 @@ impl Engine {
 
     /// Saves the memtable as an SSTable, so that its WAL is no longer needed.
     fn flush(&mut self) -> Result<()> {
-        // Write the new files. The manifest does not list them yet, so a recovery would remove
-        // them, and would replay the old WAL.
+        // Write the new files. The manifest gives them their numbers, but does not list them yet.
+        // A recovery would remove them, and would replay the old WAL.
         let sstable = SsTable::write_flushed(&mut self.manifest, &self.memtable)?;
         sstable.fsync()?; // This file will have the only copy of the memtable.
         let mut new_wal = Wal::create(&mut self.manifest)?;
@@ -85,6 +85,7 @@ impl Engine {
         self.manifest.append_flush(&sstable, &new_wal)?;
         self.manifest.fsync()?; // Until now, recovery may need the old WAL.
 
+        // This needs no fsync. If a power cut brings the file back, recovery removes it.
         self.dir.remove(&self.wal.name)?;
         self.wal = new_wal;
         self.sstables.push(sstable);

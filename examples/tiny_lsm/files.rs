@@ -284,6 +284,7 @@ impl Wal {
     pub(crate) fn fsync(&mut self) -> Result<()> {
         self.frames.fsync()?;
         if std::mem::take(&mut self.has_unsynced_write) {
+            // The manifest's offset is only a lower bound.
             let mark = MarkPayload { manifest: MANIFEST, manifest_synced: EMPTY_SIZE };
             self.frames.append(FrameKind::Mark, &[&mark.encode()])?;
         }
@@ -483,6 +484,7 @@ impl Manifest {
         let mut counters = self.state.counters;
         counters.compactions += 1;
         for (level, input) in self.state.tables() {
+            // The real engine counts only the data blocks too, which end at the Bloom filter.
             counters.compacted_bytes_in += input.filter.offset;
             edit.tables_removed.push((level, input.number));
         }

@@ -93,7 +93,9 @@ fn grow(buffer: &mut Vec<u8>, needed: usize) -> bool {
     }
 
     let capacity = needed + buffer.len().min(STEP_SIZE_MAX);
-    let demand = if buffer.len() > STEP_SIZE_MAX { Demand::Bulk } else { Demand::Ordinary };
-    capacity - buffer.capacity() <= room(demand)
-        && buffer.try_reserve_exact(capacity - buffer.len()).is_ok()
+    // The allocator may keep what an earlier request has freed, so that no room for bulk work returns.
+    // A buffer is therefore still ordinary while it would fit a second time.
+    let has_room =
+        capacity <= room(Demand::Ordinary) || capacity - buffer.capacity() <= room(Demand::Bulk);
+    has_room && buffer.try_reserve_exact(capacity - buffer.len()).is_ok()
 }

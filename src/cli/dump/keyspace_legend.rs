@@ -39,13 +39,17 @@ impl Dump<'_> {
     }
 
     /// Names the keyspace of a stored key that is about to be printed, if the legend was deferred.
+    #[inline]
     pub(super) fn name_keyspace_of(&mut self, key: &[u8]) -> CliResult<()> {
-        let Some(legend) = &mut self.lazy_legend else { return Ok(()) };
         let (keyspace, _) = Keyspace::split(key);
         if keyspace == Keyspace::DEFAULT || (keyspace == Keyspace::SYSTEM && !self.out.is_json()) {
             return Ok(());
         }
+        self.name_keyspace(keyspace)
+    }
 
+    fn name_keyspace(&mut self, keyspace: Keyspace) -> CliResult<()> {
+        let Some(legend) = &mut self.lazy_legend else { return Ok(()) };
         let read = || names_for_file(&legend.dir, legend.header.as_ref()).unwrap_or_default();
         if let Some(name) = legend.names.get_or_insert_with(read).remove(&keyspace) {
             self.print_name(keyspace, &name)?;
