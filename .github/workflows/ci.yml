@@ -31,6 +31,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: cargo test
+      - run: .ci/slow-tests
 
   windows:
     name: The engine and the programs, on Windows
@@ -43,5 +44,6 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: cargo test --lib --test it
+      - run: .ci/slow-tests
       - run: cargo run -- tour
       - run: cargo run --bin beach-crash -- run --dir "$RUNNER_TEMP/crash" --cycles 130

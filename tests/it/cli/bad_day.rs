@@ -157,6 +157,7 @@ fn an_increment_succeeds_although_the_compaction_after_it_fails() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn every_command_works_with_more_sstables_than_file_descriptors() {
     let place = prepared(
         "beach config table-size=512; beach load --sorted rows; test $(ls s/*.sst | wc -l) -gt 128",

@@ -154,6 +154,7 @@ fn check(table: &str) -> TestDir {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn status_0_means_that_the_work_was_done() {
     let place = check(QUICK);
     for store in ["restored", "copy", "repaired"] {

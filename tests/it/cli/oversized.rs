@@ -37,6 +37,7 @@ fn a_row_with_too_many_columns_is_refused() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_message_quotes_only_an_excerpt() {
     refused("repeat 300000 a", "load --key id -");
     refused("seq -s , 50000", "load --key id -").stderr_has("more");

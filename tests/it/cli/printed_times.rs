@@ -62,6 +62,7 @@ fn first_number(line: &str) -> Option<usize> {
 
 /// For each removed value, rewinds to the time that `find` shows for its removal.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn the_removal_that_find_shows_leads_back_to_the_value() -> beachdb::Result<()> {
     let mut ambiguous_count = 0;
     for (seed, zone) in (0..by_tier(5, 50)).zip(ZONES.iter().cycle()) {

@@ -128,6 +128,7 @@ fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn the_dumps_show_every_version_and_range_delete_that_find_shows() -> Result<()> {
     let mut rng = SplitMix64::new(2);
     let place = random_store(&mut rng)?;

@@ -131,6 +131,7 @@ fn corrupt_settings_stop_writes_but_not_reads() {
 
 /// Each process of the loop opens and closes the store. The quick tier gives a process twenty puts.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_loop_of_puts_fills_three_levels() {
     let place = tiny_store();
     let puts_per_process = by_tier(20, 1);

@@ -166,6 +166,7 @@ fn the_command_for_a_corrupt_backup_works() {
 
 #[test]
 #[cfg(feature = "server")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn an_undo_command_works_after_later_writes_and_beside_a_server() {
     for is_served in [false, true] {
         let store = AwkwardStore::compacted();

@@ -141,11 +141,13 @@ macro_rules! cases {
             use super::*;
 
             #[test]
+            #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
             fn a_kill_leaves_the_way_back() {
                 $case.survives("run --cycles 1");
             }
 
             #[test]
+            #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
             fn a_full_disk_leaves_the_way_back() {
                 $case.survives("disk-full");
             }

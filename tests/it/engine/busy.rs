@@ -279,6 +279,7 @@ fn write_until_busy(db: &Db, progress: &Progress, us: u64) {
 /// returns a valid state, no batch is torn, and snapshots and iterators stay unchanged however long
 /// they are held. Afterwards the store holds exactly the written data, also after reopening.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn reads_are_consistent_during_flushes_and_compactions() {
     for strategy in STRATEGIES.into_iter().take(by_tier(1, STRATEGIES.len())) {
         let dir = tempfile::tempdir().expect("a directory");

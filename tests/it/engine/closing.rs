@@ -64,6 +64,7 @@ fn closing_finishes_the_flushes_that_have_begun() -> Result<()> {
 
 /// Each handle stands for one `beach put`.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_series_of_short_lived_handles_replays_little_and_flushes_rarely() -> Result<()> {
     let sim = SimVfs::new();
     let mut most = 0;

@@ -176,6 +176,7 @@ fn batches_are_atomic_for_every_reader() {
 /// Threads make synced and buffered writes at once, and then power fails. The surviving writes are
 /// a prefix by sequence number, and include every write acknowledged as durable.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_power_loss_leaves_a_prefix_of_concurrent_writes() {
     for round in 0..by_tier(1, 8) {
         let sim = slow_syncs();

@@ -224,6 +224,7 @@ fn every_short_history_is_right_by_default() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn every_short_history_is_right_when_leveled() {
     let happened = search(1, 1, 6).happened;
     assert!(
@@ -233,6 +234,7 @@ fn every_short_history_is_right_when_leveled() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn every_short_history_is_right_when_tiered() {
     let happened = search(2, 32 << 20, 6).happened;
     assert!(

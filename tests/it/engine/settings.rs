@@ -124,6 +124,7 @@ fn an_invalid_value_changes_nothing() {
 /// The power fails after every file operation of a change, and of the next open, which moves the
 /// compression to the manifest.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_power_failure_leaves_all_of_a_change_or_nothing_of_it() {
     let disk = store_with(|settings| settings.table_size = Some(8192));
     let db = options(&disk).open(DIR).expect("a store");

@@ -56,6 +56,7 @@ fn contents(dir: &Path) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn random_batches_have_the_same_effect_on_every_path() {
     let ((by_socket, _server), (by_http, server)) = (served(&[]), served(HTTP));
     let (alone, file) = (by_socket.path().join("alone"), by_socket.path().join("batch"));

@@ -438,6 +438,7 @@ fn compare(generate: fn(&mut CommandGenerator) -> Words, count: u64) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn replies_of_a_leader_and_a_follower_match_redis() {
     let servers = TestCluster::stable(3);
     let redis = Path::new("redis-server");

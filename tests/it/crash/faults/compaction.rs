@@ -160,6 +160,7 @@ const PLACES: &[(OpKind, &[&str])] = &[
 /// gone, the compaction succeeds without reopening, unless it is unknown which manifest `CURRENT`
 /// names.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_fault_anywhere_in_a_compaction_changes_nothing() {
     let killed = killed_store();
     let mut swept = SweepTotals::default();

@@ -3,6 +3,7 @@
 use super::Trial;
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn kills_during_the_creation_of_a_store_leave_it_intact_and_a_ttl_is_no_violation() {
     let script = r#"while n=$((n+1)); say k$n $BEACH_SEED ',"ttl":"1h"'; do
         beach put k$n $BEACH_SEED --ttl 1h || exit 1; echo ok
@@ -84,6 +85,7 @@ fn a_job_that_runs_once_passes_only_if_every_killed_run_can_be_finished() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn data_outside_the_directory_gets_a_warning_and_the_right_verdict() {
     let options = "--dir d --cycles 6 --wait 5 --dump 'touch ../db; cat ../db'";
     for (before, status) in [(":", 0), ("echo ok", 7)] {

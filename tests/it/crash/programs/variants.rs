@@ -92,6 +92,7 @@ fn check_variant(seed: u64) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn chatter_and_pace_do_not_change_a_verdict() {
     let chosen = std::env::var("BEACH_VARIANTS").ok().and_then(|text| {
         let (start, end) = text.split_once("..")?;
@@ -116,6 +117,7 @@ fn a_log_line_does_not_hide_the_rest_of_the_first_start() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn learning_a_silent_service_leaves_time_for_its_kills() {
     let script = "while date >> log; do sleep 0.05; echo v2 > conf; sleep 0.05; done";
     let (_, err) =

@@ -197,6 +197,7 @@ fn seeds() -> Range<u64> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn generated_lives_stay_within_the_bounds() {
     for seed in seeds() {
         assert_stays_within_bounds(&Life::generate(seed));
@@ -235,6 +236,7 @@ fn a_drained_queue_beside_cold_data_is_not_read_again() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn small_flushes_do_not_rewrite_a_large_run() {
     for strategy in [Strategy::Leveled, Strategy::SizeTiered] {
         assert_stays_within_bounds(&Life { strategy, ..small_commands(Work::Overwrites) });

@@ -67,6 +67,7 @@ fn size(db: &Db) -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn series_between_rewritten_keys_are_written_once() {
     for strategy in [Strategy::Hybrid, Strategy::Leveled] {
         for devices in [1, 4] {
@@ -116,6 +117,7 @@ fn compactions_make_room_for_the_series_of_an_existing_store() -> beachdb::Resul
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn many_series_do_not_multiply_the_sstables() {
     for devices in [16, 100, 1000] {
         let Store { db, .. } = store(Strategy::Hybrid);

@@ -34,6 +34,7 @@ fn store() -> Store {
 /// ascending keys. At most a few dozen exist at any time, and a handful after a manual compaction.
 /// Each byte is rewritten only a few times.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn many_small_tables_become_a_few() {
     let count: u32 = by_tier(200, 2000);
     for ingests in [true, false] {

@@ -20,6 +20,7 @@ fn assert_is_small(db: &Db, case: &str) {
 /// Three of four values become garbage in one of four ways. The store is then reopened, and gets
 /// no call that would flush or compact it.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn an_idle_store_takes_little_more_than_its_live_data() {
     let sizes: [(usize, u64); 4] = [(10, 20_000), (1000, 1000), (64 << 10, 48), (3 << 20, 4)];
     for (value_size, count) in sizes.into_iter().skip(by_tier(1, 0)).take(by_tier(1, 4)) {

@@ -20,6 +20,7 @@ fn scatter(number: u64) -> u64 {
 
 /// Each handle stands for one command.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn short_commands_read_little_and_leave_few_runs_and_little_garbage() {
     let lives: [(&str, u64, Life); 6] = [
         ("counters", 100, |n| vec![(n % 10, 8)]),
@@ -121,6 +122,7 @@ fn bytes_written(is_series: bool, seconds: u64) -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn slow_writes_cost_about_as_much_as_fast_ones() {
     for is_series in [false, true] {
         let fast = bytes_written(is_series, 1);

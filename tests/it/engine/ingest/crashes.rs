@@ -150,6 +150,7 @@ fn run_with(fault: Fault, how: Scenario) -> bool {
 /// write acknowledged after the failure survives every crash: either there is a new manifest
 /// without the ingest, or nothing more is written.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_fault_in_an_ingest_is_reported_and_the_ingest_stays_atomic() {
     let mut runs = 0;
     for &op in OpKind::ALL {

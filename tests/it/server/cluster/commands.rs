@@ -76,6 +76,7 @@ fn without_numbers(text: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn random_commands_give_the_same_results_alone_beside_a_server_and_on_a_follower() {
     let servers = TestCluster::stable(2);
     let home = servers.home.path();

@@ -6,6 +6,7 @@ use super::*;
 use crate::support::skips::{Need, has};
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_wiped_member_that_is_bootstrapped_again_stops_and_keeps_its_data() {
     let mut servers = TestCluster::with_logs("2s");
     assert_eq!(servers.call(1, &["SET", "lock", "held"]), "+OK\r\n");
