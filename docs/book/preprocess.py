@@ -4,7 +4,7 @@
 - A link to a directory, or to a file outside the manual, leads to the repository if the book knows its address
   (`output.html.git-repository-url`). Otherwise only the link's text remains.
 - The comment `<!-- lesson N -->` becomes that lesson, if the browser demo is published with the book
-  (`preprocessor.beachdb.demo`).
+  (`preprocessor.beachdb.demo`). The comment `<!-- demo -->` then becomes links to the demo's pages.
 """
 
 import json
@@ -22,6 +22,7 @@ MARKUP = re.compile(
     r"^ *```.*?^ *```"
     r"|`[^`]+`"
     r"|\[(?P<text>(?:`[^`]+`|[^][`])+)\]\((?P<target>[^)\s]+)\)"
+    r"|^<!-- (?P<demo>demo) -->$"
     r"|^<!-- lesson (?P<lesson>\d+) -->$",
     re.MULTILINE | re.DOTALL,
 )
@@ -62,6 +63,17 @@ def lesson(site: Site, folder: str, number: str) -> str:
     )
 
 
+def demo_links(site: Site, folder: str) -> str:
+    """Returns the paragraph that leads from a page in `folder` to the demo."""
+    if not site.has_demo:
+        return ""
+    demo = posixpath.relpath("demo", folder or ".")
+    return (
+        f"The engine runs in your browser, so you need to install nothing. **[Practice]({demo}/index.html)** has a store "
+        f"to play with and six lessons. **[Examine]({demo}/examine.html)** explains your own database files."
+    )
+
+
 def adapt(site: Site, items: list[Any]) -> None:
     """Rewrites the chapters among these items of a book, and their subchapters."""
     for item in items:
@@ -77,6 +89,8 @@ def adapt_page(site: Site, folder: str, page: str) -> str:
             return link(site, folder, found["text"], found["target"])
         if found["lesson"]:
             return lesson(site, folder, found["lesson"])
+        if found["demo"]:
+            return demo_links(site, folder)
         return found[0]
 
     return MARKUP.sub(replace, page)

@@ -56,6 +56,9 @@ async function readThrough(number, inspect = async () => {}) {
     assert(from > 0, `lesson ${number} lacks ${wanted}:\n${steps.map((it) => it.caption).join('\n')}`);
   }
   steps.slice(1).forEach(({caption}, index) => assert.notEqual(caption, steps[index].caption, 'a press left the caption unchanged'));
+  const countAt = (pattern, place) => steps.find((it) => pattern.test(it.caption)).entries.filter((it) => it.includes(place)).length;
+  if (number === 1) assert.deepEqual([/end of the WAL/, /is fsynced/].map((it) => countAt(it, 'the memtable')), [0, 1]);
+  if (number === 2) assert.deepEqual([/entries become/, /safe on disk/].map((it) => countAt(it, 'immutable')), [4, 0]);
   if (number === 5) assert.equal(await text('#tally b'), '3 → 4 → 1');
   return steps;
 }

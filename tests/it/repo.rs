@@ -1,5 +1,7 @@
 //! Tests the repository itself: its rules, its manual and its test helpers.
 
 mod children;
+#[cfg(all(feature = "server", target_os = "linux"))]
+mod commands;
 mod readme;
 pub(crate) mod tidy;

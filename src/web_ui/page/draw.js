@@ -146,7 +146,7 @@ function trace(p, view) {
     // Among cells, it has a line of its own above them.
     const y = p.hasCells ? row + TAG / 2 : row + (item?.h ?? p.u) / 2;
     end = goal ? goal.y : y;
-    const found = step.outcome === 'found', words = found ? t.found ? `found ${t.found}` : t.expired ? 'found: expired' : 'tombstone: deleted' : OUTCOMES[step.outcome];
+    const found = step.outcome === 'found', words = found ? t.found ? `found ${t.found}` : t.expired ? 'found: expired' : t.deleted_by ? 'found: hidden by a range delete' : 'tombstone: deleted' : OUTCOMES[step.outcome];
     const spent = step.from ? ` · block ${step.block} from ${step.from}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? step.from ? ' with opening the SSTable' : ' to open the SSTable' : ''), isAbsent = i === steps.length - 1 && !found;
     const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 8}px;max-width:${room}px`;
     put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.n ? `SSTable ${step.n}` : step.place === 'level' ? `L${step.level}` : step.place}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);

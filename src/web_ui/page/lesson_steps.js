@@ -76,6 +76,22 @@ class Subscription {
 }
 
 /**
+ * Returns the state that a lesson shows. All its writes are durable, so each enters the memtable only after its fsync.
+ * @param {StoreEvent} event
+ * @param {StoreState} before
+ * @param {StoreState} after
+ * @returns {StoreState}
+ */
+function shownState(event, before, after) {
+  if (event.t === 'write') {
+    const subject = isDeleted(event) ? `A delete is a write too: a tombstone for ${event.key}` : `${event.key}=${event.value}`;
+    return {...after, mem: before.mem, say: `${subject} goes to the end of the WAL. No read can see it yet.`};
+  }
+  if (event.t === 'synced') return {...after, say: after.say.replace(', so the client', ', so it enters the memtable, and the client')};
+  return after;
+}
+
+/**
  * @param {StoreState} before
  * @param {StoreEvent[]} events
  */
@@ -85,8 +101,9 @@ function framesOf(before, events) {
   let state = before;
   for (const whole of events) {
     for (const event of unfold(state, whole)) {
+      const previous = state;
       state = apply(state, event);
-      frames.push({event, state});
+      frames.push({event, state: shownState(event, previous, state)});
     }
   }
   return frames;

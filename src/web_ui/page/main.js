@@ -438,6 +438,8 @@ $('gauges').onclick = (event) => {
   if (gauge) choose({gauge: gauge.dataset.gauge});
 };
 $('scene').onclick = (event) => {
+  // After a click with the mouse, the arrow keys still move through the lesson.
+  if (lesson && event.detail > 0) $('next').focus({preventScroll: true});
   const {job} = event.target.dataset, what = event.target.closest('.it, .key, .label')?.what;
   if (event.target.closest('[data-manifest]')) choose({manifest: true});
   else if (event.target.closest('[data-whole]')) zoomBy(Infinity);

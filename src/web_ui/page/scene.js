@@ -103,7 +103,7 @@ function rows(p, {height, isTight}) {
 /** The top and the height of the cells in a row: a memtable, a table of L0, or a deeper level. In one that a get has visited, they leave room for what it says. */
 const inside = (p, row, y, height, edge) => (p.s.trace?.steps.some((step) => row === (step.level ? `L${step.level}` : step.n ?? step.place)) ? [y + TAG, height - TAG - 2] : [y + edge, height - 2 * edge]);
 
-/** `writer` is the compaction that wrote this copy of the version. A copy is a new item, so its original stays in its place. */
+/** `writer` is the flush or compaction that wrote this copy of the version. A copy is a new item, so its original stays in its place. */
 function cell(p, v, [y, height], place, where, isOut = false, writer = undefined) {
   const isOld = p.newest.get(v.key) > v.seq, dead = isDeleted(v), words = cut(v.value ?? 'del', 24), gap = p.cell < 30 ? 1 : 2;
   p.items.push({
@@ -122,7 +122,7 @@ function outline(memtables) {
 }
 
 function memory(p) {
-  const {s, u} = p, h = u * 1.2 - 4, shelves = [s.mem, {list: (p.flush ? s.waiting.slice(1) : s.waiting).flatMap((m) => m.list ?? []), size: s.waiting.length ? 1 : 0, full: 1}];
+  const {s, u} = p, h = u * 1.2 - 4, shelves = [s.mem, {list: s.waiting.flatMap((m) => m.list ?? []), size: s.waiting.length ? 1 : 0, full: 1}];
   shelves.slice(0, p.hasImmutable ? 2 : 1).forEach(({list, size, full}, i) => {
     const id = ['memtable', 'immutable'][i], y = p.shelves[i], seen = new Set(), words = outline(i ? s.waiting : [s.mem]), [top, height] = inside(p, id, y, h, 3);
     if (!s.down) p.items.push({id, what: {memory: id}, x: p.left, y, w: p.width, h, kind: `bar mem ${i && !list?.length && !size ? 'out' : ''}`, label: `${i ? 'immutable memtable' : id}${words && `: ${words}`}`});
@@ -179,7 +179,7 @@ function disk(p) {
   if (flying) {
     const list = s.waiting[0].list, places = list.map((v) => p.at(v.key)), x = Math.min(...places);
     p.items.push({id: `job${p.flush.job}`, what: {job: p.flush.job}, label: 'an SSTable that is being written', x: x + 1, y: top, w: Math.max(...places) + p.cell - x - 2, h: step - 5, kind: 'bar ghost'});
-    for (const v of list) if (!list.some((other) => other.key === v.key && other.seq > v.seq)) cell(p, v, inside(p, null, top, step - 5, edge(p)), 'l0', 'an SSTable that is being written');
+    for (const v of list) if (!list.some((other) => other.key === v.key && other.seq > v.seq)) cell(p, v, inside(p, null, top, step - 5, edge(p)), 'l0', 'an SSTable that is being written', false, p.flush.job);
   }
   s.levels[0].forEach((t, i) => bar(p, t, 0, top + (i + flying) * step, step - 5));
   for (const level of p.used) {

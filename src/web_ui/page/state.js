@@ -152,7 +152,7 @@ const changes = {
     const waiting = s.waiting.slice(1), logs = s.logs.slice(-1 - waiting.length), gone = s.logs.filter((log) => !logs.includes(log)).map((log) => log.n);
     const subject = gone.length === 1 ? `WAL ${gone[0]} is` : `WALs ${gone.join(' and ')} are`;
     return {
-      waiting, logs, trace: null, jobs: s.jobs.filter((j) => j.job !== e.job), levels: e.table ? exchanged(s.levels, {gone: [], tables: [e.table], output: 0}) : s.levels,
+      waiting, logs, trace: null, jobs: s.jobs.filter((j) => j.job !== e.job), levels: e.table ? exchanged(s.levels, {gone: [], tables: [{...e.table, writer: e.job}], output: 0}) : s.levels,
       edits: edit(s, {job: e.job, text: e.n ? `flush to SSTable ${e.n}` : 'flush'}),
       say: e.n ? `SSTable ${e.n} is safe on disk${gone.length ? `, so ${subject} no longer needed` : ''}.` : 'Nothing in the memtable was still needed.',
     };
@@ -225,10 +225,10 @@ const changes = {
     const last = e.steps.at(-1), isThere = last?.outcome === 'found', found = isThere && !last.deleted && !e.expired && (e.value === undefined ? bytes(last.size) : short(e.value));
     const read = e.steps.filter((step) => step.from), passed = e.steps.filter((step) => ['range', 'filter'].includes(step.outcome)).length;
     const us = time(e.us);
-    const answer = found ? `is ${found}` : e.expired ? 'has expired' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
+    const answer = found ? `is ${found}` : e.expired ? 'has expired' : e.deleted_by ? 'is absent: a range delete hides it' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
     return {
       trace: {...e, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)} → ${found || 'absent'}`, answer: us, found: found ? e.key : undefined}),
-      say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. The get ${passed ? `ruled out ${count(passed, 'SSTable')} and ` : ''}read ${count(read.length, 'block')}, in ${us}.`,
+      say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. The get ${passed ? `ruled out ${count(passed, 'SSTable')} and ` : ''}read ${count(read.length, 'block')}${isListed(s) ? '' : `, in ${us}`}.`,
     };
   },
 

@@ -1,0 +1,65 @@
+//! Generates the manual's reference of all commands from the programs' help.
+#![allow(clippy::disallowed_methods, reason = "this test writes a page, not a store")]
+
+use std::fs;
+
+use crate::support::process::Command;
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands.md");
+
+const INTRODUCTION: &str = "# All commands
+
+<!-- `UPDATE_GOLDEN=1 cargo test --test it repo::commands` writes this page. -->
+
+This page has what each command prints for `--help`. The [tutorial](../tutorial.md) is a better place to begin.
+";
+
+/// The dump programs already have the help of these commands.
+const ALIASES: [&str; 3] = ["beach wal", "beach sst", "beach manifest"];
+
+/// Returns the names in the rows that consist of a word and a description.
+fn subcommands(help: &str) -> impl Iterator<Item = &str> {
+    let rows = help.lines().filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
+    rows.map(|(name, _)| name).filter(|name| {
+        let is_word = name.starts_with(char::is_lowercase) && !name.contains(' ');
+        is_word && !name.starts_with("beach") && *name != "help"
+    })
+}
+
+/// Appends the sections of a command and of its subcommands.
+fn describe(page: &mut String, words: &[&str]) {
+    let name = words.join(" ");
+    if ALIASES.contains(&name.as_str()) {
+        return;
+    }
+
+    let mut command = Command::new(words[0]);
+    command.args(&words[1..]).arg("--help").env("COLUMNS", "80");
+    let output = command.output().expect("the program");
+    assert!(output.status.success(), "{name}");
+    let help = String::from_utf8(output.stdout).expect("text");
+
+    let level = if words.len() == 1 { "##" } else { "###" };
+    let lines: Vec<&str> = help.lines().map(str::trim_end).collect();
+    page.push_str(&format!("\n{level} {name}\n\n```text\n{}\n```\n", lines.join("\n")));
+
+    let usage = help.split("\n\n").find(|part| part.starts_with("Usage:")).expect("a usage");
+    if usage.lines().any(|line| line.ends_with("[COMMAND]") || line.ends_with("<COMMAND>")) {
+        for subcommand in subcommands(&help) {
+            describe(page, &[words, &[subcommand]].concat());
+        }
+    }
+}
+
+#[test]
+fn the_reference_has_the_help_of_every_command() {
+    let mut page = INTRODUCTION.to_owned();
+    for program in ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"] {
+        describe(&mut page, &[program]);
+    }
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        fs::write(PAGE, &page).expect("the page");
+    }
+    let is_current = fs::read_to_string(PAGE).is_ok_and(|text| text == page);
+    assert!(is_current, "{PAGE} is out of date; UPDATE_GOLDEN=1 rewrites it");
+}
