@@ -69,7 +69,10 @@ impl LogEnd {
     pub(crate) fn writer(&self, dir: &Path) -> Result<Option<Writer>> {
         let is_closed = self.has_end_frame || (self.close_count >= 2 && !self.is_torn);
         let is_live = self.path.extension().is_some_and(|it| it == "wal");
-        let Some(id) = self.id.filter(|_| is_live && !is_closed) else { return Ok(None) };
+        if is_closed || !is_live {
+            return Ok(None);
+        }
+        let Some(id) = self.id else { return Ok(None) };
 
         let writer = lock_holder(dir);
         let live = live_files::live(&OsVfs, dir)?;

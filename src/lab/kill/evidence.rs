@@ -10,7 +10,7 @@ pub(crate) struct Evidence {
     /// The number of the cycle, or a word for a start that is not a cycle.
     pub(crate) label: String,
     pub(crate) pid: u32,
-    /// What the process was doing. `None` if it exited by itself.
+    /// The phase or the call at which the process was killed, or `None` if it exited by itself.
     pub(crate) killed_at: Option<String>,
     pub(crate) acknowledged: u64,
     pub(crate) in_flight: Option<u64>,
@@ -18,7 +18,7 @@ pub(crate) struct Evidence {
     pub(crate) verdict: Verdict,
 }
 
-/// What the recovery of a store did.
+/// The WAL bytes that a store's recovery replayed and dropped.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Replay {
     pub(crate) replayed_bytes: u64,

@@ -125,8 +125,8 @@ pub fn with_failpoint(
 }
 
 /// Returns a file system that allows `calls_max` calls with an effect, counted from the first change
-/// of a file. Instead of the next one, it announces that call and kills the process, unless `is_open`
-/// has been set by then.
+/// of a file. The file system announces the next call, and kills the process before making it, unless
+/// `is_open` has been set by then.
 pub(super) fn with_kill_while_opening(
     calls_max: u64,
     vfs: Arc<dyn Vfs>,

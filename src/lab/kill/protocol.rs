@@ -98,7 +98,7 @@ impl WorkerReport {
         }
     }
 
-    /// What the worker was doing, according to its last messages.
+    /// Returns the worker's phase, according to its last messages.
     pub(super) fn phase(&self) -> String {
         match &self.fatal_call {
             Some(call) => format!("opening: {call}"),

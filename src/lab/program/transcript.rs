@@ -105,7 +105,7 @@ pub(crate) struct StoreContents {
     pub(crate) now_ms: u64,
     /// Whether the source reports expiry times and tags.
     pub(crate) has_attributes: bool,
-    /// What the recovery did, if the source is a BeachDB store.
+    /// The figures of the WAL replay, if the source is a BeachDB store.
     pub(crate) replay: Option<Replay>,
 }
 

@@ -189,8 +189,8 @@ pub(crate) struct QueuedRequests {
 }
 
 impl QueuedRequests {
-    /// Queues a request. If the queue would exceed its size limit, the whole transaction is
-    /// aborted. So it is if the request does not fit into memory, and only then is the result false.
+    /// Queues a request. The whole transaction is aborted if the queue would exceed its size limit or
+    /// the free memory. Returns false only for a lack of memory.
     pub(crate) fn add(&mut self, request: &[u8]) -> bool {
         let is_refused = self.is_aborted || self.bytes.len() + request.len() > QUEUE_SIZE_MAX;
         let fits = is_refused || free_memory::reserve(&mut self.bytes, request.len());

@@ -82,7 +82,7 @@ pub(crate) enum StartGoal {
     Restart(StartEnd),
 }
 
-/// What the program did at the end of its undisturbed start.
+/// The program's state at the end of its undisturbed start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartEnd {
     Exited,

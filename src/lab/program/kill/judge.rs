@@ -137,7 +137,7 @@ impl KeyJudge {
         self.contents.pairs.len() as u64
     }
 
-    /// What the recovery of a BeachDB store did for the last reading.
+    /// Returns the figures of the WAL replay from the last open of a BeachDB store.
     pub(super) fn take_replay(&mut self) -> Option<Replay> {
         self.contents.replay.take()
     }
