@@ -5,8 +5,8 @@ usage: benches/lives.py [LENGTH...] [LIFE...]     (length 1 and all lives by def
 
 Needs Linux, `sqlite3` and `cargo build --release`. BEACH can name another program. Both programs have their default
 settings. The bytes read are those of all read calls, including the command's input and hits in the page cache. The bytes
-written are those that the kernel charges to the process, so TMPDIR must be on a disk. The sorted runs and the SSTables
-are the highest of about fifty readings.
+written are those that the kernel charges to the process, so TMPDIR must be on a disk. The number of sorted runs is the
+highest of about fifty readings.
 """
 
 import contextlib
@@ -162,21 +162,17 @@ def measure(life: Life, count: int, strategy: str | None) -> list[str]:
 
     ours = Cost()
     theirs = Cost()
-    live: dict[str, int] = {}
-    put = runs = 0
-    space = 0.0
+    put = 0
+    runs = 0
     for number, writes in enumerate(life(random.Random(1), count)):
         run_beach(BEACH, ours, writes)
         run_sqlite(theirs, writes)
-        for key, value in writes.items():
-            live[key] = 0 if value is None else len(key) + len(value)
-            put += live[key]
+        put += sum(len(key) + len(value) for key, value in writes.items() if value is not None)
 
         # An odd interval does not keep step with the merges.
         if number % (count // 50 | 1) == 0:
             stats = json.loads(subprocess.check_output([BEACH, "--json", "--db", "store", "stats"]).splitlines()[-1])
             runs = max(runs, stats["read_amplification"])
-            space = max(space, stats["table_bytes"] / (2 * sum(live.values()) + 16 * MIB))
 
     first_job = Cost()
     first_job.run([BEACH, "-q", "--db", "store", "scan", "--prefix", "job:", "--limit", "1"], "")
@@ -194,8 +190,6 @@ def measure(life: Life, count: int, strategy: str | None) -> list[str]:
         pair(ours.slowest, theirs.slowest, unit=0.001),
         str(runs),
         f"{first_job.read / MIB:.1f}" if life in (queue, mixed) else "",
-        f"{ours.read / (8 * put + count * MIB):.2f}",
-        f"{space:.2f}",
     ]
 
 
@@ -208,9 +202,9 @@ def main() -> None:
     chosen = [row for row in rows if row[0].__name__ in sys.argv] or rows
     print(
         "| Life | Commands | MiB put | MiB read | MiB written | MiB on disk | Slowest command, ms | Sorted runs"
-        " | MiB read for the first job | Reads, of target | SSTables, of target |"
+        " | MiB read for the first job |"
     )
-    print("|---" + "|---:" * 10 + "|")
+    print("|---" + "|---:" * 8 + "|")
     for life, count, strategy in chosen:
         for length in lengths:
             with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):

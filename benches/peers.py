@@ -34,6 +34,7 @@ Setting = collections.namedtuple("Setting", "engines keys size memory cache memt
 SETTINGS = {
     "orders": Setting("beachdb beachdb-zstd rocksdb rocksdb-dictionary fjall", 2 * 10**6, "orders", None, 192, 64, REALISTIC),
     "text": Setting("beachdb beachdb-zstd rocksdb rocksdb-dictionary fjall", 2 * 10**6, "text", None, 192, 64, REALISTIC),
+    "overwritten": Setting("beachdb rocksdb", 2 * 10**6, "orders", None, 192, 64, {"seek-unsettled": 20_000, "seek-settled": 20_000}),
     "scans": Setting("beachdb lmdb", 10**6, 100, None, 256, 64, {"fill": 10**6, "hot": 10**6, "ycsb-a": 500_000, "ycsb-e": 200_000, "ycsb-e-deleted": 200_000}),
     "series": Setting("beachdb rocksdb fjall", 500_000, 200, None, 64, 16, ORDERED),
     "durable": Setting("beachdb fjall rocksdb", 10**6, 100, None, 256, 64, {"durable": 4000}),
@@ -63,6 +64,8 @@ WORKLOADS = {
     "hot100": "Gets in groups of 100 with a warm cache",
     "disk": "Raw reads of 4 KiB from 32 threads",
     "seek": "Seeks that read 50 pairs",
+    "seek-unsettled": "Short scans directly after the overwrites",
+    "seek-settled": "Short scans after the compactions",
     "cold-scan": "Pairs in a full scan from the disk",
     "cold-reverse": "Pairs in a reverse scan from the disk",
     "ycsb-a": "YCSB A: half gets, half puts",
@@ -127,6 +130,8 @@ def run(program, engine, store, workload, setting):
         figures[f"MiB written for the {what}"] = result["issued"] >> 20
         figures[f"MiB in the directory after the {what}"] = sum(path.stat().st_blocks for path in store.rglob("*")) >> 11
         shutil.rmtree(store)
+    if workload in ("seek-unsettled", "seek-settled"):
+        figures[WORKLOADS[workload].replace("Short scans", "Sorted runs")] = result["runs"]
     if workload == "get":
         figures["MiB of peak memory during the gets"] = result["peak_kib"] >> 10
     print(engine, workload, result, file=sys.stderr)
@@ -141,11 +146,11 @@ def rounded(figure: float) -> str:
 def cell(row: str, name: str, figures: dict[str, list[float]]) -> str:
     """Formats an engine's median. A peer also gets a ratio to BeachDB with the same compression, where above 1 favours BeachDB."""
     median = statistics.median(figures[name])
-    text = f"{median:,.0f}" if row.startswith("MiB") else rounded(median)
+    text = f"{median:,.0f}" if row.startswith(("MiB", "Sorted")) else rounded(median)
     if name.startswith("beachdb") or median == 0:
         return text
     ours = figures["beachdb-zstd" if name in ("rocksdb-zstd", "rocksdb-dictionary") and "beachdb-zstd" in figures else "beachdb"]
-    pairs = zip(figures[name], ours) if row.startswith(("MiB", "Seconds")) else zip(ours, figures[name])
+    pairs = zip(figures[name], ours) if row.startswith(("MiB", "Seconds", "Sorted")) else zip(ours, figures[name])
     return f"{text} ({statistics.median(one / max(other, 1e-9) for one, other in pairs):.2f})"
 
 

@@ -12,7 +12,6 @@ is a median. A ratio above 1 means that `beach` is faster.
 """
 
 import contextlib
-import functools
 import itertools
 import os
 import platform
@@ -40,14 +39,6 @@ SQLITE = shutil.which("sqlite3") or sys.exit("sqlite3 is not installed")
 REPEATS = 60
 PUTS = 1000
 SERVER_WRITES = 200_000
-
-# Other ways to write a get. STORE and KEY are replaced.
-GET_SPELLINGS = [
-    "-q --db STORE get KEY",
-    "get KEY --db=STORE",
-    "--db STORE --keyspace default get KEY",
-    "--db STORE get KEY --json",
-]
 
 Command = list[str]
 
@@ -190,11 +181,10 @@ def measure(rows: int, rounds: int) -> None:
         Path("store.db").unlink(missing_ok=True)
         return load("rows.csv")
 
-    def get(spelling: str = "--db STORE get KEY") -> Task:
+    def get() -> Task:
         wanted = key(rng.randrange(rows))
-        words = spelling.replace("KEY", wanted).split()
         query = f"select v from kv where k = '{wanted}'"
-        return Task(words, sqlite(query), has_same_output="--json" not in words)
+        return Task(on_store("get", wanted), sqlite(query))
 
     def exists() -> Task:
         wanted = key(rng.randrange(rows))
@@ -235,8 +225,6 @@ def measure(rows: int, rounds: int) -> None:
     for store in BUILDS:
         run(beach(store, on_store("flush")))
     compare("get after a flush", short, get)
-    for spelling in GET_SPELLINGS:
-        compare(f"`{spelling}`", short, functools.partial(get, spelling))
     compare("`exists`", short, exists)
     compare("scan of 20 keys", short, scan)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the benchmarks, and replaces the tables of docs/reference/benchmarks.md with their results.
+"""Runs the benchmarks, and replaces the tables of docs/reference/benchmarks.md and benches/README.md with their results.
 
 usage: benches/tables.py [NAME...]     (all tables by default)
 
@@ -18,7 +18,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = ROOT / "docs/reference/benchmarks.md"
 # A caption can name a commit only if these paths have no uncommitted changes.
-SOURCES = ["src", "benches", "Cargo.toml", "Cargo.lock", ".cargo"]
+SOURCES = ["src", "benches", ":!benches/README.md", "Cargo.toml", "Cargo.lock", ".cargo"]
 
 
 class Table(NamedTuple):
@@ -26,14 +26,16 @@ class Table(NamedTuple):
     command: str
     # This installed program is the peer. benches/peers pins the versions of the other engines itself.
     peer: str | None = None
+    page: Path = PAGE
 
 
 TABLES = {
     "shell": Table("benches/shell.py 500000 3", peer="sqlite3"),
     "dumps": Table("benches/dumps.py 3", peer="ldb"),
-    "lives": Table("benches/lives.py 1 10", peer="sqlite3"),
-    "slow-writers": Table("cargo bench -q --no-default-features --bench slow_writers"),
+    "lives": Table("benches/lives.py 1", peer="sqlite3"),
+    "slow-writers": Table("cargo bench -q --no-default-features --bench slow_writers", page=ROOT / "benches/README.md"),
     "orders": Table("benches/peers.py orders"),
+    "overwritten": Table("benches/peers.py overwritten"),
     "text": Table("benches/peers.py text --workloads fill --engines beachdb-zstd rocksdb rocksdb-dictionary"),
     "large": Table("benches/peers.py large"),
     "durable": Table("benches/peers.py durable --rounds 9"),
@@ -73,12 +75,12 @@ def caption(table: Table, commit: str) -> str:
     return text
 
 
-def replace_table(name: str, text: str) -> None:
-    before, start, rest = PAGE.read_text().partition(f"<!-- {name}: benches/tables.py -->\n")
+def replace_table(page: Path, name: str, text: str) -> None:
+    before, start, rest = page.read_text().partition(f"<!-- {name}: benches/tables.py -->\n")
     _, end, after = rest.partition(f"<!-- end of {name} -->")
     if not end:
-        sys.exit(f"{PAGE} has no place for this table:\n{text}")
-    PAGE.write_text(f"{before}{start}{text}\n{end}{after}")
+        sys.exit(f"{page} has no place for this table:\n{text}")
+    page.write_text(f"{before}{start}{text}\n{end}{after}")
 
 
 def main() -> None:
@@ -96,7 +98,7 @@ def main() -> None:
         print(f"==> {table.command}", flush=True)
         text = f"{output_of(*table.command.split())}\n\n{caption(table, commit)}"
         print(text, flush=True)
-        replace_table(name, text)
+        replace_table(table.page, name, text)
     print("Now check that the sentences of that page and of the README still follow from the tables.")
 
 

@@ -81,6 +81,10 @@ impl Engine for Db {
         self.flush().and_then(|()| self.wait_for_compactions()).unwrap();
     }
 
+    fn sorted_runs(&self) -> Option<u64> {
+        Some(self.stats().read_amplification)
+    }
+
     fn get(&self, key: &Key, seen: &mut Seen) {
         self.get_with(&key[..], |value| seen.add(value)).unwrap();
     }

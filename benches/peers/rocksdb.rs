@@ -15,6 +15,8 @@ unsafe extern "C" {
     fn rocksdb_get_options_from_string(base: Handle, text: *const c_char, new: Handle, _: Error);
     fn rocksdb_open(options: Handle, dir: *const c_char, _: Error) -> Handle;
     fn rocksdb_close(db: Handle);
+    fn rocksdb_property_value(db: Handle, name: *const c_char) -> *mut c_char;
+    fn rocksdb_free(pointer: *mut c_void);
     fn rocksdb_readoptions_create() -> Handle;
     fn rocksdb_writeoptions_create() -> Handle;
     fn rocksdb_writeoptions_set_sync(options: Handle, sync: u8);
@@ -101,6 +103,17 @@ impl RocksDb {
             RocksDb { db, family, read: rocksdb_readoptions_create(), write }
         }
     }
+
+    fn file_count(&self, level: u32) -> u64 {
+        let name = CString::new(format!("rocksdb.num-files-at-level{level}")).unwrap();
+        unsafe {
+            let text = rocksdb_property_value(self.db, name.as_ptr());
+            assert!(!text.is_null(), "RocksDB has no property {name:?}");
+            let count = CStr::from_ptr(text).to_str().unwrap().parse().unwrap();
+            rocksdb_free(text.cast());
+            count
+        }
+    }
 }
 
 impl Drop for RocksDb {
@@ -150,6 +163,12 @@ impl Engine for RocksDb {
             rocksdb_wait_for_compact_options_set_flush(options, 1);
             rocksdb_wait_for_compact(self.db, options, error);
         });
+    }
+
+    /// With random keys, each file of L0 is a sorted run. So is each deeper level that has files.
+    fn sorted_runs(&self) -> Option<u64> {
+        let deeper_runs = (1..7).filter(|&level| self.file_count(level) > 0).count();
+        Some(self.file_count(0) + deeper_runs as u64)
     }
 
     fn get(&self, key: &Key, seen: &mut Seen) {

@@ -30,6 +30,10 @@ trait Engine {
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen);
     /// Reads all pairs, and returns their number.
     fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64;
+    /// Returns the number of sorted runs on disk, if the engine reports it.
+    fn sorted_runs(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// What was read: it must be the same for all engines.
@@ -87,9 +91,14 @@ fn main() {
     let mut rng = Rng(workload.bytes().map(u64::from).sum::<u64>() << 40);
     let devices = workload.strip_prefix("series-").map(|count| count.parse().unwrap());
     let is_ordered = devices.is_some() || workload == "queue";
-    let settles = is_ordered || matches!(workload, "fill" | "overwrite");
+    let settles = is_ordered || matches!(workload, "fill" | "overwrite" | "seek-unsettled");
     let writes = settles || workload == "durable" || workload.starts_with("ycsb");
-    let values = data.values(if writes { operations } else { 0 }, &mut rng);
+    let value_count = match workload {
+        "seek-unsettled" => keys,
+        _ if writes => operations,
+        _ => 0,
+    };
+    let values = data.values(value_count, &mut rng);
     let ordered_values =
         values.cycle().take(ordered::DISTINCT_VALUES).cycle().take(operations as usize);
     let mut values = values.cycle();
@@ -112,8 +121,18 @@ fn main() {
                 store.delete(&random_key());
             }
         }
+        "seek-unsettled" => {
+            for number in 0..keys {
+                put(data.key(number));
+            }
+            store.settle();
+            for _ in 0..keys {
+                put(random_key());
+            }
+        }
         _ => {}
     }
+    let runs = store.sorted_runs().map_or("null".to_owned(), |runs| runs.to_string());
     let is_synthetic = matches!(data, DataSet::Synthetic(_));
     if !(is_synthetic && matches!(workload, "fill" | "overwrite" | "get" | "many" | "seek")) {
         began = Instant::now();
@@ -134,7 +153,9 @@ fn main() {
                 store.get_many(&[(); 100].map(|()| random_key()), &mut seen);
             }
         }
-        "seek" => store.seek(&mut (0..operations).map(|_| random_key()), 50, &mut seen),
+        "seek" | "seek-unsettled" | "seek-settled" => {
+            store.seek(&mut (0..operations).map(|_| random_key()), 50, &mut seen);
+        }
         "ycsb-a" => {
             for _ in 0..operations {
                 match (data.key(rng.zipf(keys)), rng.below(2)) {
@@ -180,6 +201,6 @@ fn main() {
     let peak = process_figure("status", "VmHWM");
     let seen = seen.0;
     println!(
-        r#"{{"rate":{rate:.0},"settling":{settling:.2},"read":{read},"issued":{issued},"written":{written},"peak_kib":{peak},"seen":{seen}}}"#
+        r#"{{"rate":{rate:.0},"settling":{settling:.2},"read":{read},"issued":{issued},"written":{written},"peak_kib":{peak},"runs":{runs},"seen":{seen}}}"#
     );
 }
