@@ -95,6 +95,8 @@ pub(crate) struct PastKill {
     pub(crate) seed: u64,
     /// Where the program was killed. `None` if it exited by itself.
     pub(crate) site: Option<KillSite>,
+    /// Whether the program finished, and its server was then killed.
+    pub(crate) is_server_kill: bool,
     pub(crate) planned: KillPoint,
 }
 
@@ -308,7 +310,8 @@ impl<'a> KillTest<'a> {
         let site = execution.site.clone();
         // To repeat an execution that exited by itself, the test must let it get as far again.
         let planned = KillPoint { oks: plan.point.oks.max(execution.oks + 1), ..plan.point };
-        self.suspects.push(PastKill { round, seed, site, planned });
+        let is_server_kill = execution.ends_with_server_kill(&self.runner);
+        self.suspects.push(PastKill { round, seed, site, is_server_kill, planned });
         Ok(execution)
     }
 

@@ -276,6 +276,9 @@ fn describe(kill: &PastKill) -> String {
     };
     match &kill.site {
         Some(site) => format!("{round}, killed {site}"),
+        None if kill.is_server_kill => {
+            format!("{round}, in which the program finished and its server was killed")
+        }
         None => format!("{round}, in which the program exited by itself"),
     }
 }

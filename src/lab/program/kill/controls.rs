@@ -97,7 +97,8 @@ impl KillTest<'_> {
     /// Whether restoring `--dir` fails to undo the undisturbed start, which had this activity.
     pub(super) fn has_data_outside(&mut self, learned: &Activity) -> TestResult<bool> {
         let Some(dir) = &mut self.dir else { return Ok(false) };
-        if learned.change_count > 0 && !learned.has_used_dir {
+        // The calls do not name every file that changes, such as a mapped file or the target of a rename.
+        if learned.change_count > 0 && !learned.has_used_dir && dir.is_unchanged()? {
             return Ok(true);
         }
         dir.with_start(&mut || match &self.judge {

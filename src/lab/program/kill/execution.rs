@@ -213,6 +213,11 @@ impl ProgramExecution {
         self.site.is_none() && !self.status.success()
     }
 
+    /// Whether the program finished its work, so that the test killed only its server.
+    pub(super) fn ends_with_server_kill(&self, runner: &CommandRunner) -> bool {
+        runner.server.is_some() && self.site.is_none() && self.status.success()
+    }
+
     pub(crate) fn has_made_progress(&self) -> bool {
         self.oks > 0 || self.has_changed_file
     }

@@ -157,7 +157,7 @@ impl KeyJudge {
         }
         self.has_flushed |= transcript.has_announced;
 
-        let was_killed = has_kill(executions);
+        let was_killed = has_kill(runner, executions);
         self.contents.replay = None;
         let reading = self.read(runner, was_killed)?;
         self.has_server_run |= transcript.oks > 0 || !matches!(reading, Reading::ServerDown(_));
@@ -383,7 +383,7 @@ impl CommandJudge {
             ProgramFailure::Undecided(format!(
                 "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
             ))
-        } else if has_kill(executions)
+        } else if has_kill(runner, executions)
             || (!self.has_accepted_data && executions.iter().any(is_restart))
         {
             ProgramFailure::damage(format!("the check fails after this kill:\n  {complaint}"))
@@ -418,8 +418,8 @@ fn is_restart(execution: &ProgramExecution) -> bool {
     matches!(execution.plan.aim, Aim::Whole(WholeStart { goal: StartGoal::Restart(_), .. }))
 }
 
-fn has_kill(executions: &[ProgramExecution]) -> bool {
-    executions.iter().any(|execution| execution.site.is_some())
+fn has_kill(runner: &CommandRunner, executions: &[ProgramExecution]) -> bool {
+    executions.iter().any(|it| it.site.is_some() || it.ends_with_server_kill(runner))
 }
 
 /// Returns a function that tells whether a file has been read since, if the system can tell that.

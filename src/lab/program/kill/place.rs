@@ -25,6 +25,9 @@ pub(super) trait OwnDir {
     /// Restores the contents that the setup has left.
     fn restore_start(&mut self) -> TestResult;
 
+    /// Whether the directory has exactly the contents that the setup has left.
+    fn is_unchanged(&self) -> TestResult<bool>;
+
     /// Runs `work` on the starting contents, and then puts the present contents back.
     fn with_start(&mut self, work: &mut dyn FnMut() -> TestResult<bool>) -> TestResult<bool>;
 
@@ -156,6 +159,10 @@ mod linux {
         fn restore_start(&mut self) -> TestResult {
             self.workspace.build(&self.starting)?;
             self.restore_fifos()
+        }
+
+        fn is_unchanged(&self) -> TestResult<bool> {
+            Ok(read_contents(self.workspace.path())?.hash == self.starting.hash)
         }
 
         fn with_start(&mut self, work: &mut dyn FnMut() -> TestResult<bool>) -> TestResult<bool> {

@@ -98,6 +98,38 @@ fn data_outside_the_directory_gets_a_warning_and_the_right_verdict() {
     }
 }
 
+/// No system call of these jobs names a file in `--dir` as its first path.
+#[test]
+fn data_that_enters_the_directory_from_outside_is_restored() {
+    let options = "--dir d --cycles 2 --check '[ -e a -a -e b ] || [ ! -e a -a ! -e b ]'";
+    for publish in ["mv ../new $name", "ln ../new $name; rm ../new"] {
+        let script =
+            format!("for name in a b; do [ -e $name ] || {{ echo 1 > ../new; {publish}; }}; done");
+        let (_, err) = Trial::empty().test(options, &script, 7);
+        assert!(!err.contains("lies outside --dir"), "{publish}: {err}");
+    }
+
+    let options = "--dir d --cycles 2 --setup 'mkdir sub; echo 0 > sub/a' --check true";
+    let (_, err) = Trial::empty().test(options, "echo row >> ../log", 0);
+    assert!(err.contains("lies outside --dir"), "{err}");
+}
+
+/// The client always finishes, so the only kill is that of its server. The faulty servers lose
+/// their file `db` at each start, or refuse to start with it.
+#[test]
+fn the_kill_of_a_server_counts_after_its_client_has_exited() {
+    let client = r"say k $BEACH_SEED; printf 'k\t%s\n' $BEACH_SEED >> db; echo ok";
+    let check = "--check '! grep -q ok $BEACH_PRINTED || test -s db'";
+    for fault in ["rm -f db", "[ ! -s db ] || exit 1"] {
+        for criterion in [check, super::FILE] {
+            let server = format!("--server '{fault}; echo $$ > ../pid; exec sleep 1000'");
+            let options = format!("--dir d {server} --ready 'kill -0 $(cat ../pid)' {criterion}");
+            let (_, err) = Trial::empty().test(&options, client, 7);
+            assert!(err.contains("server was killed"), "{fault}, {criterion}: {err}");
+        }
+    }
+}
+
 #[test]
 fn a_fifo_of_the_setup_is_restored() {
     let options = "--dir d --cycles 2 --setup 'mkfifo pipe' --check 'test -p pipe'";
