@@ -51,7 +51,11 @@ def generated_orders(count: int) -> Iterator[str]:
 
 
 def run(line: str, text: str = "") -> None:
-    subprocess.run(line.split(), input=text, text=True, stdout=subprocess.DEVNULL, check=True)
+    # A pipe can pause on a busy machine. `apply` then closes the store, and continues in another WAL.
+    with tempfile.TemporaryFile("w+") as file:
+        file.write(text)
+        file.seek(0)
+        subprocess.run(line.split(), stdin=file, stdout=subprocess.DEVNULL, check=True)
 
 
 def keep_largest(pattern: str, name: str) -> None:
