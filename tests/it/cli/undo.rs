@@ -110,3 +110,15 @@ fn the_undo_of_a_pattern_survives_the_compactions_of_later_commands() {
     shell(&place, &format!("for n in $(seq 12); do {write}; done")).expect(0);
     shell(&place, "sh undo; beach scan | cmp - rows").expect(0);
 }
+
+/// Each flush would take one of the limited number of retained WALs.
+#[test]
+fn deleting_unflushed_keys_by_a_pattern_flushes_nothing_and_can_be_undone() {
+    let place = prepared("beach load rows; beach compact");
+    let clean_up = "beach put tmp:$n:old $n; beach del --match 'tmp:*:old' 2>&1 | tail -n 1 > undo";
+    shell(&place, &format!("for n in 1 2 3; do {clean_up}; done; ! ls s/*.wal.old")).expect(0);
+
+    let write = "beach put tmp:0 1; beach put tmp:9 1; beach flush";
+    shell(&place, &format!("for n in $(seq 12); do {write}; done")).expect(0);
+    shell(&place, "sh undo; beach scan --match 'tmp:*:old'").expect(0).prints("tmp:3:old\t3\n");
+}
