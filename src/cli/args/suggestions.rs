@@ -26,12 +26,16 @@ const POINTERS: &[(&str, &str)] = &[
     ("--hex --key_hex --value_hex", "`--enc hex` reads and prints keys and values in hexadecimal"),
     ("crash", "the crash tests are a program of their own; try `beach-crash run`"),
     ("watch", "`beach changes --follow` prints each write, and `beach stats --watch` shows rates"),
+    ("recover", "`beach restore` restores a backup, and `beach repair` saves a corrupt store"),
+    ("--ks", "`--keyspace NAME` selects a keyspace"),
+    ("--skip-verify", "`beach backup --no-verify` skips the verification"),
+    ("--to-date", "`beach rewind --to-time` takes a date"),
     ("version", "`beach --version` prints the version"),
     ("use", "`--keyspace NAME` selects a keyspace; `use` works only at the prompt and in scripts"),
 ];
 
 /// The options with which other programs name a store.
-const STORE_OPTIONS: [&str; 3] = ["--dir", "--path", "--store"];
+const STORE_OPTIONS: [&str; 4] = ["--database", "--dir", "--path", "--store"];
 
 /// The commands of `beach-crash` that only Unix has, besides `cluster`.
 const UNIX_CAMPAIGNS: [&str; 2] = ["server", "mutants"];
