@@ -17,8 +17,8 @@ pub(crate) enum RequestError {
     TooExpensive,
     /// The command must hash a password, which is too slow for this thread. Nothing has changed.
     NeedsPasswordCheck,
-    /// The command reads a large value, and other clients have claimed all the memory for large
-    /// values. Nothing has changed.
+    /// The command reads a large value or runs a large script, and must first claim the memory for
+    /// that. Nothing has changed.
     NeedsMemory,
     /// In a cluster, the command has read a value that is past its deadline, but that has not
     /// expired by the committed time. Nothing has changed.

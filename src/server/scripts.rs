@@ -225,12 +225,16 @@ impl Scripts {
         self.users.lock().values().map(|own| own.running.len()).sum()
     }
 
-    /// The memory for a long-running script that has just begun. The others may still grow.
-    fn memory_for_latest(&self) -> usize {
-        let of_others = self.running().saturating_sub(1) * MEMORY_MAX;
-        free_memory::room(Demand::Bulk)
-            .saturating_sub(of_others)
-            .clamp(SHORT_MEMORY_MAX, MEMORY_MAX)
+    /// The memory for a long-running script that has just begun.
+    ///
+    /// The others may still grow, and so may the script whose turn it is. If that leaves too little,
+    /// the script gets the memory of a short one, and must wait for its own turn to use more.
+    fn memory_for_latest(&self, has_turn: bool) -> usize {
+        let room = free_memory::room(Demand::Bulk);
+        if has_turn || room >= (self.running() + 1) * MEMORY_MAX {
+            return room.clamp(SHORT_MEMORY_MAX, MEMORY_MAX);
+        }
+        SHORT_MEMORY_MAX
     }
 
     /// The number of cached scripts, and their size in bytes.
@@ -329,7 +333,10 @@ fn within_limits(
             budget.exhaust(Exhausted::Stopped);
         }
     }
-    let memory_max = if is_short { SHORT_MEMORY_MAX } else { server.scripts.memory_for_latest() };
+    let turns = &server.large_values.scripts;
+    let has_turn = call.data.claim.is_in(turns) && call.data.claim.held() > 0;
+    let memory_max =
+        if is_short { SHORT_MEMORY_MAX } else { server.scripts.memory_for_latest(has_turn) };
     interpreter.limit_memory(memory_max);
 
     let done = work(call, &mut interpreter);
@@ -353,6 +360,12 @@ fn within_limits(
         Some(_) if is_short => return Err(RequestError::TooExpensive),
         Some(Exhausted::Time) => {
             format!("ran for more than {} ms (lua-time-limit)", time_us / 1000)
+        }
+        Some(Exhausted::Memory) if memory_max < MEMORY_MAX && !has_turn => {
+            // The client runs the script again once this claim is granted.
+            call.data.claim.shrink_to(0);
+            call.data.claim.grow(turns, 1);
+            return Err(RequestError::NeedsMemory);
         }
         Some(Exhausted::Memory) if memory_max < MEMORY_MAX => return refuse(OUT_OF_MEMORY),
         Some(Exhausted::Memory) => format!("needs more than {} MiB of memory", MEMORY_MAX >> 20),

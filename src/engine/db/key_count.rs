@@ -31,11 +31,6 @@ impl Db {
         let mut counted_entries = 0.0;
         let mut other_entries = 0.0;
         let mut all_entries = 0;
-        for file in tree.version.tables() {
-            counted_entries += puts_between(&tree, file, first, Some(last))?;
-            other_entries += puts_between(&tree, file, last, end)?;
-            all_entries += file.meta.entries;
-        }
         for memtable in memtables(&tree) {
             memtable.sample_keys(&mut |key, trailer, weight| {
                 let is_outside = key < first || end.is_some_and(|end| key >= end);
@@ -49,6 +44,21 @@ impl Db {
                 }
             });
             all_entries += memtable.entries();
+        }
+
+        // Large values beside the counted keys make their share of an SSTable look too small. The
+        // count shows by how much, if it exceeds twice the sampled entries of the memtables.
+        let mut counted_in_tables = 0.0;
+        for file in tree.version.tables() {
+            counted_in_tables += puts_between(&tree, file, first, Some(last))?;
+        }
+        let least_in_tables = count as f64 - 2.0 * counted_entries;
+        let correction = f64::max(least_in_tables / f64::max(counted_in_tables, 1.0), 1.0);
+        counted_entries += counted_in_tables * correction;
+        for file in tree.version.tables() {
+            let corrected = puts_between(&tree, file, last, end)? * correction;
+            other_entries += f64::min(corrected, file.meta.entries as f64);
+            all_entries += file.meta.entries;
         }
 
         let keys_per_entry = count as f64 / f64::max(counted_entries, count as f64);

@@ -98,6 +98,8 @@ pub(crate) struct LargeValues {
     /// The pool for large values read by commands with a short reply, such as `EXISTS`. A slow
     /// client never holds this memory.
     pub(crate) lookups: Arc<MemoryPool>,
+    /// A pool that admits one script at a time, if the process lacks the memory for several large ones.
+    pub(crate) scripts: Arc<MemoryPool>,
     /// The pool for large requests while they arrive.
     requests: Arc<MemoryPool>,
     /// A pool that admits one more request at a time, of any size. A request's size becomes known
@@ -111,6 +113,7 @@ impl LargeValues {
         LargeValues {
             replies: MemoryPool::new(memory_max / 2),
             lookups: MemoryPool::new(memory_max / 8),
+            scripts: MemoryPool::new(0),
             requests: MemoryPool::new(memory_max / 8),
             overflow: MemoryPool::new(0),
         }

@@ -345,10 +345,13 @@ fn run_now(
             return Err(BlockReason::Transaction);
         }
         Err(_) => return Err(BlockReason::Disk),
-        Ok(()) if session.claim.is_in(&data.server.large_values.lookups) => {
-            session.claim.shrink_to(0)
-        }
         Ok(()) => {}
+    }
+
+    // Only the claims for replies last until the client has read them.
+    let large = &data.server.large_values;
+    if session.claim.is_in(&large.lookups) || session.claim.is_in(&large.scripts) {
+        session.claim.shrink_to(0);
     }
 
     session.is_script_killed &= data.is_dry_run;

@@ -54,3 +54,28 @@ fn the_key_count_of_info_is_plausible_throughout_a_stores_life() {
     flush();
     assert_plausible(client, 12_000);
 }
+
+/// One SSTable holds many small values, and large ones that take most of its bytes.
+#[test]
+fn large_values_of_another_database_do_not_lower_the_key_count() {
+    for (count, size) in [(3, 2_000_000), (1500, 4000)] {
+        let (_home, server) = served(&["--durability", "none"]);
+        let client = &mut server.connect();
+        fill(client, "session:", 40_000, 40_000);
+
+        client.call(&["SELECT", "1"]);
+        let mut state = 1_u64;
+        let mut letter = || {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            char::from(b'0' + (state >> 58) as u8)
+        };
+        for number in 0..count {
+            let value: String = (0..size).map(|_| letter()).collect();
+            assert_eq!(client.call(&["SET", &format!("file:{number}"), &value]), "+OK\r\n");
+        }
+
+        client.call(&["SELECT", "0"]);
+        client.call(&["COMPACT"]);
+        assert_plausible(client, 40_000);
+    }
+}

@@ -63,6 +63,28 @@ fn a_reply_that_does_not_fit_is_refused_even_for_many_clients_at_once() {
     assert!(server.connect().call(&["RANGE", "", "", "LIMIT", "10"]).len() > 10 * VALUE_SIZE);
 }
 
+/// Each script needs 10 MB for a while. Half of the scripts write, and must do so exactly once.
+#[test]
+fn large_scripts_that_fit_one_at_a_time_take_turns() {
+    let (_home, server) = limited_server(1);
+    let collect = "local all = {} for n = 1, 20 do all[n] = redis.call('get', 'doc:0') .. n end
+        for n = 1, 2000000 do end return #all";
+    let count_and_collect = format!("redis.call('incr', 'runs') {collect}");
+
+    let mut clients: Vec<_> = (0..4).map(|_| server.connect()).collect();
+    for client in &mut clients {
+        client.send(&request(&["EVAL_RO", collect, "0"]));
+        client.send(&request(&["EVAL", &count_and_collect, "0"]));
+    }
+    assert_serves(&server);
+    for client in &mut clients {
+        for _ in 0..2 {
+            assert_eq!(String::from_utf8_lossy(&client.read_reply()), ":20\r\n");
+        }
+    }
+    assert_eq!(clients[0].call(&["GET", "runs"]), "$1\r\n4\r\n");
+}
+
 #[test]
 fn a_transaction_that_does_not_fit_writes_nothing() {
     let (_home, server) = limited_server(1);
