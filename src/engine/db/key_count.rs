@@ -46,8 +46,8 @@ impl Db {
             all_entries += memtable.entries();
         }
 
-        // Large values beside the counted keys make their share of an SSTable look too small. The
-        // count shows by how much, if it exceeds twice the sampled entries of the memtables.
+        // Large values or tombstones beside the counted keys make their share of an SSTable look too
+        // small. The count shows by how much. The memtables' sample may be off by a factor of two.
         let mut counted_in_tables = 0.0;
         for file in tree.version.tables() {
             counted_in_tables += puts_between(&tree, file, first, Some(last))?;
@@ -56,8 +56,9 @@ impl Db {
         let correction = f64::max(least_in_tables / f64::max(counted_in_tables, 1.0), 1.0);
         counted_entries += counted_in_tables * correction;
         for file in tree.version.tables() {
-            let corrected = puts_between(&tree, file, last, end)? * correction;
-            other_entries += f64::min(corrected, file.meta.entries as f64);
+            let counted = puts_between(&tree, file, first, Some(last))? * correction;
+            let other = puts_between(&tree, file, last, end)? * correction;
+            other_entries += other.min(put_count(file) - counted).max(0.0);
             all_entries += file.meta.entries;
         }
 
@@ -95,5 +96,9 @@ fn puts_between(
 
     let size = size_between(std::iter::once(file), Some(from), to)?;
     let share = f64::min(size as f64 / meta.filter.offset.max(1) as f64, 1.0);
-    Ok(share * meta.entries.saturating_sub(meta.tombstones) as f64)
+    Ok(share * put_count(file))
+}
+
+fn put_count(file: &TableFile) -> f64 {
+    file.meta.entries.saturating_sub(file.meta.tombstones) as f64
 }

@@ -79,3 +79,19 @@ fn large_values_of_another_database_do_not_lower_the_key_count() {
         assert_plausible(client, 40_000);
     }
 }
+
+#[test]
+fn the_tombstones_of_an_sstable_do_not_raise_the_key_count() {
+    let (_home, server) = served(&["--durability", "none"]);
+    let client = &mut server.connect();
+    fill(client, "job:", 48_000, 48_000);
+    for first in (12_000..48_000).step_by(1000) {
+        let keys: Vec<String> = (first..first + 1000).map(|it| format!("job:{it:08}")).collect();
+        let mut words = vec!["DEL"];
+        words.extend(keys.iter().map(String::as_str));
+        assert_eq!(client.call(&words), ":1000\r\n");
+    }
+
+    client.call(&["COMPACT", "LOG"]);
+    assert_plausible(client, 12_000);
+}
