@@ -16,6 +16,10 @@ const VALUE_SIZE: usize = 500_000;
 
 /// Starts a server under the limit, on a store with this many large values named `doc:N`.
 fn limited_server(count: usize) -> (TempDir, ServerProcess) {
+    server_with_limit(LIMIT_MIB, count)
+}
+
+fn server_with_limit(limit_mib: usize, count: usize) -> (TempDir, ServerProcess) {
     let home = tempfile::tempdir().expect("a directory");
     let db = Db::open(home.path()).expect("a store");
     let value = vec![b'x'; VALUE_SIZE];
@@ -26,7 +30,7 @@ fn limited_server(count: usize) -> (TempDir, ServerProcess) {
 
     let serve = "beach --db \"$0\" serve -q --listen 127.0.0.1:0 --http 127.0.0.1:0 --memory 16M";
     let mut command = Command::new("sh");
-    command.args(["-c", &format!("ulimit -d {}; exec {serve}", LIMIT_MIB << 10)]).arg(home.path());
+    command.args(["-c", &format!("ulimit -d {}; exec {serve}", limit_mib << 10)]).arg(home.path());
     (home, ServerProcess::run(command, /* has_http */ true))
 }
 
@@ -66,7 +70,7 @@ fn a_reply_that_does_not_fit_is_refused_even_for_many_clients_at_once() {
 /// Each script needs 10 MB for a while. Half of the scripts write, and must do so exactly once.
 #[test]
 fn large_scripts_that_fit_one_at_a_time_take_turns() {
-    let (_home, server) = limited_server(1);
+    let (_home, server) = server_with_limit(256, 1);
     let collect = "local all = {} for n = 1, 20 do all[n] = redis.call('get', 'doc:0') .. n end
         for n = 1, 2000000 do end return #all";
     let count_and_collect = format!("redis.call('incr', 'runs') {collect}");
