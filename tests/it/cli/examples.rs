@@ -29,6 +29,9 @@ const SIGNS_OF_LIFE: &[(&str, &str)] = &[
     (" --follow", "apple"),
     (" --watch", "writes/s"),
     ("Ctrl-D", "shop> "),
+    // The heading of the rows of kills.
+    ("beach-crash run ", "verdict"),
+    ("beach-crash bank ", "verdict"),
     // A progress bar.
     ("beach-crash ", "\x1b[2K"),
 ];
