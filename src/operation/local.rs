@@ -3,12 +3,11 @@
 use std::ops::Bound;
 
 use super::{
-    BatchEnd, BatchTransaction, Executed, Keys, OperationResult, PendingBatch, ReadView,
-    check_sizes, execute,
+    BatchEnd, BatchTransaction, Executed, Keys, OperationResult, PendingBatch, check_sizes, execute,
 };
 use crate::{
-    Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, PlannedRead, Result, SeqNo,
-    StoredKey, Transaction, Value,
+    Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, Result, SeqNo, StoredKey,
+    Transaction, Value,
 };
 
 /// A batch above this size, in bytes, is written only if enough memory is available.
@@ -184,27 +183,5 @@ impl BatchTransaction for LocalTransaction<'_> {
 
     fn ahead_ms(&self) -> u64 {
         self.ahead_ms
-    }
-}
-
-/// One keyspace of a store that this process has open.
-pub(crate) struct LocalView<'a> {
-    pub store: &'a PlannedRead<'a>,
-    pub keyspace: Keyspace,
-}
-
-impl ReadView for LocalView<'_> {
-    type Error = Error;
-
-    fn get_all(&mut self, keys: &[&[u8]]) -> Result<Vec<Option<Value>>> {
-        self.store.multi_get(self.keyspace, keys)
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.store.now_ms()
-    }
-
-    fn ahead_ms(&self) -> u64 {
-        self.store.ahead_ms()
     }
 }

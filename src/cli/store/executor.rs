@@ -11,7 +11,7 @@ use super::reading::{read_planned, single_pass_options};
 #[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
 use crate::cli::{Args, CliResult, Output, store};
-use crate::operation::{self, BatchEnd, LocalView, Lookup, Operation, PendingBatch};
+use crate::operation::{self, BatchEnd, Lookup, Operation, PendingBatch};
 use crate::{Db, Durability, Error, Options, ReadPlan, SeqNo};
 
 /// With at most this many keys, loading the Bloom filters costs more time than it saves.
@@ -31,8 +31,7 @@ pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliRes
     sorted.sort_unstable();
     let plan = ReadPlan { keys: &sorted, listing: None };
     read_planned(args, out, &options, plan, |store| {
-        let mut view = LocalView { store: &store, keyspace: store.keyspace()? };
-        operation::look_up(&mut view, &keys).map(Lookup::into_owned)
+        operation::look_up(&store, store.keyspace()?, &keys)
     })
 }
 
