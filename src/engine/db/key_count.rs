@@ -46,20 +46,24 @@ impl Db {
             all_entries += memtable.entries();
         }
 
-        // Large values or tombstones beside the counted keys make their share of an SSTable look too
-        // small. The count shows by how much. The memtables' sample may be off by a factor of two.
+        let mut estimates = Vec::new();
         let mut counted_in_tables = 0.0;
         for file in tree.version.tables() {
-            counted_in_tables += puts_between(&tree, file, first, Some(last))?;
+            let counted = puts_between(&tree, file, first, Some(last))?;
+            let other = puts_between(&tree, file, last, end)?;
+            estimates.push((file, counted, other));
+            counted_in_tables += counted;
+            all_entries += file.meta.entries;
         }
+
+        // Large values or tombstones beside the counted keys make their share of an SSTable look too
+        // small. The count shows by how much. The memtables' sample may be off by a factor of two.
         let least_in_tables = count as f64 - 2.0 * counted_entries;
         let correction = f64::max(least_in_tables / f64::max(counted_in_tables, 1.0), 1.0);
         counted_entries += counted_in_tables * correction;
-        for file in tree.version.tables() {
-            let counted = puts_between(&tree, file, first, Some(last))? * correction;
-            let other = puts_between(&tree, file, last, end)? * correction;
-            other_entries += other.min(put_count(file) - counted).max(0.0);
-            all_entries += file.meta.entries;
+        for (file, counted, other) in estimates {
+            let uncounted = f64::max(put_count(file) - counted * correction, 0.0);
+            other_entries += f64::min(other * correction, uncounted);
         }
 
         let keys_per_entry = count as f64 / f64::max(counted_entries, count as f64);
