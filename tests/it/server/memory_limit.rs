@@ -113,6 +113,18 @@ fn a_transaction_that_does_not_fit_writes_nothing() {
 }
 
 #[test]
+fn an_http_batch_that_does_not_fit_gets_503_and_writes_nothing() {
+    let (_home, server) = limited_server(0);
+    let put = serde_json::json!({"op": "put", "key": "k", "value": "y".repeat(VALUE_SIZE)});
+    let batch = format!("{put}\n").repeat(50);
+
+    let response = http_call(&server, "POST /v1/batch", &batch);
+    assert_eq!(response.status, 503, "{}", response.body);
+    assert_eq!(server.connect().call(&["EXISTS", "k"]), ":0\r\n");
+    assert_serves(&server);
+}
+
+#[test]
 fn unfinished_http_headers_cannot_take_all_memory() {
     let (_home, server) = limited_server(0);
     let long_request = format!("GET /v1/keys/{}", "k".repeat(60_000));
