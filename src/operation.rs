@@ -1,7 +1,8 @@
 //! The operations of the data commands, and their only executor.
 //!
 //! A command collects its operations in a [`PendingBatch`]. [`execute`] runs each of them, either in
-//! the command's own process or in a server. Commands that only read keys call [`look_up`].
+//! the command's own process or in a server. Without a server, commands that only read keys call
+//! [`look_up`].
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 mod batch;
