@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::cli::args::crash::KillArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, YELLOW};
-use crate::cli::view::{Rows, Width, print_wrapped};
-use crate::cli::{CliResult, Output, ProgressBar, size};
+use crate::cli::view::{Rows, Width, ellipsis, print_wrapped};
+use crate::cli::{CliResult, Output, ProgressBar, plural, size};
 use crate::lab::kill::evidence::{Evidence, Verdict};
 use crate::lab::program::criterion::Criterion;
 use crate::shell_command::ShellCommand;
@@ -14,13 +14,16 @@ use crate::shell_command::ShellCommand;
 const NUMBERS: [(&str, usize); 4] =
     [("acked", 5), ("in flight", 9), ("replayed", 9), ("dropped", 7)];
 
-/// The width of the column `killed`, if all numbers are shown.
+/// The width of the column `killed`, if all other columns are shown.
 const KILLED_WIDTH: usize = 17;
+const PID_WIDTH: usize = 7;
 
 pub(super) struct EvidenceView {
     /// The table, unless the output is JSON or a plain pipe.
     rows: Option<Rows>,
     number_count: usize,
+    shows_pid: bool,
+    killed_width: usize,
     legend: &'static str,
     has_headings: bool,
 }
@@ -35,11 +38,11 @@ impl EvidenceView {
         let (number_count, legend) = match criterion {
             None => (
                 4,
-                "Every acked write must survive. Writes in flight survived without an ack. Recovery replayed the WAL, and dropped any torn tail.",
+                "Every acked write must survive. Writes in flight survived without an ack. Recovery replayed the WAL, and dropped any torn tail or the copy from an interrupted recovery.",
             ),
             Some(Criterion::Db(_)) => (
                 4,
-                "Every acked write must survive. Writes in flight were printed without an ack. Recovery replayed the WAL, and dropped any torn tail.",
+                "Every acked write must survive. Writes in flight were printed without an ack. Recovery replayed the WAL, and dropped any torn tail or the copy from an interrupted recovery.",
             ),
             Some(Criterion::Dump(..)) => {
                 (2, "Every acked write must survive. Writes in flight were printed without an ack.")
@@ -49,17 +52,22 @@ impl EvidenceView {
         let (shown, unused) = NUMBERS.split_at(number_count);
         let spare_width: usize = unused.iter().map(|(_, width)| width).sum();
 
-        let mut columns = vec![
-            ("cycle", Width::Number(5)),
-            ("pid", Width::Number(7)),
-            ("killed", Width::Text(KILLED_WIDTH + spare_width)),
-        ];
+        // With all numbers, the name of a program's file needs the room of the column `pid`.
+        let shows_pid = !matches!(criterion, Some(Criterion::Db(_)));
+        let mut killed_width = KILLED_WIDTH + spare_width;
+        let mut columns = vec![("cycle", Width::Number(5))];
+        if shows_pid {
+            columns.push(("pid", Width::Number(PID_WIDTH)));
+        } else {
+            killed_width += PID_WIDTH + 2;
+        }
+        columns.push(("killed", Width::Text(killed_width)));
         columns.extend(shown.iter().map(|(heading, width)| (*heading, Width::Number(*width))));
         columns.push(("verdict", Width::Rest));
 
         let is_shown = !out.is_json() && (args.pretty || (out.is_terminal() && !out.is_quiet()));
         let rows = is_shown.then(|| Rows::new(out, columns));
-        EvidenceView { rows, number_count, legend, has_headings: false }
+        EvidenceView { rows, number_count, shows_pid, killed_width, legend, has_headings: false }
     }
 
     pub(super) fn is_shown(&self) -> bool {
@@ -75,36 +83,49 @@ impl EvidenceView {
         }
     }
 
-    pub(super) fn print(&mut self, all: &[Evidence], out: &mut Output) -> CliResult<()> {
-        let Some(rows) = &self.rows else { return Ok(()) };
-        for evidence in all {
-            if !self.has_headings {
-                self.has_headings = true;
-                rows.print_headings(out)?;
-            }
-
-            let pid = evidence.pid.to_string();
-            let numbers = [
-                Some(evidence.acknowledged.to_string()),
-                evidence.in_flight.map(|count| count.to_string()),
-                evidence.replay.map(|replay| size(replay.replayed_bytes)),
-                evidence.replay.map(|replay| size(replay.dropped_bytes)),
-            ];
-            let mut cells = vec![(PLAIN, evidence.label.as_str()), (DIM, &pid)];
-            cells.push(match &evidence.killed_at {
-                Some(place) => (PLAIN, place),
-                None => (DIM, "no, it exited"),
-            });
-            for number in &numbers[..self.number_count] {
-                cells.push((PLAIN, number.as_deref().unwrap_or("-")));
-            }
-            cells.push(match evidence.verdict {
-                Verdict::Passed => (GREEN, "ok"),
-                Verdict::Failed => (RED, "FAILED"),
-                Verdict::Open => (YELLOW, "-"),
-            });
-            rows.print(out, &cells)?;
+    /// Prints one line for all kills of the first start that showed no fault.
+    pub(super) fn print_first_start(&self, kill_count: u64, out: &mut Output) -> CliResult<()> {
+        if self.is_shown() && kill_count > 0 {
+            let kills = plural(kill_count, "kill");
+            out.line(format_args!("The first start survived {kills}."))?;
         }
+        out.flush_stdout()
+    }
+
+    pub(super) fn print(&mut self, evidence: &Evidence, out: &mut Output) -> CliResult<()> {
+        let Some(rows) = &self.rows else { return Ok(()) };
+        if !self.has_headings {
+            self.has_headings = true;
+            rows.print_headings(out)?;
+        }
+
+        let place = evidence.background_work.or(evidence.killed_at.as_deref());
+        let place = place.map(|text| keep_end_of_name(text, self.killed_width, &ellipsis(out)));
+        let pid = evidence.pid.to_string();
+        let numbers = [
+            Some(evidence.acknowledged.to_string()),
+            evidence.in_flight.map(|count| count.to_string()),
+            evidence.replay.map(|replay| size(replay.replayed_bytes)),
+            evidence.replay.map(|replay| size(replay.dropped_bytes)),
+        ];
+
+        let mut cells = vec![(PLAIN, evidence.label.as_str())];
+        if self.shows_pid {
+            cells.push((DIM, &pid));
+        }
+        cells.push(match &place {
+            Some(place) => (PLAIN, place),
+            None => (DIM, "no, it exited"),
+        });
+        for number in &numbers[..self.number_count] {
+            cells.push((PLAIN, number.as_deref().unwrap_or("-")));
+        }
+        cells.push(match evidence.verdict {
+            Verdict::Passed => (GREEN, "ok"),
+            Verdict::Failed => (RED, "FAILED"),
+            Verdict::Open => (YELLOW, "-"),
+        });
+        rows.print(out, &cells)?;
         out.flush_stdout()
     }
 
@@ -115,6 +136,18 @@ impl EvidenceView {
             out.line("")?;
         }
         out.flush_stdout()
+    }
+}
+
+/// Shortens a text such as `at write 000012.wal`. The end of the file's name tells most, so it stays.
+fn keep_end_of_name(place: &str, width: usize, ellipsis: &str) -> String {
+    let excess = place.chars().count().saturating_sub(width);
+    match place.splitn(3, ' ').collect::<Vec<_>>()[..] {
+        [when, call, name] if excess > 0 => {
+            let end: String = name.chars().skip(excess + ellipsis.chars().count()).collect();
+            format!("{when} {call} {ellipsis}{end}")
+        }
+        _ => place.to_owned(),
     }
 }
 

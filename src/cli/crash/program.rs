@@ -12,8 +12,10 @@ use crate::cli::args::crash::{KillArgs, ProgramArgs, RunArgs};
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, plural, waiting};
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::kill::execution::Aim;
+use crate::lab::program::kill::first_start::{FirstStartCoverage, ProgramKind};
+use crate::lab::program::kill::history::Round;
 use crate::lab::program::kill::judge::ProgramFailure;
-use crate::lab::program::kill::{Judge, KillOptions, KillTest, Round};
+use crate::lab::program::kill::{Judge, KillOptions, KillTest};
 
 /// The default of `--wait`.
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
@@ -53,7 +55,6 @@ pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
 
     let mut view = EvidenceView::new(&args.kills, Some(test.options.criterion), out);
     let failure = run_rounds(&mut test, &args.kills, &mut view, out)?;
-    view.print(&test.take_evidence(), out)?;
     view.end(out)?;
     match failure {
         None => test.conclude(out),
@@ -78,7 +79,7 @@ fn run_rounds(
 
     if test.chooses_steps() && cycles != Some(0) {
         let failure = kill_first_start(test, view, out)?;
-        if failure.is_some() || test.runs_once {
+        if failure.is_some() || test.kind == ProgramKind::OneTimeJob {
             return Ok(failure);
         }
     }
@@ -95,9 +96,10 @@ fn run_rounds(
 
         let cycle_fields = report::cycle_fields(cycle, &execution, is_checked);
         let failure = test.end_round(execution, is_checked);
-        let evidence = test.take_evidence();
-        report::cycle(cycle_fields, evidence.last(), out)?;
-        view.print(&evidence, out)?;
+        if let Some(last) = test.history.all.last() {
+            report::cycle(cycle_fields, &last.evidence, out)?;
+            view.print(&last.evidence, out)?;
+        }
         if let Some(failure) = failure? {
             return Ok(Some(failure));
         }
@@ -109,29 +111,33 @@ fn run_rounds(
     if !test.needs_last_start() {
         return Ok(None);
     }
-    Ok(test.start(Round::LastStart, Aim::Progress)?)
+    let failure = test.start(Round::LastStart, Aim::Progress)?;
+    if let Some(last) = test.history.all.last() {
+        view.print(&last.evidence, out)?;
+    }
+    Ok(failure)
 }
 
-/// Kills the first start for up to half of `--duration`, and warns of whatever that leaves out.
+/// Kills the first start, prints the rows, and warns of whatever was left out.
 fn kill_first_start(
     test: &mut KillTest<'_>,
     view: &mut EvidenceView,
     out: &mut Output,
 ) -> CliResult<Option<ProgramFailure>> {
-    let time_limit = test.options.duration.map_or(Duration::MAX, |duration| duration / 2);
-    let mut progress = view.bar("steps of the first start", None, out);
-    let mut first_kill = None;
-    let mut is_late = false;
-    let mut printed = Ok(());
-    let failure = test.kill_first_start(&mut |steps, evidence| {
-        progress.set(steps);
-        printed = view.print(&evidence, out);
-        is_late = first_kill.get_or_insert_with(waiting::now).elapsed() >= time_limit;
-        printed.is_ok() && !is_late
+    let mut progress = out.count_bar("steps of the first start", None);
+    let mut step_count = 0;
+    let failure = test.kill_first_start(&mut || {
+        step_count += 1;
+        progress.set(step_count);
     })?;
     drop(progress);
-    printed?;
-    view.print(&test.take_evidence(), out)?;
+
+    let suspects = if failure.is_some() { test.history.suspects() } else { &[] };
+    let suspected_kills = suspects.iter().filter(|it| it.was_killed()).count() as u64;
+    view.print_first_start(test.counts.first_start_kills - suspected_kills, out)?;
+    for suspect in suspects {
+        view.print(&suspect.evidence, out)?;
+    }
 
     if test.is_data_outside() {
         out.warn("the program's data lies outside --dir, so the test continues without restoring the starting contents");
@@ -139,19 +145,22 @@ fn kill_first_start(
     if failure.is_some() {
         return Ok(failure);
     }
-    if test.was_learning_cut {
+    if test.kind == ProgramKind::CutShort {
         out.warn("the undisturbed start was ended early, and may have further steps; raise --duration, or lower --wait");
     }
-    if !test.is_first_start_done {
-        let why = if is_late {
-            "half of the time was used; raise --duration"
-        } else {
-            "it has too many for this test"
-        };
-        out.warn(format_args!(
-            "the program's first start was not killed at all of its steps, because {why}"
-        ));
-    }
+    let omission = match test.first_start {
+        FirstStartCoverage::Untested | FirstStartCoverage::EveryKind => return Ok(None),
+        FirstStartCoverage::TooManySteps => {
+            "killed at all of its steps, because it has too many for this test"
+        }
+        FirstStartCoverage::OutOfTime => {
+            "killed at all of its steps, because its share of the time was used; raise --duration"
+        }
+        FirstStartCoverage::LacksRestarts => {
+            "restarted after each kill, because its share of the time was used; raise --duration"
+        }
+    };
+    out.warn(format_args!("the program's first start was not {omission}"));
     Ok(None)
 }
 

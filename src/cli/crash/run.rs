@@ -251,7 +251,7 @@ fn print_worker(
         out.report(fields!("cycle", ..cycle, pid, phase: killed_at, dropped_bytes, verdict))?;
         out.flush_stdout()?;
     }
-    view.print(std::slice::from_ref(evidence), out)
+    view.print(evidence, out)
 }
 
 fn print_dump_commands(store: &Path, out: &mut Output) -> CliResult<()> {

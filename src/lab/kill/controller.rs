@@ -423,6 +423,7 @@ impl KillRun<'_> {
             label: number.to_string(),
             pid,
             killed_at: was_killed(status).then(|| output.phase()),
+            background_work: output.background_work(),
             acknowledged: output.acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64,
             in_flight: None,
             replay: None,

@@ -12,6 +12,8 @@ pub(crate) struct Evidence {
     pub(crate) pid: u32,
     /// The phase or the call at which the process was killed, or `None` if it exited by itself.
     pub(crate) killed_at: Option<String>,
+    /// Says that a flush or a compaction was in progress when a worker of BeachDB was killed.
+    pub(crate) background_work: Option<&'static str>,
     pub(crate) acknowledged: u64,
     pub(crate) in_flight: Option<u64>,
     pub(crate) replay: Option<Replay>,
@@ -22,7 +24,7 @@ pub(crate) struct Evidence {
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Replay {
     pub(crate) replayed_bytes: u64,
-    /// The bytes from the start of each torn tail to the end of its file.
+    /// The bytes from the start of each torn tail or ignored WAL to the end of its file.
     pub(crate) dropped_bytes: u64,
 }
 

@@ -49,6 +49,10 @@ pub(crate) enum WorkerMessage {
         /// Bytes of WAL replayed.
         replayed_bytes: u64,
     },
+    /// A flush has begun or ended.
+    Flush { is_running: bool },
+    /// A compaction has begun or ended.
+    Compaction { job: u64, is_running: bool },
     /// An operation is done.
     Ack(AckedOp),
     /// A snapshot passed its check.
@@ -71,6 +75,9 @@ pub(crate) struct WorkerReport {
     /// Whether the worker has opened the store.
     pub(super) is_open: bool,
     pub(super) is_closing: bool,
+    is_flushing: bool,
+    /// The compactions that have begun and not ended.
+    compactions: Vec<u64>,
     /// The call at which the worker killed itself while opening.
     pub(super) fatal_call: Option<String>,
     /// The acknowledged operations, in output order.
@@ -91,6 +98,9 @@ impl WorkerReport {
             WorkerMessage::Open { .. } => self.is_open = true,
             WorkerMessage::Dying { call } => self.fatal_call = Some(call),
             WorkerMessage::Closing => self.is_closing = true,
+            WorkerMessage::Flush { is_running } => self.is_flushing = is_running,
+            WorkerMessage::Compaction { job, is_running: true } => self.compactions.push(job),
+            WorkerMessage::Compaction { job, .. } => self.compactions.retain(|it| *it != job),
             WorkerMessage::Ack(acked) => self.acked.push(acked),
             WorkerMessage::Looked => self.snapshots_checked += 1,
             WorkerMessage::Failed { detail } => self.errors.push(detail),
@@ -106,6 +116,19 @@ impl WorkerReport {
             None if self.is_closing => "closing".to_owned(),
             None if self.acked.is_empty() => "after opening".to_owned(),
             None => "writing".to_owned(),
+        }
+    }
+
+    /// Names the background jobs that were running beside the writers.
+    pub(super) fn background_work(&self) -> Option<&'static str> {
+        if !self.is_open || self.is_closing {
+            return None;
+        }
+        match (self.is_flushing, !self.compactions.is_empty()) {
+            (true, true) => Some("flush, compaction"),
+            (true, false) => Some("flush"),
+            (false, true) => Some("compaction"),
+            (false, false) => None,
         }
     }
 

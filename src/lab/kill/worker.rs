@@ -28,7 +28,7 @@ use crate::lab::model::runner::{begin_ingest, durability};
 use crate::runtime::{Priority, Runtime, Step, Worker};
 use crate::vfs::Vfs;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Durability, Error, Result, SeqNo, WriteBatch};
+use crate::{Db, Durability, Error, Event, Listener, Result, SeqNo, WriteBatch};
 
 /// The settings of a worker process.
 #[derive(Clone, Debug)]
@@ -89,6 +89,32 @@ pub fn work(
 /// Sends a message to the controller.
 type Sender = Arc<dyn Fn(WorkerMessage) + Send + Sync>;
 
+/// Reports each start and end of a flush or a compaction to the controller.
+struct JobReporter(Sender);
+
+impl std::fmt::Debug for JobReporter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("JobReporter")
+    }
+}
+
+impl Listener for JobReporter {
+    fn event(&self, event: &Event) {
+        let message = match *event {
+            Event::FlushBegun { .. } => WorkerMessage::Flush { is_running: true },
+            Event::FlushEnded { .. } => WorkerMessage::Flush { is_running: false },
+            Event::CompactionBegun { job, .. } => {
+                WorkerMessage::Compaction { job, is_running: true }
+            }
+            Event::CompactionEnded { job, .. } => {
+                WorkerMessage::Compaction { job, is_running: false }
+            }
+            _ => return,
+        };
+        (self.0)(message);
+    }
+}
+
 fn follow_order(
     config: &WorkerConfig,
     runtime: &Arc<dyn Runtime>,
@@ -108,7 +134,8 @@ fn follow_order(
 
     let test_dir = TestDir::new(&config.dir);
     let origin = test_dir.origin()?;
-    let db = origin.options().vfs(vfs).open(test_dir.store())?;
+    let reporter = Arc::new(JobReporter(Arc::clone(send)));
+    let db = origin.options().vfs(vfs).listener(reporter).open(test_dir.store())?;
     if config.bank {
         bank::create_accounts(&db)?;
     }
@@ -483,6 +510,8 @@ pub(crate) mod tests {
                 WorkerMessage::Looked => snapshots_checked += 1,
                 WorkerMessage::Open { .. }
                 | WorkerMessage::Closing
+                | WorkerMessage::Flush { .. }
+                | WorkerMessage::Compaction { .. }
                 | WorkerMessage::Dying { .. } => {}
                 WorkerMessage::Failed { detail } | WorkerMessage::Broken { detail } => {
                     panic!("{detail}")

@@ -10,7 +10,8 @@
 mod activity;
 mod controls;
 pub(crate) mod execution;
-mod first_start;
+pub(crate) mod first_start;
+pub(crate) mod history;
 pub(crate) mod judge;
 pub(crate) mod kill_point;
 mod monitor;
@@ -30,13 +31,15 @@ use super::server::ServerCommands;
 use super::transcript::Transcript;
 use crate::lab::SeededRng;
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::lab::kill::evidence::{Evidence, Verdict};
+use crate::lab::kill::evidence::Verdict;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use activity::Activity;
 use controls::UndisturbedStarts;
 use execution::{Aim, KillPlan, OkWait, ProgramExecution, ProgramOutput};
-use judge::{CommandJudge, KeyJudge, ProgramFailure};
+use first_start::{FirstStartCoverage, ProgramKind};
+use history::{History, PastExecution, Round};
+use judge::{CommandJudge, Judgement, KeyJudge, ProgramFailure};
 use kill_point::{KillPoint, KillSite, KillTrigger};
 use place::{OwnDir, Place};
 use planner::{KillPlanner, NEXT_CALL};
@@ -72,32 +75,6 @@ impl KillOptions<'_> {
     fn command_wait(&self) -> Duration {
         self.wait.max(COMMAND_WAIT_MIN)
     }
-}
-
-/// The purpose of an execution.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Round {
-    /// Shows what the program does at its first start, if nothing disturbs it.
-    Learning,
-    FirstStart,
-    /// Shows whether the program works after a kill of its first start.
-    Restart,
-    /// The cycle with this number, counted from 1.
-    Cycle(u64),
-    /// Shows whether the program still works after the last cycle.
-    LastStart,
-}
-
-/// The facts that a report needs to describe an execution, and to repeat it.
-#[derive(Clone, Debug)]
-pub(crate) struct PastKill {
-    pub(crate) round: Round,
-    pub(crate) seed: u64,
-    /// Where the program was killed. `None` if it exited by itself.
-    pub(crate) site: Option<KillSite>,
-    /// Whether the program finished, and its server was then killed.
-    pub(crate) is_server_kill: bool,
-    pub(crate) planned: KillPoint,
 }
 
 /// The totals of a run.
@@ -140,37 +117,13 @@ pub(crate) struct KillTest<'a> {
     undisturbed: Option<UndisturbedStarts>,
     /// See [`OkWait::before_idle`].
     before_idle: Option<Activity>,
-    /// Whether the program is a job that fails once it has been done, so that it gets no cycles.
-    pub(crate) runs_once: bool,
-    /// Whether the undisturbed start was ended to fit `--duration`.
-    pub(crate) was_learning_cut: bool,
-    /// The evidence of the executions that have not been reported yet.
-    evidence: Vec<Evidence>,
-    /// The executions since the data was last found acceptable.
-    unchecked: Vec<ProgramExecution>,
-    /// The kills that would explain a failure now: those of `unchecked`, and for a hang also the last
-    /// kill of a program that still worked.
-    pub(crate) suspects: Vec<PastKill>,
-    /// The last execution that made progress and was killed.
-    last_working: Option<PastKill>,
+    pub(crate) kind: ProgramKind,
+    pub(crate) first_start: FirstStartCoverage,
     /// The steps of the first start.
     first_steps: StepCoverage,
-    /// The number of executions that were not cycles.
-    extra_count: u64,
-    has_seen_ok: bool,
-    pub(crate) has_changed_file: bool,
-    /// Whether the last execution was killed before it had made any progress.
-    was_cut_short: bool,
-    /// Whether the user's server, if there is one, has come up for an execution.
-    has_server_run: bool,
-    /// Whether the last execution was killed. It is `None` for the starting contents.
-    was_killed: Option<bool>,
-    /// Whether the program has worked on the data of an execution that exited by itself.
-    has_started_twice: bool,
-    /// Whether the program has exited without any work after a kill, and has done none since.
-    pub(crate) has_stopped_working: bool,
-    /// Whether the first start was killed at every kind of step that it showed.
-    pub(crate) is_first_start_done: bool,
+    pub(crate) history: History,
+    /// The executions since the data was last found acceptable.
+    unchecked: Vec<ProgramExecution>,
 }
 
 impl<'a> KillTest<'a> {
@@ -207,22 +160,11 @@ impl<'a> KillTest<'a> {
             unrestored_dir: None,
             undisturbed: None,
             before_idle: None,
-            runs_once: false,
-            was_learning_cut: false,
-            evidence: Vec::new(),
-            unchecked: Vec::new(),
-            suspects: Vec::new(),
-            last_working: None,
+            kind: ProgramKind::Unknown,
+            first_start: FirstStartCoverage::Untested,
             first_steps: StepCoverage::default(),
-            extra_count: 0,
-            has_seen_ok: false,
-            has_changed_file: false,
-            was_cut_short: false,
-            has_server_run: false,
-            was_killed: None,
-            has_started_twice: false,
-            has_stopped_working: false,
-            is_first_start_done: false,
+            history: History::default(),
+            unchecked: Vec::new(),
         })
     }
 
@@ -241,14 +183,17 @@ impl<'a> KillTest<'a> {
         self.unrestored_dir.is_some()
     }
 
-    pub(crate) fn take_evidence(&mut self) -> Vec<Evidence> {
-        std::mem::take(&mut self.evidence)
+    /// Whether the check has rejected the starting contents, and everything since.
+    fn check_lacks_files(&self) -> bool {
+        matches!(&self.judge, Judge::Command(judge) if !judge.has_accepted_data)
     }
 
     /// Whether the program may hang without the cycles having shown it. They wait only for lines.
     pub(crate) fn needs_last_start(&self) -> bool {
-        let is_unproven = self.was_cut_short || !self.has_seen_ok;
-        self.chooses_steps() && is_unproven && self.last_working.is_some()
+        let last = self.history.all.last();
+        let was_cut_short = last.is_some_and(|it| it.was_killed() && !it.has_made_progress());
+        let is_unproven = was_cut_short || !self.history.any(|it| it.oks > 0);
+        self.chooses_steps() && is_unproven && self.history.last_working.is_some()
     }
 
     fn plan_from_start(&self, aim: Aim) -> KillPlan {
@@ -285,7 +230,7 @@ impl<'a> KillTest<'a> {
     }
 
     fn execute(&mut self, round: Round, seed: u64, plan: KillPlan) -> TestResult<ProgramExecution> {
-        if self.suspects.is_empty()
+        if self.history.suspects.is_empty()
             && let Some(dir) = &mut self.dir
         {
             dir.remember()?;
@@ -295,7 +240,7 @@ impl<'a> KillTest<'a> {
         let output = self.new_output();
         let wait = OkWait {
             time: self.options.wait,
-            may_hang: self.last_working.is_some(),
+            may_hang: self.history.last_working.is_some(),
             before_idle: self.before_idle.as_ref(),
         };
         let coverage = match round {
@@ -306,17 +251,11 @@ impl<'a> KillTest<'a> {
         let execution = ProgramExecution::run(&self.runner, wait, command, plan, output, coverage)?;
 
         self.count(round, &execution);
-        self.evidence.push(evidence_of(round, &execution));
-        let site = execution.site.clone();
-        // To repeat an execution that exited by itself, the test must let it get as far again.
-        let planned = KillPoint { oks: plan.point.oks.max(execution.oks + 1), ..plan.point };
-        let is_server_kill = execution.ends_with_server_kill(&self.runner);
-        self.suspects.push(PastKill { round, seed, site, is_server_kill, planned });
+        self.history.push(PastExecution::new(round, seed, &execution, &self.runner));
         Ok(execution)
     }
 
     fn count(&mut self, round: Round, execution: &ProgramExecution) {
-        self.has_changed_file |= execution.has_changed_file;
         let kills = u64::from(execution.site.is_some());
         let kills_at_calls = u64::from(execution.site.as_ref().is_some_and(KillSite::is_at_call));
         match round {
@@ -349,7 +288,9 @@ impl<'a> KillTest<'a> {
         let failure = self.judge_round(execution, is_checked)?;
         let was_checked = self.counts.states > checks_before;
 
-        let Some(evidence) = self.evidence.last_mut() else { return Ok(failure) };
+        let Some(PastExecution { evidence, .. }) = self.history.all.last_mut() else {
+            return Ok(failure);
+        };
         evidence.verdict = match (&failure, &self.judge) {
             (Some(ProgramFailure::Violation(_)), _) => Verdict::Failed,
             (None, Judge::Keys(judge)) if was_checked && judge.first_error.is_none() => {
@@ -373,106 +314,92 @@ impl<'a> KillTest<'a> {
     ) -> TestResult<Option<ProgramFailure>> {
         // A planned kill can come before the server is up.
         let has_ended_early = execution.site.is_none() || execution.has_timed_out();
-        match self.runner.server_failure() {
-            Some(why) if has_ended_early => {
-                let was_killed = self.counts.kills + self.counts.first_start_kills > 0;
-                return Ok(Some(ProgramFailure::server_down(
-                    &why,
-                    self.has_server_run && was_killed,
-                )));
-            }
-            Some(_) => {}
-            None => self.has_server_run = true,
+        if has_ended_early && let Some(why) = self.runner.server_failure() {
+            let is_after_kill = self.history.any(|it| it.has_server_run)
+                && self.history.any(PastExecution::was_killed);
+            return Ok(Some(ProgramFailure::server_down(&why, is_after_kill)));
         }
-        if let Some(hang) = self.track_progress(&execution)? {
+        if let Some(hang) = self.find_hang(&execution)? {
+            self.suspect_last_working();
             return Ok(Some(hang));
+        }
+        if execution.site.is_some() && execution.has_made_progress() {
+            self.history.last_working = Some(self.history.suspects.start);
+            if let Some(dir) = &mut self.dir {
+                dir.mark_working();
+            }
         }
 
         self.unchecked.push(execution);
-        let mut failure = None;
-        if is_checked {
-            failure = match &mut self.judge {
-                Judge::Keys(judge) => judge.judge(&self.runner, &mut self.unchecked)?,
-                Judge::Command(judge) => judge.judge(&self.runner, &self.unchecked)?,
-            };
-            self.counts.states += 1;
-        }
+        let mut failure = if is_checked { self.check_data()? } else { None };
 
         let (changed, unchanged) = self.key_changes();
         if let Some(last) = self.unchecked.last() {
-            if !matches!(
-                last.plan.aim,
-                Aim::FirstStart | Aim::Progress | Aim::Confirmation | Aim::Whole(_)
-            ) {
+            if last.plan.aim.is_of_cycle() {
                 let is_repeating = unchanged > changed / 4;
                 self.planner.learn(last, is_repeating);
             }
-
-            let was_killed = self.was_killed.replace(last.site.is_some());
-            self.has_started_twice |=
-                was_killed == Some(false) && last.has_started && !last.has_failed();
             if last.has_failed() && !matches!(failure, Some(ProgramFailure::Violation(_))) {
                 let how = format!("({}){}", last.status, last.errors);
-                failure = Some(self.judge_failed_start(&how, was_killed == Some(true))?);
+                failure = Some(self.judge_failed_start(&how)?);
             }
         }
 
         if is_checked && failure.is_none() {
             self.unchecked.clear();
-            // If the check still lacks its files, the restart shows whether this kill did harm.
-            let is_open = matches!(&self.judge, Judge::Command(judge) if !judge.has_accepted_data);
-            if !is_open || self.dir.is_none() {
-                self.suspects.clear();
+            // With `--dir`, a kill of the first start stays suspect until its restart has passed.
+            let is_first = self.history.all.last().is_some_and(|it| it.round == Round::FirstStart);
+            if self.dir.is_none() || !(is_first || self.check_lacks_files()) {
+                self.history.clear_suspects();
             }
         }
         Ok(failure)
     }
 
-    /// Notes whether an execution made progress. Returns a failure if it has stalled, although the
-    /// program worked before a kill.
-    fn track_progress(
-        &mut self,
-        execution: &ProgramExecution,
-    ) -> TestResult<Option<ProgramFailure>> {
-        // A program that writes but never confirms has more likely forgotten to flush its output.
-        let may_buffer =
-            matches!(self.judge, Judge::Keys(_)) && !self.has_seen_ok && execution.has_changed_file;
-        if execution.has_stalled
-            && !may_buffer
-            && self.last_working.is_some()
-            && !self.is_idle_as_usual(execution)?
-        {
-            self.suspect_last_working();
-            let is_tracing = self.runner.supervisor.is_tracing;
-            return Ok(Some(ProgramFailure::hang(
-                self.options.wait,
-                is_tracing,
-                &execution.errors,
-            )));
+    fn check_data(&mut self) -> TestResult<Option<ProgramFailure>> {
+        // Only with `--dir` can the control show that an earlier kill is to blame.
+        let follows_kill = self.restores() && self.history.has_kill();
+        let judgement = match &mut self.judge {
+            Judge::Keys(judge) => judge.judge(&self.runner, &mut self.unchecked, follows_kill)?,
+            Judge::Command(judge) => judge.judge(&self.runner, &self.unchecked)?,
+        };
+        self.counts.states += 1;
+
+        Ok(match judgement {
+            Judgement::Acceptable => None,
+            Judgement::Rejected { complaint } => Some(self.judge_rejection(&complaint)?),
+            Judgement::Failed(failure) => Some(failure),
+        })
+    }
+
+    /// Returns a failure if an execution has stalled although the program worked before a kill, or if a
+    /// job has not finished.
+    fn find_hang(&mut self, execution: &ProgramExecution) -> TestResult<Option<ProgramFailure>> {
+        let errors = &execution.errors;
+        if execution.has_stalled && self.history.last_working.is_some() {
+            // A program that writes but never confirms has more likely forgotten to flush its output.
+            let may_buffer = matches!(self.judge, Judge::Keys(_))
+                && execution.has_changed_file
+                && !self.history.any(|it| it.oks > 0);
+            if !may_buffer && !self.is_idle_as_usual(execution)? {
+                let is_tracing = self.runner.supervisor.is_tracing;
+                return Ok(Some(ProgramFailure::hang(self.options.wait, is_tracing, errors)));
+            }
         }
 
-        let is_tracing = self.runner.supervisor.is_tracing;
-        let has_worked = if is_tracing { execution.has_changed_file } else { execution.oks > 0 };
-        let has_given_up = execution.site.is_none() && self.was_killed == Some(true);
-        self.has_stopped_working = !has_worked && (has_given_up || self.has_stopped_working);
-
-        self.has_seen_ok |= execution.oks > 0;
-        self.was_cut_short = execution.site.is_some() && !execution.has_made_progress();
-        if execution.site.is_some() && execution.has_made_progress() {
-            self.last_working = self.suspects.last().cloned();
-            if let Some(dir) = &mut self.dir {
-                dir.mark_working();
-            }
+        if matches!(execution.plan.aim, Aim::Finish { .. }) && execution.site.is_some() {
+            let why = format!("the job did not finish after the kill (see --wait){errors}");
+            return Ok(Some(ProgramFailure::Undecided(why)));
         }
         Ok(None)
     }
 
-    /// Adds the last kill of a program that still worked to the suspects.
+    /// Extends the suspects back to the last kill of a program that still worked.
     fn suspect_last_working(&mut self) {
-        if let Some(last_working) = &self.last_working
-            && self.suspects.iter().all(|it| it.seed != last_working.seed)
+        if let Some(last_working) = self.history.last_working
+            && last_working < self.history.suspects.start
         {
-            self.suspects.insert(0, last_working.clone());
+            self.history.suspects.start = last_working;
             if let Some(dir) = &mut self.dir {
                 dir.go_back_to_working();
             }
@@ -490,28 +417,5 @@ impl<'a> KillTest<'a> {
             Judge::Keys(judge) => (judge.changed, judge.unchanged),
             Judge::Command(_) => (0, 0),
         }
-    }
-}
-
-/// Returns the evidence of an execution that has not been judged yet.
-fn evidence_of(round: Round, execution: &ProgramExecution) -> Evidence {
-    let label = match round {
-        Round::Learning => "learn".to_owned(),
-        Round::FirstStart => "first".to_owned(),
-        Round::Restart | Round::LastStart => "again".to_owned(),
-        Round::Cycle(cycle) => cycle.to_string(),
-    };
-    let acknowledged = match execution.output {
-        ProgramOutput::Operations(_) => execution.confirmed(),
-        ProgramOutput::Text(_) => execution.oks,
-    };
-    Evidence {
-        label,
-        pid: execution.pid,
-        killed_at: execution.site.as_ref().map(KillSite::brief),
-        acknowledged,
-        in_flight: execution.in_flight(),
-        replay: None,
-        verdict: Verdict::Open,
     }
 }

@@ -5,6 +5,10 @@
 #[cfg(target_os = "linux")]
 mod controls;
 #[cfg(target_os = "linux")]
+mod generated_jobs;
+#[cfg(target_os = "linux")]
+mod jobs;
+#[cfg(target_os = "linux")]
 mod variants;
 
 use std::fs;
@@ -62,6 +66,14 @@ fn repeat_command(err: &str) -> &str {
     let line = err.lines().last().expect("a line").trim();
     assert!(line.starts_with("beach-crash run "), "{err}");
     line
+}
+
+/// Returns the seeds that a variable names, as in `100..200`, or else the usual ones.
+#[cfg(target_os = "linux")]
+fn chosen_seeds(variable: &str, usual: std::ops::Range<u64>) -> Vec<u64> {
+    let Ok(text) = std::env::var(variable) else { return usual.collect() };
+    let (start, end) = text.split_once("..").expect("a range of seeds");
+    (start.parse().expect("a seed")..end.parse().expect("a seed")).collect()
 }
 
 /// Each command block in `docs/crash-testing.md` has the documented result.

@@ -12,14 +12,19 @@ use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
 use crate::lab::kill::evidence::Evidence;
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::kill::execution::ProgramExecution;
+use crate::lab::program::kill::first_start::ProgramKind;
+use crate::lab::program::kill::history::{PastExecution, Round};
 use crate::lab::program::kill::judge::{HOW_TO_PRINT, ProgramFailure, Violation};
 use crate::lab::program::kill::kill_point::KillSite;
-use crate::lab::program::kill::{Judge, KillOptions, KillTest, PastKill, ProgramCounts, Round};
+use crate::lab::program::kill::{Judge, KillOptions, KillTest, ProgramCounts};
 use crate::lab::program::transcript::WrongKey;
 use crate::shell_command::{ShellCommand, quote, with_suffix};
 
 /// The maximum number of wrong keys in the text output.
 const LISTED_MAX: usize = 10;
+
+/// The most executions that a report describes one by one.
+const DESCRIBED_MAX: usize = 3;
 
 const HOW_TO_VARY: &str = "let the program put $BEACH_SEED into its values";
 
@@ -35,15 +40,9 @@ pub(super) fn cycle_fields(
 }
 
 /// Prints the JSON object of a cycle.
-pub(super) fn cycle(
-    known: impl Serialize,
-    evidence: Option<&Evidence>,
-    out: &mut Output,
-) -> CliResult<()> {
-    let observed = evidence.map(|Evidence { pid, in_flight, replay, verdict, .. }| {
-        fields!(pid, in_flight, ..replay, verdict)
-    });
-    out.report(fields!("cycle", ..known, ..observed))?;
+pub(super) fn cycle(known: impl Serialize, evidence: &Evidence, out: &mut Output) -> CliResult<()> {
+    let Evidence { pid, in_flight, replay, verdict, .. } = evidence;
+    out.report(fields!("cycle", ..known, pid, in_flight, ..replay, verdict))?;
     out.flush_stdout()
 }
 
@@ -57,7 +56,7 @@ impl KillTest<'_> {
         if unchanged > changed {
             out.warn(format_args!("most writes set a key to its existing value, so losing them could not be detected; {HOW_TO_VARY}"));
         }
-        if self.has_stopped_working && !self.runs_once {
+        if self.may_have_given_up() {
             out.warn("after a kill, the program exited without doing any work, so the later cycles tested nothing");
         }
         if self.is_check_blind()? {
@@ -69,8 +68,11 @@ impl KillTest<'_> {
         }
 
         self.summarize(0, out)?;
-        if self.runs_once {
-            out.sentence("", "the job runs only once, so there were no cycles: a second run fails even without a kill, and every killed run was complete or could be finished")?;
+        if !self.history.has_exited() {
+            out.sentence("", "the program never exited: if it is a job, its final result was not checked, so give it a smaller input")?;
+        }
+        if self.kind == ProgramKind::OneTimeJob {
+            out.sentence("", "the job runs only once, so there were no cycles: a second run fails even without a kill, and every restart finished the killed run")?;
         }
         out.line(match self.judge {
             Judge::Keys(_) => NOTHING_LOST,
@@ -84,8 +86,7 @@ impl KillTest<'_> {
         failure: ProgramFailure,
         out: &mut Output,
     ) -> CliResult {
-        let endings: Vec<String> = self.suspects.iter().map(describe).collect();
-        let endings = endings.join(";\n  then ");
+        let endings = describe_all(self.history.suspects());
         let Violation { what, keys, notes } = match failure {
             ProgramFailure::Violation(violation) => violation,
             ProgramFailure::Undecided(why) => {
@@ -98,11 +99,14 @@ impl KillTest<'_> {
         let what = lines.join("; ");
         let kept = self.keep_data()?;
         let cycle = self.counts.cycles;
-        let seed = self.suspects.first().map_or(self.options.seed, |first| first.seed);
+        let suspects = self.history.suspects();
+        // The repeated executions get consecutive seeds, and the last must get its own again.
+        let last_seed = suspects.last().map_or(self.options.seed, |last| last.seed);
+        let seed = last_seed.wrapping_sub(suspects.len().saturating_sub(1) as u64);
         let before = kept.as_ref().map(|[before, _]| &**before);
         let needs_repair = keys.is_empty() && kept.is_none();
         let again = self.repeat_command(seed, before, needs_repair);
-        let mut sites = self.suspects.iter().filter_map(|kill| kill.site.as_ref());
+        let mut sites = suspects.iter().filter_map(|kill| kill.site.as_ref());
         let site = sites.clone().next_back();
         out.report(
             fields!("violation", cycle, seed, what, ..site: site.map(site_fields), again: &again),
@@ -139,12 +143,16 @@ impl KillTest<'_> {
 
     /// Returns the reason why a run without a violation has tested nothing, if there is a reason.
     fn why_vacuous(&self) -> Option<String> {
-        let is_idle = self.runner.supervisor.is_tracing && !self.has_changed_file;
+        let is_idle =
+            self.runner.supervisor.is_tracing && !self.history.any(|it| it.has_changed_file);
         let is_start_covered = self.restores() && self.counts.first_start_kills > 0;
         let kill_at = self.options.kill_at;
         let kills_before_ok = !kill_at.is_empty() && kill_at.iter().all(|point| point.oks == 0);
         Some(match &self.judge {
-            Judge::Keys(_) if self.runs_once && is_start_covered && self.counts.first_start_operations > 0 => return None,
+            _ if self.has_missed_work() => {
+                "the time ended before any kill had interrupted the program's work; raise --duration".to_owned()
+            }
+            Judge::Keys(judge) if self.kind.is_job() && is_start_covered && judge.has_changed_key => return None,
             Judge::Keys(_) if self.counts.operations == 0 && kills_before_ok && self.counts.kills > 0 => {
                 "--kill-at ended each start before its first `ok`; a failure at that point needs earlier data, which a test with --dir keeps".to_owned()
             }
@@ -152,7 +160,7 @@ impl KillTest<'_> {
                 format!("no operation was confirmed; {HOW_TO_PRINT}")
             }
             _ if self.counts.kills == 0 && !is_start_covered => {
-                "the program always ended before it was killed; let it write for longer".to_owned()
+                "the program always ended before it was killed; let it write for longer, or test a job with --dir".to_owned()
             }
             Judge::Keys(judge) if judge.changed == 0 => format!(
                 "the writes confirmed before a kill changed no value, so a lost write could not be detected; {HOW_TO_VARY}"
@@ -194,10 +202,8 @@ impl KillTest<'_> {
             command = command.option("--server", &server.start).option("--ready", &server.ready);
         }
 
-        let point = |kill: &PastKill| {
-            kill.site.as_ref().map_or(kill.planned, |site| site.repeat_point).to_string()
-        };
-        let points = self.suspects.iter().map(point).collect::<Vec<_>>().join(",");
+        let points = self.history.suspects().iter().map(|it| it.repeat_point.to_string());
+        let points = points.collect::<Vec<_>>().join(",");
         command = command.words(format_args!("--seed {seed} --kill-at {points}"));
         if !wants_tracing {
             command = command.words("--no-trace");
@@ -231,7 +237,8 @@ impl KillTest<'_> {
             step_kinds: traced.then_some(kinds),
             step_kinds_killed: traced.then_some(killed),
             traced,
-            runs_once: self.runs_once.then_some(true),
+            runs_once: (self.kind == ProgramKind::OneTimeJob).then_some(true),
+            exited: self.history.has_exited(),
             power_loss_tested: false,
             violations,
         ))?;
@@ -255,7 +262,7 @@ impl KillTest<'_> {
                 plural(kinds, "kind")
             ))?;
         }
-        if self.is_first_start_done && violations == 0 {
+        if self.first_start.has_every_kind() && violations == 0 {
             out.line(if self.restores() {
                 "before the cycles, the first start was killed at each kind of step"
             } else {
@@ -266,7 +273,17 @@ impl KillTest<'_> {
     }
 }
 
-fn describe(kill: &PastKill) -> String {
+fn describe_all(suspects: &[PastExecution]) -> String {
+    let (earlier, latest) = suspects.split_at(suspects.len().saturating_sub(DESCRIBED_MAX));
+    let mut parts: Vec<String> = latest.iter().map(describe).collect();
+    if !earlier.is_empty() {
+        let starts = plural(earlier.len() as u64, "earlier start");
+        parts.insert(0, format!("{starts}, in which a kill may have done the harm too"));
+    }
+    parts.join(";\n  then ")
+}
+
+fn describe(kill: &PastExecution) -> String {
     let round = match kill.round {
         Round::Learning => "the undisturbed start".to_owned(),
         Round::FirstStart => "the first start".to_owned(),

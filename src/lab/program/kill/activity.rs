@@ -71,6 +71,11 @@ impl Activity {
         REPETITION_TIME + self.longest_pause * 2
     }
 
+    /// Whether a call on a file has been made more than once.
+    pub(super) fn has_repeated_work(&self) -> bool {
+        self.calls.iter().any(|(call, count)| call.is_on_file() && *count > 1)
+    }
+
     /// Whether this execution has made every call of the other one, at least as often.
     pub(super) fn includes(&self, other: &Activity) -> bool {
         self.change_count >= other.change_count

@@ -4,6 +4,8 @@ use std::ffi::OsString;
 
 use super::activity::Activity;
 use super::execution::{Aim, OkWait, ProgramExecution};
+use super::first_start::{FirstStartCoverage, ProgramKind};
+use super::history::{PastExecution, Round};
 use super::judge::ProgramFailure;
 use super::steps::StepCoverage;
 use super::{Judge, KillTest};
@@ -22,25 +24,76 @@ pub(super) struct UndisturbedStarts {
     pub(super) runs_once: bool,
     /// If the first start became idle, the work that both starts did.
     before_idle: Option<Activity>,
+    /// The number of calls with which the second start changed a file.
+    pub(super) second_change_count: u64,
+    /// Whether the check or the dump succeeded afterwards. It is `None` unless both starts exited.
+    is_accepted: Option<bool>,
 }
 
 impl KillTest<'_> {
+    /// Judges a failure of the check or the dump. Directly after a kill, it is a violation. After an
+    /// exit, the earlier kills are to blame only if two runs without a kill leave acceptable data.
+    pub(super) fn judge_rejection(&mut self, complaint: &str) -> TestResult<ProgramFailure> {
+        let is_directly_after_kill =
+            self.history.all.last().is_some_and(PastExecution::ends_with_kill);
+        let needs_control = !is_directly_after_kill && self.history.has_kill();
+        let control = if needs_control { self.undisturbed_starts()?.is_accepted } else { None };
+
+        let (fails, complaint) = match &self.judge {
+            Judge::Keys(_) => ("the database cannot be read", format!(" {complaint}")),
+            Judge::Command(judge) if judge.has_ever_passed() => {
+                ("the check fails", format!("\n  {complaint}"))
+            }
+            Judge::Command(_) => {
+                return Ok(ProgramFailure::Undecided(format!(
+                    "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
+                )));
+            }
+        };
+        if is_directly_after_kill {
+            return Ok(ProgramFailure::damage(format!("{fails} after this kill:{complaint}")));
+        }
+
+        let undecided =
+            |why: &str| Ok(ProgramFailure::Undecided(format!("{fails}{why}:{complaint}")));
+        if !needs_control {
+            return undecided(" without a kill");
+        }
+        let Some(dir) = &mut self.dir else {
+            return undecided(
+                "; earlier kills may be the cause, which the test can verify only if the data lies in --dir",
+            );
+        };
+
+        // A check of the final result cannot tell which kill did the harm.
+        dir.go_back_to_start();
+        self.history.suspects.start = self.history.restored;
+        match control {
+            Some(true) => Ok(ProgramFailure::damage(format!(
+                "{fails} after the restart, but not after two runs without a kill:{complaint}"
+            ))),
+            Some(false) => undecided(" also after two runs without a kill"),
+            None if self.check_lacks_files() => Ok(ProgramFailure::damage(format!(
+                "{fails} after the kill, and still after the restart:{complaint}"
+            ))),
+            None => undecided(
+                "; earlier kills may be the cause, but a run without a kill did not finish within --wait",
+            ),
+        }
+    }
+
     /// Judges an execution that exited with an error. A kill is to blame only if the program can
     /// start a second time without one.
-    pub(super) fn judge_failed_start(
-        &mut self,
-        how: &str,
-        follows_kill: bool,
-    ) -> TestResult<ProgramFailure> {
-        if follows_kill {
+    pub(super) fn judge_failed_start(&mut self, how: &str) -> TestResult<ProgramFailure> {
+        if matches!(self.history.since_start(), [.., previous, _] if previous.was_killed()) {
             self.suspect_last_working();
-            if self.has_started_twice || self.undisturbed_starts()?.works_twice {
+            if self.history.has_started_twice() || self.undisturbed_starts()?.works_twice {
                 return Ok(ProgramFailure::damage(format!(
                     "the program fails after the kill, although a second start works otherwise {how}"
                 )));
             }
         }
-        let what = if self.runs_once {
+        let what = if self.kind == ProgramKind::OneTimeJob {
             "the job runs only once, and failed to finish the killed run"
         } else {
             "the program failed"
@@ -76,12 +129,20 @@ impl KillTest<'_> {
         }
 
         let second = self.run_undisturbed(1)?;
+        let is_accepted = match &self.judge {
+            _ if first.site.is_some() || second.site.is_some() => None,
+            Judge::Keys(judge) => Some(judge.can_read(&self.runner)?),
+            Judge::Command(judge) => Some(judge.passes_after(&self.runner, &[&first, &second])?),
+        };
+
         // A program that never changes a file may hang on the starting contents already.
         let becomes_idle = first.has_stalled && first.has_changed_file;
         Ok(UndisturbedStarts {
             works_twice: !second.has_failed() && (becomes_idle || !second.has_stalled),
             runs_once: first.site.is_none() && second.has_failed(),
             before_idle: becomes_idle.then(|| first.activity.shared_with(&second.activity)),
+            second_change_count: second.activity.change_count,
+            is_accepted,
         })
     }
 
@@ -120,12 +181,39 @@ impl KillTest<'_> {
         }
     }
 
-    /// Whether the program prints confirmations, but kept working without one in all cycles.
-    pub(crate) fn lacks_confirmations(&self) -> bool {
+    /// Whether the program prints confirmations, but printed none in the cycles.
+    fn are_cycles_silent(&self) -> bool {
         self.planner.prints_lines == Some(true)
             && self.counts.oks == 0
             && self.counts.kills > 0
-            && !self.has_stopped_working
             && self.before_idle.is_none()
+    }
+
+    /// Whether the program kept running without a confirmation in all cycles, and is no finished job.
+    pub(crate) fn lacks_confirmations(&self) -> bool {
+        let is_exit = |it: &PastExecution| it.round != Round::FirstStart && !it.was_killed();
+        self.are_cycles_silent() && !self.history.any(is_exit)
+    }
+
+    /// Whether the program exits without any work, although it was not seen to finish. That is the
+    /// only sign of a stale lock behind `mkdir lock || exit 0`.
+    pub(crate) fn may_have_given_up(&self) -> bool {
+        let is_tracing = self.runner.supervisor.is_tracing;
+        !matches!(self.kind, ProgramKind::Job { resumes: true } | ProgramKind::OneTimeJob)
+            && (self.history.has_stopped_working(is_tracing) || self.are_cycles_silent())
+    }
+
+    /// Whether `--duration` ended the test before any kill had interrupted the program's work.
+    pub(crate) fn has_missed_work(&self) -> bool {
+        let mut tested = self.history.all.iter().filter(|it| match it.round {
+            Round::FirstStart | Round::Cycle(_) => true,
+            Round::Learning => self.first_start.has_every_kind(),
+            Round::Restart | Round::LastStart => false,
+        });
+        if self.kind == ProgramKind::CutShort {
+            return !tested.any(|it| it.is_past_startup);
+        }
+        self.first_start == FirstStartCoverage::OutOfTime
+            && !tested.any(|it| it.was_killed() && it.has_changed_file)
     }
 }

@@ -59,6 +59,14 @@ pub(crate) enum Aim {
     Whole(WholeStart),
     /// No call. The program gets SIGTERM if it has not exited within the wait.
     Exit,
+    /// No call. A job runs to its exit, for which it gets twice its usual time and the wait.
+    Finish { usual_time: Duration },
+}
+
+impl Aim {
+    pub(super) fn is_of_cycle(self) -> bool {
+        matches!(self, Aim::Point | Aim::Untried { .. } | Aim::Step(..) | Aim::Startup(_))
+    }
 }
 
 /// A start that ends when the program no longer makes [new calls](super::activity).
@@ -78,16 +86,9 @@ pub(crate) enum StartGoal {
     Learn { time_limit: Duration },
     /// Kills the program at this occurrence of an untried kind of step.
     Kill { occurrence: u64 },
-    /// Shows that the program works after a kill.
-    Restart(StartEnd),
-}
-
-/// The program's state at the end of its undisturbed start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StartEnd {
-    Exited,
-    Busy,
-    Idle,
+    /// Shows that a service works after a kill: it repeats its calls, or becomes idle as it did in
+    /// its undisturbed start.
+    Restart { becomes_idle: bool },
 }
 
 /// The standard output of one execution.
@@ -216,6 +217,14 @@ impl ProgramExecution {
     /// Whether the program finished its work, so that the test killed only its server.
     pub(super) fn ends_with_server_kill(&self, runner: &CommandRunner) -> bool {
         runner.server.is_some() && self.site.is_none() && self.status.success()
+    }
+
+    /// Whether the program has reached its regular work. A single line may be only a greeting.
+    pub(super) fn is_past_startup(&self) -> bool {
+        self.site.is_none()
+            || self.confirmed() > 0
+            || (self.has_started && self.oks > 1)
+            || self.activity.has_repeated_work()
     }
 
     pub(crate) fn has_made_progress(&self) -> bool {

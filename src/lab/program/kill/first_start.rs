@@ -1,22 +1,28 @@
 //! Learns what the program does, and kills its first start, which no later execution repeats.
 //!
-//! With `--dir`, the program first runs undisturbed, and each kill then begins with the starting
-//! contents. Without `--dir`, nothing can be restored. Each start then continues with the data of the
-//! previous one, and the undisturbed run comes last.
+//! With `--dir`, the program first runs undisturbed. Each kill then begins with the starting
+//! contents, and is followed by a restart:
+//!
+//! - A *job* has exited in its undisturbed run. Its restart runs to its exit.
+//! - Any other program is a *service*. Its restart runs until it works again.
+//!
+//! Without `--dir`, nothing can be restored. Each start then continues with the data of the previous
+//! one, and the undisturbed run comes last.
 
-use std::time::Duration;
+use std::ops::Range;
+use std::time::{Duration, Instant};
 
-use super::activity::{Activity, OCCURRENCES_MAX};
-use super::execution::{Aim, ProgramExecution, StartEnd, StartGoal, WholeStart};
+use super::activity::OCCURRENCES_MAX;
+use super::execution::{Aim, ProgramExecution, StartGoal, WholeStart};
 use super::judge::ProgramFailure;
-use super::{Judge, KillTest, PastKill, Round};
+use super::{Judge, KillTest, Round};
 use crate::lab::error::TestResult;
-use crate::lab::kill::evidence::Evidence;
+use crate::runtime::waiting;
 
 /// The most steps at which the first start is killed. A program that names its files after its keys
 /// can have unlimited kinds of step.
 const STEPS_MAX: u64 = 200;
-/// The most further kills, at later occurrences of those kinds.
+/// The most further kills, at later occurrences of the kinds outside loops.
 const REPETITIONS_MAX: u64 = 50;
 /// The undisturbed start is over after this time without a new call.
 const LONGEST_PAUSE: Duration = Duration::from_millis(2500);
@@ -25,28 +31,69 @@ const LEARNING_TIME_MIN: Duration = Duration::from_secs(4);
 
 type Outcome = TestResult<Option<ProgramFailure>>;
 
-/// Receives the number of steps that have been tried and the evidence of the latest starts. Returns
-/// whether there is time for another step.
-type MayContinue<'a> = &'a mut dyn FnMut(u64, Vec<Evidence>) -> bool;
+/// How far the kills of the first start have come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FirstStartCoverage {
+    Untested,
+    EveryKind,
+    TooManySteps,
+    OutOfTime,
+    /// Every kind of step was killed, but not every kill was followed by a restart.
+    LacksRestarts,
+}
+
+impl FirstStartCoverage {
+    pub(crate) fn has_every_kind(self) -> bool {
+        matches!(self, FirstStartCoverage::EveryKind | FirstStartCoverage::LacksRestarts)
+    }
+}
+
+/// The kind of program that the undisturbed start has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProgramKind {
+    /// The starting contents cannot be restored, so there was no such start.
+    Unknown,
+    /// `resumes` is whether every restart was seen to do the remaining work.
+    Job {
+        resumes: bool,
+    },
+    /// A job that fails once it has been done, and therefore gets no cycles.
+    OneTimeJob,
+    Service,
+    /// `--duration` ended the start. The program is tested as a service.
+    CutShort,
+}
+
+impl ProgramKind {
+    pub(crate) fn is_job(self) -> bool {
+        matches!(self, ProgramKind::Job { .. } | ProgramKind::OneTimeJob)
+    }
+}
 
 /// The search through the steps of a start that has been learned.
-struct Search {
-    learned: Activity,
-    end: StartEnd,
+struct Search<'s> {
+    /// The number of calls with which the undisturbed start changed a file.
+    change_count: u64,
+    /// A first start is over after this time without a new call.
+    settling_time: Duration,
     needs_ok: bool,
-    step_count: u64,
-    /// The first restart without a verdict. A later step may still show a violation.
-    undecided: Option<ProgramFailure>,
-    undecided_kills: Vec<PastKill>,
+    restart: Aim,
+    deadline: Option<Instant>,
+    /// Whether the deadline had passed at the last kill.
+    is_late: bool,
+    on_kill: &'s mut dyn FnMut(),
+    /// The first restart without a verdict, and its suspects. A later step may still show a violation.
+    undecided: Option<(ProgramFailure, Range<usize>)>,
 }
 
 impl KillTest<'_> {
-    /// Kills the first start at each kind of step, as long as `may_continue` allows it.
-    pub(crate) fn kill_first_start(&mut self, may_continue: MayContinue<'_>) -> Outcome {
+    /// Kills the first start at each kind of step, and calls `on_kill` after each kill.
+    pub(crate) fn kill_first_start(&mut self, on_kill: &mut dyn FnMut()) -> Outcome {
         if self.dir.is_none() {
-            return self.kill_starts_in_place(may_continue);
+            return self.kill_starts_in_place(on_kill);
         }
 
+        let began = waiting::now();
         let quarter = self.options.duration.map_or(Duration::MAX, |duration| duration / 4);
         let goal = StartGoal::Learn { time_limit: quarter.max(LEARNING_TIME_MIN) };
         let needs_ok = matches!(self.judge, Judge::Keys(_)) || self.options.server.is_some();
@@ -54,82 +101,100 @@ impl KillTest<'_> {
         let aim = Aim::Whole(WholeStart { goal, settling_time, needs_ok });
         let execution = self.execute_start(Round::Learning, aim)?;
 
-        let end = match execution.site {
-            None => StartEnd::Exited,
-            Some(_) if execution.idle_time < settling_time / 2 => StartEnd::Busy,
-            Some(_) => StartEnd::Idle,
+        let learned = execution.activity.clone();
+        let needs_ok = needs_ok && execution.oks > 0;
+        let kind = match execution.site {
+            None => ProgramKind::Job { resumes: true },
+            Some(_) if execution.was_out_of_time => ProgramKind::CutShort,
+            Some(_) => ProgramKind::Service,
         };
-        let search = Search {
-            learned: execution.activity.clone(),
-            end,
-            needs_ok: needs_ok && execution.oks > 0,
-            step_count: 0,
-            undecided: None,
-            undecided_kills: Vec::new(),
+        let restart = if kind.is_job() {
+            Aim::Finish { usual_time: began.elapsed() }
+        } else {
+            let goal =
+                StartGoal::Restart { becomes_idle: execution.idle_time >= settling_time / 2 };
+            // An `ok`, or a line from the client of a server, shows at once that the program works.
+            let settling_time = if needs_ok { Duration::ZERO } else { learned.settling_time() };
+            Aim::Whole(WholeStart { goal, settling_time, needs_ok })
         };
-        self.was_learning_cut = execution.was_out_of_time;
         if let Some(failure) = self.end_round(execution, /* is_checked */ true)? {
             return Ok(Some(failure));
         }
 
-        if self.has_data_outside(&search.learned)? {
+        if self.has_data_outside(&learned)? {
             self.unrestored_dir = self.dir.take();
-            return self.kill_starts_in_place(may_continue);
+            return self.kill_starts_in_place(on_kill);
         }
-        if end == StartEnd::Exited {
-            self.runs_once = self.undisturbed_starts()?.runs_once;
+        let runs_once = kind.is_job() && self.undisturbed_starts()?.runs_once;
+        self.kind = if runs_once { ProgramKind::OneTimeJob } else { kind };
+
+        let mut deadline = self.half_time_from_now();
+        if kind.is_job() {
+            // The cycles would only restart a finished job, so they need no share of the time.
+            deadline = deadline.max(self.options.duration.and_then(|it| began.checked_add(it)));
         }
-        self.kill_restored_starts(search, may_continue)
+        self.kill_restored_starts(Search {
+            change_count: learned.change_count,
+            settling_time: LONGEST_PAUSE.max(learned.longest_gap * 2),
+            needs_ok,
+            restart,
+            deadline,
+            is_late: false,
+            on_kill,
+            undecided: None,
+        })
     }
 
-    fn kill_starts_in_place(&mut self, may_continue: MayContinue<'_>) -> Outcome {
-        for step in 0..STEPS_MAX {
-            if !may_continue(step, self.take_evidence()) {
-                break;
-            }
+    fn half_time_from_now(&self) -> Option<Instant> {
+        waiting::now().checked_add(self.options.duration? / 2)
+    }
 
+    fn kill_starts_in_place(&mut self, on_kill: &mut dyn FnMut()) -> Outcome {
+        let deadline = self.half_time_from_now();
+        self.first_start = FirstStartCoverage::TooManySteps;
+        for _ in 0..STEPS_MAX {
             let execution = self.execute_start(Round::FirstStart, Aim::FirstStart)?;
-            self.is_first_start_done = execution.killed_step.is_none();
-            let failure = self.end_round(execution, /* is_checked */ true)?;
-            if failure.is_some() || self.is_first_start_done {
-                return Ok(failure);
+            let is_done = execution.killed_step.is_none();
+            if let Some(failure) = self.end_round(execution, /* is_checked */ true)? {
+                return Ok(Some(failure));
+            }
+            on_kill();
+
+            if is_done {
+                self.first_start = FirstStartCoverage::EveryKind;
+                return Ok(None);
+            }
+            if has_passed(deadline) {
+                self.first_start = FirstStartCoverage::OutOfTime;
+                break;
             }
         }
         self.start(Round::Learning, Aim::Confirmation)
     }
 
-    /// Kills the first occurrence of each kind of step, and then the later ones outside loops.
-    fn kill_restored_starts(
-        &mut self,
-        mut search: Search,
-        may_continue: MayContinue<'_>,
-    ) -> Outcome {
-        let mut steps_max = STEPS_MAX;
-        'search: for occurrence in 1..=OCCURRENCES_MAX {
-            while self.first_steps.kinds.iter().any(|kind| !kind.is_tried) {
-                if search.step_count == steps_max
-                    || !may_continue(search.step_count, self.take_evidence())
-                {
-                    break 'search;
-                }
-                if let Some(failure) = self.kill_and_restart(&mut search, occurrence)? {
-                    return Ok(Some(failure));
-                }
-            }
-
-            self.is_first_start_done = true;
-            steps_max = steps_max.min(search.step_count + REPETITIONS_MAX);
-            for kind in &mut self.first_steps.kinds {
-                let occurs_again = kind.learned > occurrence && kind.learned <= OCCURRENCES_MAX;
-                kind.is_tried = kind.is_output || !occurs_again;
-            }
+    fn kill_restored_starts(&mut self, mut search: Search<'_>) -> Outcome {
+        // Restarts can be slow, so a test with a time limit first makes its kills without them.
+        if search.deadline.is_some()
+            && let Some(failure) = self.kill_each_step(&mut search, /* restarts */ false)?
+        {
+            return Ok(Some(failure));
+        }
+        if let Some(failure) = self.kill_each_step(&mut search, /* restarts */ true)? {
+            return Ok(Some(failure));
         }
 
-        if search.undecided.is_some() {
-            self.suspects = search.undecided_kills;
-            return Ok(search.undecided);
+        if self.first_start == FirstStartCoverage::Untested {
+            self.first_start = if search.is_late {
+                FirstStartCoverage::OutOfTime
+            } else {
+                FirstStartCoverage::TooManySteps
+            };
         }
-        if self.runs_once || matches!(self.judge, Judge::Command(_)) {
+        if let Some((failure, suspects)) = search.undecided {
+            self.history.suspects = suspects;
+            return Ok(Some(failure));
+        }
+        if self.kind == ProgramKind::OneTimeJob || matches!(self.judge, Judge::Command(_)) {
             return Ok(None);
         }
 
@@ -138,18 +203,50 @@ impl KillTest<'_> {
         self.start(Round::Learning, Aim::Confirmation)
     }
 
-    fn kill_and_restart(&mut self, search: &mut Search, occurrence: u64) -> Outcome {
-        let needs_ok = search.needs_ok;
-        let ample_time = LONGEST_PAUSE.max(search.learned.longest_gap * 2);
-        search.step_count += 1;
+    /// Kills the first occurrence of each kind of step, and then the later ones.
+    fn kill_each_step(&mut self, search: &mut Search<'_>, restarts: bool) -> Outcome {
+        // The first round of a job's loop often has nothing to destroy. The cycles cover a service's loop.
+        let loop_occurrences = if self.kind.is_job() { 2 } else { 1 };
+        let mut steps_left = STEPS_MAX;
+        for occurrence in 1..=OCCURRENCES_MAX {
+            for kind in &mut self.first_steps.kinds {
+                let last =
+                    if kind.learned > OCCURRENCES_MAX { loop_occurrences } else { kind.learned };
+                kind.is_tried = occurrence > last || (kind.is_output && occurrence > 1);
+            }
 
+            while self.first_steps.kinds.iter().any(|kind| !kind.is_tried) {
+                if steps_left == 0 || search.is_late {
+                    return Ok(None);
+                }
+                steps_left -= 1;
+                if let Some(failure) = self.kill_step(search, occurrence, restarts)? {
+                    return Ok(Some(failure));
+                }
+            }
+
+            if occurrence == loop_occurrences {
+                steps_left = steps_left.min(REPETITIONS_MAX);
+                self.first_start = if restarts {
+                    FirstStartCoverage::EveryKind
+                } else {
+                    FirstStartCoverage::LacksRestarts
+                };
+            }
+        }
+        Ok(None)
+    }
+
+    /// Kills a first start at its first untried step, checks the data, and perhaps restarts it.
+    fn kill_step(&mut self, search: &mut Search<'_>, occurrence: u64, restarts: bool) -> Outcome {
+        let Search { settling_time, needs_ok, .. } = *search;
         self.restore_start()?;
         let goal = StartGoal::Kill { occurrence };
-        let aim = Aim::Whole(WholeStart { goal, settling_time: ample_time, needs_ok });
+        let aim = Aim::Whole(WholeStart { goal, settling_time, needs_ok });
         let killed = self.execute_start(Round::FirstStart, aim)?;
+
         let has_found_step = killed.killed_step.is_some();
-        let is_complete =
-            self.runs_once && killed.activity.change_count >= search.learned.change_count;
+        let changes_left = search.change_count.saturating_sub(killed.activity.change_count);
         if !has_found_step {
             // The remaining kinds depend on chance, such as the order of threads.
             for kind in &mut self.first_steps.kinds {
@@ -157,27 +254,47 @@ impl KillTest<'_> {
             }
         }
         let failure = self.end_round(killed, /* is_checked */ true)?;
-        if failure.is_some() || !has_found_step || is_complete || search.undecided.is_some() {
+        (search.on_kill)();
+        search.is_late = has_passed(search.deadline);
+
+        // Even without time, a job must finish once, and the cycles need the files of the check.
+        let is_restart_due =
+            if search.is_late { self.kind.is_job() || self.check_lacks_files() } else { restarts };
+        let is_complete = self.kind == ProgramKind::OneTimeJob && changes_left == 0;
+        let can_restart = has_found_step && !is_complete && search.undecided.is_none();
+        if failure.is_some() || !is_restart_due || !can_restart {
             return Ok(failure);
+        }
+        self.restart(search, changes_left)
+    }
+
+    /// Restarts a program that was killed `changes_left` changes before the end of its first start.
+    fn restart(&mut self, search: &mut Search<'_>, changes_left: u64) -> Outcome {
+        let mut aim = search.restart;
+        if self.check_lacks_files()
+            && let Aim::Whole(start) = &mut aim
+        {
+            // The service has yet to create its files, so this is another first start.
+            start.settling_time = search.settling_time;
+        }
+        let restart = self.execute_start(Round::Restart, aim)?;
+
+        // A job has given up if it leaves changes out, and does no more than when it is finished.
+        let changes = restart.activity.change_count;
+        if matches!(self.kind, ProgramKind::Job { .. })
+            && changes < changes_left
+            && changes <= self.undisturbed_starts()?.second_change_count
+        {
+            self.kind = ProgramKind::Job { resumes: false };
         }
 
-        // The restart must finish a job that runs once, and must create the files that a check needs.
-        let settling_time = match &self.judge {
-            _ if self.runs_once => Duration::MAX,
-            Judge::Command(judge) if !judge.has_accepted_data => ample_time,
-            Judge::Command(_) if !needs_ok => search.learned.settling_time(),
-            // An `ok`, or a line from the client of a server, shows that the program works.
-            _ => Duration::ZERO,
-        };
-        let goal = StartGoal::Restart(search.end);
-        let failure =
-            self.start(Round::Restart, Aim::Whole(WholeStart { goal, settling_time, needs_ok }))?;
-        if !matches!(failure, Some(ProgramFailure::Undecided(_))) {
-            return Ok(failure);
+        match self.end_round(restart, /* is_checked */ true)? {
+            Some(undecided @ ProgramFailure::Undecided(_)) => {
+                search.undecided = Some((undecided, self.history.suspects.clone()));
+                Ok(None)
+            }
+            failure => Ok(failure),
         }
-        search.undecided = failure;
-        search.undecided_kills.clone_from(&self.suspects);
-        Ok(None)
     }
 
     /// Runs one start, and checks the data.
@@ -188,8 +305,8 @@ impl KillTest<'_> {
 
     /// The first start without a kill at a step shows whether the program prints.
     fn execute_start(&mut self, round: Round, aim: Aim) -> TestResult<ProgramExecution> {
-        self.extra_count += 1;
-        let seed = self.options.seed.wrapping_add(super::EXTRA_SEED_OFFSET + self.extra_count);
+        let number = self.history.all.len() as u64 + 1;
+        let seed = self.options.seed.wrapping_add(super::EXTRA_SEED_OFFSET + number);
         let execution = self.execute(round, seed, self.plan_from_start(aim))?;
         if execution.killed_step.is_none() {
             self.planner.prints_lines.get_or_insert(execution.oks > 0);
@@ -206,9 +323,11 @@ impl KillTest<'_> {
             Judge::Command(judge) => judge.reset()?,
         }
         self.unchecked.clear();
-        self.suspects.clear();
-        self.last_working = None;
-        self.was_killed = None;
+        self.history.restore_start();
         Ok(())
     }
+}
+
+fn has_passed(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| waiting::now() >= deadline)
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::activity::Activity;
-use super::execution::{Aim, ProgramExecution, ProgramOutput, StartEnd, StartGoal, WholeStart};
+use super::execution::{Aim, ProgramExecution, ProgramOutput, StartGoal, WholeStart};
 use crate::backup::{self, CheckOptions};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::kill::evidence::Replay;
@@ -26,6 +26,16 @@ pub(crate) enum ProgramFailure {
     Violation(Violation),
     /// The test is inconclusive, for the given reason.
     Undecided(String),
+}
+
+/// A judge's answer about the data.
+pub(super) enum Judgement {
+    Acceptable,
+    /// `--check` or `--dump` failed. The judge cannot tell whether a kill is the cause.
+    Rejected {
+        complaint: String,
+    },
+    Failed(ProgramFailure),
 }
 
 /// Data that violates a guarantee.
@@ -77,6 +87,8 @@ pub(crate) struct KeyJudge {
     has_server_run: bool,
     /// Whether any execution has shown that the program flushes its output.
     has_flushed: bool,
+    /// Whether a confirmed operation has changed a key, with or without a kill.
+    pub(crate) has_changed_key: bool,
     /// The number of keys that confirmed operations changed before a kill.
     pub(crate) changed: u64,
     /// The number of keys that confirmed operations set to their existing value before a kill.
@@ -115,6 +127,7 @@ impl KeyJudge {
             history,
             first_error,
             has_flushed: false,
+            has_changed_key: false,
             changed: 0,
             unchanged: 0,
         })
@@ -143,12 +156,13 @@ impl KeyJudge {
     }
 
     /// Judges the database after the executions since the last reading, and takes their
-    /// transcripts.
-    pub(crate) fn judge(
+    /// transcripts. `follows_kill` is whether a kill before these executions may explain a failure.
+    pub(super) fn judge(
         &mut self,
         runner: &CommandRunner,
         executions: &mut [ProgramExecution],
-    ) -> TestResult<Option<ProgramFailure>> {
+        follows_kill: bool,
+    ) -> TestResult<Judgement> {
         let mut transcript = Transcript::default();
         for execution in executions.iter_mut() {
             if let ProgramOutput::Operations(later) = &mut execution.output {
@@ -159,7 +173,7 @@ impl KeyJudge {
 
         let was_killed = has_kill(runner, executions);
         self.contents.replay = None;
-        let reading = self.read(runner, was_killed)?;
+        let reading = self.read(runner, was_killed || follows_kill)?;
         self.has_server_run |= transcript.oks > 0 || !matches!(reading, Reading::ServerDown(_));
         let is_missing = matches!(reading, Reading::NoStore);
         let (found, first_error) = match reading {
@@ -169,10 +183,10 @@ impl KeyJudge {
             Reading::Unreadable(_) if self.first_error.is_some() && transcript.oks == 0 => {
                 (contents::empty_contents(), None)
             }
-            Reading::Unreadable(why) => return Ok(Some(self.unreadable(&why, was_killed))),
+            Reading::Unreadable(why) => return Ok(self.unreadable(why, was_killed)),
             Reading::ServerDown(why) => {
                 let is_after_kill = self.has_server_run && was_killed;
-                return Ok(Some(ProgramFailure::server_down(&why, is_after_kill)));
+                return Ok(Judgement::Failed(ProgramFailure::server_down(&why, is_after_kill)));
             }
         };
 
@@ -181,11 +195,13 @@ impl KeyJudge {
         self.contents = found;
         if result.wrong.is_empty() {
             self.history.add_transcript(&transcript);
+            self.has_changed_key |= result.changed > 0;
             if was_killed {
                 self.changed += result.changed;
                 self.unchanged += result.unchanged;
             }
-            return Ok(Self::missing_oks(&transcript, executions));
+            let failure = Self::missing_oks(&transcript, executions);
+            return Ok(failure.map_or(Judgement::Acceptable, Judgement::Failed));
         }
 
         let may_buffer = !self.has_flushed && transcript.seems_buffered();
@@ -203,7 +219,7 @@ impl KeyJudge {
             }
             if may_buffer {
                 notes.insert(0, format!("{key}; {HOW_TO_PRINT}"));
-                return Ok(Some(ProgramFailure::Undecided(notes.join("\n  "))));
+                return Ok(Judgement::Failed(ProgramFailure::Undecided(notes.join("\n  "))));
             }
             notes.push(format!("lines may be missing from the output: {HOW_TO_PRINT}"));
         }
@@ -218,15 +234,19 @@ impl KeyJudge {
         }
 
         let what = format!("{} wrong", plural(result.wrong.len() as u64, "key"));
-        Ok(Some(ProgramFailure::Violation(Violation { what, keys: result.wrong, notes })))
+        Ok(Judgement::Failed(ProgramFailure::Violation(Violation {
+            what,
+            keys: result.wrong,
+            notes,
+        })))
     }
 
     /// Reads the database, and checks the files of a store. A dump that has worked before gets a second attempt.
-    fn read(&self, runner: &CommandRunner, was_killed: bool) -> TestResult<Reading> {
+    fn read(&self, runner: &CommandRunner, follows_kill: bool) -> TestResult<Reading> {
         let is_dump = self.source.is_dump();
         let attempt = || match self.source.read(runner) {
             // The dump has printed keys in the right format before, so the kill garbled its output.
-            Err(TestError::Usage(why)) if is_dump && was_killed && self.has_seen_key => {
+            Err(TestError::Usage(why)) if is_dump && follows_kill && self.has_seen_key => {
                 Ok(Reading::Unreadable(why))
             }
             reading => reading,
@@ -240,21 +260,23 @@ impl KeyJudge {
         }
     }
 
-    fn unreadable(&self, why: &str, was_killed: bool) -> ProgramFailure {
-        if matches!(&self.source, ContentSource::Command(dump, _) if !dump.has_passed()) {
-            return ProgramFailure::Undecided(format!(
-                "the dump has not worked in this run: {why}"
-            ));
-        }
-        if was_killed {
-            return ProgramFailure::damage(format!(
+    pub(super) fn can_read(&self, runner: &CommandRunner) -> TestResult<bool> {
+        Ok(matches!(self.read(runner, /* follows_kill */ true)?, Reading::Contents(_)))
+    }
+
+    fn unreadable(&self, why: String, was_killed: bool) -> Judgement {
+        Judgement::Failed(match &self.source {
+            ContentSource::Command(dump, _) if dump.has_passed() => {
+                return Judgement::Rejected { complaint: why };
+            }
+            ContentSource::Command(..) => {
+                ProgramFailure::Undecided(format!("the dump has not worked in this run: {why}"))
+            }
+            ContentSource::Store(_) if was_killed => ProgramFailure::damage(format!(
                 "the database cannot be read after this kill: {why}"
-            ));
-        }
-        match self.source {
-            ContentSource::Store(_) => ProgramFailure::damage(why.to_owned()),
-            ContentSource::Command(..) => ProgramFailure::Undecided(why.to_owned()),
-        }
+            )),
+            ContentSource::Store(_) => ProgramFailure::damage(why),
+        })
     }
 
     /// Returns a note if the test may be reading the wrong database.
@@ -336,10 +358,24 @@ impl CommandJudge {
 
     /// Whether the check accepted the starting contents, but now fails without any printed line.
     pub(super) fn differs_from_start(&self, runner: &CommandRunner) -> TestResult<bool> {
-        let empty = self.printed_path.with_extension("empty");
-        File::create(&empty).map_err(TestError::file("create", &empty))?;
-        let variables = [("BEACH_PRINTED", empty.as_os_str())];
-        Ok(self.accepts_start && runner.complaint(&self.command, &variables)?.is_some())
+        Ok(self.accepts_start && !self.passes_after(runner, &[])?)
+    }
+
+    /// Whether the check accepts the present contents together with the lines of only these executions.
+    pub(super) fn passes_after(
+        &self,
+        runner: &CommandRunner,
+        executions: &[&ProgramExecution],
+    ) -> TestResult<bool> {
+        let path = self.printed_path.with_extension("control");
+        let lines: Vec<&[u8]> = executions.iter().map(|it| whole_lines(it)).collect();
+        std::fs::write(&path, lines.concat()).map_err(TestError::file("write", &path))?;
+        let variables = [("BEACH_PRINTED", path.as_os_str())];
+        Ok(runner.complaint(&self.command, &variables)?.is_none())
+    }
+
+    pub(super) fn has_ever_passed(&self) -> bool {
+        self.command.has_passed()
     }
 
     /// Whether the check is known to run without a look at the printed lines.
@@ -354,17 +390,14 @@ impl CommandJudge {
     /// Judges the data after the executions since the last check.
     ///
     /// A failed check is not repeated, because its first run may have changed the data.
-    pub(crate) fn judge(
+    pub(super) fn judge(
         &mut self,
         runner: &CommandRunner,
         executions: &[ProgramExecution],
-    ) -> TestResult<Option<ProgramFailure>> {
+    ) -> TestResult<Judgement> {
         for execution in executions {
-            if let ProgramOutput::Text(text) = &execution.output {
-                let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
-                let written = self.printed.write_all(&text[..end]);
-                written.map_err(TestError::file("write", &self.printed_path))?;
-            }
+            let written = self.printed.write_all(whole_lines(execution));
+            written.map_err(TestError::file("write", &self.printed_path))?;
         }
 
         let Some(complaint) = self.run(runner)? else {
@@ -373,30 +406,20 @@ impl CommandJudge {
                 let killed = executions.iter().find(|it| it.killed_step.is_some());
                 self.first_accepted = killed.map(|it| it.activity.clone());
             }
-            return Ok(None);
+            return Ok(Judgement::Acceptable);
         };
         if !self.has_accepted_data && executions.iter().all(|it| self.is_too_early(it)) {
-            return Ok(None);
+            return Ok(Judgement::Acceptable);
         }
-
-        let failure = if !self.command.has_passed() {
-            ProgramFailure::Undecided(format!(
-                "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
-            ))
-        } else if has_kill(runner, executions)
-            || (!self.has_accepted_data && executions.iter().any(is_restart))
-        {
-            ProgramFailure::damage(format!("the check fails after this kill:\n  {complaint}"))
-        } else {
-            ProgramFailure::Undecided(format!("the check fails without a kill:\n  {complaint}"))
-        };
-        Ok(Some(failure))
+        Ok(Judgement::Rejected { complaint })
     }
 
     /// Whether a start may have ended before it had created the files that the check needs.
     fn is_too_early(&self, execution: &ProgramExecution) -> bool {
         let has_created_files = match execution.plan.aim {
-            Aim::Whole(WholeStart { goal: StartGoal::Restart(end), .. }) => end != StartEnd::Exited,
+            Aim::Whole(WholeStart { goal: StartGoal::Restart { .. }, .. }) | Aim::Finish { .. } => {
+                true
+            }
             Aim::Whole(_) => {
                 self.first_accepted.as_ref().is_some_and(|it| execution.activity.includes(it))
             }
@@ -414,8 +437,10 @@ impl CommandJudge {
     }
 }
 
-fn is_restart(execution: &ProgramExecution) -> bool {
-    matches!(execution.plan.aim, Aim::Whole(WholeStart { goal: StartGoal::Restart(_), .. }))
+fn whole_lines(execution: &ProgramExecution) -> &[u8] {
+    let ProgramOutput::Text(text) = &execution.output else { return &[] };
+    let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+    &text[..end]
 }
 
 fn has_kill(runner: &CommandRunner, executions: &[ProgramExecution]) -> bool {

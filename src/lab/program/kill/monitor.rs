@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::activity::{Activity, IDLE_ALLOWANCE};
 use super::execution::{
-    Aim, KillPlan, LONG_EXECUTION, OkGaps, OkWait, ProgramExecution, ProgramOutput, StartEnd,
-    StartGoal, WholeStart,
+    Aim, KillPlan, LONG_EXECUTION, OkGaps, OkWait, ProgramExecution, ProgramOutput, StartGoal,
+    WholeStart,
 };
 use super::kill_point::{KillPoint, KillSite, KillTrigger, ShownCall};
 use super::steps::{Step, StepCoverage, StepEvent, StepId};
@@ -223,7 +223,7 @@ impl<'c> Monitor<'c> {
         match (self.plan.aim, &self.output) {
             _ if !self.is_tracing => self.last_ok,
             // A program may print log lines while it waits for a stale lock.
-            (Aim::Whole(_) | Aim::Exit, ProgramOutput::Text(_)) => last_change,
+            (Aim::Whole(_) | Aim::Exit | Aim::Finish { .. }, ProgramOutput::Text(_)) => last_change,
             _ => last_change.max(self.last_ok),
         }
     }
@@ -248,6 +248,9 @@ impl<'c> Monitor<'c> {
                 let latest = self.began.checked_add(self.wait.time).unwrap_or(last_new_call);
                 let since = last_new_call.min(latest);
                 (since, self.wait_from(since))
+            }
+            (_, Aim::Finish { usual_time }, _) => {
+                (self.began, self.wait_from(self.began).saturating_add(usual_time * 2))
             }
             (Some(at), Aim::FirstStart | Aim::Progress | Aim::Confirmation, _) => {
                 (at, self.wait_from(at))
@@ -289,12 +292,12 @@ impl<'c> Monitor<'c> {
                 (is_settled && has_waited) || self.is_out_of_time()
             }
             StartGoal::Kill { .. } => is_settled,
-            StartGoal::Restart(end) => {
+            StartGoal::Restart { becomes_idle } => {
                 let is_repeating = self.last_progress().saturating_duration_since(last_new_call)
                     >= start.settling_time;
                 let may_be_idle = match self.wait.before_idle {
                     Some(usual) => self.activity.includes(usual),
-                    None => end == StartEnd::Idle && self.last_change.is_some(),
+                    None => becomes_idle && self.last_change.is_some(),
                 };
                 let is_quiet =
                     last_new_call.elapsed() >= start.settling_time.saturating_add(IDLE_ALLOWANCE);
@@ -487,7 +490,10 @@ impl<'c> Monitor<'c> {
             (Aim::Whole(WholeStart { goal: StartGoal::Kill { occurrence }, .. }), _) => {
                 return is_untried && step.is_some_and(|id| self.is_occurrence(id, occurrence));
             }
-            (Aim::Whole(_) | Aim::Progress | Aim::Confirmation | Aim::Exit, _)
+            (
+                Aim::Whole(_) | Aim::Progress | Aim::Confirmation | Aim::Exit | Aim::Finish { .. },
+                _,
+            )
             | (Aim::Point, KillTrigger::Delay(_)) => return false,
             (Aim::Point, planned @ KillTrigger::Halfway(..)) => return place == planned,
             (Aim::Point, KillTrigger::Call(target, number)) => {

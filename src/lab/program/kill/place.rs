@@ -40,6 +40,9 @@ pub(super) trait OwnDir {
     /// Remembers the contents again on which the program last worked.
     fn go_back_to_working(&mut self);
 
+    /// Remembers the starting contents again.
+    fn go_back_to_start(&mut self);
+
     /// Keeps the remembered and the present contents, and returns their paths in that order.
     fn keep(&mut self) -> TestResult<[PathBuf; 2]>;
 }
@@ -185,6 +188,10 @@ mod linux {
 
         fn go_back_to_working(&mut self) {
             self.remembered.clone_from(&self.working);
+        }
+
+        fn go_back_to_start(&mut self) {
+            self.remembered.clone_from(&self.starting);
         }
 
         fn keep(&mut self) -> TestResult<[PathBuf; 2]> {

@@ -125,7 +125,8 @@ impl KillPlanner {
             | Aim::Progress
             | Aim::Confirmation
             | Aim::Whole(_)
-            | Aim::Exit => {}
+            | Aim::Exit
+            | Aim::Finish { .. } => {}
             Aim::Step(id, _) => {
                 if !is_at_call {
                     self.coverage.kinds[id].misses += 1;

@@ -6,7 +6,7 @@
 
 use beachdb::lab::SeededRng;
 
-use super::Trial;
+use super::{Trial, chosen_seeds};
 use crate::support::by_tier;
 
 /// In the scripts, `@` stands for a place where a variant may add noise.
@@ -94,11 +94,7 @@ fn check_variant(seed: u64) {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn chatter_and_pace_do_not_change_a_verdict() {
-    let chosen = std::env::var("BEACH_VARIANTS").ok().and_then(|text| {
-        let (start, end) = text.split_once("..")?;
-        Some(start.parse().ok()?..end.parse().ok()?)
-    });
-    let seeds: Vec<u64> = chosen.unwrap_or(0..by_tier(3, 30)).collect();
+    let seeds = chosen_seeds("BEACH_VARIANTS", 0..by_tier(3, 30));
 
     // The variants mostly wait, so several run at once.
     for group in seeds.chunks(10) {

@@ -1,0 +1,178 @@
+//! The executions of a kill test so far. Every claim of the report is derived from them.
+
+use std::ops::Range;
+
+use super::execution::{ProgramExecution, ProgramOutput};
+use super::kill_point::{KillPoint, KillSite};
+use crate::lab::kill::evidence::{Evidence, Verdict};
+use crate::lab::program::commands::CommandRunner;
+
+/// The purpose of an execution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Round {
+    /// Shows what the program does at its first start, if nothing disturbs it.
+    Learning,
+    FirstStart,
+    /// Shows whether the program works after a kill of its first start.
+    Restart,
+    /// The cycle with this number, counted from 1.
+    Cycle(u64),
+    /// Shows whether the program still works after the last cycle.
+    LastStart,
+}
+
+/// The facts that a report needs to describe an execution, and to repeat it.
+#[derive(Clone, Debug)]
+pub(crate) struct PastExecution {
+    pub(crate) round: Round,
+    pub(crate) seed: u64,
+    /// Where the program was killed. `None` if it exited by itself.
+    pub(crate) site: Option<KillSite>,
+    /// Whether the program finished, and its server was then killed.
+    pub(crate) is_server_kill: bool,
+    /// The kill point that repeats the execution.
+    pub(crate) repeat_point: KillPoint,
+    pub(crate) evidence: Evidence,
+    pub(super) oks: u64,
+    pub(crate) has_changed_file: bool,
+    /// Whether the program acknowledged a write, and did not fail afterwards.
+    has_worked: bool,
+    /// See [`ProgramExecution::is_past_startup`].
+    pub(super) is_past_startup: bool,
+    /// Whether the user's server, if there is one, came up.
+    pub(super) has_server_run: bool,
+}
+
+impl PastExecution {
+    pub(super) fn new(
+        round: Round,
+        seed: u64,
+        execution: &ProgramExecution,
+        runner: &CommandRunner,
+    ) -> PastExecution {
+        let planned = execution.plan.point;
+        let repeat_point = match &execution.site {
+            Some(site) => site.repeat_point,
+            // The test must wait for a line that never comes, so that the program exits again.
+            None => KillPoint { oks: planned.oks.max(execution.oks + 1), ..planned },
+        };
+        PastExecution {
+            round,
+            seed,
+            site: execution.site.clone(),
+            is_server_kill: execution.ends_with_server_kill(runner),
+            repeat_point,
+            evidence: evidence_of(round, execution),
+            oks: execution.oks,
+            has_changed_file: execution.has_changed_file,
+            has_worked: execution.has_started && !execution.has_failed(),
+            is_past_startup: execution.is_past_startup(),
+            has_server_run: runner.server_failure().is_none(),
+        }
+    }
+
+    pub(crate) fn was_killed(&self) -> bool {
+        self.site.is_some()
+    }
+
+    /// Whether the program or its server was killed.
+    pub(super) fn ends_with_kill(&self) -> bool {
+        self.was_killed() || self.is_server_kill
+    }
+
+    pub(super) fn has_made_progress(&self) -> bool {
+        self.oks > 0 || self.has_changed_file
+    }
+}
+
+/// The executions in order. The other fields are indices into `all`.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    pub(crate) all: Vec<PastExecution>,
+    /// The last execution that began with the starting contents.
+    pub(super) restored: usize,
+    /// The executions that would explain a failure now. They begin after the last passed check.
+    pub(super) suspects: Range<usize>,
+    /// The first suspect at the last kill of a program that still made progress.
+    pub(super) last_working: Option<usize>,
+}
+
+impl History {
+    pub(super) fn push(&mut self, execution: PastExecution) {
+        self.all.push(execution);
+        self.suspects.end = self.all.len();
+    }
+
+    pub(crate) fn suspects(&self) -> &[PastExecution] {
+        &self.all[self.suspects.clone()]
+    }
+
+    pub(super) fn clear_suspects(&mut self) {
+        self.suspects = self.all.len()..self.all.len();
+    }
+
+    /// Notes that the next execution begins with the starting contents.
+    pub(super) fn restore_start(&mut self) {
+        self.restored = self.all.len();
+        self.last_working = None;
+        self.clear_suspects();
+    }
+
+    pub(crate) fn any(&self, test: impl Fn(&PastExecution) -> bool) -> bool {
+        self.all.iter().any(test)
+    }
+
+    /// Returns the executions that have produced the present data.
+    pub(super) fn since_start(&self) -> &[PastExecution] {
+        &self.all[self.restored..]
+    }
+
+    /// Whether any kill has contributed to the present data.
+    pub(super) fn has_kill(&self) -> bool {
+        self.since_start().iter().any(PastExecution::ends_with_kill)
+    }
+
+    /// Whether the program has ever exited by itself.
+    pub(crate) fn has_exited(&self) -> bool {
+        self.any(|it| !it.was_killed())
+    }
+
+    /// Whether the program has worked on the data of an execution that exited by itself.
+    pub(super) fn has_started_twice(&self) -> bool {
+        self.since_start().windows(2).any(|pair| !pair[0].was_killed() && pair[1].has_worked)
+    }
+
+    /// Whether the program has exited without any work after a kill, and has done none since.
+    pub(super) fn has_stopped_working(&self, is_tracing: bool) -> bool {
+        let is_idle =
+            |it: &PastExecution| if is_tracing { !it.has_changed_file } else { it.oks == 0 };
+        let pairs = self.since_start().windows(2).rev();
+        pairs
+            .take_while(|pair| is_idle(&pair[1]))
+            .any(|pair| pair[0].was_killed() && !pair[1].was_killed())
+    }
+}
+
+/// Returns the evidence of an execution that has not been judged yet.
+fn evidence_of(round: Round, execution: &ProgramExecution) -> Evidence {
+    let label = match round {
+        Round::Learning => "learn".to_owned(),
+        Round::FirstStart => "first".to_owned(),
+        Round::Restart | Round::LastStart => "again".to_owned(),
+        Round::Cycle(cycle) => cycle.to_string(),
+    };
+    let acknowledged = match execution.output {
+        ProgramOutput::Operations(_) => execution.confirmed(),
+        ProgramOutput::Text(_) => execution.oks,
+    };
+    Evidence {
+        label,
+        pid: execution.pid,
+        killed_at: execution.site.as_ref().map(KillSite::brief),
+        background_work: None,
+        acknowledged,
+        in_flight: execution.in_flight(),
+        replay: None,
+        verdict: Verdict::Open,
+    }
+}

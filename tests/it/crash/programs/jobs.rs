@@ -1,0 +1,109 @@
+//! What the kill test claims about a job, and about a run that had too little time.
+
+use super::{Trial, repeat_command};
+
+const NO_DUPLICATES: &str =
+    "--setup 'echo 0 > done; : > out' --check '! sort out | uniq -d | grep .'";
+
+/// Returns a job that appends a row, saves its position, and then runs `after_row`. A kill between
+/// the first two steps repeats a row, unless `prologue` cuts the output back.
+fn import(prologue: &str, row_count: u64, after_row: &str) -> String {
+    format!(
+        "n=$(cat done); {prologue}
+        while [ $n -lt {row_count} ]; do
+            n=$((n + 1)); echo $((n + 100)) >> out; echo $n > new; mv new done; {after_row}
+        done"
+    )
+}
+
+#[test]
+fn damage_after_the_restart_names_the_kill_and_keeps_the_data() {
+    let trial = Trial::empty();
+    let (_, err) = trial.test(&format!("--dir d {NO_DUPLICATES}"), &import("", 3, "echo saved"), 7);
+
+    assert!(err.contains("the first start, killed at the system call openat (new)"), "{err}");
+    assert_eq!(trial.run("cat d.failed/1/out d.failed/2/out", 0).0, "101\n101\n102\n103\n");
+    trial.run(repeat_command(&err), 7);
+}
+
+#[test]
+fn a_check_that_rejects_two_undisturbed_runs_gets_no_verdict() {
+    let options = format!("--dir d {NO_DUPLICATES}");
+    let (_, err) = Trial::empty().test(&options, "echo row >> out; echo saved", 4);
+    assert!(err.contains("also after two runs without a kill"), "{err}");
+}
+
+#[test]
+fn without_a_directory_earlier_kills_are_only_suspected() {
+    let (_, err) = Trial::empty().test(
+        &format!("{NO_DUPLICATES} --kill-at 0:openat:2,1:any:1"),
+        &import("", 3, ""),
+        4,
+    );
+    assert!(err.contains("earlier kills may be the cause") && err.contains("--dir"), "{err}");
+}
+
+/// The dump skips an unfinished last line, but the restart appends its next record to that line.
+#[test]
+fn a_dump_that_fails_after_the_restart_is_a_violation() {
+    let options =
+        r#"--dir d --setup ': > db' --dump '! grep -q kk db && head -n $(wc -l < db) db'"#;
+    let script = r"say k $BEACH_SEED; printf k >> db; printf '\t%s\n' $BEACH_SEED >> db; echo ok";
+    let (_, err) = Trial::empty().test(options, script, 7);
+    assert!(err.contains("the first start, killed") && err.contains("cannot be read"), "{err}");
+}
+
+#[test]
+fn a_finished_job_passes_and_only_a_stale_lock_gets_the_warning() {
+    let options = format!("--dir d --cycles 6 {NO_DUPLICATES}");
+    let cut = "[ $n = 3 ] || truncate -s $((n * 4)) out";
+    let (objects, err) = Trial::empty().test(&options, &import(cut, 3, "echo saved"), 0);
+    assert_eq!(err, "");
+    assert_eq!(objects.last().expect("a summary")["exited"], true);
+
+    let locking = import(&format!("mkdir lock || exit 0; {cut}"), 3, "echo saved");
+    let (_, err) = Trial::empty().test(&options, &format!("{locking}; rmdir lock"), 0);
+    assert!(err.contains("without doing any work"), "{err}");
+}
+
+#[test]
+fn the_summary_says_that_a_program_never_exited() {
+    let trial = Trial::empty();
+    trial.script("while echo row >> log; do echo saved; done");
+    let (out, _) = trial.run("beach-crash run --cycles 2 --check true -- sh w.sh", 0);
+    assert!(out.contains("the program never exited"), "{out}");
+}
+
+/// The job is taken for a service, and its check looks only at the final result.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_long_job_that_finishes_in_a_late_cycle_gets_its_verdict() {
+    let check = "[ ! -e finished ] || ! sort out | uniq -d | grep .";
+    let options = format!("--dir d --setup 'echo 0 > done' --check '{check}'");
+    let script = import("", 80, "echo saved; sleep 0.05") + "; : > finished";
+
+    let trial = Trial::empty();
+    let (_, err) = trial.test(&options, &script, 7);
+    assert!(err.contains("then cycle") && err.contains("earlier starts"), "{err}");
+    trial.run(repeat_command(&err), 7);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn with_a_duration_the_kills_come_before_the_restarts() {
+    let options = "--dir d --duration 20 --setup 'date > state' --check 'test -s state'";
+    let script = "echo $$ > pid; echo started; while sleep 2; do date > state; echo saved; done";
+    Trial::empty().test(options, script, 7);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_short_duration_gives_no_verdict_only_if_no_kill_reached_the_work() {
+    let options = "--dir d --duration 4 --check true";
+    let work = "while echo row >> log; do sleep 0.02; done";
+    let (_, err) = Trial::empty().test(options, &format!("echo $$ > pid; sleep 20; {work}"), 4);
+    assert!(err.contains("the time ended before"), "{err}");
+
+    let (_, err) = Trial::empty().test(options, work, 0);
+    assert!(err.contains("raise --duration"), "{err}");
+}
