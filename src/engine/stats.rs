@@ -250,3 +250,9 @@ pub struct DroppedTail {
     /// Why the bytes were dropped.
     pub reason: String,
 }
+
+impl DroppedTail {
+    /// The reason for which a whole WAL is dropped.
+    pub(crate) const IGNORED_WAL: &str =
+        "the previous WAL was never finished, as after an interrupted recovery or a power loss";
+}

@@ -108,7 +108,7 @@ pub struct LogTotals {
 
 impl LogTotals {
     /// Returns how the WAL ends. `expect` must be the same value that was used to read the WAL.
-    pub(super) fn ending(&self, expect: &FileExpectation) -> LogEnding {
+    pub(crate) fn ending(&self, expect: &FileExpectation) -> LogEnding {
         let LogPrefix { end: valid_end, is_ended, is_broken, .. } = self.prefix;
         LogEnding {
             recorded_end: expect.end,

@@ -250,6 +250,9 @@ fn dump_log(
     drop(bar);
     printer.flush(dump.out)?;
     let totals = read?;
+    if let Some(view) = &mut printer.view {
+        view.explain_copied_writes(dump.out, &totals, expect)?;
+    }
     printer.end_of_file(dump, file.path(), &totals)?;
     add(all, &totals);
     Ok(totals.damaged == 0)

@@ -136,8 +136,13 @@ fn server_lock_error(_: &Path, _: &Error) -> Option<CommandError> {
 
 pub(crate) fn report_dropped(recovery: &Recovery, mut report: impl FnMut(String)) {
     for tail in &recovery.dropped {
+        let what = if tail.reason == crate::DroppedTail::IGNORED_WAL {
+            "an ignored WAL, including its unused space"
+        } else {
+            "a torn tail and the unused space after it"
+        };
         report(format!(
-            "{}@{:#x}: dropped {} bytes of a torn tail and the unused space after it ({}); no fsync is recorded for them, so a crash can explain this",
+            "{}@{:#x}: dropped {} bytes of {what} ({}); no fsync is recorded for them, so a crash can explain this",
             tail.path.display(),
             tail.offset,
             tail.bytes,

@@ -168,7 +168,7 @@ fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
 fn dropped_whole_log(log: &LogFacts) -> DroppedTail {
     let offset = FIRST_FRAME;
     let bytes = log.scan.size - offset;
-    let reason = "the WAL is unsynced, and an earlier WAL is truncated".to_owned();
+    let reason = DroppedTail::IGNORED_WAL.to_owned();
     DroppedTail { path: log.path.clone(), offset, bytes, reason }
 }
 

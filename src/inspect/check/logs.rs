@@ -128,13 +128,15 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             continue;
         }
 
-        // A crash truncated this WAL, so recovery ignores all later WALs.
+        // A crash left this WAL unfinished, so recovery ignores all later WALs.
         for next in logs[index + 1..].iter().filter(|next| next.totals.frames > 0) {
             let start = HEADER_SIZE as u64;
             let end = next.totals.prefix.end;
-            let what =
-                format!("recovery ignores this WAL, because WAL {} is truncated", log.log.number);
-            let why = "no fsync is recorded for these bytes, so a crash can explain this";
+            let what = format!(
+                "recovery ignores this WAL, because WAL {} was never finished",
+                log.log.number
+            );
+            let why = "no fsync is recorded for these bytes, so an interrupted recovery or a power loss can explain this";
             let torn = next.finding(Code::LogTorn, what).at(start, end - start);
             found.push(torn.because(why));
         }

@@ -38,6 +38,47 @@ fn the_row_of_a_programs_fatal_kill_names_its_call() {
 }
 
 #[test]
+fn the_passing_kills_of_a_first_start_share_a_line_and_a_long_name_keeps_its_end() {
+    let name = format!("{}.wal", "0".repeat(60));
+    let job = format!("sh -c 'echo 1 > a; echo 1 > {name}'");
+    let test = r"beach-crash run --pretty --dir d --check '! find . -name \*.wal -empty | grep .'";
+    let shown = printed(&TestDir::new(), &format!("{test} -- {job}"), 7);
+
+    let lines: Vec<&str> = shown.lines().collect();
+    assert_eq!(lines[0], "The first start survived 3 kills.", "{shown}");
+    assert!(lines[2].contains("000.wal ") && lines[2].ends_with("FAILED"), "{shown}");
+}
+
+#[test]
+fn a_row_says_that_a_flush_or_a_compaction_was_in_progress() {
+    let shown = printed(&TestDir::new(), "beach-crash run --cycles 60 --seed 3 --pretty", 0);
+    let is_busy = |row: &str| row.contains("  flush") || row.contains("  compaction");
+    assert!(shown.lines().any(|row| is_busy(row) && row.ends_with("  ok")), "{shown}");
+}
+
+/// The first kill leaves a write without its fsync. The second comes when recovery has copied it.
+#[test]
+fn an_interrupted_recovery_is_not_called_a_torn_tail() {
+    let kill = "beach-crash run --check true --cycles 1 --kill-at";
+    let place = prepared(&format!("beach put apple 1; {kill} 0:fdatasync:1 -- beach put banana 2"));
+
+    let mut copy_count = 0;
+    for call in 1..=5 {
+        let script = format!(
+            "cp -a s s{call}; export BEACH_DB=s{call}; {kill} 0:fdatasync:{call} -- beach put cherry 3 || true
+            beach-walDump --pretty; beach check; beach put date 4"
+        );
+        let shown = printed(&place, &script, 0);
+        let is_copied = shown.matches("banana").count() > 1;
+        let explanations = shown.matches("interrupted recovery").count();
+        assert_eq!(explanations, if is_copied { 3 } else { 0 }, "{shown}");
+        assert!(!shown.contains("torn tail") && !shown.contains("truncated"), "{shown}");
+        copy_count += usize::from(is_copied);
+    }
+    assert!(copy_count > 0);
+}
+
+#[test]
 fn every_kill_while_opening_interrupts_a_call_of_the_recovery() {
     let shown = printed(&TestDir::new(), "beach-crash run --cycles 25 --seed 3 --json", 0);
     let summary: Value = serde_json::from_str(shown.lines().last().expect("a line")).expect("JSON");

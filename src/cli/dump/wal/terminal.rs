@@ -1,5 +1,7 @@
 //! The terminal view of WALs: one row per operation, with corruption in place, and a summary.
 
+use std::path::PathBuf;
+
 use super::filter::{RecordFilter, Shown};
 use super::keyspace_names::KeyspaceNames;
 use super::rows::{self, Row};
@@ -8,14 +10,14 @@ use crate::cli::dump::{attributes_text, hex_dump};
 use crate::cli::output::{BOLD, PLAIN, RED, YELLOW};
 use crate::cli::view::{PagedTable, print_wrapped, unclosed_notice};
 use crate::cli::{CliResult, Dump, Output, Status, finding, plural};
-use crate::inspect::frames::{Hole, HoleClass};
+use crate::inspect::frames::{FileExpectation, Hole, HoleClass};
 use crate::inspect::ingests::Ingest;
 use crate::inspect::unclosed::LogEnd;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
 use crate::inspect::{Finding, Op};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
-use crate::{Attributes, Keyspace};
+use crate::{Attributes, Keyspace, SeqNo};
 
 /// The most bytes of a corrupt region that are shown.
 const UNVERIFIED_SIZE_MAX: u64 = 150;
@@ -37,6 +39,8 @@ pub(super) struct TerminalView {
     ingests_shown: u64,
     torn_tails: u64,
     end: LogEnd,
+    /// The path and the last sequence number of the latest live WAL that was never finished.
+    unfinished: Option<(PathBuf, SeqNo)>,
     /// The sentences about WALs that are not closed, for the summary.
     notices: Vec<String>,
 }
@@ -56,6 +60,7 @@ impl TerminalView {
             ingests_shown: 0,
             torn_tails: 0,
             end: LogEnd::default(),
+            unfinished: None,
             notices: Vec::new(),
         }
     }
@@ -235,6 +240,32 @@ impl TerminalView {
             self.table.text(out, PLAIN, format!("  |{}|", hex_dump::as_text(line)))?;
         }
         Ok(())
+    }
+
+    /// Says so if the WAL that was just read repeats the writes of an unfinished WAL of its store.
+    pub(super) fn explain_copied_writes(
+        &mut self,
+        out: &mut Output,
+        totals: &LogTotals,
+        expect: &FileExpectation,
+    ) -> CliResult<()> {
+        let Some((first, last, _)) = totals.prefix.seqnos else { return Ok(()) };
+        if expect.id.is_none() || totals.ending(expect).is_complete() {
+            return Ok(());
+        }
+
+        let path = &self.end.path;
+        let is_copy = self.unfinished.as_ref().is_some_and(|(earlier, upto)| {
+            earlier.parent() == path.parent() && earlier < path && first <= *upto
+        });
+        if !is_copy || totals.promised > 0 {
+            self.unfinished = Some((path.clone(), last));
+            return Ok(());
+        }
+
+        self.print_title(out)?;
+        let text = "An interrupted recovery copied these writes from an earlier WAL. The next recovery ignores this copy.";
+        self.table.text(out, YELLOW, text.to_owned())
     }
 
     pub(super) fn end_of_file(&mut self, out: &mut Output) -> CliResult<()> {
