@@ -1,8 +1,6 @@
 //! The buffers that each thread reuses to read data blocks.
 //!
-//! A reused buffer is still in the CPU cache, and need not be zeroed. Reuse also keeps a cached
-//! block's memory in the allocator's arena that it came from. Otherwise each thread that loads
-//! blocks could grow its own arena to the size of the whole block cache.
+//! A reused buffer is still in the CPU cache, and need not be zeroed.
 
 use std::cell::Cell;
 

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::buffers::SpareBuffer;
+use super::buffers::{BUFFER_SIZE_MAX, SpareBuffer};
 use super::columns::Columns;
 use super::{Builder, CONTENT_SIZE_MAX, FLAG_WIDE, HEADER_SIZE, HUGE_SIZE};
 use crate::format::coding::ByteReader;
@@ -161,9 +161,17 @@ impl Block {
         std::mem::take(&mut self.content)
     }
 
-    /// Frees the unused capacity of the block's buffer.
+    /// Gives the block an allocation of its exact size.
+    ///
+    /// A small block is copied. Shrinking it in place would leave a hole behind it that no later
+    /// buffer fits into, and a block cache would then take twice its size.
     pub(crate) fn shrunk(mut self) -> Block {
-        self.content.shrink_to_fit();
+        if self.size() > BUFFER_SIZE_MAX {
+            self.content.shrink_to_fit();
+        } else if self.size() < self.content.capacity() {
+            let exact = self.content.clone();
+            SpareBuffer::Content.keep(std::mem::replace(&mut self.content, exact));
+        }
         self
     }
 

@@ -335,3 +335,32 @@ fn a_get_reads_partial_filters_and_indexes_while_memory_is_short() -> Result<()>
     }
     Ok(())
 }
+
+/// The reader is a process of its own, so that its heap has served nothing else.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn cached_blocks_of_mixed_sizes_leave_no_holes_in_the_heap() {
+    const BUDGET: u64 = 16 << 20;
+    const KEY_COUNT: u64 = 12_000;
+    child::run_ok(|home| {
+        let dir = &home.join("store");
+        let mut rng = beachdb::lab::SeededRng::new(1, 0);
+        let db = without_compactions().memory_size(4 << 20).open(dir).expect("a store");
+        let mut ingest = db.ingest_writer().expect("an ingest");
+        for n in 0..KEY_COUNT {
+            let size = rng.one_of(&[100, 100, 500, 3000, 3000, 12_000]) + rng.below(100);
+            ingest.put(key(n), crate::support::noise(n, size as usize)).expect("a put");
+        }
+        ingest.commit().and_then(|_| db.close()).expect("a commit");
+
+        let resident = || beachdb::runtime::usage::rss_bytes().expect("its memory");
+        let before = resident();
+        let db = Options::new().memory_size(BUDGET).open_read_only(dir).expect("a store");
+        for _ in 0..300_000 {
+            db.get(key(rng.below(KEY_COUNT))).expect("a get");
+        }
+        let growth = resident() - before;
+        assert!(growth < BUDGET * 13 / 10, "{growth} bytes");
+    });
+}
