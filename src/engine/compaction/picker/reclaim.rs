@@ -222,6 +222,11 @@ impl Survey {
         plan
     }
 
+    /// Whether any SSTable is worth a rewrite.
+    pub(crate) fn has_candidates(&self) -> bool {
+        self.tables.iter().any(|table| table.gain() >= GAIN_MIN)
+    }
+
     /// Returns every SSTable that is worth a rewrite, with the worst one first.
     pub(crate) fn into_candidates(mut self) -> Vec<TableSample> {
         self.tables.retain(|table| table.gain() >= GAIN_MIN);

@@ -107,9 +107,10 @@ impl StoreWriter {
             || self.expiry_awaits_flush(horizon.now_ms(), next_expiry_ms, is_exact);
 
         let mut state = self.compactions.state.lock();
-        let is_within_limit =
-            survey.headroom(limit) >= 0.0 && dense.tables.is_empty() && !needs_flush;
-        state.garbage.headroom = (is_within_limit && !is_held).then_some(headroom);
+        let needs_no_rewrite =
+            survey.headroom(limit) >= 0.0 || (is_exact && !survey.has_candidates());
+        let is_settled = needs_no_rewrite && dense.tables.is_empty() && !needs_flush;
+        state.garbage.headroom = (is_settled && !is_held).then_some(headroom);
         state.garbage.next_expiry_ms = next_expiry_ms;
         state.garbage.needs_flush = needs_flush;
         // A waiting caller flushes the memtable itself.

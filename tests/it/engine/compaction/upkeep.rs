@@ -145,3 +145,34 @@ fn an_sstable_that_soon_expires_whole_is_not_rewritten() {
 
     assert_eq!((size(&db), db.stats().compacted_bytes_out), (0, 0));
 }
+
+/// The uncompressed tombstones in L0 exceed the limit on garbage, but no SSTable is worth a rewrite.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn an_idle_store_whose_garbage_is_not_worth_a_rewrite_stops_reading() {
+    let machine = Machine::new();
+    let db = machine.options().open(DIR).expect("a store");
+    let mut puts = beachdb::WriteBatch::new();
+    let mut deletes = beachdb::WriteBatch::new();
+    for n in 0..300_000 {
+        let url = format!(
+            "https://shop.example/products/{:06}/reviews?language=en&sort=newest&page={}",
+            n / 5,
+            n % 5
+        );
+        puts.put(&url, "");
+        if n % 10 == 0 {
+            deletes.delete(&url);
+        }
+    }
+
+    for batch in [puts, deletes] {
+        db.write(batch, beachdb::Durability::Buffered).expect("a write");
+        db.flush().expect("a flush");
+        machine.idle_for_minutes(30);
+    }
+
+    machine.take_bytes_read();
+    machine.idle_for_minutes(10);
+    assert_eq!(machine.take_bytes_read(), 0);
+}
