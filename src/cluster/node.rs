@@ -270,6 +270,13 @@ impl Replica {
         self.shared.leader().is_some_and(|(number, _)| number != self.shared.me.node)
     }
 
+    /// Returns how many copies of a write the leader holds to replicate it: one for its own Raft log,
+    /// and two for the message to each other member.
+    pub(crate) fn copies_of_a_write(&self) -> usize {
+        let members = self.shared.metrics().map(|it| it.membership_config.nodes().count());
+        1 + 2 * members.unwrap_or(1).saturating_sub(1)
+    }
+
     /// Whether this server is in contact with a leader that reaches a majority.
     pub(crate) fn has_leader(&self) -> bool {
         self.shared.working_leader().is_some()

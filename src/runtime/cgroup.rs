@@ -7,11 +7,17 @@ use std::sync::LazyLock;
 
 /// Returns the limit in bytes, or `None` if there is none. The files are read only once.
 pub(crate) fn memory_limit() -> Option<u64> {
-    static LIMIT: LazyLock<Option<u64>> = LazyLock::new(|| {
-        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-        lowest_limit(&groups, |file| fs::read_to_string(file).ok())
-    });
-    if cfg!(target_os = "linux") { *LIMIT } else { None }
+    static LIMIT: LazyLock<Option<u64>> = LazyLock::new(current_memory_limit);
+    *LIMIT
+}
+
+/// Like [`memory_limit`], but reads the files again.
+pub(crate) fn current_memory_limit() -> Option<u64> {
+    if !cfg!(target_os = "linux") {
+        return None;
+    }
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    lowest_limit(&groups, |file| fs::read_to_string(file).ok())
 }
 
 /// Returns the lowest limit of the process's group and its ancestors. `groups` is the text of
@@ -35,7 +41,8 @@ fn lowest_limit(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<
 
     let groups = Path::new(group.trim_start_matches('/')).ancestors();
     let limits = groups.filter_map(|group| read(&Path::new(mount).join(group).join(name)));
-    limits.filter_map(|text| text.trim().parse().ok()).min()
+    // Version 1 states a missing limit as a number just below 2^63.
+    limits.filter_map(|text| text.trim().parse().ok()).filter(|limit| *limit < 1 << 62).min()
 }
 
 #[cfg(all(test, unix))]
@@ -64,5 +71,6 @@ mod tests {
     fn a_container_with_version_1_finds_its_limit_at_the_root_of_the_mount() {
         let groups = "5:cpu,cpuacct:/docker/1f\n4:memory:/docker/1f\n0::/\n";
         assert_eq!(limit(groups, &[("memory/memory.limit_in_bytes", "700")]), Some(700));
+        assert_eq!(limit(groups, &[("memory/memory.limit_in_bytes", "9223372036854771712")]), None);
     }
 }

@@ -11,20 +11,19 @@ pub(crate) fn release_free_pages() {
     }
 }
 
-/// Allocations of at least this size are mapped separately, and returned to the system when freed.
-#[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
-const MAPPED_MIN: libc::c_int = 1 << 20;
-
 /// Makes the C library return large buffers to the system when they are freed.
 ///
 /// Otherwise glibc raises its mmap threshold when the first large buffer is freed. From then on it
 /// keeps freed buffers of that size, up to 32 MiB, in each thread's heap. A server that once
 /// handled many large values would keep hundreds of megabytes forever.
+///
+/// Under a memory limit, the kept buffers count as used, so smaller ones are returned too.
 #[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 pub(crate) fn pin_mmap_threshold() {
+    let mapped_size_min = if super::free_memory::has_limit() { 128 << 10 } else { 1 << 20 };
     // SAFETY: `mallopt` takes only two integers. A C library that does not support the option
     // changes nothing.
-    unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_MIN) };
+    unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, mapped_size_min) };
 }
 
 #[cfg(test)]

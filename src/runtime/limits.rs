@@ -26,11 +26,12 @@ pub fn open_files_max() -> u64 {
 /// The limit of `ulimit -d`, in bytes. Only Linux applies it to all allocations.
 pub(crate) fn data_size_max() -> Option<u64> {
     static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
-    if cfg!(target_os = "linux") {
-        *LIMIT.get_or_init(|| getrlimit(Resource::Data).current)
-    } else {
-        None
-    }
+    *LIMIT.get_or_init(current_data_size_max)
+}
+
+/// Like [`data_size_max`], but notices a change since the process started.
+pub(crate) fn current_data_size_max() -> Option<u64> {
+    if cfg!(target_os = "linux") { getrlimit(Resource::Data).current } else { None }
 }
 
 /// Raises the limit on open files to the hard limit, and on macOS to at most 10,240. The tools open

@@ -8,6 +8,7 @@ use super::commands::{UNDONE, UNMET};
 use super::limits::NAME_SIZE_MAX;
 use super::resp::client::{RespValue, write_request};
 use crate::operation::{self, BatchEnd, OperationResult, PendingBatch};
+use crate::server::request_error::error_code;
 
 /// A batch is sent in chunks of about this many bytes. The replies to one chunk are read before the
 /// next chunk is sent.
@@ -164,6 +165,7 @@ fn parse_untyped_abort(text: &str) -> Option<Failure> {
     let (number, why) = text.strip_prefix(UNDONE)?.split_once(": ")?;
     let kind = match why {
         UNMET | "ERR no such key" => FailureKind::Unmet,
+        _ if error_code(why) == "OOM" => FailureKind::Store { why: why.to_owned() },
         _ => FailureKind::InvalidArgument { why: why.trim_start_matches("ERR ").to_owned() },
     };
     Some(Failure { command: Some(number.parse().ok()?), kind })

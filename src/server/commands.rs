@@ -28,7 +28,7 @@ pub(crate) use transactions::{EXEC, UNDONE, UNMET};
 use super::clients::client::{ClientSession, QueuedRequests};
 use super::limits::{NAME_SIZE_MAX, STRING_SIZE_MAX};
 use super::number::parse_integer;
-use super::request_error::{RequestError, WRONG_TYPE, refuse};
+use super::request_error::{RequestError, WRONG_TYPE, over_limit, refuse};
 use super::resp::parser::Arguments;
 use super::resp::reply::Reply;
 use super::state::ServerState;
@@ -488,7 +488,7 @@ fn is_string(value: &Value) -> bool {
 
 fn check_size(size: usize) -> Result<(), RequestError> {
     if size > STRING_SIZE_MAX {
-        return refuse("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+        return over_limit("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
     }
     Ok(())
 }

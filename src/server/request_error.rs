@@ -10,6 +10,11 @@ use crate::runtime::free_memory;
 pub(crate) enum RequestError {
     /// The error for the client, which begins with its code.
     Error(Cow<'static, str>),
+    /// Like `Error`, for a command that has met a limit of the server. It rolls back a whole
+    /// transaction or script, because a client cannot foresee which of its commands that will be.
+    OverLimit(Cow<'static, str>),
+    /// The limit is that of the process's memory, so a later attempt may succeed.
+    OutOfMemory,
     /// The command needs data that is not in memory. Nothing has changed.
     NotInMemory,
     /// The command writes too much or takes too long to run on this thread, because other clients
@@ -31,7 +36,8 @@ impl RequestError {
     /// Returns the error message for the client, or `Err(self)` if the command must be retried.
     pub(crate) fn into_text(self) -> Result<Cow<'static, str>, RequestError> {
         match self {
-            RequestError::Error(text) => Ok(text),
+            RequestError::Error(text) | RequestError::OverLimit(text) => Ok(text),
+            RequestError::OutOfMemory => Ok(OUT_OF_MEMORY.into()),
             RequestError::Store(error) => Ok(format!("ERR {error}").into()),
             RequestError::NotInMemory
             | RequestError::TooExpensive
@@ -41,8 +47,8 @@ impl RequestError {
         }
     }
 
-    pub(crate) fn is_out_of_memory(&self) -> bool {
-        matches!(self, RequestError::Error(text) if text == OUT_OF_MEMORY)
+    pub(crate) fn is_limit(&self) -> bool {
+        matches!(self, RequestError::OverLimit(_) | RequestError::OutOfMemory)
     }
 
     /// An error with the generic code `ERR`.
@@ -65,12 +71,22 @@ pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, Request
     Err(RequestError::Error(text.into()))
 }
 
-/// Fails with [`OUT_OF_MEMORY`] unless `size` more bytes may be allocated.
-pub(crate) fn check_memory(size: usize) -> Result<(), RequestError> {
-    if free_memory::fits(size) { Ok(()) } else { refuse(OUT_OF_MEMORY) }
+/// Ends a command, and its transaction, with the error for a limit.
+pub(crate) fn over_limit<T>(text: impl Into<Cow<'static, str>>) -> Result<T, RequestError> {
+    Err(RequestError::OverLimit(text.into()))
 }
 
-/// The error for a request that does not fit. It rolls back a whole transaction or script.
+/// Returns the first word of an error reply, which is its type in the protocol.
+pub(crate) fn error_code(reply: &str) -> &str {
+    reply.split(' ').next().unwrap_or_default()
+}
+
+/// Fails with [`OUT_OF_MEMORY`] unless `size` more bytes may be allocated.
+pub(crate) fn check_memory(size: usize) -> Result<(), RequestError> {
+    if free_memory::fits(size) { Ok(()) } else { Err(RequestError::OutOfMemory) }
+}
+
+/// The error for a request that does not fit.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM the request does not fit into the server's memory limit; use less data at a time, or try again";
 
 /// The error for a value of the wrong type.

@@ -20,7 +20,7 @@ use super::clients::auth::DEFAULT_USER;
 use super::clients::client::ClientSession;
 use super::commands::CommandContext;
 use super::lua::{Exhausted, ScriptBudget};
-use super::request_error::{OUT_OF_MEMORY, RequestError, refuse};
+use super::request_error::{RequestError, over_limit, refuse};
 use crate::runtime::Runtime;
 use crate::runtime::free_memory::{self, Demand};
 use interpreter::{Interpreter, MEMORY_MAX, SHORT_MEMORY_MAX};
@@ -67,7 +67,7 @@ impl LuaScript {
     /// If the script is too long, or its shebang is invalid.
     pub(crate) fn new(text: &[u8]) -> Result<Arc<LuaScript>, RequestError> {
         if text.len() > TEXT_SIZE_MAX {
-            return refuse("ERR the script exceeds the limit of 4 MiB; pass data as arguments");
+            return over_limit("ERR the script exceeds the limit of 4 MiB; pass data as arguments");
         }
 
         let mut writes = None;
@@ -230,6 +230,11 @@ impl Scripts {
     /// The others may still grow, and so may the script whose turn it is. If that leaves too little,
     /// the script gets the memory of a short one, and must wait for its own turn to use more.
     fn memory_for_latest(&self, has_turn: bool) -> usize {
+        // The previous script's memory may still count as used. Only one script at a time has the turn.
+        if has_turn && free_memory::room(Demand::Bulk) < MEMORY_MAX {
+            free_memory::refresh();
+        }
+
         let room = free_memory::room(Demand::Bulk);
         if has_turn || room >= (self.running() + 1) * MEMORY_MAX {
             return room.clamp(SHORT_MEMORY_MAX, MEMORY_MAX);
@@ -367,7 +372,10 @@ fn within_limits(
             call.data.claim.grow(turns, 1);
             return Err(RequestError::NeedsMemory);
         }
-        Some(Exhausted::Memory) if memory_max < MEMORY_MAX => return refuse(OUT_OF_MEMORY),
+        Some(Exhausted::Memory) if memory_max < MEMORY_MAX => {
+            free_memory::log_refusal();
+            return Err(RequestError::OutOfMemory);
+        }
         Some(Exhausted::Memory) => format!("needs more than {} MiB of memory", MEMORY_MAX >> 20),
         Some(_) if server.scripts.is_closed.load(Ordering::Acquire) => {
             "was aborted because the server is stopping".to_owned()
@@ -377,5 +385,5 @@ fn within_limits(
             return refuse(KILLED);
         }
     };
-    refuse(format!("ERR the script {why}; its writes were rolled back"))
+    over_limit(format!("ERR the script {why}; its writes were rolled back"))
 }

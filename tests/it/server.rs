@@ -31,6 +31,8 @@ mod scripts;
 mod service;
 mod silence;
 mod slow_clients;
+#[cfg(target_os = "linux")]
+mod transaction_limits;
 pub(crate) mod web_ui;
 
 use std::io::{BufRead, BufReader, Write};

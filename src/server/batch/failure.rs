@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::Error;
 use crate::server::clients::client::ClientSession;
 use crate::server::commands::UNMET;
-use crate::server::request_error::RequestError;
+use crate::server::request_error::{OUT_OF_MEMORY, RequestError};
 
 const CODE: &str = "FAILED ";
 
@@ -50,10 +50,13 @@ impl Failure {
     ) -> RequestError {
         let kind = match error {
             RequestError::Error(text) if text == UNMET => FailureKind::Unmet,
-            RequestError::Error(text) => match text.strip_prefix("ERR ") {
-                Some(why) => FailureKind::InvalidArgument { why: why.to_owned() },
-                None => FailureKind::Store { why: text.into_owned() },
-            },
+            RequestError::OutOfMemory => FailureKind::Store { why: OUT_OF_MEMORY.to_owned() },
+            RequestError::Error(text) | RequestError::OverLimit(text) => {
+                match text.strip_prefix("ERR ") {
+                    Some(why) => FailureKind::InvalidArgument { why: why.to_owned() },
+                    None => FailureKind::Store { why: text.into_owned() },
+                }
+            }
             RequestError::Store(Error::InvalidArgument(why)) => {
                 FailureKind::InvalidArgument { why }
             }

@@ -80,7 +80,9 @@ impl ForwardedSession {
             Some(name) => {
                 let mut shared = server.databases.write();
                 let mut copy = shared.clone();
-                copy.select(&mut shared, name, held)
+                let selected = copy.select(&mut shared, name, held);
+                selected
+                    .map_err(|error| error.into_text().unwrap_or_default().replacen("ERR ", "", 1))
             }
             None => Ok(self.database.min(DATABASES - 1)),
         }

@@ -73,7 +73,7 @@ fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     for key in call.args.from(3) {
         let found = match database.map_or(Ok(None), |it| call.data.get(it, key)) {
             Ok(found) => found,
-            Err(error) if error.is_out_of_memory() => return Err(not_served().into()),
+            Err(RequestError::OutOfMemory) => return Err(not_served().into()),
             Err(error) => {
                 call.server().note_error(&error);
                 return Err(Failure::reply_for(error, None, call.session));

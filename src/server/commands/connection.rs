@@ -163,7 +163,7 @@ fn choose_keyspace(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError
     let mut shared = call.data.server.databases.write();
     let selected = call.data.databases.select(&mut shared, &name, &mut call.session.held_databases);
     drop(shared);
-    let database = selected.map_err(RequestError::plain)?;
+    let database = selected?;
     call.session.select(database, Some(&call.data.databases.names[database]));
     call.reply.ok().finish()
 }

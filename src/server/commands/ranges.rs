@@ -29,7 +29,9 @@ const REPLY_SIZE_MAX: usize = 256 << 20;
 
 pub(super) fn check_reply_size(size: usize) -> Result<(), RequestError> {
     if size > REPLY_SIZE_MAX {
-        return refuse("ERR the reply would be larger than 256 MiB; request less data at a time");
+        return over_limit(
+            "ERR the reply would be larger than 256 MiB; request less data at a time",
+        );
     }
     Ok(())
 }

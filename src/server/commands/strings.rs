@@ -323,7 +323,7 @@ fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestEr
         return refuse("ERR If you want both the length and indexes, please just use IDX.");
     }
     if (a.len() + 1).saturating_mul(b.len() + 1) > LCS_CELLS_MAX {
-        return refuse(
+        return over_limit(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         );
     }

@@ -96,8 +96,8 @@ fn run_queued(
             && call.server().node.get().is_some()
             && call.server().scripts.find(call.session, call.arg(1)).is_none();
         let done = attempt(&mut call);
-        let lacks_memory = done.as_ref().is_err_and(RequestError::is_out_of_memory);
-        if !is_atomic && command.name != EXPECT && !lacks_script && !lacks_memory {
+        let is_over_limit = done.as_ref().is_err_and(RequestError::is_limit);
+        if !is_atomic && command.name != EXPECT && !lacks_script && !is_over_limit {
             return call.run_and_reply(|_| done);
         }
 

@@ -11,7 +11,7 @@ use crate::server::commands::{
     self, ADMIN, Command, EXEC, GROWS, IMMEDIATE, LOCAL, NO_AUTH, NO_MULTI, ORDERED, READ,
     SCRIPTED, SLOW, VALUES, WRITE,
 };
-use crate::server::request_error::{OUT_OF_MEMORY, RequestError};
+use crate::server::request_error::{OUT_OF_MEMORY, RequestError, over_limit, refuse};
 use crate::server::resp::parser::{Arguments, RequestLimits};
 use crate::server::resp::reply::Reply;
 use crate::server::state::{ServerState, SlowCommand, count};
@@ -47,8 +47,7 @@ pub(crate) enum BlockReason {
 const OUTPUT_SIZE_MAX: usize = 1 << 20;
 
 /// The error for a command that may grow the store while the disk is nearly full.
-pub(crate) const DISK_FULL: &str =
-    "MISCONF the disk is nearly full; only reads and deletes are allowed";
+const DISK_FULL: &str = "MISCONF the disk is nearly full; only reads and deletes are allowed";
 
 /// The target size of one commit, in bytes. A commit may be slightly larger.
 const COMMIT_SIZE: usize = 4 << 20;
@@ -369,7 +368,9 @@ fn find_allowed(
 ) -> Result<&'static Command, String> {
     let command =
         commands::find(args, &mut session.last_command).map_err(|why| format!("ERR {why}"))?;
-    check_allowed(command, args, session, server).map(|()| command)
+    let allowed = check_allowed(command, args, session, server);
+    allowed.map_err(|error| error.into_text().unwrap_or_default())?;
+    Ok(command)
 }
 
 /// Checks that this client may run a command now, directly or from a script.
@@ -379,29 +380,29 @@ pub(crate) fn check_allowed(
     args: Arguments<'_>,
     session: &ClientSession,
     server: &ServerState,
-) -> Result<(), String> {
+) -> Result<(), RequestError> {
     match &session.user {
-        Some(user) => user.check(command, args)?,
+        Some(user) => user.check(command, args).or_else(refuse)?,
         None if server.requires_auth() && !command.is(NO_AUTH) => {
-            return Err("NOAUTH Authentication required.".to_owned());
+            return refuse("NOAUTH Authentication required.");
         }
         None => {}
     }
 
     if session.is_forwarded && command.is(ADMIN) && !command.needs_leader() {
         let why = "ERR this connection is forwarded to the leader; to run this command on a specific server, reconnect and send it before any command that uses keys";
-        return Err(why.to_owned());
+        return refuse(why);
     }
     // A follower forwards the command, so only the leader's disk counts.
     if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) && server.is_leader() {
-        return Err(DISK_FULL.to_owned());
+        return over_limit(DISK_FULL);
     }
 
     // Reject logins inside `MULTI`, because hashing a password is slow and a transaction blocks all
     // other writers.
     let hashes = || server.users.is_used() && matches!(command.name, "auth" | "hello");
     if session.queue.is_some() && (command.is(NO_MULTI) || hashes()) {
-        return Err("ERR Command not allowed inside a transaction".to_owned());
+        return refuse("ERR Command not allowed inside a transaction");
     }
     Ok(())
 }

@@ -248,9 +248,6 @@ impl HttpClient<'_> {
                 let end = fields!("error", error, line, key: ByteString(conditions.key(line)));
                 Ok(object(StatusCode::PRECONDITION_FAILED, &end))
             }
-            BatchEnd::Refused(_, why) if why.ends_with(OUT_OF_MEMORY) => {
-                Err(HttpError::Command(why))
-            }
             BatchEnd::Refused(line, why) => {
                 Err(HttpError::bad_request(format!("line {line}: {why}")))
             }

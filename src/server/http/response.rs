@@ -9,7 +9,8 @@ use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
 
-use crate::server::request_error::{OUT_OF_MEMORY, OUTCOME_UNKNOWN, TOO_MANY_CLIENTS};
+use crate::server::commands::UNDONE;
+use crate::server::request_error::{OUTCOME_UNKNOWN, TOO_MANY_CLIENTS, error_code};
 use crate::text::{fields, json};
 
 /// A response whose body is complete, or streamed.
@@ -76,16 +77,18 @@ impl HttpError {
     }
 }
 
-/// The HTTP status for an error.
+/// The HTTP status for an error. A transaction that was rolled back gets the status of its cause.
 fn status_of(why: &str) -> StatusCode {
-    match why.split(' ').next().unwrap_or_default() {
+    if let Some((_, cause)) = why.strip_prefix(UNDONE).and_then(|rest| rest.split_once(": ")) {
+        return status_of(cause);
+    }
+
+    match error_code(why) {
         "NOAUTH" | "WRONGPASS" => StatusCode::UNAUTHORIZED,
         "NOPERM" => StatusCode::FORBIDDEN,
         // Nothing was written, and a retry may succeed.
-        "MISCONF" | "TRYAGAIN" | "CLUSTERDOWN" => StatusCode::SERVICE_UNAVAILABLE,
-        _ if why == TOO_MANY_CLIENTS || why.ends_with(OUT_OF_MEMORY) => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        "MISCONF" | "OOM" | "TRYAGAIN" | "CLUSTERDOWN" => StatusCode::SERVICE_UNAVAILABLE,
+        _ if why == TOO_MANY_CLIENTS => StatusCode::SERVICE_UNAVAILABLE,
         _ if why.starts_with(OUTCOME_UNKNOWN) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::BAD_REQUEST,
     }

@@ -129,7 +129,7 @@ impl AsyncRead for ClientSocket {
         let mut reading = self.handle.reading.lock();
         if let Reading::Headers(size) = &mut *reading {
             *size += buffer.filled().len() - size_before;
-            if *size > USUAL_HEADER_SIZE && *size > free_memory::room(Demand::Anonymous) {
+            if *size > USUAL_HEADER_SIZE && !free_memory::has_room(*size, Demand::Anonymous) {
                 *reading = Reading::Refused;
                 buffer.set_filled(size_before);
                 return Poll::Ready(Err(ErrorKind::OutOfMemory.into()));

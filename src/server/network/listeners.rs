@@ -199,7 +199,7 @@ async fn serve(
     ));
     let mut socket = Box::pin(socket);
 
-    if !has_slot || free_memory::room(Demand::Ordinary) == 0 {
+    if !has_slot || !free_memory::has_room(1, Demand::Ordinary) {
         state.server.with(|server| count(&server.stats.rejected, 1));
         return reject(socket, protocol).await;
     }

@@ -2,7 +2,7 @@
 
 use crate::runtime::free_memory;
 use crate::server::limits::LARGE_SIZE;
-use crate::server::request_error::{OUT_OF_MEMORY, RequestError, refuse};
+use crate::server::request_error::RequestError;
 
 /// Appends replies to a client's output. Calls can be chained.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl<'a> Reply<'a> {
     /// Makes room for `size` more bytes, if they fit into the process's memory limit.
     #[inline]
     pub(crate) fn reserve(&mut self, size: usize) -> Result<&mut Self, RequestError> {
-        if free_memory::reserve(self.out, size) { Ok(self) } else { refuse(OUT_OF_MEMORY) }
+        if free_memory::reserve(self.out, size) { Ok(self) } else { Err(RequestError::OutOfMemory) }
     }
 
     /// Inserts a short header before the output from `begin` on. A command can therefore write its

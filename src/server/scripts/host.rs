@@ -18,9 +18,9 @@ use crate::server::commands::{
     self, ADMIN, Command, CommandContext, LOCAL, LookupError, NO_SCRIPT, READ, REDIS_VERSION, SLOW,
     WRITE,
 };
-use crate::server::execution::dispatch::{DISK_FULL, check_allowed};
+use crate::server::execution::dispatch::check_allowed;
 use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, native};
-use crate::server::request_error::{OUT_OF_MEMORY, RequestError, TRANSACTION_TOO_LARGE};
+use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE};
 use crate::server::resp::parser::Arguments;
 use crate::server::resp::reply::Reply;
 
@@ -144,7 +144,7 @@ pub(super) fn run(
     };
     let written = writer.write(&result, 0);
     if writer.lacks_memory {
-        return Err(RequestError::Error(OUT_OF_MEMORY.into()));
+        return Err(RequestError::OutOfMemory);
     }
     interpreter.checked(written)?;
     if let [b'-', why @ ..] = &call.reply.output()[begin..] {
@@ -255,27 +255,25 @@ impl ScriptHost<'_, '_, '_> {
                         "ERR Wrong number of args calling Redis command from script",
                     );
                 }
-                Err(why) => return failure(call, &format!("ERR {why}")),
+                Err(why @ LookupError::KeyTooLong) => {
+                    return this.abort(call, RequestError::OverLimit(format!("ERR {why}").into()));
+                }
             };
 
             match this.attempt(command, args) {
                 Ok(()) if this.call.data.written_size > this.written_max => {
-                    this.abort(call, RequestError::Error(TRANSACTION_TOO_LARGE.into()))
+                    this.abort(call, RequestError::OverLimit(TRANSACTION_TOO_LARGE.into()))
                 }
                 Ok(()) if !this.interpreter.has_room_for(this.output.len()) => {
-                    this.abort(call, RequestError::Error(OUT_OF_MEMORY.into()))
+                    this.abort(call, RequestError::OutOfMemory)
                 }
                 Ok(()) => {
                     let read = || read_reply(call, &mut &this.output[..]);
                     this.interpreter.with_relaxed_limit(this.output.len(), read)
                 }
-                // A full disk or a store failure aborts the script, because scripts are not written
-                // to handle such an error half-way.
-                Err(RequestError::Error(why))
-                    if why != TRANSACTION_TOO_LARGE && why != DISK_FULL && why != OUT_OF_MEMORY =>
-                {
-                    failure(call, &why)
-                }
+                Err(RequestError::Error(why)) => failure(call, &why),
+                // A limit or a store failure aborts the script, because scripts are not written to
+                // handle such an error half-way.
                 Err(error) => this.abort(call, error),
             }
         })
@@ -296,8 +294,7 @@ impl ScriptHost<'_, '_, '_> {
             let why = "Write commands are not allowed from read-only scripts.";
             return Err(RequestError::plain(why.to_owned()));
         }
-        check_allowed(command, args, session, data.server)
-            .map_err(|why| RequestError::Error(why.into()))?;
+        check_allowed(command, args, session, data.server)?;
         if command.is(SLOW) && data.blocks_other_clients() {
             return Err(RequestError::TooExpensive);
         }

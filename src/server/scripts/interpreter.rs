@@ -108,7 +108,7 @@ impl Interpreter {
     /// Whether the process has the memory to convert a reply of this size into Lua values.
     pub(super) fn has_room_for(&self, size: usize) -> bool {
         self.lua.used_memory() + size < IDLE_MEMORY_MAX / 2
-            || size < free_memory::room(Demand::Bulk)
+            || free_memory::has_room(size, Demand::Bulk)
     }
 
     /// Runs `make`, which converts `size` bytes into Lua values. If memory use is far below the

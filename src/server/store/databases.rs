@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use crate::server::limits::DATABASES;
+use crate::server::request_error::{RequestError, over_limit};
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::{Db, Keyspace, Result, Transaction};
 
@@ -120,21 +121,21 @@ impl Databases {
         shared: &mut Databases,
         name: &str,
         held: &mut HeldDatabases,
-    ) -> std::result::Result<usize, String> {
-        let name = match self.find(name)? {
+    ) -> std::result::Result<usize, RequestError> {
+        let name = match self.find(name).map_err(RequestError::plain)? {
             Some(index) if index < DATABASES => return Ok(index),
             Some(index) => self.names[index].clone(),
             None => name.to_owned(),
         };
 
-        let found = shared.find(&name)?;
+        let found = shared.find(&name).map_err(RequestError::plain)?;
         let is_unused = |index: &&usize| self.known.get(**index).is_none_or(Option::is_none);
         if found.is_none_or(|index| shared.is_free(index))
             && held.keys().filter(is_unused).count() >= UNUSED_PER_CLIENT
             && shared.held_unused_count() >= UNUSED_MAX
         {
-            return Err(format!(
-                "too many keyspaces that never had a key are in use: select or watch at most {UNUSED_PER_CLIENT} of them at a time"
+            return over_limit(format!(
+                "ERR too many keyspaces that never had a key are in use: select or watch at most {UNUSED_PER_CLIENT} of them at a time"
             ));
         }
 
@@ -241,7 +242,7 @@ mod tests {
         name: &str,
         held: &mut HeldDatabases,
     ) -> std::result::Result<usize, String> {
-        shared.clone().select(shared, name, held)
+        shared.clone().select(shared, name, held).map_err(|error| format!("{error:?}"))
     }
 
     /// Creates more keyspaces than `UNUSED_MAX`, the limit on never-written keyspaces. The server

@@ -16,7 +16,7 @@ use crate::format::keyspace::Key;
 use crate::server::clients::memory_pool::MemoryClaim;
 use crate::server::execution::prefetch::PrefetchedKeys;
 use crate::server::limits::{DATABASES, LARGE_SIZE, NAME_SIZE_MAX};
-use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE, check_memory, refuse};
+use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE, check_memory, over_limit};
 use crate::server::state::{self, ServerState};
 use crate::web_ui::live::trace_line;
 use crate::{
@@ -327,7 +327,7 @@ impl<'a> Dataset<'a> {
         attributes: Attributes,
     ) -> Result<Vec<u8>, RequestError> {
         if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
-            return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
+            return over_limit(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
         }
         // Count the prefix twice, because the append log's counter is written as well as the new
         // key.
@@ -349,7 +349,7 @@ impl<'a> Dataset<'a> {
         last: u64,
     ) -> Result<(), RequestError> {
         if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
-            return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
+            return over_limit(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
         }
         self.admit(prefix.len(), &[])?;
         let prefix = self.keyspace_or_create(database)?.key_ref(prefix);
@@ -366,7 +366,8 @@ impl<'a> Dataset<'a> {
         }
         if written_size / LARGE_SIZE > self.written_size / LARGE_SIZE {
             // The batch may double as it grows, and its commit and flush copy it.
-            check_memory(2 * written_size)?;
+            let copies = 2 + self.server.node.get().map_or(0, |node| node.copies_of_a_write());
+            check_memory(copies * written_size)?;
         }
         self.written_size = written_size;
         // Dry runs skip large values: many dry runs are in flight at once, and their writes are
@@ -386,7 +387,7 @@ impl<'a> Dataset<'a> {
             None => WRITTEN_SIZE_MAX,
         };
         if self.written_size.saturating_add(size) > most {
-            return refuse(TRANSACTION_TOO_LARGE);
+            return over_limit(TRANSACTION_TOO_LARGE);
         }
         Ok(())
     }
@@ -397,7 +398,11 @@ impl<'a> Dataset<'a> {
     /// # Errors
     /// If it has already written too much.
     pub(crate) fn check_room_for_deletes(&self) -> Result<(), RequestError> {
-        if self.written_size > WRITTEN_SIZE_MAX { refuse(TRANSACTION_TOO_LARGE) } else { Ok(()) }
+        if self.written_size > WRITTEN_SIZE_MAX {
+            over_limit(TRANSACTION_TOO_LARGE)
+        } else {
+            Ok(())
+        }
     }
 
     /// See [`Transaction::keep_undoable`].

@@ -1,18 +1,22 @@
 //! A request that does not fit into the process's memory limit gets an error, and the server lives.
 
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 
 use beachdb::Db;
 use tempfile::TempDir;
 
 use super::http::http_call;
-use super::{ServerProcess, request};
+use super::{ServerProcess, request, until};
 use crate::support::by_tier;
 use crate::support::process::Command;
+use crate::support::skips::{Need, has};
 
 const LIMIT_MIB: usize = 160;
 const VALUE_SIZE: usize = 500_000;
+const SERVE: &str = "beach --db \"$0\" serve --listen 127.0.0.1:0 --http 127.0.0.1:0 --memory 16M";
 
 /// Starts a server under the limit, on a store with this many large values named `doc:N`.
 fn limited_server(count: usize) -> (TempDir, ServerProcess) {
@@ -28,10 +32,19 @@ fn server_with_limit(limit_mib: usize, count: usize) -> (TempDir, ServerProcess)
     }
     db.flush().and_then(|()| db.close()).expect("a flush");
 
-    let serve = "beach --db \"$0\" serve -q --listen 127.0.0.1:0 --http 127.0.0.1:0 --memory 16M";
+    let server = start_with_limit(home.path(), Some(limit_mib), "");
+    (home, server)
+}
+
+pub(super) fn start_with_limit(
+    dir: &Path,
+    limit_mib: Option<usize>,
+    options: &str,
+) -> ServerProcess {
+    let ulimit = limit_mib.map_or(String::new(), |mib| format!("ulimit -d {};", mib << 10));
     let mut command = Command::new("sh");
-    command.args(["-c", &format!("ulimit -d {}; exec {serve}", limit_mib << 10)]).arg(home.path());
-    (home, ServerProcess::run(command, /* has_http */ true))
+    command.args(["-c", &format!("{ulimit} exec {SERVE} -q {options}")]).arg(dir);
+    ServerProcess::run(command, /* has_http */ true)
 }
 
 fn assert_serves(server: &ServerProcess) {
@@ -148,4 +161,71 @@ fn unfinished_http_headers_cannot_take_all_memory() {
     socket.read_exact(&mut status).expect("a response");
     assert_eq!(&status, b"HTTP/1.1 503");
     assert_serves(&server);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn the_memory_of_ordinary_traffic_is_free_again_afterwards() {
+    let (_home, server) = limited_server(100);
+    let value = "y".repeat(VALUE_SIZE);
+    std::thread::scope(|scope| {
+        for first in 0..20 {
+            let mut client = server.connect();
+            let value = &value;
+            scope.spawn(move || {
+                for number in first..first + 150 {
+                    let key = format!("doc:{}", number * (first + 1) % 100);
+                    let words =
+                        if number % 10 == 0 { vec!["SET", &key, value] } else { vec!["GET", &key] };
+                    client.try_call(&words);
+                }
+            });
+        }
+    });
+
+    let large_read = [&["MGET"][..], &["doc:0"; 50]].concat();
+    until("a reply of 25 MB", || {
+        server.connect().call(&large_read).starts_with("*50").then_some(())
+    });
+    assert_eq!(http_call(&server, "GET /health/live", "").status, 200);
+}
+
+/// The server reads its limit from substitute files, and nothing enforces it.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+#[allow(clippy::disallowed_methods, reason = "the test writes the files of a control group")]
+fn a_server_in_a_container_repeats_a_large_script_and_notices_a_raised_limit() {
+    if !has(Need::Mount, "unshare --mount mount -t tmpfs none /sys/fs/cgroup") {
+        return;
+    }
+    let home = tempfile::tempdir().expect("a directory");
+    fs::create_dir(home.path().join("memory")).expect("a directory");
+    let set_limit = |mib: u64| {
+        for name in ["memory.max", "memory/memory.limit_in_bytes"] {
+            fs::write(home.path().join(name), (mib << 20).to_string()).expect("a limit");
+        }
+    };
+
+    set_limit(80);
+    let script = format!("mount --bind . /sys/fs/cgroup && exec {SERVE} --log text 2> log");
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", &script, "store"]).current_dir(home.path());
+    let server = ServerProcess::run(command, /* has_http */ true);
+    let mut client = server.connect();
+
+    client.call(&["CONFIG", "SET", "lua-time-limit", "60000"]);
+    let tables = "local all = {} for n = 1, 250000 do all[n] = {n, n} end return #all";
+    for _ in 0..6 {
+        assert_eq!(client.call(&["EVAL_RO", tables, "0"]), ":250000\r\n");
+    }
+
+    client.call(&["SET", "doc", &"x".repeat(VALUE_SIZE)]);
+    let large_read = [&["MGET"][..], &["doc"; 160]].concat();
+    assert!(client.call(&large_read).starts_with("-OOM"));
+    until("the limit in the log", || {
+        fs::read_to_string(home.path().join("log")).ok()?.find("limit of 80 MiB (cgroup)")
+    });
+
+    set_limit(1000);
+    until("a reply of 80 MB", || client.call(&large_read).starts_with("*160").then_some(()));
 }

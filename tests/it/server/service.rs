@@ -79,13 +79,12 @@ fn a_transaction_cannot_fill_the_memory_with_zeros() {
         let words = ["BITFIELD", key, "OVERFLOW", "FAIL", "INCRBY", "u1", "1900000000", "2"];
         assert_eq!(client.call(&words), "+QUEUED\r\n");
     }
-    // The first of these two values would still fit within the limit.
     let part = "x".repeat(50_000_000);
     client.call(&["MSET", "c", &part, "d", &part]);
     let answers = client.call(&["EXEC"]);
-    let refusal = "-ERR the transaction exceeds the write size limit\r\n";
-    assert!(answers.ends_with(&refusal.repeat(2)), "{answers}");
-    assert_eq!(client.call(&["EXISTS", "b", "c", "d"]), ":0\r\n");
+    let refusal = "because of command 2: ERR the transaction exceeds the write size limit\r\n";
+    assert!(answers.starts_with("-EXECABORT") && answers.ends_with(refusal), "{answers}");
+    assert_eq!(client.call(&["EXISTS", "a", "b", "c", "d"]), ":0\r\n");
 }
 
 /// The size of a reply is limited, both for a single command and for a transaction.
@@ -102,7 +101,7 @@ fn a_reply_cannot_fill_the_memory() {
         client.call(&["GET", "k"]);
     }
     let answers = client.call(&["EXEC"]);
-    assert!(answers.ends_with(refusal) && answers.len() < 300 << 20);
+    assert!(answers.starts_with("-EXECABORT") && answers.ends_with(&refusal[1..]));
 }
 
 /// An invalid command in a pipeline fails alone: the commands before and after it succeed.
