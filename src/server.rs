@@ -14,7 +14,7 @@ mod commands;
 mod event_loop;
 mod execution;
 mod http;
-mod limits;
+pub(crate) mod limits;
 pub(crate) mod lua;
 mod network;
 mod number;

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use crate::cli::{CliResult, CommandError, Output};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard};
 use crate::inspect::rewind::{RewindTotals, UNDO_PREFIX};
 use crate::shell_command::ShellCommand;
 use crate::text::json;
@@ -40,6 +40,25 @@ struct Trailer {
     crc32: u32,
 }
 
+/// The two hashes in the name of an undo file.
+#[derive(Clone, Copy)]
+pub(crate) struct UndoId {
+    /// The hash of the store, the selected keys and the target.
+    pub(crate) command: u64,
+    /// The hash of only the store and the selected keys. An older program leaves it out.
+    pub(crate) keys: u64,
+}
+
+impl UndoId {
+    pub(crate) fn is_same_undo(self, name: &str) -> bool {
+        name.starts_with(&format!("{UNDO_PREFIX}{:016x}", self.command))
+    }
+
+    pub(crate) fn has_same_keys(self, name: &str) -> bool {
+        name.ends_with(&format!("-{:016x}{SUFFIX}", self.keys))
+    }
+}
+
 /// The place of one undo's file, which need not exist.
 pub(crate) struct UndoFile {
     dir: PathBuf,
@@ -47,9 +66,39 @@ pub(crate) struct UndoFile {
 }
 
 impl UndoFile {
-    /// Returns the file for the undo with this hash of its store, keys and target.
-    pub(crate) fn new(dir: &Path, hash: u64) -> UndoFile {
-        UndoFile { dir: dir.to_owned(), name: format!("{UNDO_PREFIX}{hash:016x}{SUFFIX}") }
+    pub(crate) fn new(dir: &Path, UndoId { command, keys }: UndoId) -> UndoFile {
+        let name = format!("{UNDO_PREFIX}{command:016x}-{keys:016x}{SUFFIX}");
+        UndoFile { dir: dir.to_owned(), name }
+    }
+
+    /// Returns a complete file with a wanted name, in `undo_dir`. If the file is in the store's
+    /// directory, it is first moved, which makes room for the restored values.
+    pub(crate) fn find(
+        store: &Path,
+        undo_dir: &Path,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> CliResult<Option<UndoFile>> {
+        let find_in = |dir: &Path| -> CliResult<Option<UndoFile>> {
+            let mut names = OsVfs.list(dir)?.into_iter();
+            let name = names.find(|name| name.ends_with(SUFFIX) && is_wanted(name));
+            Ok(name.map(|name| UndoFile { dir: dir.to_owned(), name }))
+        };
+        if let Some(found) = find_in(undo_dir)? {
+            return Ok(Some(found));
+        }
+        let Some(old) = find_in(store)? else { return Ok(None) };
+
+        // A signal must leave neither a temporary file nor two complete ones.
+        let shutdown = ShutdownGuard::begin();
+        let moved = UndoFile { dir: undo_dir.to_owned(), name: old.name.clone() };
+        let mut writer = moved.create()?;
+        let copied =
+            File::open(old.path()).and_then(|mut file| io::copy(&mut file, &mut writer.file));
+        copied.and_then(|_| writer.persist()).map_err(|error| moved.save_error(error))?;
+        OsVfs.sync_dir(undo_dir)?;
+        old.remove()?;
+        shutdown.check()?;
+        Ok(Some(moved))
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -148,18 +197,23 @@ impl UndoWriter<'_> {
     }
 
     /// Completes the file, makes its content durable, and gives it its name.
-    pub(crate) fn finish(self, summary: RewindTotals) -> CliResult<()> {
-        let UndoWriter { target, mut file, checksum, .. } = self;
-        let trailer = Trailer { op: "commit".to_owned(), summary, crc32: checksum.finalize() };
+    pub(crate) fn finish(mut self, summary: RewindTotals) -> CliResult<()> {
+        let target = self.target;
+        let crc32 = self.checksum.clone().finalize();
+        let trailer = Trailer { op: "commit".to_owned(), summary, crc32 };
         let save = move || -> io::Result<()> {
-            serde_json::to_writer(&mut file, &trailer)?;
-            file.write_all(b"\n")?;
-            let file = file.into_inner()?;
-            file.as_file().sync_all()?;
-            file.persist_noclobber(target.path())?;
-            Ok(())
+            serde_json::to_writer(&mut self.file, &trailer)?;
+            self.file.write_all(b"\n")?;
+            self.persist()
         };
         save().map_err(|error| target.save_error(error))
+    }
+
+    fn persist(self) -> io::Result<()> {
+        let file = self.file.into_inner()?;
+        file.as_file().sync_all()?;
+        file.persist_noclobber(self.target.path())?;
+        Ok(())
     }
 
     fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
@@ -178,12 +232,22 @@ pub(crate) fn warn_of_leftovers(store: &Path, out: &mut Output) {
     let names = OsVfs.list(store).unwrap_or_default();
     for name in names.iter().filter(|name| name.starts_with(UNDO_PREFIX)) {
         let path = store.join(name);
-        let what = format!("{} has the values of an interrupted undo", path.display());
         if name.ends_with(SUFFIX) {
-            let apply = ShellCommand::beach(store).words("apply --batch 0").path(&path);
-            out.warn(format_args!("{what}; to restore them before you remove it, run: {apply}"));
+            out.warn(advice(store, &path));
         } else {
-            out.warn(format_args!("{what}, which has changed nothing; you can remove the file"));
+            out.warn(format_args!(
+                "{} has the values of an interrupted undo, which has changed nothing; you can remove the file",
+                path.display()
+            ));
         }
     }
+}
+
+/// Says how to discard or finish the undo in a complete file.
+pub(crate) fn advice(store: &Path, file: &Path) -> String {
+    let apply = ShellCommand::beach(store).words("apply --batch 0").path(file);
+    format!(
+        "{} has the values of an interrupted undo; remove the file to discard them; to restore them first, which overwrites any later writes to their keys, run: {apply}",
+        file.display()
+    )
 }

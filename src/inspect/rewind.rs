@@ -137,7 +137,18 @@ pub fn rewind<E: From<Error>>(
     query: &RewindQuery,
     visit: &mut RewindVisitor<'_, E>,
 ) -> Result<RewindTotals, E> {
-    rewind_selected(vfs, store, copies, query, &|_| true, visit)
+    Ok(rewind_selected(vfs, store, copies, query, &|_| true, visit)?.totals)
+}
+
+/// The result of [`rewind_selected`].
+pub(crate) struct Rewound {
+    pub(crate) totals: RewindTotals,
+    /// Whether a change or a guess would overwrite or delete a current value.
+    #[cfg_attr(
+        not(feature = "cli"),
+        allow(dead_code, reason = "only the program applies changes")
+    )]
+    pub(crate) replaces_values: bool,
 }
 
 /// Like [`rewind`], for only those stored keys of the query's range that are selected.
@@ -148,7 +159,7 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     query: &RewindQuery,
     is_selected: &dyn Fn(&[u8]) -> bool,
     visit: &mut RewindVisitor<'_, E>,
-) -> Result<RewindTotals, E> {
+) -> Result<Rewound, E> {
     let mut store = TableSet::of(view)?;
     let history = ManifestHistory::of_store(vfs, &view.dir)?;
     let tree_history = TreeHistory::read(&history, store.edits)?;
@@ -198,7 +209,8 @@ pub(crate) fn rewind_selected<E: From<Error>>(
         Some(key) => rewinder.finish_only_key(key, visit)?,
         None => rewinder.ranges(visit)?,
     }
-    Ok(RewindTotals { seq: early, seq_max: late, ..rewinder.totals })
+    let totals = RewindTotals { seq: early, seq_max: late, ..rewinder.totals };
+    Ok(Rewound { totals, replaces_values: rewinder.replaces_values })
 }
 
 /// Returns the key of a range that can hold only one key.
@@ -228,6 +240,7 @@ struct Rewinder<'a> {
     log_damage: LogDamage,
     /// Whether any file holds a version of a queried key.
     has_seen_key: bool,
+    replaces_values: bool,
     totals: RewindTotals,
 }
 
@@ -243,7 +256,16 @@ impl<'a> Rewinder<'a> {
         let log_damage =
             LogDamage { unreported: logs.damage.clone(), is_corrupt: !logs.damage.is_empty() };
         let totals = RewindTotals::default();
-        Rewinder { query, sets, contexts, deleted_now, log_damage, has_seen_key: false, totals }
+        Rewinder {
+            query,
+            sets,
+            contexts,
+            deleted_now,
+            log_damage,
+            has_seen_key: false,
+            replaces_values: false,
+            totals,
+        }
     }
 
     fn take_findings<E>(
@@ -287,6 +309,7 @@ impl<'a> Rewinder<'a> {
             Ok(then) => {
                 self.totals.puts += u64::from(then.value.is_some());
                 self.totals.deletes += u64::from(then.value.is_none());
+                self.replaces_values |= now.is_some();
                 visit(RewindItem::Change(key, then.value))
             }
             Err(why) => {
@@ -294,6 +317,7 @@ impl<'a> Rewinder<'a> {
                 let guess = guess.filter(|it| unexpired(it) && !is_same(Some(*it)));
                 self.totals.unknown += 1;
                 self.totals.guesses += u64::from(guess.is_some());
+                self.replaces_values |= guess.is_some() && now.is_some();
                 visit(RewindItem::UnknownKey(key, why, guess))
             }
         }

@@ -43,7 +43,6 @@ pub(crate) trait BatchTransaction {
     fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<(), Self::Error>;
     /// Lists a non-empty range, without the writes that follow this call.
     fn keys(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<Keys, Self::Error>;
-    fn keep_undoable(&self);
     /// Fails if the transaction has grown too large for more writes.
     fn check_room(&self) -> Result<(), Self::Error>;
     fn append(
@@ -169,12 +168,13 @@ fn delete_matching<T: BatchTransaction>(tx: &mut T, pattern: &[u8]) -> Result<Ex
         let key = key?;
         if glob::matches(pattern, &key) {
             tx.check_room()?;
+            if count == 0 {
+                // A range tombstone gives the batch an undo point, which the WAL and the followers get too.
+                tx.delete_range(&key, Some(&[&key[..], b"\0"].concat()))?;
+            }
             tx.delete(&key)?;
             count += 1;
         }
-    }
-    if count > 0 {
-        tx.keep_undoable();
     }
     Ok(Executed::Number(count))
 }

@@ -159,10 +159,6 @@ impl BatchTransaction for LocalTransaction<'_> {
         Ok(Box::new(pairs.into_iter().flatten().map(|pair| Ok(pair?.0))))
     }
 
-    fn keep_undoable(&self) {
-        self.tx.keep_undoable();
-    }
-
     fn check_room(&self) -> Result<()> {
         self.tx.batch.check().map_err(Error::InvalidArgument)
     }

@@ -143,15 +143,15 @@ pub(crate) enum Verb {
     ///
     /// Compacting the whole store also erases its history: the retained WALs and bulk loads, and the
     /// old manifests if they contain a deleted key. `find`, `rewind`, `repair` and the dumps read
-    /// that history. If an SSTable is corrupt, the history is kept, and the exit status is 3. Every
-    /// form of this command ends the ten minutes in which a delete is sure to be undoable.
+    /// that history. If an SSTable is corrupt, the history is kept, and the exit status is 3. Without
+    /// --keep-history, every compaction ends the ten minutes in which a delete is sure to be undoable.
     #[cfg_attr(target_family = "wasm", command(skip))]
     Compact {
         #[command(flatten)]
         range: RangeArgs,
         #[command(flatten)]
         compression: super::CompressionArgs,
-        /// Keep the retained WALs and the old manifests, with the deleted data in them
+        /// Keep an open undo, the retained WALs and the old manifests, with the deleted data in them
         #[arg(long)]
         keep_history: bool,
     },
@@ -312,7 +312,7 @@ pub(crate) struct FindArgs {
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("moment").required(true))]
 pub(crate) struct RewindArgs {
-    /// The key to rewind; without KEY, a prefix or a range, the whole keyspace is rewound
+    /// The key to rewind; for a whole keyspace, give only --in NAME
     pub key: Option<OsString>,
     /// Rewind all keys with this prefix
     #[arg(long, allow_hyphen_values = true, conflicts_with = "key")]
@@ -351,6 +351,7 @@ pub(crate) struct RewindArgs {
     ///
     /// They are first saved in a private undo file in the store's directory, which is removed at the
     /// end. After an interruption or a failure, the same command finishes the work from that file.
+    /// With an age as --to-time, it refuses, and says how to finish.
     #[arg(long)]
     pub apply: bool,
     /// With --apply, keep the undo file in this directory, for example on another disk

@@ -10,11 +10,12 @@ use crate::cli::input::to_command_error;
 use crate::cli::store;
 use crate::cli::store::executor::Executor;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, plural};
+use crate::inspect::versions::KeyRange;
 use crate::operation::{BatchEnd, Conditions, PendingBatch};
 
 /// Runs operations in atomic batches.
 pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
-    let totals = apply_file(args, options, out)?;
+    let totals = apply_file(args, options, /* needs_undo_point */ false, out)?;
     let status = if totals.unmet > 0 { Status::Negative } else { Status::Done };
     out.end(status, totals)
 }
@@ -28,25 +29,37 @@ pub(super) struct ApplyTotals {
     unmet: u64,
 }
 
-/// Like [`apply`], but returns the summary instead of printing it.
+/// Like [`apply`], but returns the summary instead of printing it. With `needs_undo_point`, the store
+/// keeps the earlier values as it does after a range delete.
 pub(super) fn apply_file(
     args: &Args,
     options: &ApplyArgs,
+    needs_undo_point: bool,
     out: &mut Output,
 ) -> CliResult<ApplyTotals> {
     let (input, _) = input::open(&options.file)?;
     let writer = Executor::new(args, store::durability(options.no_sync))?;
     let batch = writer.new_batch();
     let conditions = Conditions::default();
-    let mut applier =
-        Applier { options, writer, batch, conditions, operations: 0, batches: 0, unmet: 0 };
+    let mut applier = Applier {
+        options,
+        writer,
+        batch,
+        conditions,
+        needs_undo_point,
+        operations: 0,
+        batches: 0,
+        unmet: 0,
+    };
 
     let applied = applier.run(input, store::OtherKeyspaces::new(args), out);
+    let has_undo_point = needs_undo_point && !applier.needs_undo_point;
     let Applier { writer, operations, batches, unmet, .. } = applier;
     let closed = writer.close(applied.is_err(), options.no_sync, out);
     let seq = applied?;
     closed?;
 
+    let operations = operations - u64::from(has_undo_point);
     let done = plural(operations, "operation");
     let together = plural(batches, "batch");
     out.hint(format_args!("applied {done} in {together}"));
@@ -61,6 +74,7 @@ struct Applier<'a> {
     /// The conditions read since the last `commit` line, which must hold for the batch to be
     /// written.
     conditions: Conditions,
+    needs_undo_point: bool,
     operations: u64,
     batches: u64,
     /// The number of batches that were not written because a condition failed.
@@ -96,6 +110,12 @@ impl Applier<'_> {
                 return Err(input_error(lines.error(why)));
             }
             other_keyspaces.check(operation.keyspace(), out);
+            if self.needs_undo_point
+                && let Some(tombstone) = undo_point_for(&operation)
+            {
+                self.batch.push(line, tombstone).map_err(|why| line_error(line, &why))?;
+                self.needs_undo_point = false;
+            }
             self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;
 
             // Conditions guard all operations up to the next commit, so such a batch must not be
@@ -167,6 +187,23 @@ impl Applier<'_> {
         }
         out.flush_stdout()
     }
+}
+
+/// Returns a range delete of just the key that the operation replaces anyway. In the same batch, it
+/// changes no result, but gives the batch an undo point.
+fn undo_point_for(operation: &Operation) -> Option<Operation> {
+    let key = match operation {
+        Operation::Put(record, _) => &record.key,
+        Operation::Delete(_, key) => key,
+        _ => return None,
+    };
+    // The range's end is one byte longer than the key, which a server would refuse.
+    #[cfg(all(feature = "server", unix))]
+    if key.len() == crate::server::limits::NAME_SIZE_MAX {
+        return None;
+    }
+    let keyspace = operation.keyspace().map(str::to_owned);
+    Some(Operation::DeleteRange(keyspace, KeyRange::key(key)))
 }
 
 fn line_error(line: u64, why: &str) -> CommandError {

@@ -62,18 +62,9 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
 
     let has_hint = !out.is_quiet() && (selection.range.is_some() || selection.pattern.is_some());
     let mut undo_point = None;
-    let mut ends_earlier_undo = false;
     let mut seq = None;
-    // Only a clean close saves the undo point of a pattern, and `--no-sync` skips that close.
-    if has_hint && selection.pattern.is_some() && options.no_sync {
-        out.hint("with --no-sync, any later compaction can end the undo of --match");
-    }
     let outcome = with_executor(args, IfMissing::Fail, options.no_sync, out, |executor, out| {
         if has_hint {
-            // A failure to read the keys must not prevent their deletion.
-            if let Some(room) = executor.undo_room(out)? {
-                ends_earlier_undo = selection.reaches_size(args, room).unwrap_or(false);
-            }
             undo_point = executor.undo_point(out)?;
         }
         let outcome = executor.transact(selection.operations(has_hint), out)?;
@@ -86,9 +77,6 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
         Outcome::Written(count) => count.map(i64::unsigned_abs),
         Outcome::Unmet => None,
     };
-    if ends_earlier_undo {
-        out.warn("restoring these keys can end the undo of an earlier delete; if you need both, first save the output of the earlier `rewind`, without --apply");
-    }
     if has_hint {
         print_hint(args, &selection, count, undo_point, out)?;
     }
@@ -128,46 +116,6 @@ impl Selection {
         let range = self.range.clone().map(|range| Operation::DeleteRange(None, range));
         let matches = self.pattern.clone().map(Operation::DeleteMatching);
         check.into_iter().chain(keys).chain(range).chain(matches)
-    }
-
-    /// Whether the range or the pattern selects any pairs, and they have at least `size` bytes. The
-    /// scan ends at that size.
-    fn reaches_size(&self, args: &Args, size: u64) -> CliResult<bool> {
-        let out = &mut Output::silent();
-        let range = match &self.pattern {
-            Some(pattern) => range::of_pattern(pattern),
-            None => self.range.clone().unwrap_or_default(),
-        };
-
-        let selected_size = |key: &[u8], value: &[u8]| match &self.pattern {
-            Some(pattern) if !glob::matches(pattern, key) => 0,
-            _ => (key.len() + value.len()) as u64,
-        };
-        let mut left = size.max(1);
-
-        // A server lists a few pairs much faster than this process can replay its WAL.
-        #[cfg(all(feature = "server", unix))]
-        if let listing = range::listing(&range, usize::MAX, /* is_reverse */ false)
-            && let Some(pairs) =
-                store::remote::RemoteStore::list(args, args.store.dir()?, listing, out)
-        {
-            let total: u64 = pairs.iter().map(|pair| selected_size(&pair.key, &pair.value)).sum();
-            return Ok(total >= left);
-        }
-
-        let mut source = PairSource::open(args, StoreKind::Native, out)?;
-        let keyspace = source.selected_keyspace(args)?;
-        source.visit_pairs(
-            keyspace,
-            range,
-            /* is_reverse */ false,
-            out,
-            |key, value, _, _| {
-                left = left.saturating_sub(selected_size(key, value));
-                Ok(left > 0)
-            },
-        )?;
-        Ok(left == 0)
     }
 
     /// Returns the options of `rewind` that select the range or the pattern.

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::apply::apply_file;
@@ -11,18 +12,19 @@ use crate::cli::inspection::Inspection;
 use crate::cli::range;
 use crate::cli::store;
 use crate::cli::store::Catalog;
-use crate::cli::undo_file::{self, UndoFile, UndoWriter};
+use crate::cli::undo_file::{self, UndoFile, UndoId, UndoWriter};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural,
     signals, waiting,
 };
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{
-    CopyRelation, RewindItem, RewindQuery, RewindTotals, rewind_selected,
+    CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound, rewind_selected,
 };
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreView;
 use crate::text::{datetime, expiry, glob};
+use crate::types::utc;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
@@ -42,6 +44,8 @@ struct Comparison {
     totals: RewindTotals,
     /// The status for the findings in the store's files.
     status: Status,
+    /// See [`Rewound::replaces_values`].
+    replaces_values: bool,
 }
 
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
@@ -51,7 +55,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
         out.hint(format_args!("the target time is {}", datetime::format_with_zone(time_ms)));
     }
 
-    let Comparison { totals, status } = if options.apply {
+    let Comparison { totals, status, .. } = if options.apply {
         save_and_apply(args, options, &selection, out)?
     } else {
         compare(args, options, &selection, None, out)?
@@ -76,14 +80,29 @@ fn save_and_apply(
 ) -> CliResult<Comparison> {
     let dir = args.store.dir()?;
     let undo_dir = options.undo_dir.as_deref().unwrap_or(dir);
-    let file = UndoFile::new(undo_dir, hash_of_undo(args, options, selection)?);
-    let path = file.path();
+    let id = id_of_undo(args, options, selection)?;
+    let saved = UndoFile::find(dir, undo_dir, |name| id.is_same_undo(name))?;
 
-    let comparison = if OsVfs.exists(&path)? {
+    // An age means a later moment in each run. If that is after the mistake, a second undo would
+    // reverse the first one.
+    if saved.is_none()
+        && options.to.is_some()
+        && let Some(other) = UndoFile::find(dir, undo_dir, |name| id.has_same_keys(name))?
+    {
+        return Err(CommandError::Usage(format!(
+            "nothing was changed, because an undo of these keys to another moment is unfinished: {}",
+            undo_file::advice(dir, &other.path())
+        )));
+    }
+
+    let is_saved = saved.is_some();
+    let file = saved.unwrap_or_else(|| UndoFile::new(undo_dir, id));
+    let path = file.path();
+    let comparison = if is_saved {
         out.hint(format_args!("continuing the interrupted undo in {}", path.display()));
         let totals = file.verify()?;
         let status = if totals.damaged > 0 { Status::Damage } else { Status::Done };
-        Comparison { totals, status }
+        Comparison { totals, status, replaces_values: true }
     } else {
         store::catch_up(dir, args.store.wait, out)?;
         // A signal must not leave the temporary file behind.
@@ -99,31 +118,35 @@ fn save_and_apply(
 
     let apply =
         ApplyArgs { file: path, batch: 0, require_commit: true, ack: false, no_sync: false };
-    if let Err(error) = apply_file(args, &apply, out) {
+    // An undo that only brings keys back takes no undo point. A hundred of those would end the undo
+    // of the very delete that they restore.
+    if let Err(error) = apply_file(args, &apply, comparison.replaces_values, out) {
         let path = apply.file.display();
-        out.warn(format_args!("the undo is saved in {path}; repeat this command to finish it"));
+        let moment = options.to.map(|ms| format!(" with --to-time {}", utc(ms)));
+        out.warn(format_args!(
+            "the undo is saved in {path}; repeat this command{} to finish it, and if the disk is full, add --undo-dir with a directory on another disk",
+            moment.unwrap_or_default()
+        ));
         return Err(error);
     }
     file.remove()?;
     Ok(comparison)
 }
 
-/// Returns a hash that is the same only if a command is repeated on the same store.
-fn hash_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliResult<u64> {
+fn id_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliResult<UndoId> {
     let view = store::view(args.store.dir()?)?;
     let copies: Vec<_> = options.with.iter().map(|path| path.to_string_lossy()).collect();
-    let description = serde_json::json!([
-        view.state.and_then(|state| state.store).map(|store| store.id),
-        args.store.keyspace_name(),
-        selection.keys.from,
-        selection.keys.to,
-        selection.pattern,
-        options.to,
-        options.to_seq,
-        options.guess,
-        copies,
-    ]);
-    Ok(xxh3_64(description.to_string().as_bytes()))
+    let keys = [
+        json!(view.state.and_then(|state| state.store).map(|store| store.id)),
+        json!(args.store.keyspace_name()),
+        json!(selection.keys.from),
+        json!(selection.keys.to),
+        json!(selection.pattern),
+    ];
+    let target = [json!(options.to), json!(options.to_seq), json!(options.guess), json!(copies)];
+
+    let hash = |parts: &[Value]| xxh3_64(json!(parts).to_string().as_bytes());
+    Ok(UndoId { command: hash(&[&keys[..], &target].concat()), keys: hash(&keys) })
 }
 
 /// Determines the operations, and writes them to the undo file, or else to standard output.
@@ -173,9 +196,9 @@ fn compare(
     let is_selected =
         |key: &[u8]| pattern.as_ref().is_none_or(|it| glob::matches(it, Keyspace::split(key).1));
     let mut print = |item: RewindItem<'_>| printer.print(item, out);
-    let totals =
+    let Rewound { totals, replaces_values } =
         rewind_selected(&OsVfs, (&view, &history), &copies, &query, &is_selected, &mut print)?;
-    Ok(Comparison { totals, status: printer.inspection.end() })
+    Ok(Comparison { totals, status: printer.inspection.end(), replaces_values })
 }
 
 /// Returns the selected range of user keys.
@@ -325,7 +348,10 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
     }
     match (guesses, options.guess) {
         (0, _) => {}
-        (_, true) => out.hint(format_args!("printed a guess for {}", plural(guesses, "key"))),
+        (_, true) => {
+            let verb = if options.apply { "also applied" } else { "printed" };
+            out.hint(format_args!("{verb} a guess for {}", plural(guesses, "key")));
+        }
         (_, false) => out.hint(format_args!(
             "--guess also restores the last known value before that point, for {}",
             plural(guesses, "key")

@@ -158,21 +158,6 @@ impl<'a> Executor<'a> {
         self.seqno(out).map(Some)
     }
 
-    /// Returns [`Db::undo_room`] for this directory's own files.
-    pub(crate) fn undo_room(&mut self, out: &mut Output) -> CliResult<Option<u64>> {
-        // In a cluster, the connection for writes leads to the leader, so this needs another one.
-        #[cfg(all(feature = "server", unix))]
-        if crate::cluster::is_of_cluster(self.args.store.dir()?) {
-            let Some(mut server) = RemoteStore::connect(self.args)? else { return Ok(None) };
-            return server.undo_room();
-        }
-        #[cfg(all(feature = "server", unix))]
-        if let Some(server) = self.server(out)? {
-            return server.undo_room();
-        }
-        Ok(self.open(out)?.undo_room())
-    }
-
     /// Prints a hint if the keyspace of `--in` does not exist.
     pub(crate) fn hint_if_unknown_keyspace(&mut self, out: &mut Output) -> CliResult<()> {
         #[cfg(all(feature = "server", unix))]

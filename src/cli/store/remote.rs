@@ -212,9 +212,10 @@ impl RemoteStore {
         number_in(&reply, "last_seqno:").ok_or_else(|| unexpected_reply(&reply))
     }
 
-    /// See [`crate::Db::undo_room`]. An older server reports no undo.
-    pub(super) fn undo_room(&mut self) -> CliResult<Option<u64>> {
-        Ok(number_in(&self.call(&INFO_STATS)?, "undo_room_bytes:"))
+    /// Whether a recent delete can still be undone. An older server reports no undo.
+    pub(crate) fn has_open_undo(args: &Args) -> CliResult<bool> {
+        let Some(mut server) = RemoteStore::connect(args)? else { return Ok(false) };
+        Ok(number_in(&server.call(&INFO_STATS)?, "undo_room_bytes:").is_some())
     }
 
     fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> CliResult<RespValue> {

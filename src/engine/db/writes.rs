@@ -478,13 +478,15 @@ impl Db {
         if from.is_none() && to.is_none() {
             return writer.compact_and_purge();
         }
+        self.reader.end_undo();
         writer.compact(from, to)
     }
 
-    /// Like [`Db::compact_all`], but keeps the retained WALs and the old manifests.
+    /// Like [`Db::compact`], but keeps the retained WALs, the old manifests and every open undo.
     #[cfg(feature = "cli")]
-    pub(crate) fn compact_keeping_history(&self) -> Result<()> {
-        self.writer_after_queue()?.compact(None, None)
+    pub(crate) fn compact_keeping_history<K: Key>(&self, range: impl RangeBounds<K>) -> Result<()> {
+        let (from, to) = KeyBounds::range_or_everything(range).outer();
+        self.writer_after_queue()?.compact(from, to)
     }
 
     /// Returns how many more bytes of writes the oldest undo survives, if a delete can be undone.

@@ -14,9 +14,6 @@ pub(crate) struct RangeDeletes {
     pub(crate) first: Option<SeqNo>,
     /// The latest batches, oldest first.
     pub(crate) latest: VecDeque<SeqNo>,
-    /// Whether a batch has deleted flushed values without a range tombstone. A replay of the WAL
-    /// would not add that batch.
-    pub(crate) needs_flush: bool,
 }
 
 impl RangeDeletes {

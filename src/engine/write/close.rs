@@ -65,8 +65,7 @@ impl StoreWriter {
     fn flush_before_close(&self, on_poll: &dyn Fn()) -> Result<()> {
         // This comes before the flush, because the flush triggers the next compaction.
         self.compactions.begin_closing();
-        let saves_undo = self.reader.superversion.load().memtable.range_deletes.lock().needs_flush;
-        if (saves_undo || self.has_much_to_replay()) && self.has_room_for_flush() {
+        if self.has_much_to_replay() && self.has_room_for_flush() {
             self.flush()?;
         } else if !self.reader.superversion.load().immutables.is_empty()
             && self.has_room_for_flush()

@@ -109,23 +109,6 @@ impl OwnWrites {
 
 /// # Reading, writing and savepoints
 impl Transaction {
-    /// Gives the transaction an undo point, as if it had a range delete.
-    ///
-    /// The WAL does not record that point, so closing the handle flushes the memtable. Values that
-    /// are still in the memtable need no such flush, because their WAL is retained with the delete.
-    /// Needless flushes would soon push the older retained WALs out.
-    #[cfg(feature = "cli")]
-    pub(crate) fn keep_undoable(&self) {
-        let superversion = self.reader.superversion.load();
-        let memtable = &superversion.memtable;
-        let needs_flush = self.reader.options.retained_size() > 0
-            && self.batch.ops().any(|op| memtable.get(op.key(), self.before).is_none());
-
-        let mut range_deletes = memtable.range_deletes.lock();
-        range_deletes.add(self.before);
-        range_deletes.needs_flush |= needs_flush;
-    }
-
     pub(crate) fn new(
         reader: &Arc<StoreReader>,
         superversion: &Arc<SuperVersion>,

@@ -187,10 +187,6 @@ impl BatchTransaction for CommandContext<'_, '_> {
         Ok(Box::new(pairs.take(count_max).map(|pair| Ok(pair?.0))))
     }
 
-    fn keep_undoable(&self) {
-        self.data.keep_undoable();
-    }
-
     fn check_room(&self) -> Result<(), RequestError> {
         self.data.check_room_for_deletes()
     }

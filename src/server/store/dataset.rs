@@ -405,13 +405,6 @@ impl<'a> Dataset<'a> {
         }
     }
 
-    /// See [`Transaction::keep_undoable`].
-    pub(crate) fn keep_undoable(&self) {
-        if let Some(transaction) = &self.transaction {
-            transaction.keep_undoable();
-        }
-    }
-
     /// Deletes an existing key.
     pub(crate) fn delete(&mut self, database: usize, key: &[u8]) {
         self.written_size += key.len() + OPERATION_SIZE;

@@ -82,23 +82,97 @@ fn an_undo_file_does_not_fill_the_disk() {
 }
 
 #[test]
-fn del_warns_only_if_its_undo_can_end_an_earlier_one() {
+fn a_wrong_rewind_can_be_undone_after_later_compactions() {
     for is_served in [false, cfg!(feature = "server")] {
-        let place = prepared("beach load rows; beach compact; beach config old-logs=16K");
+        let place = prepared("beach load rows; beach compact");
         let _server = is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
-        let selections = [
-            ("--prefix order:00", false),
-            ("--prefix order:010", false),
-            ("--prefix order:00", false),
-            ("--match '*77'", false),
-            ("--match '*[0-4]'", true),
-            ("--prefix order:", true),
-        ];
-        for (selection, warns) in selections {
-            let ran = shell(&place, &format!("beach del {selection}")).expect(0);
-            assert_eq!(ran.err.contains("earlier delete"), warns, "{selection}: {}", ran.err);
+
+        shell(&place, "beach rewind --prefix order: --to-seq 0 --apply")
+            .expect(0)
+            .stderr_has("applied 3000 operations");
+        shell(&place, "beach -q compact --keep-history > /dev/null; beach scan --count")
+            .prints("0\n");
+        shell(&place, &format!("{UNDO}; beach scan | cmp - rows")).expect(0);
+    }
+}
+
+/// A store has only a hundred undo points, and a loop may restore more keys than that.
+#[test]
+fn only_a_rewind_that_replaces_a_value_takes_an_undo_point() {
+    let place = prepared(
+        "beach --in k put a 1; beach --in k --json put b 1 | tr -dc 0-9 > before
+        beach --in k del a; beach --in k put b 2",
+    );
+    for (key, expected) in [("a", "1\n0\n"), ("b", "1\n1\n")] {
+        let script = format!(
+            "beach --in k rewind {key} --to-seq $(cat before) --apply; beach --in k get {key}
+            beach-walDump --json --ops | grep -c del_range"
+        );
+        shell(&place, &script).prints(expected);
+    }
+}
+
+#[test]
+fn an_age_begins_no_second_undo_of_the_same_keys() {
+    let place = prepared("beach put a 1; beach put b 1");
+    let undo = "beach rewind a --apply --to-time";
+    let writer = beachdb::Db::open(place.path("s")).expect("a store");
+    let warning = shell(&place, &format!("{undo} 1h --wait 0")).expect(4).err;
+    drop(writer);
+
+    let refused = shell(&place, &format!("{undo} 1h")).expect(2);
+    refused
+        .stderr_has("s/UNDO-")
+        .stderr_has("to discard")
+        .stderr_has("overwrites any later writes");
+    shell(&place, "beach rewind b --to-time 1h --apply; beach scan").expect(0).prints("a\t1\n");
+
+    let moment = warning.split(' ').find(|word| word.ends_with('Z')).expect("a moment");
+    shell(&place, &format!("{undo} {moment}; ! ls s/UNDO-*")).expect(0).stderr_has("continuing");
+}
+
+#[test]
+fn an_added_undo_directory_takes_over_the_saved_file() {
+    let place = prepared(&format!("{DELETED}; mkdir other"));
+    interrupt(&place, UNDO);
+    shell(&place, "beach compact").expect(0);
+
+    let elsewhere = format!("{UNDO} --undo-dir other");
+    interrupt(&place, &elsewhere);
+    shell(&place, "ls -l other/UNDO-* | cut -c 1-10; ! ls s/UNDO-*")
+        .expect(0)
+        .prints("-rw-------\n");
+    shell(&place, &format!("{elsewhere}; beach scan | cmp - rows; rmdir other")).expect(0);
+}
+
+#[test]
+fn a_compaction_keeps_an_open_undo_or_says_that_it_has_ended_it() {
+    for is_served in [false, cfg!(feature = "server")] {
+        for compact in ["beach compact", "beach compact --from order:"] {
+            let place = prepared(DELETED);
+            let _server =
+                is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
+
+            assert_eq!(shell(&place, &format!("{compact} --keep-history")).expect(0).err, "");
+            shell(&place, &format!("{UNDO}; beach scan | cmp - rows")).expect(0);
+            shell(&place, compact).expect(0).stderr_has("ended the undo");
+            assert!(!shell(&place, compact).expect(0).err.contains("undo"));
         }
     }
+}
+
+#[test]
+fn the_wal_records_the_undo_point_of_a_pattern_that_has_matched() {
+    let place = prepared("beach load rows; beach compact");
+    shell(&place, "beach del --match 'none*'; beach del --match '*7' --no-sync")
+        .expect(0)
+        .stderr_has("deleted 300 keys");
+    shell(&place, "beach del --match '*8'; beach-walDump --json --ops | grep -c del_range")
+        .prints("2\n");
+
+    shell(&place, "! ls s/*.wal.old").expect(0);
+    shell(&place, &format!("beach compact --keep-history; {UNDO}; beach scan | cmp - rows"))
+        .expect(0);
 }
 
 #[test]

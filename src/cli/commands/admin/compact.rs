@@ -19,13 +19,15 @@ use crate::{Db, Error, LevelStats};
 const TICK: Duration = Duration::from_millis(20);
 
 /// The part of a store that the command works on.
-enum Scope {
-    /// A range of user keys in the keyspace of `--in`.
-    Range(KeyRange),
-    /// All SSTables.
-    Tables,
-    /// All SSTables, and the history, which is erased.
-    TablesAndHistory,
+struct Scope {
+    /// A range of user keys in the keyspace of `--in`, or `None` for the whole store.
+    range: Option<KeyRange>,
+    keeps_history: bool,
+}
+
+/// The side effect of a compaction that the command must mention.
+struct Compacted {
+    has_ended_undo: bool,
 }
 
 /// Compacts everything in the range into one sorted run.
@@ -37,37 +39,44 @@ pub(in crate::cli::commands) fn compact(
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(&args.common, options, None)?;
-    if args.store.keyspace.is_some() || range != KeyRange::default() {
-        return compact_scope(args, &Scope::Range(range), compression, out);
-    }
-    if keep_history {
-        return compact_scope(args, &Scope::Tables, compression, out);
-    }
+    let is_partial = args.store.keyspace.is_some() || range != KeyRange::default();
+    let scope = Scope { range: is_partial.then_some(range), keeps_history: keep_history };
 
     let dir = args.store.dir()?;
     let names_before = OsVfs.list(dir).unwrap_or_default();
-    let status = compact_scope(args, &Scope::TablesAndHistory, compression, out)?;
+    let Compacted { has_ended_undo } = compact_scope(args, &scope, compression, out)?;
     out.flush_stdout()?;
-    if !out.is_json() {
-        hint_erased_history(dir, names_before, out);
+
+    let erases_history = !is_partial && !keep_history;
+    let erased =
+        if erases_history && !out.is_json() { erased_history(dir, names_before) } else { None };
+    let ended = "ended the undo of recent deletes";
+    match (erased, has_ended_undo) {
+        (Some(files), true) => {
+            out.hint(format_args!("{ended}, and erased {files}; --keep-history keeps them"))
+        }
+        (Some(files), false) => out.hint(format_args!("erased {files}; --keep-history keeps them")),
+        (None, true) => out.hint(format_args!("{ended}; --keep-history keeps it")),
+        (None, false) => {}
     }
-    undo_file::warn_of_leftovers(dir, out);
-    Ok(status)
+    if erases_history {
+        undo_file::warn_of_leftovers(dir, out);
+    }
+    Ok(Status::Done)
 }
 
 /// Names the files of the history that are no longer in the store's directory.
-fn hint_erased_history(dir: &Path, mut names: Vec<String>, out: &mut Output) {
+fn erased_history(dir: &Path, mut names: Vec<String>) -> Option<&'static str> {
     names.retain(|name| !dir.join(name).exists());
     let has_retained = names.iter().any(|name| name.contains(".wal") || name.contains(".ingest"));
     let has_manifests = names.iter().any(|name| name.starts_with("MANIFEST"));
 
-    let erased = match (has_retained, has_manifests) {
-        (true, true) => "the retained WALs and the old manifests",
-        (true, false) => "the retained WALs",
-        (false, true) => "the old manifests",
-        (false, false) => return,
-    };
-    out.hint(format_args!("erased {erased}; --keep-history keeps them"));
+    match (has_retained, has_manifests) {
+        (true, true) => Some("the retained WALs and the old manifests"),
+        (true, false) => Some("the retained WALs"),
+        (false, true) => Some("the old manifests"),
+        (false, false) => None,
+    }
 }
 
 fn compact_scope(
@@ -75,7 +84,7 @@ fn compact_scope(
     scope: &Scope,
     compression: CompressionArgs,
     out: &mut Output,
-) -> CliResult {
+) -> CliResult<Compacted> {
     #[cfg(all(feature = "server", unix))]
     if store::is_served(args.store.dir()?) {
         if compression.is_given() {
@@ -99,12 +108,12 @@ fn compact_scope(
         store::open_writer(args, /* create */ false, out)?
     };
     store::hint_if_unknown_keyspace(args, &db, out);
-    let range = match scope {
-        Scope::Range(range) => {
-            range::in_keyspace(store::existing_keyspace(args, &db)?, range.clone())
-        }
-        Scope::Tables | Scope::TablesAndHistory => KeyRange::default(),
+    let range = match &scope.range {
+        Some(range) => range::in_keyspace(store::existing_keyspace(args, &db)?, range.clone()),
+        None => KeyRange::default(),
     };
+    let has_ended_undo =
+        !scope.keeps_history && !range::is_empty(&range) && db.undo_room().is_some();
 
     // From here on, a signal cancels the running compaction and closes the store cleanly.
     let shutdown = ShutdownGuard::begin();
@@ -112,10 +121,12 @@ fn compact_scope(
     let flushed = db.stats().memtable_entries;
     if !range::is_empty(&range) {
         let db: &Db = &db;
-        let work = || match scope {
-            Scope::Range(_) => db.compact(range::bounds(&range)),
-            Scope::Tables => db.compact_keeping_history(),
-            Scope::TablesAndHistory => db.compact_all(),
+        let work = || {
+            if scope.keeps_history {
+                db.compact_keeping_history(range::bounds(&range))
+            } else {
+                db.compact(range::bounds(&range))
+            }
         };
         run(db, estimated_input_bytes(db, &range), &work, &shutdown, out)?;
     }
@@ -125,13 +136,13 @@ fn compact_scope(
     store::close(db, /* no_sync */ false)?;
     shutdown.check()?;
     print(&before, &after, flushed, stats.compaction_counters().map(|(_, figure)| figure), out)?;
-    Ok(Status::Done)
+    Ok(Compacted { has_ended_undo })
 }
 
 /// Runs the compaction in the server that has the store open. The statistics include work that the
 /// server does for other clients meanwhile.
 #[cfg(all(feature = "server", unix))]
-fn compact_via_server(args: &Args, scope: &Scope, out: &mut Output) -> CliResult {
+fn compact_via_server(args: &Args, scope: &Scope, out: &mut Output) -> CliResult<Compacted> {
     use crate::cli::store::remote::RemoteStore;
     use crate::cli::waiting;
 
@@ -139,16 +150,20 @@ fn compact_via_server(args: &Args, scope: &Scope, out: &mut Output) -> CliResult
         |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
     let (before, flushed) = store::read(args, out, read_totals)?;
 
-    let words: &[&[u8]] = match scope {
-        Scope::Range(range) => &[
-            args.store.keyspace_name().as_bytes(),
-            range.from.as_deref().unwrap_or_default(),
-            range.to.as_deref().unwrap_or_default(),
-        ],
-        Scope::Tables => &[b"KEEPHISTORY"],
-        Scope::TablesAndHistory => &[],
-    };
-    let counters = RemoteStore::compact(args, words)?;
+    let has_open_undo = RemoteStore::has_open_undo(args)?;
+    let has_ended_undo = has_open_undo && !scope.keeps_history;
+
+    let mut words = Vec::new();
+    if let Some(KeyRange { from, to }) = &scope.range {
+        words.push(args.store.keyspace_name().as_bytes());
+        words.push(from.as_deref().unwrap_or_default());
+        words.push(to.as_deref().unwrap_or_default());
+    }
+    // An older server refuses this word after a range, where it matters only for an open undo.
+    if scope.keeps_history && (scope.range.is_none() || has_open_undo) {
+        words.push(b"KEEPHISTORY");
+    }
+    let counters = RemoteStore::compact(args, &words)?;
     let Some(Ok(counters)) = counters.map(<[u64; 6]>::try_from) else {
         let why = std::io::ErrorKind::ConnectionReset.into();
         return Err(CommandError::trying("talk to the server that has the store open")(why));
@@ -157,7 +172,7 @@ fn compact_via_server(args: &Args, scope: &Scope, out: &mut Output) -> CliResult
     let dir = args.store.dir()?;
     let after = lsm::total(&waiting::retry_while_moved(|| Db::open_read_only(dir))?.tables());
     print(&before, &after, flushed, counters, out)?;
-    Ok(Status::Done)
+    Ok(Compacted { has_ended_undo })
 }
 
 /// Runs `work` in a separate thread while this one shows progress and checks for signals.

@@ -355,7 +355,6 @@ impl StoreWriter {
     /// Compacts the key range into one sorted run, and drops unneeded tombstones and versions. This
     /// covers all data that was written before the call.
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
-        self.reader.end_undo();
         self.flush()?;
         self.compact_tables(from, to)
     }
