@@ -31,7 +31,11 @@ impl EventLoop {
                 may_go.then_some((connection.memory_size, index))
             });
             let Some((size, index)) = sizes.max() else { break };
-            if self.clients_memory - size < memory_max / 2 {
+
+            // A client on another thread cannot be closed, and idle clients must not go in its place.
+            let present = self.connections.iter().flatten().filter(|it| it.client.is_some());
+            let present_size: usize = present.map(|it| it.memory_size).sum();
+            if present_size - size < memory_max / 2 {
                 break;
             }
             count(&self.state.stats.evicted, 1);

@@ -94,6 +94,7 @@ fn check(case: &Case, server: &ServerProcess, dir: &Path) {
     let mut apply = Command::new("beach");
     apply.arg("--db").arg(dir).args(["apply", "--batch", "0"]).write_stdin(input);
     assert_refused("apply", &String::from_utf8_lossy(&apply.output().expect("it runs").stderr));
+    // The large batches of the other clients must not have evicted this idle one.
     assert_eq!(client.call(&["DEL", "earlier"]), ":1\r\n");
 }
 
