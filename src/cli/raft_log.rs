@@ -1,14 +1,19 @@
-//! Prints Raft log entries as the operations that they contain, for all tools.
+//! Prints the entries of a Raft log as text and as JSON, for all tools.
+
+use std::collections::BTreeSet;
 
 use crate::Attributes;
 use crate::cli::{CliResult, Output, fields};
-use crate::cluster::ShownEntry;
+use crate::cluster::record::{EntryContent, RaftEntry};
 use crate::inspect::Op;
+
+/// The maximum number of operations shown for one Raft log entry.
+const SHOWN_MAX: usize = 16;
 
 /// Prints a key-value pair from a Raft log as a decoded entry. Returns false if the caller must
 /// still print the raw pair.
 pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> CliResult<bool> {
-    let Some(entry) = ShownEntry::read(key, value) else { return Ok(false) };
+    let Some(entry) = RaftEntry::read(key, value) else { return Ok(false) };
     if out.is_json() {
         report(&entry, out)?;
         // NDJSON output includes the raw pair as well.
@@ -18,15 +23,21 @@ pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> CliResult<boo
     Ok(true)
 }
 
-/// The maximum number of operations shown on the line for one Raft log entry.
-const SHOWN_MAX: usize = 16;
+/// Formats an entry as one line with its term, its leader and its content.
+pub(crate) fn line(entry: &RaftEntry, out: &Output) -> String {
+    let content = match &entry.content {
+        EntryContent::FirstEntry => "about the cluster: the leader's first entry".to_owned(),
+        EntryContent::Members { voters, learners } => {
+            format!("about the cluster: {}", describe_members(voters, learners).join("; "))
+        }
+        EntryContent::Write { batch } => describe_ops(batch.ops(), out).join("; "),
+    };
+    format!("term {}, by {}: {content}", entry.term, entry.leader)
+}
 
-/// Formats an entry as one line with its term, its leader and its operations.
-pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
-    let ShownEntry { leader, term, batch, .. } = entry;
-    let head = format!("term {term}, by {leader}");
-    let Some(batch) = batch else { return format!("{head}: about the cluster") };
-    let describe_op = |op: Op<'_>| {
+/// Describes the first few operations, and counts the others.
+pub(crate) fn describe_ops<'a>(mut ops: impl Iterator<Item = Op<'a>>, out: &Output) -> Vec<String> {
+    let describe = |op: Op<'_>| {
         let key = out.data.key(op.key());
         let (_, value) = Attributes::of(op.kind(), op.value());
         match op {
@@ -35,17 +46,37 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
             _ => format!("put {key} = {}", out.data.value(value)),
         }
     };
-    let mut ops: Vec<String> = batch.ops().take(SHOWN_MAX).map(describe_op).collect();
-    if let more @ 1.. = batch.len().saturating_sub(SHOWN_MAX) {
-        ops.push(format!("{more} more"));
+
+    let mut parts: Vec<String> = ops.by_ref().take(SHOWN_MAX).map(describe).collect();
+    if let more @ 1.. = ops.count() {
+        parts.push(format!("{more} more"));
     }
-    format!("{head}: {}", ops.join("; "))
+    parts
 }
 
-/// Prints an entry as NDJSON, one object per operation.
-pub(crate) fn report(entry: &ShownEntry, out: &mut Output) -> CliResult<()> {
-    let ShownEntry { index, leader, term, batch } = entry;
-    for op in batch.iter().flat_map(|batch| batch.ops()) {
+/// Describes each set of members, as in `voters 1, 2` and `learner 3`.
+pub(crate) fn describe_members(voters: &[BTreeSet<u64>], learners: &BTreeSet<u64>) -> Vec<String> {
+    let describe = |role: &str, members: &BTreeSet<u64>| {
+        let numbers: Vec<String> = members.iter().map(u64::to_string).collect();
+        let ending = if numbers.len() == 1 { "" } else { "s" };
+        format!("{role}{ending} {}", numbers.join(", "))
+    };
+
+    let mut parts = match voters {
+        [old, new] => vec![describe("old voter", old), describe("new voter", new)],
+        _ => voters.iter().map(|set| describe("voter", set)).collect(),
+    };
+    if !learners.is_empty() {
+        parts.push(describe("learner", learners));
+    }
+    parts
+}
+
+/// Prints the writes of an entry as NDJSON, one object per operation.
+pub(crate) fn report(entry: &RaftEntry, out: &mut Output) -> CliResult<()> {
+    let RaftEntry { index, leader, term, content } = entry;
+    let EntryContent::Write { batch } = content else { return Ok(()) };
+    for op in batch.ops() {
         let op = out.data.op_fields(op);
         out.report(fields!("proposed", index, term, leader, ..op))?;
     }

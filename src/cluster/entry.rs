@@ -243,32 +243,3 @@ pub(super) fn decode_entry(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftT
     };
     Ok(openraft::Entry { log_id, payload })
 }
-
-/// A decoded Raft log entry, for display in command-line tools.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShownEntry {
-    /// The entry's index in the log.
-    pub index: u64,
-    /// The node number of the leader that created the entry.
-    pub leader: u64,
-    /// The term in which the entry was created.
-    pub term: u64,
-    /// The entry's writes, or `None` for a blank entry or a membership change.
-    pub batch: Option<Arc<WriteBatch>>,
-}
-
-impl ShownEntry {
-    /// Decodes a key-value pair of a Raft log's store. Returns `None` if the pair is not a log
-    /// entry.
-    #[must_use]
-    pub fn read(key: &[u8], value: &[u8]) -> Option<ShownEntry> {
-        let digits = str::from_utf8(key).ok().filter(|it| it.len() == 20)?;
-        let entry = decode_entry(digits.parse().ok()?, value).ok()?;
-        let StoredLogId { term, leader, index } = StoredLogId::of(&entry.log_id);
-        let batch = match entry.payload {
-            EntryPayload::Normal(proposal) => Some(proposal.batch),
-            _ => None,
-        };
-        Some(ShownEntry { index, leader, term, batch })
-    }
-}

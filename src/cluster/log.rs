@@ -29,10 +29,10 @@ use super::entry::{
 use super::{blocking, invalid_argument, io_error};
 use crate::{Clock, Db, Durability, Error, Options, Result, SeqNo, Snapshot, Transaction};
 
-const VOTE: &str = "vote";
-const PURGED: &str = "purged";
+pub(super) const VOTE: &str = "vote";
+pub(super) const PURGED: &str = "purged";
 pub(crate) const NODE: &str = "node";
-const BIRTH: &str = "birth";
+pub(super) const BIRTH: &str = "birth";
 const ORIGIN: &str = "origin";
 
 /// The log's memory budget is divided by this number to give the size of its cache of recent entries.
@@ -138,10 +138,10 @@ struct LogEnds {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct StoredVote {
-    term: u64,
-    node: u64,
-    committed: bool,
+pub(super) struct StoredVote {
+    pub(super) term: u64,
+    pub(super) node: u64,
+    pub(super) committed: bool,
 }
 
 impl LogEnds {

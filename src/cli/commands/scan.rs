@@ -13,6 +13,8 @@ use crate::cli::store::remote::RemoteStore;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range, store,
 };
+#[cfg(all(feature = "server", unix))]
+use crate::cluster::record::RaftRecord;
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::inspect::versions::KeyRange;
@@ -190,6 +192,20 @@ impl<'a> Printer<'a> {
         Ok(self.count < limit)
     }
 
+    #[cfg(all(feature = "server", unix))]
+    fn raft_record(&self, key: &[u8], value: &[u8]) -> Option<RaftRecord> {
+        if self.shows_entries {
+            RaftRecord::of(crate::inspect::Op::Put { key, value })
+        } else {
+            None
+        }
+    }
+
+    #[cfg(not(all(feature = "server", unix)))]
+    fn raft_record(&self, _: &[u8], _: &[u8]) -> Option<()> {
+        None
+    }
+
     /// Whether the entries of a Raft log are decoded. They are not if an option requests only a
     /// count, the keys, the values or the raw bytes.
     #[cfg(all(feature = "server", unix))]
@@ -212,20 +228,22 @@ impl<'a> Printer<'a> {
 }
 
 fn print_pair(
-    &Printer { args, options, shows_expiry, .. }: &Printer<'_>,
+    printer: &Printer<'_>,
     key: &[u8],
     value: &[u8],
     attributes: Attributes,
     out: &mut Output,
 ) -> CliResult<()> {
+    let Printer { args, options, shows_expiry, .. } = *printer;
     let value = (!options.keys_only).then_some(value);
     let shown_key = (!options.values_only).then_some(key);
     if out.is_json() {
         let decoded = value.and_then(|value| out.data.decoded_of(key, value));
         let decoded_key = shown_key.and_then(|key| out.data.decoded_key(key));
+        let raft = value.and_then(|value| printer.raft_record(key, value));
         let key = shown_key.map(ByteString);
         let value = value.map(ByteString);
-        return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
+        return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes, raft));
     }
 
     let is_plain = options.null && args.common.enc.is_none();

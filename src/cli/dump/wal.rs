@@ -8,6 +8,8 @@ mod keyspace_names;
 mod last;
 mod print;
 mod printer;
+#[cfg(all(feature = "server", unix))]
+mod raft_rows;
 mod rows;
 mod stats;
 mod terminal;

@@ -7,6 +7,7 @@ mod expiry;
 mod fitness;
 mod handover;
 mod health;
+mod history;
 mod machine_faults;
 mod mistakes;
 mod procedures;

@@ -19,6 +19,9 @@ pub(super) struct KeyspaceNames {
     dir: PathBuf,
     header: Option<Header>,
     has_read_store: bool,
+    /// Whether the store is a Raft log, once an operation has looked like a record of one.
+    #[cfg(all(feature = "server", unix))]
+    is_raft_log: Option<bool>,
 }
 
 impl KeyspaceNames {
@@ -68,6 +71,19 @@ impl KeyspaceNames {
         }
         self.read_store_once();
         find(&self.names).or((name == view::INTERNAL).then_some(Keyspace::SYSTEM))
+    }
+
+    /// Whether this operation belongs to a Raft log. A user's store may have a key `vote` too, so the
+    /// store's identity decides.
+    #[cfg(all(feature = "server", unix))]
+    pub(super) fn is_of_raft_log(&mut self, op: Op<'_>) -> bool {
+        use crate::cluster::{is_raft_log, record::RaftRecord};
+
+        if self.is_raft_log.is_none() && RaftRecord::of(op).is_some() {
+            let opened = crate::cli::waiting::retry_while_moved(|| Db::open_read_only(&self.dir));
+            self.is_raft_log = Some(opened.is_ok_and(|db| is_raft_log(&db)));
+        }
+        self.is_raft_log == Some(true)
     }
 
     fn read_store_once(&mut self) {

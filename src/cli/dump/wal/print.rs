@@ -9,6 +9,8 @@ use crate::cli::dump::verdict;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
 use crate::cli::{CliResult, Dump, fields, finding, plural};
+#[cfg(all(feature = "server", unix))]
+use crate::cluster::record::{RaftEntry, RaftRecord};
 use crate::inspect::ingests::Ingest;
 use crate::inspect::table::EntryReport;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
@@ -42,7 +44,7 @@ pub(super) fn item(
                 }
                 if filter.with_ops {
                     dump.name_keyspace_of(op.key())?;
-                    print_op(dump, seqno, op)?;
+                    print_op(dump, seqno, op, filter)?;
                     #[cfg(all(feature = "server", unix))]
                     print_raft_entry(dump, op)?;
                 }
@@ -98,20 +100,36 @@ pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) 
     dump.end_of_file(path, &counts, totals.damaged)
 }
 
-fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> CliResult<()> {
+fn print_op(
+    dump: &mut Dump<'_>,
+    seqno: SeqNo,
+    op: Op<'_>,
+    filter: &mut RecordFilter,
+) -> CliResult<()> {
     if dump.out.is_json() {
+        let raft = raft_record(op, filter);
         let op = dump.out.data.op_fields(op);
-        return dump.out.report(fields!("op", seqno, ..op));
+        return dump.out.report(fields!("op", seqno, ..op, raft));
     }
     let trailer = Trailer::new(seqno, op.kind());
     dump.entry_line(&EntryReport { key: op.key(), trailer, value: op.value() })
+}
+
+#[cfg(all(feature = "server", unix))]
+fn raft_record(op: Op<'_>, filter: &mut RecordFilter) -> Option<RaftRecord> {
+    if filter.names.is_of_raft_log(op) { RaftRecord::of(op) } else { None }
+}
+
+#[cfg(not(all(feature = "server", unix)))]
+fn raft_record(_: Op<'_>, _: &mut RecordFilter) -> Option<()> {
+    None
 }
 
 /// If this operation stores a Raft log entry, prints the writes in that entry.
 #[cfg(all(feature = "server", unix))]
 fn print_raft_entry(dump: &mut Dump<'_>, op: Op<'_>) -> CliResult<()> {
     let Op::Put { key, value } = op else { return Ok(()) };
-    match crate::cluster::ShownEntry::read(key, value) {
+    match RaftEntry::read(key, value) {
         None => Ok(()),
         Some(entry) if dump.out.is_json() => raft_log::report(&entry, dump.out),
         Some(entry) => dump.out.line(format!("        {}", raft_log::line(&entry, dump.out))),

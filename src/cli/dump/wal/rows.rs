@@ -11,7 +11,7 @@ pub(super) fn table(out: &Output) -> PagedTable {
     let columns = vec![
         ("", Column::Text),
         ("seqno", Column::Number),
-        (if is_utc() { "time UTC" } else { "time" }, Column::Optional),
+        time_column(),
         ("op", Column::Text),
         ("keyspace", Column::Keyspace),
         ("key", Column::Key),
@@ -20,6 +20,20 @@ pub(super) fn table(out: &Output) -> PagedTable {
         ("state", Column::Text),
     ];
     PagedTable::new(out, columns)
+}
+
+pub(super) fn time_column() -> (&'static str, Column) {
+    (if is_utc() { "time UTC" } else { "time" }, Column::Optional)
+}
+
+/// Returns the caption and the cell for the time of a write. A row of an unabridged view has its own
+/// date, because `grep` would drop a caption.
+pub(super) fn split_date(written_ms: Option<u64>, is_unabridged: bool) -> (String, String) {
+    let written = written_ms.map_or(String::new(), date_and_time);
+    match written.split_once(' ') {
+        Some((date, time)) if !is_unabridged => (date.to_owned(), time.to_owned()),
+        _ => (String::new(), written),
+    }
 }
 
 /// Returns the brackets for the only, first, middle and last row of a batch.
@@ -50,7 +64,6 @@ pub(super) struct Row {
 }
 
 impl Row {
-    /// A row of an unabridged view has its own date, because `grep` would drop a caption.
     pub(super) fn into_cells(self, brackets: [&str; 4], is_unabridged: bool) -> PagedRow {
         let bracket = match self.batch_edges {
             (true, true) => brackets[0],
@@ -58,18 +71,13 @@ impl Row {
             (false, false) => brackets[2],
             (false, true) => brackets[3],
         };
-        let written = self.written_ms.map_or(String::new(), date_and_time);
-        let (date, time) = if is_unabridged {
-            ("", written.as_str())
-        } else {
-            written.split_once(' ').unwrap_or_default()
-        };
+        let (date, time) = split_date(self.written_ms, is_unabridged);
         let keyspace = if self.is_secondary { "" } else { DEFAULT_NAME };
         let data = if self.is_secondary { DIM } else { PLAIN };
         let cells = vec![
             (DIM, bracket.to_owned()),
             (data, self.seqno.map_or(String::new(), |seqno| seqno.to_string())),
-            (DIM, time.to_owned()),
+            (DIM, time),
             (data, self.op.to_owned()),
             (data, self.keyspace.unwrap_or_else(|| keyspace.to_owned())),
             (data, self.key),
@@ -77,6 +85,6 @@ impl Row {
             (data, self.ttl),
             (YELLOW, self.state.to_owned()),
         ];
-        PagedRow { cells, caption: date.to_owned(), range_end: self.range_end }
+        PagedRow { cells, caption: date, range_end: self.range_end }
     }
 }

@@ -26,6 +26,8 @@ const UNVERIFIED_SIZE_MAX: u64 = 150;
 #[derive(Debug)]
 pub(super) struct TerminalView {
     table: PagedTable,
+    /// Whether `table` has the columns for a Raft log.
+    has_raft_columns: bool,
     brackets: [&'static str; 4],
     is_following: bool,
     is_filtered: bool,
@@ -49,6 +51,7 @@ impl TerminalView {
     pub(super) fn new(out: &Output, is_following: bool, is_filtered: bool) -> TerminalView {
         TerminalView {
             table: rows::table(out),
+            has_raft_columns: false,
             is_following,
             brackets: rows::brackets(out),
             is_filtered,
@@ -124,12 +127,45 @@ impl TerminalView {
         let written_ms = frame.written.map(|period| period.from_ms);
         for (position, (seqno, op)) in (1..=count).zip(frame.content.ops()) {
             if filter.takes_op(seqno, &op) {
+                #[cfg(all(feature = "server", unix))]
+                if filter.names.is_of_raft_log(op) {
+                    self.raft_operation(out, op, written_ms)?;
+                    continue;
+                }
                 let batch_edges = (position == 1, position == count);
                 let row = Self::row_of(out, op, written_ms, &mut filter.names);
                 self.operation(out, Row { batch_edges, seqno: Some(seqno), ..row })?;
             }
         }
         Ok(())
+    }
+
+    #[cfg(all(feature = "server", unix))]
+    fn raft_operation(
+        &mut self,
+        out: &mut Output,
+        op: Op<'_>,
+        written_ms: Option<u64>,
+    ) -> CliResult<()> {
+        self.print_title(out)?;
+        if !self.has_raft_columns {
+            self.switch_table(out, super::raft_rows::table(out))?;
+        }
+
+        self.ops_shown += 1;
+        for row in super::raft_rows::rows(out, op, written_ms) {
+            self.table.row(out, row)?;
+        }
+        Ok(())
+    }
+
+    /// Switches between the ordinary columns and those for a Raft log.
+    fn switch_table(&mut self, out: &mut Output, mut table: PagedTable) -> CliResult<()> {
+        self.table.flush(out)?;
+        table.is_shortened = self.table.is_shortened;
+        self.table = table;
+        self.has_raft_columns = !self.has_raft_columns;
+        self.table.restart(out, self.is_following)
     }
 
     pub(super) fn ingest(
@@ -209,6 +245,9 @@ impl TerminalView {
     /// Shows a row without counting it as an operation.
     pub(super) fn row(&mut self, out: &mut Output, row: Row) -> CliResult<()> {
         self.print_title(out)?;
+        if self.has_raft_columns {
+            self.switch_table(out, rows::table(out))?;
+        }
         self.table.row(out, row.into_cells(self.brackets, out.is_unabridged()))
     }
 
@@ -403,7 +442,7 @@ pub(super) fn up_to(out: &Output, end: &[u8]) -> (&'static str, String) {
 #[cfg(all(feature = "server", unix))]
 fn raft_entry(out: &Output, op: Op<'_>) -> Option<String> {
     let Op::Put { key, value } = op else { return None };
-    let entry = crate::cluster::ShownEntry::read(key, value)?;
+    let entry = crate::cluster::record::RaftEntry::read(key, value)?;
     Some(crate::cli::raft_log::line(&entry, out))
 }
 

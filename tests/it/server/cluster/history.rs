@@ -1,0 +1,65 @@
+//! The dumps of a Raft log show the history of its member.
+
+use super::*;
+
+fn dump(dir: &Path, options: &[&str]) -> String {
+    let output = Command::new("beach-walDump").args(options).arg(dir).env("COLUMNS", "80").output();
+    String::from_utf8(output.expect("a dump").stdout).expect("text")
+}
+
+/// The test adds a truncation and a corrupt entry itself. Chapter 7 of the course causes a real truncation.
+#[test]
+fn every_view_of_a_raft_log_names_its_events() -> beachdb::Result<()> {
+    let mut servers = TestCluster::stable(2);
+    assert_eq!(servers.call(1, &["MSET", "tide", "low", "long", &"x".repeat(200)]), "+OK\r\n");
+    servers.kill(1);
+    let dir = servers.dir(1).join("raft");
+    let log = Db::open(&dir)?;
+    log.delete_range(format!("{:020}", 70)..=u64::MAX.to_string())?;
+    log.put(format!("{:020}", 70), "nonsense")?;
+
+    // The first election may need two terms.
+    let vote: Value = serde_json::from_slice(&log.get("vote")?.expect("a vote")).expect("JSON");
+    let term = &vote["term"];
+
+    let shown = dump(&dir, &["--pretty"]);
+    let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+    for row in [
+        " 1 vote for member 1 ",
+        &format!(" {term} leader member 1 is accepted "),
+        &format!(" {term} first entry of leader 1 "),
+        " members voter 1; learner 2 ",
+        " members voters 1, 2 ",
+        " write put tide = low ",
+        " purge removes the entries 0 to 0 ",
+        " truncation removes the entries from 70 on ",
+        " 70 bytes nonsense ",
+    ] {
+        assert!(words.contains(row), "{row}: {shown}");
+    }
+    assert!(shown.lines().all(|row| row.chars().count() <= 80 || row.contains(".wal")), "{shown}");
+
+    for piped in [dump(&dir, &[]), beach(&dir, &["scan"]).1] {
+        assert!(piped.contains(", by 1: about the cluster: voter 1; learner 2\n"), "{piped}");
+    }
+    for (schema, json) in
+        [("wal", dump(&dir, &["--json", "--ops"])), ("scan", beach(&dir, &["scan", "--json"]).1)]
+    {
+        assert_valid(schema, &json);
+        assert!(
+            json.contains(r#""raft":{"event":"members","voters":[[1]],"learners":[2],"#),
+            "{json}"
+        );
+        assert!(json.contains(&format!(r#""event":"leader","term":{term},"member":1"#)), "{json}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_users_key_that_looks_like_a_vote_stays_text() {
+    let home = tempfile::tempdir().expect("a directory");
+    beach(home.path(), &["put", "vote", r#"{"term":3,"node":3,"committed":true}"#]);
+
+    assert!(dump(home.path(), &["--pretty"]).contains(r#"{"term":3,"#));
+    assert!(!dump(home.path(), &["--json", "--ops"]).contains(r#""raft""#));
+}
