@@ -56,7 +56,7 @@ impl Engine {
         self.last_seqno += 1;
         let version = Version { seqno: self.last_seqno, value };
 
-        self.wal.append(key, &version)?;
+        self.wal.append(&[(key, version.clone())])?;
         self.wal.fsync()?; // The caller is about to rely on this write.
         self.memtable.insert(key.to_owned(), version);
 
@@ -152,13 +152,13 @@ impl Engine {
         // If every key was deleted, there is no output.
         let mut outputs = Vec::new();
         if !merged.is_empty() {
-            let output = SsTable::write_compacted(&mut self.manifest, &merged)?;
+            let output = SsTable::write_compacted(&mut self.manifest, &self.sstables, &merged)?;
             output.fsync()?; // This file will have the only copy of the merged keys.
             self.dir.fsync()?; // Recovery must find the file by its name.
             outputs.push(output);
         }
 
-        self.manifest.append_compaction(&outputs)?;
+        self.manifest.append_compaction(&self.sstables, &outputs)?;
         self.manifest.fsync()?; // Until now, recovery may need the inputs.
 
         for input in &self.sstables {
@@ -187,7 +187,7 @@ impl Engine {
     }
 
     /// Replays the manifest's edits, and returns the names of the files that count. The names are
-    /// growing numbers, so the oldest file comes first.
+    /// growing numbers, and `open` takes a higher number to mean newer data.
     fn live_files(manifest: &Manifest) -> BTreeSet<String> {
         let mut live = BTreeSet::new();
         for edit in &manifest.edits_at_open {
@@ -224,7 +224,7 @@ impl Engine {
         }
 
         // A crash during an append leaves a torn tail, which its checksum reveals. No caller relies
-        // on those bytes, and they would hide the next append.
+        // on those bytes, but a shorter append would leave a part of them behind.
         wal.cut_torn_tail()?;
         manifest.cut_torn_tail()?;
 

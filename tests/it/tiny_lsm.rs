@@ -134,3 +134,25 @@ fn a_store_that_the_real_engine_has_written_to_is_refused() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn the_replay_of_a_batch_gives_each_write_its_own_sequence_number() -> Result<()> {
+    let home = tempfile::tempdir().expect("a directory");
+    drop(Engine::open(home.path())?);
+    let manifest = files::Manifest::read(&files::Directory::lock(home.path())?)?;
+    let tombstone = |seqno| engine::Version { seqno, value: None };
+
+    files::Wal::read(&manifest)?.0.append(&[("a", tombstone(1)), ("b", tombstone(2))])?;
+    let (_, writes) = files::Wal::read(&manifest)?;
+    assert_eq!(writes.iter().map(|(_, version)| version.seqno).collect::<Vec<_>>(), [1, 2]);
+    Ok(())
+}
+
+#[test]
+fn the_chapter_shows_the_engines_own_flush() {
+    let chapter = include_str!("../../docs/learn/8-tiny-engine.md");
+    let source = include_str!("../../examples/tiny_lsm/engine.rs").replace("\n    ", "\n");
+    let (_, rest) = chapter.split_once("fn flush(").expect("the function");
+    let (shown, _) = rest.split_once("```").expect("its end");
+    assert!(source.contains(shown));
+}

@@ -170,13 +170,17 @@ fn masked(text: &str, shape: &str) -> String {
     masked
 }
 
-/// Replaces each number with a single `#`.
+/// Replaces each number with a single `#`. The padding of a right-aligned number depends on its digits,
+/// so it becomes two spaces.
 fn mask_numbers(text: &str) -> String {
     let mut masked = String::new();
     for character in text.chars() {
         if !character.is_ascii_digit() {
             masked.push(character);
         } else if !masked.ends_with('#') {
+            while masked.ends_with("   ") {
+                masked.pop();
+            }
             masked.push('#');
         }
     }
