@@ -42,8 +42,6 @@ pub mod sockets;
 pub mod streams;
 #[cfg(not(target_family = "wasm"))]
 pub mod threads;
-#[cfg(target_os = "linux")]
-mod time_slice;
 #[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub mod usage;
@@ -126,8 +124,8 @@ pub trait Worker: Send + Sync + fmt::Debug {
 pub enum Priority {
     /// The same priority as the threads that call the engine.
     Normal,
-    /// The worker gets its normal share of processor time, but any thread that wakes up preempts
-    /// it. Use this for long computations.
+    /// The worker makes long computations. A runtime may let other threads go first, but the
+    /// built-in runtimes treat it like `Normal`.
     Patient,
 }
 

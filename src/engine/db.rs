@@ -164,7 +164,7 @@ impl Db {
         let before = compacted();
         let on_poll = || {
             if report(compacted() - before + writer.compactions.progress()).is_break() {
-                writer.compactions.close();
+                writer.compactions.cancel();
             }
         };
         // Only the first call closes the store. Later calls return its result.

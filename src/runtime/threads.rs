@@ -6,8 +6,7 @@
 //! step panicked.
 //!
 //! No worker has a lower priority than the threads that call the engine, since it may hold locks
-//! that they wait for. A [`Priority::Patient`] worker gets its normal share of the processor, but is
-//! preempted by every thread that wakes up.
+//! that they wait for.
 
 use std::fmt;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -19,8 +18,6 @@ use parking_lot::{Condvar, Mutex};
 
 #[cfg(unix)]
 use super::clock::clock_us;
-#[cfg(target_os = "linux")]
-use super::time_slice;
 #[cfg(windows)]
 use super::windows;
 use crate::runtime::inline::InlineRuntime;
@@ -199,10 +196,6 @@ fn start(name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
         // Declared first, so dropped last: the step function must be dropped before the thread
         // reports its exit.
         let _exit_guard = ExitGuard(&thread_shared);
-        #[cfg(target_os = "linux")]
-        if priority == Priority::Patient {
-            time_slice::lengthen_time_slice();
-        }
         let step = thread_slot.lock().take();
         if let Some(step) = step {
             run(&thread_shared, step);

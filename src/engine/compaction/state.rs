@@ -16,8 +16,8 @@ use crate::types::{FileNumber, Level, SeqNo};
 #[derive(Debug, Default)]
 pub(crate) struct Compactions {
     pub(crate) state: Mutex<CompactionState>,
-    /// Set when the store is closing. A running job is then cancelled.
-    closing: AtomicBool,
+    /// Once this is set, a running job ends early, and no other starts.
+    cancelled: AtomicBool,
     /// Bytes read so far by the running job.
     pub(crate) progress: AtomicU64,
 }
@@ -180,16 +180,15 @@ impl Compactions {
     }
 
     /// Cancels a running job and keeps others from starting.
-    pub(crate) fn close(&self) {
-        self.closing.store(true, Ordering::Release);
+    pub(crate) fn cancel(&self) {
+        self.cancelled.store(true, Ordering::Release);
     }
 
     pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the store is closing, in which case no more jobs start.
-    pub(crate) fn is_closing(&self) -> bool {
-        self.closing.load(Ordering::Acquire)
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Ordering::Acquire)
     }
 }

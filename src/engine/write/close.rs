@@ -91,7 +91,7 @@ impl StoreWriter {
     /// After a failed job, a closing handle leaves the compactions to the next handle instead of
     /// waiting for the retry.
     fn may_wait_for_compactions(&self) -> bool {
-        self.reader.counters.background_errors.get() == 0 && !self.compactions.is_closing()
+        self.reader.counters.background_errors.get() == 0 && !self.compactions.is_cancelled()
     }
 
     /// Runs the compactions of `close` for a dropped handle, if the store has too many sorted runs.
@@ -137,7 +137,7 @@ impl StoreWriter {
             // Submitted requests still get their results.
             while self.commit_step() == Step::Worked {}
         }
-        self.compactions.close();
+        self.compactions.cancel();
 
         // Take this lock before stopping the workers: another handle may hold it while it waits for
         // a flush.

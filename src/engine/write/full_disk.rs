@@ -227,7 +227,7 @@ impl StoreWriter {
         let deadline_us = runtime.monotonic_us() + WAIT_MAX.as_micros() as u64;
         let must_give_up = || self.poison.is_set() || runtime.monotonic_us() > deadline_us;
         self.wait_for(&self.compactor, || {
-            let has_ended = must_give_up() || self.compactions.is_closing();
+            let has_ended = must_give_up() || self.compactions.is_cancelled();
             let mut state = self.compactions.state.lock();
             // The pause between two attempts would only delay this caller.
             state.free_space_from_us = 0;

@@ -138,7 +138,7 @@ impl StoreWriter {
     fn verify_tables_before(&self, first_new_file: FileNumber) -> Result<()> {
         let tables: Vec<_> = self.reader.superversion.load().version.tables().cloned().collect();
         for file in tables {
-            if self.compactions.is_closing() {
+            if self.compactions.is_cancelled() {
                 return Err(if self.queue.is_closed() { Error::Closed } else { stopped_error() });
             }
             if file.meta.number < first_new_file {

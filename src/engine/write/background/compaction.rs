@@ -42,7 +42,7 @@ impl StoreWriter {
         self.reader.tables.collect_garbage();
         if self.reader.check_may_wait().is_err()
             || self.poison.is_set()
-            || self.compactions.is_closing()
+            || self.compactions.is_cancelled()
         {
             return Step::Idle;
         }
@@ -121,7 +121,7 @@ impl StoreWriter {
         };
 
         // A job that was interrupted on purpose has not failed.
-        if self.compactions.is_closing() && matches!(failure, WriteFailure::Refused(_)) {
+        if self.compactions.is_cancelled() && matches!(failure, WriteFailure::Refused(_)) {
             return Step::Idle;
         }
 
@@ -321,7 +321,7 @@ impl StoreWriter {
                 dropped_tombstones: merged.dropped_tombstones,
             });
             self.update_pressure();
-            if self.compactions.is_closing() || self.poison.is_set() {
+            if self.compactions.is_cancelled() || self.poison.is_set() {
                 return Err(stopped_error());
             }
             Ok(())
@@ -430,7 +430,7 @@ impl StoreWriter {
             return;
         }
         self.wait_for(&self.compactor, || {
-            let has_ended = self.poison.is_set() || self.compactions.is_closing();
+            let has_ended = self.poison.is_set() || self.compactions.is_cancelled();
             let state = self.compactions.state.lock();
             let is_idle = state.up_to_date || state.stopped || state.failures > 0;
             count() < L0_STALL_TABLES / 8 || has_ended || is_idle
@@ -439,7 +439,7 @@ impl StoreWriter {
 
     /// Cancels the running job, and makes waiting threads return.
     pub(crate) fn stop_compactions(&self) {
-        self.compactions.close();
+        self.compactions.cancel();
         self.notify_waiting();
     }
 
@@ -450,14 +450,14 @@ impl StoreWriter {
 
     fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
         let damaged = || self.compactions.state.lock().stopped;
-        let closing = || self.compactions.is_closing();
+        let is_cancelled = || self.compactions.is_cancelled();
         let failed = || self.has_background_error() || self.poison.is_set() || damaged();
         loop {
-            self.wait_for(&self.compactor, || done() || failed() || closing());
+            self.wait_for(&self.compactor, || done() || failed() || is_cancelled());
             if done() {
                 return Ok(());
             }
-            if closing() {
+            if is_cancelled() {
                 return Err(if self.queue.is_closed() { Error::Closed } else { stopped_error() });
             }
             self.report_background_error()?;

@@ -137,7 +137,7 @@ impl StoreWriter {
     fn suspects_max(&self, version: &Version, is_exact: bool) -> usize {
         // `SizeTiered` is chosen for its few writes, so only its limit for the whole store applies.
         let is_tiered = self.reader.options.strategy == Strategy::SizeTiered;
-        if is_tiered || !self.reclaims_space(version) || self.compactions.is_closing() {
+        if is_tiered || !self.reclaims_space(version) || self.compactions.is_cancelled() {
             return 0;
         }
         if is_exact { EXACT_SUSPECTS } else { ROUGH_SUSPECTS }
@@ -171,7 +171,7 @@ impl StoreWriter {
             if !is_safe(&survey) {
                 surveyor.add_memtables(&mut survey, size / blocks);
             }
-            if is_safe(&survey) || self.compactions.is_closing() {
+            if is_safe(&survey) || self.compactions.is_cancelled() {
                 break;
             }
         }

@@ -134,7 +134,7 @@ impl StoreWriter {
         for file in self.live_tables(outputs) {
             let start = hot.partition_point(|block| block.key < file.meta.smallest.user);
             let end = hot.partition_point(|block| block.key <= file.meta.largest.user);
-            if start < end && !self.compactions.is_closing() {
+            if start < end && !self.compactions.is_cancelled() {
                 let replaced = file.table().and_then(|it| it.replace_cached(&hot[start..end]));
                 self.report_io_error(replaced);
             }

@@ -95,7 +95,6 @@ const UNSAFE: &[&str] = &[
     "src/runtime/host.rs",
     "src/runtime/pages.rs",
     "src/runtime/signals.rs",
-    "src/runtime/time_slice.rs",
     "src/server/lua/native.rs",
     "src/server/scripts/host.rs",
     "src/vfs/host.rs",
