@@ -107,9 +107,8 @@ fn tests_start_their_children_through_the_shared_command() {
 }
 
 #[test]
-fn no_link_is_dead() {
+fn no_comment_names_a_missing_page() {
     let tree = Tree::repository();
-    assert_none(&docs::dead_links(&tree));
     assert_none(&docs::dead_paths(&tree));
 }
 

@@ -1,5 +1,5 @@
-//! Checks the documentation: no link is dead, every page is reachable, every guarantee has tests,
-//! and no text has a path from an author's machine.
+//! Checks the documentation: every page is reachable, every guarantee has tests, and every page that a
+//! comment names exists. `.ci/book` checks the links.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,27 +18,13 @@ const PROOFS: &str = "tests/guarantees.txt";
 /// The number of guarantees that may lack a test. It must only decrease.
 const UNPROVEN_MAX: usize = 0;
 
-/// Finds links between pages that point to a missing file, heading or anchor.
-pub(super) fn dead_links(tree: &Tree) -> Vec<String> {
-    let mut found = Vec::new();
-    for (page, text) in pages(tree) {
-        for link in links(text) {
-            let at = format!("{page}:{}: ", link.line);
-            match resolve(page, &link.target) {
-                None => found.push(format!("{at}{} leads out of the repository", link.target)),
-                Some((file, anchor)) => {
-                    found.extend(dead_link_reason(tree, &file, &anchor).map(|why| at + &why));
-                }
-            }
-        }
-    }
-    found
-}
-
 /// Finds paths in `docs` that a comment, a message or a script names, but that do not exist.
 pub(super) fn dead_paths(tree: &Tree) -> Vec<String> {
     let is_in_path = |c: char| c.is_ascii_alphanumeric() || "/-_.".contains(c);
     let mut found = Vec::new();
+    let exists = |path: &str| {
+        tree.files.contains_key(path) || tree.under(&format!("{path}/")).next().is_some()
+    };
     // The tests in this file name missing pages on purpose, and the fixtures never change.
     let is_exempt = |file: &str| file == file!() || file.starts_with("fixtures/");
     for (file, text) in tree.under("").filter(|(file, _)| !is_exempt(file)) {
@@ -46,8 +32,8 @@ pub(super) fn dead_paths(tree: &Tree) -> Vec<String> {
             let word = word.strip_prefix("REPO").unwrap_or(word);
             let path = word.trim_start_matches(['.', '/']).trim_end_matches(['.', '/']);
             let has_placeholder = path.contains("NAME");
-            if path.starts_with("docs/") && !has_placeholder {
-                found.extend(dead_link_reason(tree, path, "").map(|why| format!("{file}: {why}")));
+            if path.starts_with("docs/") && !has_placeholder && !exists(path) {
+                found.push(format!("{file}: there is no {path}"));
             }
         }
     }
@@ -61,8 +47,7 @@ pub(super) fn unreachable_pages(tree: &Tree) -> Vec<String> {
     while let Some(page) = next.pop() {
         let Some(text) = tree.files.get(&page).filter(|_| page.ends_with(".md")) else { continue };
         if seen.insert(page.clone()) {
-            let targets = links(text).into_iter().filter_map(|link| resolve(&page, &link.target));
-            next.extend(targets.map(|(file, _)| file));
+            next.extend(linked_files(&page, text));
         }
     }
     let all = pages(tree).filter(|(page, _)| page.starts_with("docs/") && !seen.contains(*page));
@@ -97,53 +82,14 @@ fn pages(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
     tree.under("").filter(|(file, _)| file.ends_with(".md"))
 }
 
-struct Link {
-    target: String,
-    line: usize,
+/// Returns the files that a page links to.
+fn linked_files(page: &str, text: &str) -> Vec<String> {
+    let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', ' ', '#']).next());
+    targets.filter_map(|target| resolve(page, target)).collect()
 }
 
-/// The links on a page, except those to other sites; code is skipped.
-fn links(text: &str) -> Vec<Link> {
-    let mut found = Vec::new();
-    for (line, prose) in prose_lines(text) {
-        let mut rest = prose.as_str();
-        while let Some(start) = rest.find("](") {
-            rest = &rest[start + 2..];
-            let end = rest.find([')', ' ']).unwrap_or(rest.len());
-            found.push(Link { target: rest[..end].to_owned(), line });
-        }
-        if let Some((_, target)) = prose.strip_prefix('[').and_then(|rest| rest.split_once("]: ")) {
-            found.push(Link { target: target.trim().to_owned(), line });
-        }
-    }
-    found.retain(|link| !link.target.contains("://") && !link.target.starts_with("mailto:"));
-    found
-}
-
-/// The lines of a page with their numbers, without code blocks and code spans.
-fn prose_lines(text: &str) -> Vec<(usize, String)> {
-    let mut fenced = false;
-    let mut found = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        if line.trim_start().starts_with("```") {
-            fenced = !fenced;
-        } else if !fenced {
-            let prose: String = line.split('`').step_by(2).collect::<Vec<_>>().join("`");
-            found.push((index + 1, prose));
-        }
-    }
-    found
-}
-
-/// The file and anchor that a link on `page` refers to; none if it leaves the repository.
-fn resolve(page: &str, target: &str) -> Option<(String, String)> {
-    let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
-    if path.is_empty() {
-        return Some((page.to_owned(), anchor.to_owned()));
-    }
-    if path.starts_with('/') {
-        return None;
-    }
+/// Returns the file that a relative path on `page` refers to, unless it leaves the repository.
+fn resolve(page: &str, path: &str) -> Option<String> {
     let mut parts: Vec<&str> = page.split('/').collect();
     parts.pop();
     for part in path.split('/') {
@@ -153,33 +99,7 @@ fn resolve(page: &str, target: &str) -> Option<(String, String)> {
             _ => parts.push(part),
         }
     }
-    Some((parts.join("/"), anchor.to_owned()))
-}
-
-/// Returns why a link to this file and anchor is dead, or `None` if the target exists.
-fn dead_link_reason(tree: &Tree, file: &str, anchor: &str) -> Option<String> {
-    let Some(text) = tree.files.get(file) else {
-        let is_directory = tree.under(&format!("{file}/")).next().is_some();
-        return (!is_directory).then(|| format!("there is no {file}"));
-    };
-    let known = anchor.is_empty() || !file.ends_with(".md") || anchors(text).contains(anchor);
-    (!known).then(|| format!("{file} has no anchor #{anchor}"))
-}
-
-/// The anchors on a page: explicit ones, and those of headings.
-fn anchors(text: &str) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for line in text.lines() {
-        let by_hand = line.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next());
-        found.extend(by_hand.map(str::to_owned));
-        let title = line.trim_start_matches('#');
-        if title.len() < line.len() && title.starts_with(' ') {
-            let kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-            let slug: String = title.trim().chars().filter(kept).collect();
-            found.insert(slug.to_lowercase().replace(' ', "-"));
-        }
-    }
-    found
+    Some(parts.join("/"))
 }
 
 /// Returns the ids of all guarantees, which are written as `**S1**` after an anchor. Adds a finding
@@ -238,32 +158,6 @@ fn test_names(tree: &Tree) -> BTreeSet<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Good and dead links of each kind; only the dead ones are reported.
-    #[test]
-    fn a_dead_link_is_found() {
-        let tree = Tree::of(&[
-            ("README.md", "[a](docs/a.md#two-words--here) [d](docs/) [w](https://x.y/z)"),
-            (
-                "docs/a.md",
-                "# Two words — here\n<a id=\"s1\"></a> [up](../README.md) [here](#s1)
-                 ```\n[code](nowhere.md)\n```\n`[code](nowhere.md)`
-[ref]: b.md\n[dead](b.md) [dead](#s2) [out](../../x) [root](/README.md)",
-            ),
-        ]);
-        let expected = [
-            "docs/a.md:7: there is no docs/b.md",
-            "docs/a.md:8: there is no docs/b.md",
-            "docs/a.md:8: docs/a.md has no anchor #s2",
-            "docs/a.md:8: ../../x leads out of the repository",
-            "docs/a.md:8: /README.md leads out of the repository",
-        ];
-        let mut found = dead_links(&tree);
-        found.sort();
-        let mut expected = expected.map(str::to_owned);
-        expected.sort();
-        assert_eq!(found, expected);
-    }
 
     #[test]
     fn a_dead_path_in_a_comment_is_found() {
