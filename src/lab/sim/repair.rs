@@ -242,6 +242,28 @@ impl DiskImage {
     }
 }
 
+/// Returns the corruption of the case with this number.
+fn damaged_files(
+    setup: &TestCase,
+    image: &DiskImage,
+    files: &StoreFiles,
+    case: u64,
+) -> Vec<DamagedFile> {
+    let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
+    if case >= ACCIDENTS_PER_IMAGE {
+        let index = (case % ACCIDENTS_PER_IMAGE) as usize;
+        accidents::all(setup, image).into_iter().nth(index).unwrap_or_default()
+    } else if !extents::is_own(setup) {
+        image.cases(files, &mut rng)
+    } else if case / CASES_PER_IMAGE <= CRASH_POINTS as u64 {
+        // Only the last image, after the close, is sure to have the finished SSTable.
+        Vec::new()
+    } else {
+        let index = (case % CASES_PER_IMAGE) as usize;
+        Vec::from_iter(extents::cases(files, /* with_index */ true).get(index).cloned())
+    }
+}
+
 /// Corrupts a copy of a disk image, repairs it, and checks the result.
 fn run_case(
     setup: &TestCase,
@@ -255,19 +277,7 @@ fn run_case(
         return Ok(());
     }
 
-    let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
-    let cases = if case >= ACCIDENTS_PER_IMAGE {
-        let index = (case % ACCIDENTS_PER_IMAGE) as usize;
-        accidents::all(setup, image).into_iter().nth(index).unwrap_or_default()
-    } else if !extents::is_own(setup) {
-        image.cases(&files, &mut rng)
-    } else if case / CASES_PER_IMAGE <= CRASH_POINTS as u64 {
-        // Only the last image, after the close, is sure to have the finished SSTable.
-        Vec::new()
-    } else {
-        let index = (case % CASES_PER_IMAGE) as usize;
-        Vec::from_iter(extents::cases(&files, /* with_index */ true).get(index).cloned())
-    };
+    let cases = damaged_files(setup, image, &files, case);
     let disk = image.disk.kill();
     for case in &cases {
         kinds::damage(&disk, case, &image.older, &StoreFiles::new())?;
@@ -406,12 +416,62 @@ fn value_mismatch(key: &[u8], content: &Pairs, allowed: &[Pairs], is_whole: bool
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::edit::Edit;
+    use crate::format::filename;
+    use crate::format::frame::FrameKind;
+    use crate::format::header::FileKind;
+    use crate::format::state::State;
+    use crate::record;
     use crate::support::by_tier;
+    use crate::vfs::{Access, Vfs};
+
+    /// The input of one case. A change of the generator or the engine can give a seed another
+    /// situation, so each test first asserts its own.
+    struct Situation {
+        image: DiskImage,
+        files: StoreFiles,
+        damaged: Vec<DamagedFile>,
+    }
+
+    fn situation(setup: &TestCase, case: u64) -> Situation {
+        let image = disk_images(setup).unwrap().swap_remove((case / CASES_PER_IMAGE) as usize);
+        let files = store_files(&image.disk);
+        let damaged = damaged_files(setup, &image, &files, case);
+        Situation { image, files, damaged }
+    }
+
+    /// Whether any edit of the current manifest passes a test, which also gets the state before it.
+    fn has_edit(disk: &SimVfs, test: impl Fn(&State, &Edit) -> bool) -> bool {
+        let dir = Path::new(DIR);
+        let Ok(Some(number)) = record::read_current(disk, dir) else { return false };
+        let file = disk.open(&dir.join(filename::manifest(number)), Access::Read).unwrap();
+        let header = record::read_header(&*file, FileKind::Manifest).unwrap();
+
+        let mut state = State::default();
+        let mut is_found = false;
+        let scanned = record::scan_log(&*file, &header, None, &mut |_, kind, payload| {
+            if kind == FrameKind::Edit {
+                let edit = Edit::decode(payload).unwrap();
+                is_found |= test(&state, &edit);
+                state.apply(&edit).unwrap();
+            }
+            Ok(())
+        });
+        scanned.is_ok() && is_found
+    }
 
     /// In this history, an empty WAL is dropped while an older WAL with unflushed writes stays live.
     #[test]
     fn a_repair_replays_a_live_wal_that_is_older_than_a_dropped_one() {
-        if let Err(violation) = sweep_with_fills(&TestCase::churning(291)) {
+        let setup = TestCase::churning(291);
+        let keeps_older_wal = |state: &State, edit: &Edit| {
+            let oldest = state.logs.keys().next();
+            !edit.logs_dropped.is_empty()
+                && oldest.is_some_and(|it| !edit.logs_dropped.contains(it))
+        };
+        assert!(disk_images(&setup).unwrap().iter().any(|it| has_edit(&it.disk, keeps_older_wal)));
+
+        if let Err(violation) = sweep_with_fills(&setup) {
             panic!("{violation:#?}");
         }
     }
@@ -419,20 +479,51 @@ mod tests {
     /// In this case, a backup replaces a corrupt SSTable, and a lost WAL had overwritten its key.
     #[test]
     fn a_replaced_table_may_have_old_values_if_a_wal_is_reported_as_lost() {
-        assert_eq!(run(&TestCase::churning(706), 4), Ok(()));
+        let setup = TestCase::churning(706);
+        let Situation { image, damaged, .. } = situation(&setup, 4);
+        let states = image.backups.iter().filter_map(|backup| backup.state.as_ref());
+        let mut saved =
+            states.flat_map(State::tables).map(|(_, table)| filename::table(table.number));
+        assert!(saved.any(|name| damaged.iter().any(|it| it.path.ends_with(&name))), "{damaged:?}");
+        assert!(
+            damaged.iter().any(|it| it.path.extension() == Some("wal".as_ref())),
+            "{damaged:?}"
+        );
+
+        assert_eq!(run(&setup, 4), Ok(()));
     }
 
     /// In this case, the corruption lies early in a WAL's last frame, which holds a large batch.
     #[test]
     fn a_corrupt_last_frame_of_a_series_counts_as_a_torn_tail() {
-        assert_eq!(run(&TestCase::churning(374), 59), Ok(()));
+        let setup = TestCase::churning(374);
+        let Situation { image, files, damaged } = situation(&setup, 59);
+        let floor = |file, frame_size| damage::min_batches(file, frame_size, &files, &image.oracle);
+        let needs_large_frame =
+            |file| floor(file, SERIES_FRAME_SIZE_MAX) < floor(file, FRAME_SIZE_MAX);
+        assert!(damaged.iter().any(needs_large_frame), "{damaged:?}");
+
+        assert_eq!(run(&setup, 59), Ok(()));
     }
 
     /// In this case, the power fails while a compaction renames its inputs. The newer input has no
     /// tombstone, but its expired value hides a value of the older input.
     #[test]
     fn an_old_value_does_not_outlive_the_expired_value_that_hid_it() {
-        assert_eq!(run(&TestCase::churning(479), 53), Ok(()));
+        let setup = TestCase::churning(479);
+        let Situation { image, files, damaged } = situation(&setup, 53);
+        let leaves_expiring_input = |state: &State, edit: &Edit| {
+            let mut inputs = edit.tables_removed.iter().filter_map(|(_, it)| state.tree.table(*it));
+            edit.reason == crate::format::edit::Reason::Compaction
+                && inputs.any(|(_, table)| {
+                    let path = Path::new(DIR).join(filename::table(table.number));
+                    table.has_ttls() && table.tombstones == 0 && files.contains_key(&path)
+                })
+        };
+        assert!(has_edit(&image.disk, leaves_expiring_input));
+        assert!(damaged.iter().any(|it| is_metadata(&it.path)), "{damaged:?}");
+
+        assert_eq!(run(&setup, 53), Ok(()));
     }
 
     /// For several histories, no repair hides a loss or restores deleted data, and every kind of
