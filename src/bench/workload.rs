@@ -23,7 +23,7 @@ pub(crate) enum Workload {
     /// time series: append to 16 series in an empty store, and rewrite a checkpoint key after every
     /// 100 puts
     Series,
-    /// queue: put a backlog of jobs into an empty store, then put a new job, and get and delete the
+    /// put a backlog of jobs into an empty store, then put a new job, and get and delete the
     /// oldest, in turns
     Queue,
     /// write all keys in order to an empty store

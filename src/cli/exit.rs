@@ -14,6 +14,7 @@ use std::{fmt, io};
 use crate::cli::command_table;
 use crate::inspect::check;
 use crate::inspect::finding::Code;
+use crate::inspect::finding::is_store;
 use crate::shell_command::ShellCommand;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
@@ -290,14 +291,15 @@ impl From<Error> for CommandError {
     }
 }
 
-/// Returns the command that inspects a corrupt file, based on the file's name. For a missing file,
-/// returns the command that checks the store.
+/// Returns the command that checks the store of a corrupt file, or that inspects a loose file.
 fn next_step_for(damage: &Corruption) -> ShellCommand {
     let name = damage.path.file_name().unwrap_or_default().to_string_lossy();
     let dir = damage.path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let dir = dir.unwrap_or(Path::new("."));
     let is_missing = damage.offset.is_none() && !OsVfs.exists(&damage.path).unwrap_or(true);
-    if is_missing || name == "SETTINGS" {
+    if is_store(&damage.path) {
+        ShellCommand::beach(&damage.path).words("check")
+    } else if is_missing || is_store(dir) {
         ShellCommand::beach(dir).words("check")
     } else if name.ends_with(".sst") {
         ShellCommand::new("beach-sstDump doctor").path(&damage.path)

@@ -129,11 +129,16 @@ impl Finding {
                 return None;
             }
             _ if self.is_in_cluster_log() => ShellCommand::new("beach cluster remove --help"),
-            NextStep::Salvage => ShellCommand::new("beach-walDump salvage")
-                .path(path)
-                .option("-o", with_suffix(path, ".salvaged")),
+            // A store does not open with a salvaged WAL, so only a loose file is salvaged.
+            NextStep::Salvage if !is_store(self.store_dir()) => {
+                ShellCommand::new("beach-walDump salvage")
+                    .path(path)
+                    .option("-o", with_suffix(path, ".salvaged"))
+            }
             NextStep::Doctor => ShellCommand::new("beach-sstDump doctor").path(path),
-            NextStep::Repair => ShellCommand::beach(self.store_dir()).words("repair"),
+            NextStep::Repair | NextStep::Salvage => {
+                ShellCommand::beach(self.store_dir()).words("repair")
+            }
             NextStep::Check => ShellCommand::beach(self.store_dir()).words("check"),
         };
         Some(command.to_string())
@@ -376,6 +381,14 @@ impl std::str::FromStr for Code {
         let found = Code::ALL.iter().copied().find(|code| code.id().eq_ignore_ascii_case(text));
         found.ok_or_else(|| format!("unknown finding code \"{}\"", text.escape_debug()))
     }
+}
+
+/// Whether a directory holds a store, even one that has lost `CURRENT` or its manifest.
+pub(crate) fn is_store(dir: &Path) -> bool {
+    let names = OsVfs.list(dir).unwrap_or_default();
+    names
+        .iter()
+        .any(|name| name == CURRENT || matches!(filename::parse(name), FileName::Manifest(_)))
 }
 
 #[cfg(test)]

@@ -31,6 +31,8 @@ use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;
 use crate::vfs::File;
 
+#[cfg(feature = "cli")]
+pub(crate) use block::WindowReader;
 pub use footer::FooterReport;
 pub(super) use get::filter_of;
 #[cfg(feature = "cli")]

@@ -54,7 +54,9 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
 
     // If a local time occurs twice because daylight saving time ends, use the first occurrence.
     let local = parse_without_zone(text, now.naive_local())?;
-    Some(local.and_local_timezone(Local).earliest()?.timestamp_millis())
+    // chrono orders the two by their offsets, so `earliest` alone may give the later one.
+    let occurrences = local.and_local_timezone(Local);
+    Some(occurrences.earliest()?.min(occurrences.latest()?).timestamp_millis())
 }
 
 /// Splits `Z`, `UTC` or an offset such as `+09:00` from the end of a time.
@@ -67,7 +69,9 @@ fn split_zone(text: &str) -> Option<(&str, FixedOffset)> {
     if !rest.contains(':') || offset.len() > "+09:00".len() {
         return None;
     }
-    Some((rest, offset.parse().ok()?))
+    // No zone has another offset, so `14:00-15:00` is a mistaken range.
+    let offset: FixedOffset = offset.parse().ok()?;
+    (-12 * 3600..=14 * 3600).contains(&offset.local_minus_utc()).then_some((rest, offset))
 }
 
 /// Parses a date, a time of day, or both. A time of day alone is its latest occurrence up to `now`.

@@ -5,6 +5,8 @@
 //! before and after.
 #![allow(clippy::disallowed_methods, reason = "these tests look at files as their owner does")]
 
+#[cfg(target_os = "linux")]
+mod advice;
 mod apply;
 mod bad_day;
 mod bench;

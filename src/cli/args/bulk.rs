@@ -57,6 +57,7 @@ pub(crate) struct SheetArgs {
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "yes",
+        hide_possible_values = true,
         value_parser = BoolishValueParser::new()
     )]
     pub escapes: Option<bool>,

@@ -51,11 +51,11 @@ pub(crate) enum CrashVerb {
     #[command(override_usage = "beach-crash run [OPTIONS] [--db <DIR>]
        beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>> -- <PROGRAM>...")]
     Run(RunArgs),
-    /// Simulate power cuts to find missing fsyncs in your own program, or in BeachDB; exit 7 if a
+    /// Simulate power losses to find missing fsyncs in your own program, or in BeachDB; exit 7 if a
     /// state fails its check
     ///
     /// To test your own program, in any language, put its command after `--`. The program runs once,
-    /// and its changes to --dir are recorded. The states that a power cut could leave are then built
+    /// and its changes to --dir are recorded. The states that a power loss could leave are then built
     /// in --dir, and --check judges each of them. The report names each missing fsync, and a failing
     /// state is kept in DIR.failed. The exit status is 4 if the test reaches no verdict.
     ///
@@ -94,7 +94,7 @@ pub(crate) enum CrashVerb {
         override_usage = "beach-crash disk-full [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>..."
     )]
     DiskFull(FaultArgs),
-    /// Make an fsync of your own program fail; exit 7 if it confirms or destroys the lost data
+    /// Make an fsync of your own program fail; exit 7 if it acknowledges or destroys the lost data
     ///
     /// On Linux, the data of a failed fsync is lost even if a later fsync succeeds. Put the program's
     /// command after `--`. The program runs once, and then again for each sync of a file in --dir. That

@@ -30,7 +30,7 @@ pub(crate) struct PutArgs {
     /// Expire the key after TIME, like 90s, 1h30m or 30d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub ttl: Option<Duration>,
-    /// Skip fsync; a power failure may lose the write
+    /// Skip fsync; a power loss may lose the write
     ///
     /// The write still survives a crash of the process.
     #[arg(long)]
@@ -50,7 +50,7 @@ pub(crate) struct IncrArgs {
     /// An existing counter keeps its own expiry time, even if it never expires.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub ttl: Option<Duration>,
-    /// Skip fsync; a power failure may lose the write
+    /// Skip fsync; a power loss may lose the write
     ///
     /// The write still survives a crash of the process.
     #[arg(long)]
@@ -150,7 +150,7 @@ pub(crate) struct DelArgs {
     /// List the keys that would be deleted, and delete nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Skip fsync; a power failure may lose the write
+    /// Skip fsync; a power loss may lose the write
     ///
     /// The write still survives a crash of the process.
     #[arg(long)]
@@ -223,7 +223,7 @@ pub(crate) struct ApplyArgs {
     /// Print a line for each batch once it is durable; with --no-sync, once it is written
     #[arg(long)]
     pub ack: bool,
-    /// Skip fsync; a power failure may lose the write
+    /// Skip fsync; a power loss may lose the write
     ///
     /// The write still survives a crash of the process.
     #[arg(long)]
@@ -246,7 +246,7 @@ pub(crate) struct LoadArgs {
     /// Skip bad lines instead of stopping; exit with 6 if there were any
     #[arg(long)]
     pub lenient: bool,
-    /// Skip fsync; a power failure may lose the write
+    /// Skip fsync; a power loss may lose the write
     ///
     /// The write still survives a crash of the process.
     #[arg(long)]

@@ -74,7 +74,7 @@ pub(crate) struct ServeArgs {
     /// first start
     #[arg(long, env = "BEACH_NODE", value_name = "N", requires = "peer_listen", value_parser = clap::value_parser!(u64).range(1..))]
     pub node: Option<u64>,
-    /// Start a new cluster from this store; only needed on the first start
+    /// Start a new cluster from this store; remove it after the first start, or the server refuses to start
     #[arg(long, requires = "peer_listen", conflicts_with = "join")]
     pub bootstrap: bool,
     /// Join a cluster through the server with this --peer-listen address; only needed on the first

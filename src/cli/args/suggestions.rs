@@ -80,12 +80,16 @@ pub(super) fn improve(
     }
 
     let tip = match program.get_name() {
+        _ if error.kind() == clap::error::ErrorKind::ArgumentConflict
+            && typed.starts_with("--") =>
+        {
+            None
+        }
         _ if STORE_OPTIONS.contains(&typed.as_str()) && has_db_option(program, words) => {
             Some("`--db DIR` names the store".to_owned())
         }
         "beach" => tip(&error, words),
         "beach-crash" => crash_tip(&error, words),
-        _ if typed.starts_with("--") => pointer(&typed),
         _ => None,
     };
     if let Some(tip) = tip {

@@ -32,7 +32,7 @@ pub(crate) struct TableArgs {
     pub store: StoreOption,
     #[command(flatten)]
     pub view: ViewArgs,
-    /// List the entries of each block; with --pretty, list them as a table
+    /// List every entry; with --physical or in a pipe, list them by block
     #[arg(long)]
     pub entries: bool,
     #[command(flatten)]

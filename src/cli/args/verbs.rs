@@ -144,7 +144,7 @@ pub(crate) enum Verb {
     /// Compacting the whole store also erases its history: the retained WALs and bulk loads, and the
     /// old manifests if they contain a deleted key. `find`, `rewind`, `repair` and the dumps read
     /// that history. If an SSTable is corrupt, the history is kept, and the exit status is 3. Without
-    /// --keep-history, every compaction ends the ten minutes in which a delete is sure to be undoable.
+    /// --keep-history, any compaction can make a recent delete impossible to undo.
     #[cfg_attr(target_family = "wasm", command(skip))]
     Compact {
         #[command(flatten)]

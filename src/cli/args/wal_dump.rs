@@ -84,9 +84,9 @@ pub(crate) struct WalArgs {
 pub(crate) enum WalVerb {
     /// Copy every intact record into a new WAL
     ///
-    /// The omitted regions are listed in the output and recorded in the new WAL, which then reads
-    /// as intact. The exit status is 6 if any data is lost. Dropping a torn tail does not count as
-    /// a loss.
+    /// Use this for a loose file. A store does not open with the new WAL, and needs `beach repair`.
+    /// The omitted regions are listed in the output and recorded in the new WAL. The exit status is 6
+    /// if any data is lost. Dropping a torn tail does not count as a loss.
     Salvage {
         /// The corrupt WAL, which is never modified
         #[arg(value_name = "BAD")]

@@ -3,6 +3,8 @@
 //! CSV libraries accept an unclosed quote and treat the rest of the file as one cell. This parser
 //! rejects that, and any other ambiguous input.
 
+use std::io;
+
 use super::lines::LINE_SIZE_MAX;
 use super::{InputError, Lines};
 use crate::VALUE_SIZE_MAX;
@@ -43,6 +45,7 @@ const CLOSED_TOO_LATE: &str =
     "a quote that opens here is not closed: text follows the next quote, in a later line";
 pub(super) const TOO_MANY_CELLS: &str = "the row has more than 1,048,576 columns";
 const CELL_TOO_LONG: &str = "a cell is longer than 256 MiB";
+const CELL_DOES_NOT_FIT: &str = "a quoted cell does not fit into memory; is its quote closed?";
 const ROW_TOO_LONG: &str = "the row is longer than 384 MiB";
 const QUOTE_IN_UNQUOTED_CELL: &str =
     "a quote within an unquoted cell; quote the whole cell and double the quotes inside it";
@@ -73,6 +76,11 @@ pub(super) fn next(
     let mut continuations = Vec::new();
     while added.is_ok() && row.is_open() {
         added = match lines.continue_line()? {
+            Some(line) if may_reread && continuations.try_reserve(line.len()).is_err() => {
+                // The lines so far cannot be reread, so this error must end the load.
+                let error = io::Error::new(io::ErrorKind::OutOfMemory, CELL_DOES_NOT_FIT);
+                return Err(InputError::Io(error));
+            }
             Some(line) => {
                 if may_reread {
                     continuations.extend_from_slice(line);
@@ -163,6 +171,8 @@ impl Row {
             if cell.len() + end.unwrap_or(rest.len()) > VALUE_SIZE_MAX {
                 return Err(if end.is_some() { CELL_TOO_LONG } else { NEVER_CLOSED });
             }
+            cell.try_reserve(end.map_or(rest.len(), |end| end + 1))
+                .map_err(|_| CELL_DOES_NOT_FIT)?;
             let Some(end) = end else {
                 cell.extend_from_slice(rest);
                 self.open = Some(cell);

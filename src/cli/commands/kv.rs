@@ -230,7 +230,10 @@ fn look_up(
         absent += u64::from(value.is_none());
         match (value.as_ref().or(default.as_ref()), get) {
             (Some((shown, attributes)), Some(get)) => {
-                print_value(args, get.raw, key, shown, *attributes, value.is_none(), out)?
+                print_value(args, get.raw, key, shown, *attributes, value.is_none(), out)?;
+                if keys.len() == 1 && !get.raw {
+                    hint_if_binary(args, shown, out)?;
+                }
             }
             (Some(_), None) => {}
             (None, _) => print_absent(key, out)?,
@@ -310,4 +313,18 @@ fn print_absent(key: &[u8], out: &mut Output) -> CliResult<()> {
         out.hint(format_args!("not found: {}", out.data.encode(key)));
     }
     out.report(fields!("absent", key: ByteString(key)))
+}
+
+/// Points to `--raw` if the newline after a value would spoil a file such as an archive.
+fn hint_if_binary(args: &Args, value: &[u8], out: &mut Output) -> CliResult<()> {
+    let is_encoded = out.is_json() || args.common.decode.is_some() || args.common.enc.is_some();
+    if is_encoded || out.is_terminal() || out.is_quiet() {
+        return Ok(());
+    }
+    // Text with carriage returns or colour codes is not binary.
+    if value.contains(&0) || str::from_utf8(value).is_err() {
+        out.flush_stdout()?;
+        out.hint("a newline was added to this binary value; --raw prints its exact bytes");
+    }
+    Ok(())
 }

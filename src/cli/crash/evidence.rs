@@ -38,16 +38,17 @@ impl EvidenceView {
         let (number_count, legend) = match criterion {
             None => (
                 4,
-                "Every acked write must survive. Writes in flight survived without an ack. Recovery replayed the WAL, and dropped any torn tail or the copy from an interrupted recovery.",
+                "Every acknowledged (acked) write must survive. Writes in flight survived without an ack. Recovery replayed the WAL, and dropped any torn tail or the copy from an interrupted recovery.",
             ),
             Some(Criterion::Db(_)) => (
                 4,
-                "Every acked write must survive. Writes in flight were printed without an ack. Recovery replayed the WAL, and dropped any torn tail or the copy from an interrupted recovery.",
+                "Every acknowledged (acked) write must survive. Writes in flight were printed without an ack. Recovery replayed the WAL, and dropped any torn tail or the copy from an interrupted recovery.",
             ),
-            Some(Criterion::Dump(..)) => {
-                (2, "Every acked write must survive. Writes in flight were printed without an ack.")
-            }
-            Some(Criterion::Check(_)) => (1, "Each printed line counts as acked."),
+            Some(Criterion::Dump(..)) => (
+                2,
+                "Every acknowledged (acked) write must survive. Writes in flight were printed without an ack.",
+            ),
+            Some(Criterion::Check(_)) => (1, "Each printed line counts as acknowledged (acked)."),
         };
         let (shown, unused) = NUMBERS.split_at(number_count);
         let spare_width: usize = unused.iter().map(|(_, width)| width).sum();

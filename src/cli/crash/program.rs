@@ -146,7 +146,7 @@ fn kill_first_start(
         return Ok(failure);
     }
     if test.kind == ProgramKind::CutShort {
-        out.warn("the undisturbed start was ended early, and may have further steps; raise --duration, or lower --wait");
+        out.warn("the first normal run was ended early, and may have further steps; raise --duration, or lower --wait");
     }
     let omission = match test.first_start {
         FirstStartCoverage::Untested | FirstStartCoverage::EveryKind => return Ok(None),

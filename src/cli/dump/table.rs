@@ -42,8 +42,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
         let selection = args.select.selection(&args.common, dump.out)?.with_kinds(&args.op);
 
         dump.out.select_view(args.view);
-        // On a terminal, --entries alone selects the physical view, which shortens nothing.
-        let is_pretty = args.view.is_pretty(dump.out) && (args.view.pretty || !args.entries);
+        let is_pretty = args.view.is_pretty(dump.out);
         let status = match args.block {
             _ if args.unverified => super::unverified::tables(dump, &paths),
             _ if args.layout => bytes::layout(dump, &paths),

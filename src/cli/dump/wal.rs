@@ -187,7 +187,9 @@ fn end(
     let is_live_only =
         !args.wants_old_logs() && paths.iter().all(|path| live_files::is_dir(&OsVfs, path));
     if let Some(view) = &mut printer.view {
-        view.summary(&mut dump, &all, is_live_only, printer.filter.stats.as_ref())?;
+        let has_key_range =
+            args.select.keys.range.from.is_some() || args.select.keys.range.to.is_some();
+        view.summary(&mut dump, &all, is_live_only, has_key_range, printer.filter.stats.as_ref())?;
     } else if let Some(stats) = &printer.filter.stats {
         stats.print(dump.out)?;
     }

@@ -96,7 +96,7 @@ pub(crate) fn open_writer_silently(
 /// Reports a new store, dropped torn tails and a network file system on standard error.
 pub(crate) fn report_recovery(recovery: &Recovery, dir: &Path, out: &mut Output) {
     if recovery.created {
-        out.hint(format_args!("created a new store: {}", dir.display()));
+        out.hint(format_args!("created a new store in the directory {}", dir.display()));
     }
     report_dropped(recovery, |text| out.warn(text));
     if let Some(network) = recovery.network {
@@ -175,7 +175,7 @@ pub(crate) fn close_after_writes(db: Rc<Db>, no_sync: bool) -> CliResult<()> {
         Err(error) if db.is_durable() => {
             let error = CommandError::from(error);
             Output::standard(&Common::default()).warn(format_args!(
-                "the completed writes are durable, but the upkeep after them failed: {error}"
+                "the completed writes are durable, but a flush or compaction after them failed: {error}"
             ));
             Ok(())
         }

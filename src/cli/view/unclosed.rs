@@ -14,7 +14,7 @@ pub(crate) fn unclosed_notice(end: &LogEnd) -> Option<String> {
             format!("{path} is still open, because process {pid} is using the store.")
         }
         Writer::Gone => format!(
-            "{path} was not closed, and no writer is visible, so the last writer probably crashed or was killed. The {next}."
+            "{path} was not closed, and no writer is visible, so the last writer probably crashed or was killed, or runs in another container. The {next}."
         ),
         Writer::Unknown => {
             format!("{path} is not closed. Unless its writer is still running, the {next}.")

@@ -154,7 +154,7 @@ const WINDOW_SIZE: u64 = 1 << 20;
 
 /// A buffered file reader. Its buffer (the window) moves to cover each requested range.
 #[derive(Debug)]
-pub(super) struct WindowReader<F> {
+pub(crate) struct WindowReader<F> {
     file: F,
     bytes: Vec<u8>,
     start: u64,
@@ -163,13 +163,13 @@ pub(super) struct WindowReader<F> {
 
 impl<F: Deref<Target: File>> WindowReader<F> {
     /// Creates a reader that never reads at or beyond `limit`.
-    pub(super) fn new(file: F, limit: u64) -> WindowReader<F> {
+    pub(crate) fn new(file: F, limit: u64) -> WindowReader<F> {
         WindowReader { file, bytes: Vec::new(), start: 0, limit }
     }
 
     /// Returns `size` bytes starting at `offset`, or fewer if the end of the file or the limit
     /// comes first.
-    pub(super) fn get(&mut self, offset: u64, size: u64) -> Result<&[u8]> {
+    pub(crate) fn get(&mut self, offset: u64, size: u64) -> Result<&[u8]> {
         let wanted = size.min(self.limit.saturating_sub(offset));
         let end = self.start + self.bytes.len() as u64;
         if offset < self.start || offset + wanted > end {

@@ -51,7 +51,7 @@ impl<'a> Judge<'a> {
 
         if let Method::Compare(source) = &judge.trial.method {
             if parse(&record.printed, judge.trial.began_ms)?.confirmed == 0 {
-                let why = "the program confirmed no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
+                let why = "the program acknowledged no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
                 return Err(TestError::NoVerdict(why.to_owned()));
             }
             judge.trial.workspace.build(&record.starting_state())?;

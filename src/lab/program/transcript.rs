@@ -207,7 +207,7 @@ impl fmt::Display for WrongKey {
         let WrongKey { kind, key, line, expected, found, .. } = self;
         let source = match (line, *kind) {
             (Some(line), "torn") => format!("line {line}, in a partially written batch"),
-            (Some(line), _) => format!("line {line}, confirmed"),
+            (Some(line), _) => format!("line {line}, acknowledged"),
             (None, _) => "as before this cycle".to_owned(),
         };
         let kind = if self.is_resurrected() { "resurrected" } else { kind };

@@ -34,7 +34,7 @@ export const LESSONS = [
     title: 'A full memtable becomes an SSTable',
     chapter: {title: 'The memtable and the flush', name: '2-memtable'},
     store: 'shop',
-    introduction: 'This memtable is full at four entries, and it has two. Each key has its own column: across is the key, down is the age.',
+    introduction: 'This memtable is full at four entries, and it has two. Each key has its own column: keys run from left to right, and older data lies lower.',
     parts: [
       {requests: ['put apple=115'], caption: 'apple=115 is the third entry. It hides the older versions of apple on disk, which are crossed out.'},
       {requests: ['put plum=68']},

@@ -193,7 +193,7 @@ const changes = {
     return {
       levels: exchanged(s.levels, {...e, tables: made}), trace: null, jobs: s.jobs.filter((j) => j.job !== e.job),
       edits: edit(s, {job: e.job, text: mergeText(e.gone, e.tables.map((t) => t.n))}),
-      say: isMove ? `${count(e.tables.length, 'SSTable')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `One edit of the manifest replaces all inputs at once: ${count(e.gone.length, 'SSTable')} became ${e.tables.length}${dropped && `, without ${dropped}`}.`,
+      say: isMove ? `${count(e.tables.length, 'SSTable')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `One edit of the manifest replaces all inputs at once: ${count(e.gone.length, 'SSTable')} became ${e.tables.length}${dropped && `, and the compaction dropped ${dropped}`}.`,
     };
   },
 

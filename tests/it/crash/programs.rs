@@ -175,8 +175,8 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
     let once = r#"say a 1; printf 'a\t1\n' >> db; echo ok"#;
     let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
     for (options, script, code, why) in [
-        ("--cycles 3", "echo hello", 4, "no operation was confirmed"),
-        ("--cycles 0", HONEST, 4, "no operation was confirmed"),
+        ("--cycles 3", "echo hello", 4, "no operation was acknowledged"),
+        ("--cycles 0", HONEST, 4, "no operation was acknowledged"),
         ("--wait 0.1", "sleep 60", 4, "no `ok` within"),
         ("--kill-at 2:0us", once, 4, "always ended before it was killed"),
         ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed no value"),
@@ -358,8 +358,8 @@ fn the_summary_counts_the_operations_of_the_first_start() {
     let yard = Trial::empty();
     yard.script("say tide low; echo ok; echo low > elsewhere");
     let (out, _) = yard.run("beach -q --db db put crab 1; beach-crash run --db db -- sh w.sh", 7);
-    assert!(out.contains("\n0 cycles, ") && out.contains(" confirmed operation"), "{out}");
-    assert!(!out.contains(" 0 confirmed"), "{out}");
+    assert!(out.contains("\n0 cycles, ") && out.contains(" acknowledged operation"), "{out}");
+    assert!(!out.contains(" 0 acknowledged"), "{out}");
 }
 
 /// The scripts replace a file, by a rename or in place. One prints nothing, and exits by itself.

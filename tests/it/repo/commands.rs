@@ -11,7 +11,9 @@ const INTRODUCTION: &str = "# All commands
 
 <!-- `UPDATE_GOLDEN=1 cargo test --test it repo::commands` writes this page. -->
 
-This page has what each command prints for `--help`. The [tutorial](../tutorial.md) is a better place to begin.
+This page has what each command prints for `--help`, without the lines about `--help` itself and the global options.
+[`beach`](#beach) lists those options, and the help of a command names the ones that it accepts.
+The [tutorial](../tutorial.md) is a better place to begin.
 ";
 
 /// The dump programs already have the help of these commands.
@@ -24,6 +26,19 @@ fn subcommands(help: &str) -> impl Iterator<Item = &str> {
         let is_word = name.starts_with(char::is_lowercase) && !name.contains(' ');
         is_word && !name.starts_with("beach") && *name != "help"
     })
+}
+
+/// Leaves out the lines that nearly every command has.
+fn without_repeated_lines(help: &str) -> String {
+    let mut paragraphs = Vec::new();
+    for paragraph in help.split("\n\n").filter(|it| !it.starts_with("Global options: ")) {
+        let is_own = |line: &&str| !line.contains("-h, --help") && !line.contains("  Print help");
+        let own = paragraph.lines().filter(is_own).collect::<Vec<_>>().join("\n");
+        if !own.is_empty() && own != "Options:" {
+            paragraphs.push(own);
+        }
+    }
+    paragraphs.join("\n\n")
 }
 
 /// Appends the sections of a command and of its subcommands.
@@ -40,7 +55,8 @@ fn describe(page: &mut String, words: &[&str]) {
     let help = String::from_utf8(output.stdout).expect("text");
 
     let level = if words.len() == 1 { "##" } else { "###" };
-    let lines: Vec<&str> = help.lines().map(str::trim_end).collect();
+    let own_help = without_repeated_lines(&help);
+    let lines: Vec<&str> = own_help.lines().map(str::trim_end).collect();
     page.push_str(&format!("\n{level} {name}\n\n```text\n{}\n```\n", lines.join("\n")));
 
     let usage = help.split("\n\n").find(|part| part.starts_with("Usage:")).expect("a usage");

@@ -131,7 +131,7 @@ impl KillTest<'_> {
         } else if self.options.setup.is_some() {
             "remove the files that the setup and the program created, and "
         } else {
-            "restore or remove the damaged files, and "
+            "restore or remove the corrupt files, and "
         };
         let doubt = sites.find_map(KillSite::why_unrepeatable);
         let caveat =
@@ -157,18 +157,18 @@ impl KillTest<'_> {
                 "--kill-at ended each start before its first `ok`; a failure at that point needs earlier data, which a test with --dir keeps".to_owned()
             }
             Judge::Keys(_) if self.counts.operations == 0 => {
-                format!("no operation was confirmed; {HOW_TO_PRINT}")
+                format!("no operation was acknowledged; {HOW_TO_PRINT}")
             }
             _ if self.counts.kills == 0 && !is_start_covered => {
                 "the program always ended before it was killed; let it write for longer, or test a job with --dir".to_owned()
             }
             Judge::Keys(judge) if judge.changed == 0 => format!(
-                "the writes confirmed before a kill changed no value, so a lost write could not be detected; {HOW_TO_VARY}"
+                "the writes acknowledged before a kill changed no value, so a lost write could not be detected; {HOW_TO_VARY}"
             ),
             Judge::Command(_) if is_idle => {
                 "the program changed no file; if it needs longer to start, raise --wait".to_owned()
             }
-            _ if self.lacks_confirmations() => "the program confirmed nothing in any cycle, although it did in an undisturbed start".to_owned(),
+            _ if self.lacks_confirmations() => "the program acknowledged nothing in any cycle, although it did in a normal run".to_owned(),
             _ => return None,
         })
     }
@@ -244,7 +244,7 @@ impl KillTest<'_> {
         ))?;
 
         let work = match self.judge {
-            Judge::Keys(_) => plural(operations, "confirmed operation"),
+            Judge::Keys(_) => plural(operations, "acknowledged operation"),
             Judge::Command(_) => plural(states, "check"),
         };
         out.sentence(
@@ -285,7 +285,7 @@ fn describe_all(suspects: &[PastExecution]) -> String {
 
 fn describe(kill: &PastExecution) -> String {
     let round = match kill.round {
-        Round::Learning => "the undisturbed start".to_owned(),
+        Round::Learning => "a normal run".to_owned(),
         Round::FirstStart => "the first start".to_owned(),
         Round::Restart => "the next start".to_owned(),
         Round::Cycle(cycle) => format!("cycle {cycle}"),

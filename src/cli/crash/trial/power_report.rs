@@ -8,7 +8,7 @@ use crate::cli::args::crash::TrialArgs;
 use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
 use crate::lab::power_loss::{Cause, CauseKind, DiskModel, Effect, NodeKind, Record, SearchReport};
 
-const POWER_CUT: &str = "         -- power cut --";
+const POWER_CUT: &str = "         -- power loss --";
 
 /// The report on one record.
 pub(super) struct Report<'a> {

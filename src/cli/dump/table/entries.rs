@@ -195,9 +195,7 @@ impl<'s> EntryList<'s> {
 
         if self.table.is_shortened {
             dump.out.flush_stdout()?;
-            dump.out.hint(
-                "some rows are shortened to fit; --entries without --pretty shows them in full",
-            );
+            dump.out.hint("some rows are shortened to fit; --physical shows them in full");
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use super::entries::{self, EntryList};
 use super::filter::EntryFilter;
 use super::size_bar;
 use super::summary::TableSummary;
+use crate::cli::dump::keyspace_legend::is_table_of_another_store;
 use crate::cli::dump::selection::Selection;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{
@@ -31,8 +32,6 @@ struct View {
     named_dir: Option<PathBuf>,
     /// Whether a blank line must precede the next heading.
     has_output: bool,
-    /// Whether a file's summary has shortened or omitted anything.
-    is_abridged: bool,
     /// The first SSTable that was listed as a row.
     first_row: Option<PathBuf>,
     /// The command that deals with the first corruption.
@@ -63,12 +62,7 @@ pub(super) fn dump(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     dump.out.flush_stdout()?;
     if let Some(path) = &view.first_row {
         let command = ShellCommand::new("beach-sstDump").path(path);
-        dump.out.hint(format_args!(
-            "--pretty --entries lists the entries; for one SSTable, run: {command}"
-        ));
-    } else if view.is_abridged {
-        dump.out
-            .hint("--pretty --entries lists every entry; --entries alone also shortens nothing");
+        dump.out.hint(format_args!("--entries lists the entries; for one SSTable, run: {command}"));
     }
     if let Some(command) = &view.next_step {
         dump.out.hint(format_args!("to examine the corruption, run: {command}"));
@@ -81,7 +75,7 @@ pub(super) fn entries(mut dump: Dump<'_>, paths: &[PathBuf], selection: &Selecti
     let mut list = EntryList::new(dump.out, EntryFilter::new(selection));
     let mut view = View::default();
     for path in paths {
-        view.load_keyspace_names(dump.out, store_of(path));
+        view.load_keyspace_names(dump.out, path);
         dump.tables_at(path, &mut |dump, file, level| list.file(dump, file, level))?;
     }
     list.end(&mut dump)?;
@@ -90,7 +84,7 @@ pub(super) fn entries(mut dump: Dump<'_>, paths: &[PathBuf], selection: &Selecti
 
 impl View {
     fn file(&mut self, dump: &mut Dump<'_>, path: &Path) -> CliResult<()> {
-        self.load_keyspace_names(dump.out, store_of(path));
+        self.load_keyspace_names(dump.out, path);
         dump.tables(&[path.to_owned()], |dump, file, _| {
             let mut summary = TableSummary::read(dump, file, /* with_entries */ true)?;
             self.print_heading(dump.out, path)?;
@@ -156,8 +150,15 @@ impl View {
         dump.report_corrupt_file(dir, totals.damaged)
     }
 
-    /// Looks up the keyspace names of the store in `dir`, unless the output has them already.
-    fn load_keyspace_names(&mut self, out: &mut Output, dir: &Path) {
+    /// Looks up the keyspace names for a store or an SSTable, unless the output has them already.
+    fn load_keyspace_names(&mut self, out: &mut Output, path: &Path) {
+        if is_table_of_another_store(path) {
+            out.data.keyspaces.clear();
+            self.named_dir = None;
+            return;
+        }
+
+        let dir = store_of(path);
         if self.named_dir.as_deref() == Some(dir) {
             return;
         }
@@ -189,7 +190,6 @@ impl View {
             let keys = [first, last].map(|key| printable(key));
             let keys =
                 KeyShortener::new(ellipsis(out)).shorten(&[&keys[0], &keys[1]], KeyRoom::of(width));
-            self.is_abridged |= keys.is_lossy;
             for line in &keys.legend {
                 print_wrapped(out, DIM, line)?;
             }
@@ -232,7 +232,6 @@ impl View {
             }
         }
         if summary.omitted_findings > 0 {
-            self.is_abridged |= !out.is_unabridged();
             let more = plural(summary.omitted_findings, "more finding");
             lines.push((RED, format!("and {more} in this SSTable")));
         }
@@ -250,7 +249,6 @@ impl View {
             table.row(out, row)?;
         }
         table.flush(out)?;
-        self.is_abridged |= omitted > 0 || table.is_shortened;
         match omitted {
             0 => Ok(()),
             _ => print_wrapped(out, DIM, &format!("and {}", plural(omitted, "more entry"))),

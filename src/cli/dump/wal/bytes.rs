@@ -8,6 +8,7 @@ use crate::cli::{CliResult, Dump, Output, Status};
 use crate::inspect::FileKind;
 use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::region::{Purpose, Region};
+use crate::inspect::table::WindowReader;
 use crate::inspect::wal::read_log;
 use crate::vfs::File;
 
@@ -31,18 +32,23 @@ fn dump_log(dump: &mut Dump<'_>, file: &dyn File, expect: FileExpectation) -> Cl
     })?;
 
     dump.out.line(format_args!("{}: WAL, {} bytes", file.path().display(), file.size()?))?;
+    let mut window = WindowReader::new(file, file.size()?);
     let mut part = String::new();
     frames::layout(file, FileKind::Wal, &expect, &mut |region| {
         if part != region.part {
             part.clone_from(&region.part);
             dump.out.line(&part)?;
         }
-        print_region(file, &region, dump.out)
+        print_region(&mut window, &region, dump.out)
     })?;
     Ok(totals.damaged == 0)
 }
 
-fn print_region(file: &dyn File, region: &Region, out: &mut Output) -> CliResult<()> {
+fn print_region(
+    window: &mut WindowReader<&dyn File>,
+    region: &Region,
+    out: &mut Output,
+) -> CliResult<()> {
     let Region { offset, size, purpose, .. } = *region;
     if purpose == Purpose::Preallocated {
         return out.line(format_args!(" {offset:#010x}  {size} bytes"));
@@ -52,11 +58,8 @@ fn print_region(file: &dyn File, region: &Region, out: &mut Output) -> CliResult
         out.line(format_args!(" {size} unverified bytes: {}", region.value))?;
     }
 
-    let mut buffer = [0; LINE_SIZE];
     for at in (offset..offset + size).step_by(LINE_SIZE) {
-        let wanted = (offset + size - at).min(LINE_SIZE as u64) as usize;
-        let read = file.read_at(&mut buffer[..wanted], at)?;
-        let bytes = &buffer[..read];
+        let bytes = window.get(at, (offset + size - at).min(LINE_SIZE as u64))?;
         let label = if is_unverified {
             format!("|{}|", hex_dump::as_text(bytes))
         } else if at == offset {

@@ -50,7 +50,13 @@ pub(super) fn follow(
     let shown = following.printer.filter.shown();
     let all = following.all;
     if let Some(view) = &mut following.printer.view {
-        view.summary(&mut following.dump, &all, /* is_live_only */ false, None)?;
+        view.summary(
+            &mut following.dump,
+            &all,
+            /* is_live_only */ false,
+            /* has_key_range */ false,
+            None,
+        )?;
     }
     following.dump.end(fields!(..all, shown))
 }

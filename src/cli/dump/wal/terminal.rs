@@ -363,6 +363,7 @@ impl TerminalView {
         dump: &mut Dump<'_>,
         all: &LogTotals,
         is_live_only: bool,
+        has_key_range: bool,
         stats: Option<&OpStats>,
     ) -> CliResult<()> {
         if dump.is_incomplete && !self.has_title && self.title.is_none() {
@@ -383,7 +384,12 @@ impl TerminalView {
             0 => "No operations".to_owned(),
             // A selection may leave whole WALs unread, so its total is not that of the store.
             total if self.is_filtered || total != selected => {
-                format!("{verb} {selected} of {ops} read from {}", plural(dump.files, "WAL"))
+                let note = if has_key_range && selected == 0 {
+                    " (--from and --to select keys)"
+                } else {
+                    ""
+                };
+                format!("{verb} {selected} of {ops} read from {}{note}", plural(dump.files, "WAL"))
             }
             _ => format!("{ops} in {}", plural(all.batches, "batch")),
         }];

@@ -33,7 +33,7 @@ fn a_missing_directory_sync_is_reported_with_its_calls_its_fix_and_its_state() {
         "1. A confirmed change can be lost, on ext4 too.",
         "      4  rename settings.new -> settings    not yet on the disk",
         "      5  print \"saved 1\"",
-        "         -- power cut --",
+        "         -- power loss --",
         "   Your check said: version 1 is gone",
         "   Fix: fsync the directory . after call 4 and before call 5.",
         "   This happens 3 times. The state is kept in scratch.failed/1.",

@@ -70,7 +70,7 @@ fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
     let script = "if [ -s log ]; then while sleep 0.02; do echo row >> log; done; fi
         echo row >> log; echo saved; sleep 60";
     let (_, err) = Trial::empty().test("--dir d --wait 1 --cycles 3 --check true", script, 4);
-    assert!(err.contains("confirmed nothing in any cycle"), "{err}");
+    assert!(err.contains("acknowledged nothing in any cycle"), "{err}");
 }
 
 #[test]
