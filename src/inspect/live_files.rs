@@ -64,6 +64,23 @@ pub fn is_dir(vfs: &dyn Vfs, path: &Path) -> bool {
     vfs.list(path).is_ok()
 }
 
+/// Whether a path is an SSTable that does not come from the store in `dir`. The names of that store's
+/// keyspaces then do not apply to it.
+#[cfg(feature = "cli")]
+pub(crate) fn is_table_of_another_store(vfs: &dyn Vfs, path: &Path, dir: &Path) -> bool {
+    use crate::table::{read_footer, read_properties};
+
+    let compare = || {
+        let file = vfs.open(path, Access::Read).ok()?;
+        let (footer, _) = read_footer(&*file).ok()?;
+        let properties = read_properties(&*file, footer.id, footer.properties).ok()?;
+        let state = live(vfs, dir).ok()?.state?;
+        let is_listed = state.tables().any(|(_, table)| table.id == footer.id);
+        Some(!is_listed && state.store?.id != properties.store)
+    };
+    compare().unwrap_or(false)
+}
+
 /// Whether `dir` holds a fully created store. An interrupted creation, which the next writer would
 /// complete, does not qualify.
 pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {

@@ -90,6 +90,8 @@ pub(super) fn improve(
         }
         "beach" => tip(&error, words),
         "beach-crash" => crash_tip(&error, words),
+        // The dump programs share some options with `beach`, but none of its commands.
+        _ if typed.starts_with("--") => pointer(&typed).filter(|tip| tip.starts_with("`--")),
         _ => None,
     };
     if let Some(tip) = tip {

@@ -78,8 +78,8 @@ pub(super) fn next(
         added = match lines.continue_line()? {
             Some(line) if may_reread && continuations.try_reserve(line.len()).is_err() => {
                 // The lines so far cannot be reread, so this error must end the load.
-                let error = io::Error::new(io::ErrorKind::OutOfMemory, CELL_DOES_NOT_FIT);
-                return Err(InputError::Io(error));
+                let why = lines.error(CELL_DOES_NOT_FIT).to_string();
+                return Err(InputError::Io(io::Error::other(why)));
             }
             Some(line) => {
                 if may_reread {

@@ -6,9 +6,7 @@ use std::path::{Path, PathBuf};
 use super::Dump;
 use crate::cli::{CliResult, view};
 use crate::inspect::{Header, Op, live_files};
-use crate::table::{read_footer, read_properties};
 use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, Vfs};
 use crate::{Db, Keyspace};
 
 /// The legend for a single file or a lookup. It names only the keyspaces that are printed, and reads
@@ -51,11 +49,12 @@ impl Dump<'_> {
 
     fn name_keyspace(&mut self, keyspace: Keyspace) -> CliResult<()> {
         let Some(legend) = &mut self.lazy_legend else { return Ok(()) };
+        let dir = view::store_of(&legend.path);
         let read = || {
-            if is_table_of_another_store(&legend.path) {
+            if live_files::is_table_of_another_store(&OsVfs, &legend.path, dir) {
                 return BTreeMap::new();
             }
-            names_for_file(view::store_of(&legend.path), legend.header.as_ref()).unwrap_or_default()
+            names_for_file(dir, legend.header.as_ref()).unwrap_or_default()
         };
         if let Some(name) = legend.names.get_or_insert_with(read).remove(&keyspace) {
             self.print_name(keyspace, &name)?;
@@ -112,17 +111,4 @@ pub(super) fn names_for_file(
         return None;
     }
     Some(view::keyspace_names(dir))
-}
-
-/// Whether a path is an SSTable that was copied into a store, whose names then do not apply to it.
-pub(super) fn is_table_of_another_store(path: &Path) -> bool {
-    let compare = || {
-        let file = OsVfs.open(path, Access::Read).ok()?;
-        let (footer, _) = read_footer(&*file).ok()?;
-        let properties = read_properties(&*file, footer.id, footer.properties).ok()?;
-        let state = live_files::live(&OsVfs, view::store_of(path)).ok()?.state?;
-        let is_listed = state.tables().any(|(_, table)| table.id == footer.id);
-        Some(!is_listed && state.store?.id != properties.store)
-    };
-    compare().unwrap_or(false)
 }

@@ -464,10 +464,8 @@ mod tests {
     #[test]
     fn a_repair_replays_a_live_wal_that_is_older_than_a_dropped_one() {
         let setup = TestCase::churning(291);
-        let keeps_older_wal = |state: &State, edit: &Edit| {
-            let oldest = state.logs.keys().next();
-            !edit.logs_dropped.is_empty()
-                && oldest.is_some_and(|it| !edit.logs_dropped.contains(it))
+        let keeps_older_wal = |_: &State, edit: &Edit| {
+            edit.logs_added.iter().any(|log| Some(log.number) <= edit.logs_dropped_upto)
         };
         assert!(disk_images(&setup).unwrap().iter().any(|it| has_edit(&it.disk, keeps_older_wal)));
 

@@ -30,7 +30,7 @@ fn only_a_binary_value_in_a_pipe_gets_the_hint_about_raw() {
         ("binary", true),
         ("text", false),
         ("binary --raw", false),
-        ("binary --enc hex", false),
+        ("binary --enc escape", false),
         ("binary text", false),
     ] {
         let ran = shell(&place, &format!("beach get {words} > copy")).expect(0);
@@ -89,5 +89,7 @@ fn an_sstable_of_another_store_does_not_get_the_keyspace_names_beside_it() {
 fn a_stray_quote_in_a_file_that_exceeds_the_memory_gets_an_error() {
     let rows = r#"{ echo key,value; echo 'a,"open'; yes b,$(printf %0999d 0) | head -n 100000; }"#;
     let script = format!("{rows} | (ulimit -d 65536; beach load --format csv)");
-    shell(&TestDir::new(), &script).expect(2).stderr_has("is its quote closed");
+    let ran = shell(&TestDir::new(), &script).stderr_has("is its quote closed");
+    // The status depends on which of two buffers meets the limit first.
+    assert!([2, 5].contains(&ran.code), "{}", ran.code);
 }

@@ -253,7 +253,7 @@ fn a_corrupt_table_is_reported_and_left_alone() {
     let name = victim.file_name().expect("a name").to_str().expect("a plain name").to_owned();
     for _ in 0..2 {
         let ran = place.run(["compact", "--to", "k003000"]).expect(3).prints("");
-        ran.stderr_has(&format!("{name}@0x")).stderr_has("run: beach-sstDump");
+        ran.stderr_has(&format!("{name}@0x")).stderr_has("/db check\n");
         assert!(before.is_subset(&live(&place)));
         assert_eq!(std::fs::read(victim).expect("it is still there"), bytes);
         assert_eq!(on_disk(&place), live(&place), "nothing half-made is left");

@@ -37,7 +37,7 @@ fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
     let size = std::fs::metadata(&table).expect("the table").len() as usize;
     flip(&table, size / 2);
     let name = format!("{}@0x", table.file_name().expect("a name").display());
-    let broken = place.run(["scan"]).expect(3).stderr_has(&name).stderr_has("run: beach-sstDump");
+    let broken = place.run(["scan"]).expect(3).stderr_has(&name).stderr_has("/db check\n");
     assert!(whole.out.starts_with(&broken.out) && broken.out.len() < whole.out.len());
     let lines = broken.text().lines().count();
     assert!(lines > 100 && lines < 1900, "{lines}");
@@ -84,12 +84,7 @@ fn a_flipped_bit_in_a_wal_fails_every_command_and_changes_nothing() {
         let before = pristine.file_states();
         let name = format!("{}@0x", log.file_name().expect("a name").display());
         for words in [&["get", "a"][..], &["scan"], &["put", "e", "v"], &["flush"]] {
-            pristine
-                .run(words)
-                .expect(3)
-                .prints("")
-                .stderr_has(&name)
-                .stderr_has("run: beach-walDump");
+            pristine.run(words).expect(3).prints("").stderr_has(&name).stderr_has("/db check\n");
         }
         let content = |files: &std::collections::BTreeMap<PathBuf, (Vec<u8>, i64, i64)>| {
             let ours = files.iter().filter(|(path, _)| !path.ends_with("LOCK"));

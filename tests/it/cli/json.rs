@@ -228,8 +228,8 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         ("scan", "proposed") | ("tour", "output") => false,
         // The tests of browser storage print this field.
         ("scan", _) if name == "undecoded" => false,
-        // The tests of clusters print this field.
-        _ if name == "stale" => false,
+        // The tests of clusters print these fields.
+        _ if name == "stale" || name == "raft" => false,
         (verb, _) => name != "engine" && !INSPECTING.contains(&verb),
     };
     let documented = documented();

@@ -173,7 +173,7 @@ fn a_store_file_replaced_by_an_unrelated_file_is_corruption() {
         for words in [&["scan"][..], &["put", "d", "4"], &["dump"], &["get", "a"]] {
             // A table is read only when it is needed, and a put does not need it.
             if (extension, words[0]) != ("sst", "put") {
-                place.run(words).expect(3).stderr_has(name).stderr_has("run: beach-");
+                place.run(words).expect(3).stderr_has(name).stderr_has("/db check\n");
             }
         }
         assert_eq!(std::fs::read(path).expect("it is still there"), picture_bytes);

@@ -134,10 +134,10 @@ fn the_command_for_a_corrupt_wal_saves_its_intact_records() {
     store.script("put a alder\nput b birch\nput c cedar\n");
     store.corrupt("wal", "birch");
     let checked = store.beach(&["check"]).expect(3);
-    store.paste(&checked, "run:").expect(6);
+    let plan = store.paste(&checked, "run:").expect(6);
+    store.paste(&plan, "\nrun:").expect(6);
 
-    let salvaged = store.file("salvaged").display().to_string();
-    let saved = store.run("beach-walDump", &["--ops", &salvaged]).expect(0);
+    let saved = store.run("beach", &["--db", &format!("{STORE}-repaired"), "scan"]).expect(0);
     let has_value = ["alder", "sandh", "cedar"].map(|value| saved.text().contains(value));
     assert_eq!(has_value, [true, false, true], "{}", saved.text());
 }
@@ -224,8 +224,9 @@ fn the_commands_for_a_corrupt_manifest_and_a_long_wal_work() {
     store.beach(&["exists", "large"]).expect(0).quietly();
 
     store.0.file(&format!("{STORE}/CURRENT"), "sand");
-    store.paste(&store.beach(&["scan"]).expect(3), "run:").expect(3).stderr_has("CURRENT");
-    let plan = store.paste(&store.beach(&["check"]).expect(3), "run:").expect(0);
+    let checked = store.paste(&store.beach(&["scan"]).expect(3), "run:").expect(3);
+    assert!(checked.text().contains("CURRENT"), "{}", checked.text());
+    let plan = store.paste(&checked, "run:").expect(0);
     store.paste(&plan, "\nrun:").expect(0);
     store.run("beach", &["--db", &format!("{STORE}-repaired"), "exists", "large"]).expect(0);
 }

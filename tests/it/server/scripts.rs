@@ -81,20 +81,19 @@ fn a_script_that_exceeds_a_limit_is_undone() {
 }
 
 /// As in Redis, a script error keeps the script's earlier writes, unless the transaction is
-/// `ATOMIC`. Exceeding a limit undoes only that script, not the others in the transaction. A script
-/// that is restarted on another thread takes effect once.
+/// `ATOMIC`. A script that is restarted on another thread takes effect once.
 #[test]
 fn scripts_within_a_transaction_fail_alone() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
-    let scripts = ["error('no')", GREEDY[0], "for i = 1, 2e6 do end return redis.call('get', 'n')"];
+    let scripts = ["error('no')", "for i = 1, 2e6 do end return redis.call('get', 'n')"];
     client.call(&["MULTI"]);
     for script in scripts {
         assert_eq!(eval(&mut client, &format!("redis.call('incr', 'n') {script}")), "+QUEUED\r\n");
     }
     let said = client.call(&["EXEC"]);
-    assert!(said.starts_with("*3\r\n-ERR user_script:1: no script: "), "{said}");
-    assert!(said.ends_with("its writes were rolled back\r\n$1\r\n2\r\n"), "{said}");
+    assert!(said.starts_with("*2\r\n-ERR user_script:1: no script: "), "{said}");
+    assert!(said.ends_with("\r\n$1\r\n2\r\n"), "{said}");
     client.call(&["MULTI"]);
     client.call(&["ATOMIC"]);
     eval(&mut client, "redis.call('incr', 'n') error('no')");

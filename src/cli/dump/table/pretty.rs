@@ -7,7 +7,6 @@ use super::entries::{self, EntryList};
 use super::filter::EntryFilter;
 use super::size_bar;
 use super::summary::TableSummary;
-use crate::cli::dump::keyspace_legend::is_table_of_another_store;
 use crate::cli::dump::selection::Selection;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{
@@ -18,6 +17,7 @@ use crate::cli::{CliResult, Dump, Output, finding, plural, size};
 use crate::inspect::{Finding, live_files};
 use crate::shell_command::ShellCommand;
 use crate::text::encode::printable;
+use crate::vfs::os::OsVfs;
 
 /// The width of the labels in a file's summary.
 const LABEL_WIDTH: usize = 12;
@@ -152,13 +152,12 @@ impl View {
 
     /// Looks up the keyspace names for a store or an SSTable, unless the output has them already.
     fn load_keyspace_names(&mut self, out: &mut Output, path: &Path) {
-        if is_table_of_another_store(path) {
+        let dir = store_of(path);
+        if live_files::is_table_of_another_store(&OsVfs, path, dir) {
             out.data.keyspaces.clear();
             self.named_dir = None;
             return;
         }
-
-        let dir = store_of(path);
         if self.named_dir.as_deref() == Some(dir) {
             return;
         }

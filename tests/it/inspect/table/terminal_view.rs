@@ -61,16 +61,16 @@ fn a_file_is_shown_as_a_summary_a_bar_and_its_first_entries() {
             "and 18 more entries",
         ],
     );
-    assert_has(&ran.err, &["--entries"]);
+    assert_eq!(ran.err, "");
 }
 
 #[test]
-fn long_keys_and_values_are_shortened_with_a_hint() {
+fn long_keys_and_values_are_shortened() {
     let entry = (vec![b'k'; 500], 1, Some(vec![0x1b; 500]));
     let ran = pretty_file(&table(1, 160, Compression::None, [entry]));
     assert!(!ran.out.contains('\x1b'));
     assert_has(&ran.out, &["k…"]);
-    assert_has(&ran.err, &["--entries"]);
+    assert_eq!(ran.err, "");
 }
 
 #[test]
