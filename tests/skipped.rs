@@ -14,6 +14,7 @@ fn main() -> std::io::Result<()> {
     if std::env::args().any(|argument| argument == "--list") {
         return Ok(());
     }
+
     let log = match std::fs::read_to_string(skip_log::path()) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             println!("No test was skipped for lack of a program or a permission.\n");
@@ -21,10 +22,12 @@ fn main() -> std::io::Result<()> {
         }
         log => log?,
     };
+
     let mut by_need: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (need, test) in log.lines().filter_map(|line| line.split_once('\t')) {
         by_need.entry(need).or_default().insert(test);
     }
+
     println!("These tests were skipped, wholly or in part. Each heading says how to run them.\n");
     for (need, tests) in by_need {
         println!("{need}");
@@ -33,5 +36,6 @@ fn main() -> std::io::Result<()> {
         }
     }
     println!();
+
     std::fs::remove_file(skip_log::path())
 }

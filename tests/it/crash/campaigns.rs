@@ -114,6 +114,7 @@ fn artifacts_are_listed_and_replayed() {
     let home = tempfile::tempdir().expect("a directory");
     let (code, out, _) = run_beach_crash(home.path(), &["list"]);
     assert_eq!((code, out.as_str()), (1, ""));
+
     let artifact = r#"{"t":"artifact","version":1,"kind":"power","setup":{"seed":1,"strategy":0,
         "memtable_size":1500,"table_size":600,"manifest_size":700,"log_size":4096,
         "compressed":true,"steps":[{"do":"write","changes":[{"put":"a","size":700}],"sync":true}]},
@@ -121,8 +122,10 @@ fn artifacts_are_listed_and_replayed() {
         "expected":"the first 1 batches at least","found":"0 batches"}"#;
     let name = "beach-crash-power-0123abcd.json";
     fs::write(home.path().join(name), artifact).expect("an artifact");
+
     let (code, out, _) = run_beach_crash(home.path(), &["list"]);
     assert!(code == 0 && out.contains("power lost at operation 14"), "{out}");
+
     for (words, status, schema) in [
         (&["list", "--json"][..], 0, "crash-list"),
         (&["replay", name, "--json"], 0, "crash-replay"),
@@ -131,7 +134,9 @@ fn artifacts_are_listed_and_replayed() {
         assert_eq!((code, err.as_str()), (status, ""), "{out}");
         assert_valid(schema, &out);
     }
+
     assert_eq!(run_beach_crash(home.path(), &["minimize", name]).0, 1);
+
     fs::write(home.path().join("other"), "{}").expect("a file");
     for verb in ["replay", "minimize"] {
         let (code, out, err) = run_beach_crash(home.path(), &[verb, "other"]);
@@ -149,14 +154,17 @@ fn the_page_of_evidence_shows_every_run() {
     let runs = fs::read_to_string(root.join("tests/evidence.json")).expect("the runs");
     let runs: Value = serde_json::from_str(&runs).expect("JSON");
     let runs = runs.as_object().expect("runs by their names");
+
     for campaign in ["power", "faults", "damage", "bits", "run", "failpoints", "mutants"] {
         assert!(runs.contains_key(campaign), "{campaign} was not run");
     }
+
     for (name, run) in runs {
         assert_eq!(run["status"], 0, "{name}");
         let text = |field: &str| run[field].as_str().expect("text").to_owned();
         let row = format!("| `{}` | {}, at {} |", text("command"), text("date"), text("commit"));
         let row = page.lines().find(|line| line.starts_with(&row)).expect("a row of this run");
+
         // The row must show the count that measures the size of the run.
         for field in ["states", "runs", "damages", "answers", "kills", "mutants", "lines"] {
             if let Some(count) = run["summary"][field].as_u64() {

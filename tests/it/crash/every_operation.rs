@@ -68,6 +68,7 @@ fn a_crash_anywhere_leaves_a_prefix_with_everything_durable() {
             put("k", 30, false),
         ],
     );
+
     assert!(seen.happened.flushes >= 2 && seen.happened.rollovers > 0);
     assert!(seen.unclean > 100 && seen.torn_tails > 10 && seen.lost_batches > 10);
     assert!(seen.recoveries_crashed > 100);
@@ -113,8 +114,10 @@ fn a_crash_in_a_compaction_leaves_the_old_tree_or_the_new() {
         HistoryStep::put("a", 50, true),
         HistoryStep::COMPACT_ALL,
     ];
+
     let mut seen = crash_at_every_operation(Thresholds { table_size: 500, ..TINY }, &steps);
     seen += crash_at_every_operation(Thresholds { strategy: 1, table_size: 1, ..TINY }, &steps);
+
     let happened = seen.happened;
     assert!(happened.merges >= 6 && happened.rollovers > 0 && happened.late_iterators > 0);
     assert!(happened.dropped_shadowed > 0 && happened.dropped_tombstones > 0);

@@ -461,8 +461,10 @@ fn a_failed_read_is_never_treated_as_the_end_of_the_data() {
     }
     let content = content_of(&store.db);
     assert!(store.db.stats().flushes >= 3);
+
     let left = store.sim.kill();
     drop(store.db);
+
     let (mut refused, mut failed) = (0, 0);
     for op in [OpKind::Read, OpKind::Open, OpKind::List] {
         for times in [Times::Once, Times::Always] {
@@ -482,12 +484,14 @@ fn a_failed_read_is_never_treated_as_the_end_of_the_data() {
                         assert_eq!(content_of(&db), content, "{op:?} {after}");
                     }
                 }
+
                 if vfs.injected() == 0 {
                     break;
                 }
             }
         }
     }
+
     println!("{refused} openings and {failed} reads failed");
     assert!(refused > 20 && failed > 20);
 }

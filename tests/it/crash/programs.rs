@@ -174,6 +174,7 @@ fn without_ptrace_kills_come_at_random_moments() {
 fn a_run_that_could_not_find_anything_does_not_pass() {
     let once = r#"say a 1; printf 'a\t1\n' >> db; echo ok"#;
     let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
+
     for (options, script, code, why) in [
         ("--cycles 3", "echo hello", 4, "no operation was acknowledged"),
         ("--cycles 0", HONEST, 4, "no operation was acknowledged"),
@@ -198,6 +199,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
             "{script}: {err}"
         );
     }
+
     let yard = Trial::empty();
     assert!(yard.test("--dump false", HONEST, 4).1.contains("--dump failed"));
     assert!(

@@ -154,15 +154,18 @@ fn a_large_store_is_inspected_with_little_memory() {
         writer.commit().expect("they are in");
         db.close().expect("it closes");
     });
+
     let Some(report) = report else { return };
     let verdict = report["verdict"].as_str().expect("a verdict").replace(',', "");
     assert!(
         verdict.starts_with("Sound")
             && verdict.contains(&format!(" {} entries", megabytes * 1000 + 1))
     );
+
     assert_eq!(report["found"], json!([["last", "The Needle"]]));
     let end = report["written"]["end"].as_str().expect("its end");
     assert!(end.contains(&format!("\"records\":{}", megabytes * 1000 + 1)), "{end}");
+
     for step in ["open", "check", "search", "dump"] {
         assert!(report[step]["more_mib"].as_u64() < Some(190), "{report}");
     }

@@ -52,8 +52,10 @@ fn an_interrupted_creation_is_no_damage() {
         let crashes = [&CrashPlan::LOSE_ALL, &CrashPlan::KEEP_ALL].map(|plan| disk.crash(plan));
         all.lock().expect("images").extend(crashes);
     }));
+
     drop(options(&vfs, 1).0.open(DIR).expect("a store"));
     vfs.clear_observer();
+
     let mut begun = 0;
     for image in images.lock().expect("images").iter() {
         let Ok(names) = image.list(Path::new(DIR)) else { continue };
@@ -69,6 +71,7 @@ fn an_interrupted_creation_is_no_damage() {
             }
         }
     }
+
     assert!(begun > 0);
 }
 
@@ -85,6 +88,7 @@ fn busy_store(seed: u64, mut after_round: impl FnMut(&SimVfs)) -> SimVfs {
     let (options, runtime) = options(&vfs, seed);
     let db = options.open(DIR).expect("a store");
     let mut rng = Dice::new(seed, 0);
+
     for n in 0..240 {
         // Incompressible values, to make the bottom level large.
         let value: String = (0..8).map(|_| format!("{:08x}", rng.below(1 << 32))).collect();
@@ -92,19 +96,23 @@ fn busy_store(seed: u64, mut after_round: impl FnMut(&SimVfs)) -> SimVfs {
     }
     db.compact::<&str, _>(..).expect("compact");
     after_round(&vfs);
+
     for round in 0..7 {
         write_round(&db, seed, round);
         runtime.run_until_idle();
         after_round(&vfs);
     }
+
     let mut levels: Vec<u8> = db.tables().iter().map(|(level, _)| level.0).collect();
     levels.dedup();
     assert!(levels.len() >= 3, "{levels:?}");
+
     write_tail(&db, seed);
     // Dropping the handle writes close frames too, but reclaims none of the older versions.
     db.sync().expect("sync");
     drop(db);
     drop(runtime);
+
     // Open and close once more, so that the WAL has a pair of close frames in the middle.
     let (options, _runtime) = self::options(&vfs, seed + 100);
     let db = options.open(DIR).expect("open");
@@ -192,16 +200,20 @@ fn the_raft_log_of_a_cluster_member_is_checked() {
         })
         .map(|_| all)
     };
+
     write_round(&Db::open(&store).expect("a store"), 9, 0);
     fs::write(&log, "").expect("written");
     assert_eq!(check().expect("a check"), []);
+
     fs::remove_file(&log).expect("removed");
     fs::create_dir(&log).expect("a directory");
     fs::write(log.join("MANIFEST-000002"), "").expect("written");
     assert_eq!(check().expect("a check"), []);
+
     fs::remove_file(log.join("MANIFEST-000002")).expect("removed");
     write_round(&Db::open(&log).expect("a store"), 9, 0);
     assert_eq!(check().expect("a check"), []);
+
     let mut names = fs::read_dir(&log).expect("a directory").map(|it| it.expect("an entry").path());
     let table = names.find(|path| is_table(path)).expect("a table");
     fs::write(&table, "").expect("written");

@@ -78,15 +78,18 @@ fn no_byte_is_unexplained_after_a_crash() {
     let runtime = InlineRuntime::new(61);
     let db = tiny(vfs.clone(), &runtime).open(DIR).expect("a store");
     let (mut images, mut torn) = (0, 0);
+
     for n in 0..120u64 {
         let mut batch = WriteBatch::new();
         let value = format!("{n} {}", "x".repeat(n as usize % 50));
         batch.put(format!("key{:02}", n % 37), value).delete(format!("key{:02}", n % 5));
         let durability = if n % 3 == 0 { Durability::Sync } else { Durability::Buffered };
         db.write(batch, durability).expect("write");
+
         if n % 4 == 1 {
             runtime.run_until_idle();
         }
+
         if n == 60 {
             let mut ingest = db.ingest_writer().expect("begin");
             for key in ["key01", "key50", "z"] {
@@ -94,6 +97,7 @@ fn no_byte_is_unexplained_after_a_crash() {
             }
             ingest.commit().expect("commit");
         }
+
         for plan in CrashPlan::all(n).step_by(11).filter(|_| n % by_tier(13, 1) == 0) {
             let image = vfs.crash(&plan);
             let (sum, files) = covered(&image);
@@ -102,11 +106,13 @@ fn no_byte_is_unexplained_after_a_crash() {
             torn += sum.torn;
         }
     }
+
     let image = vfs.crash(&CrashPlan::KEEP_ALL);
     let recovered = tiny(image.clone(), &InlineRuntime::new(62)).open(DIR).expect("open");
     let (sum, files) = covered(&image);
     assert_eq!((sum.total(), sum.unexplained), (files, 0), "{sum:?}");
     drop(recovered);
+
     println!("{images} images, {torn} torn bytes");
     assert!(torn > 0);
 }

@@ -48,6 +48,7 @@ fn a_store_and_its_checkpoint_differ_as_their_models_do() {
             ran.assert_valid("diff");
             ran
         };
+
         let forth = run(&["then", "sand"]);
         let expected = differences(&history.then, &history.pairs);
         assert_eq!(forth.code, i32::from(!expected.is_empty()), "{}", forth.err);
@@ -55,12 +56,15 @@ fn a_store_and_its_checkpoint_differ_as_their_models_do() {
         let equal =
             history.then.iter().filter(|(key, value)| history.pairs.get(*key) == Some(value));
         assert_eq!(forth.of_kind("summary")[0]["equal"], equal.count());
+
         let back = differences(&history.pairs, &history.then);
         assert_eq!(reported_differences(&run(&["sand", "then"])), back, "seed {seed}");
+
         let part = run(&["then", "sand", "--from", "62", "--to", "ff"]);
         let within = |key: &Vec<u8>| key.as_slice() >= &b"b"[..] && key.as_slice() < &[0xff][..];
         let expected: Differences = expected.into_iter().filter(|(key, _)| within(key)).collect();
         assert_eq!(reported_differences(&part), expected, "seed {seed}");
+
         let same = run(&["sand", "sand"]);
         assert_eq!((same.code, reported_differences(&same).len()), (0, 0));
     }

@@ -36,16 +36,20 @@ fn the_reasons_add_up_to_the_directory() {
         let versions = versions.of_kind("found");
         fs::write(beach.path("notes.txt"), "not ours").expect("a file");
         fs::write(beach.path("000999.sst"), "an orphan").expect("a file");
+
         let ran = du(beach, &[]);
         assert_eq!(ran.code, 0, "{}", ran.err);
+
         let summary = &ran.of_kind("summary")[0];
         let total: u64 = ran.of_kind("use").iter().map(|it| number(it, "bytes")).sum();
         assert_eq!(total, size_of(&beach.store()), "seed {seed}");
         assert_eq!(number(summary, "bytes"), total);
         let files = fs::read_dir(beach.store()).expect("the store").count() as u64;
         assert_eq!(number(summary, "files"), files);
+
         assert_eq!((sum(&ran, "unknown", "bytes"), sum(&ran, "orphans", "bytes")), (8, 9));
         assert_eq!(sum(&ran, "damaged", "bytes"), 0);
+
         let both = |table: &str, log: &str| sum(&ran, table, "count") + sum(&ran, log, "count");
         assert_eq!(both("live", "log_live"), history.pairs.len() as u64, "seed {seed}");
         let count = |kept: &dyn Fn(&Value) -> bool| versions.iter().filter(|it| kept(it)).count();
@@ -63,12 +67,14 @@ fn prefixes_are_summed_up() {
     let history = History::of(31);
     let ran = du(&history.beach, &["--by-prefix", "6"]);
     let rows = ran.of_kind("prefix");
+
     let mut model: BTreeMap<Vec<u8>, (u64, u64)> = BTreeMap::new();
     for (key, value) in &history.pairs {
         let (count, size) = model.entry(key[..key.len().min(6)].to_vec()).or_default();
         *count += 1;
         *size += (key.len() + value.len()) as u64;
     }
+
     let prefixes: Vec<Vec<u8>> = rows.iter().map(|row| bytes(row, "prefix")).collect();
     assert!(prefixes.is_sorted() && prefixes.windows(2).all(|pair| pair[0] != pair[1]));
     for row in &rows {
@@ -77,10 +83,12 @@ fn prefixes_are_summed_up() {
         assert!(number(row, "live_bytes") >= size, "{row}: {size}");
     }
     assert!(model.is_empty(), "{model:?}");
+
     let sums = |field: &str| rows.iter().map(|row| number(row, field)).sum::<u64>();
     assert_eq!(sums("live_bytes"), sum(&ran, "live", "bytes") + sum(&ran, "log_live", "bytes"));
     let shadowed = sum(&ran, "shadowed", "bytes") + sum(&ran, "log_shadowed", "bytes");
     assert_eq!(sums("shadowed_bytes"), shadowed);
+
     let text =
         history.beach.run(BEACH, &["--db", "sand", "--enc", "hex", "du", "--by-prefix", "1"]);
     let lines: Vec<&str> = text.out.lines().collect();

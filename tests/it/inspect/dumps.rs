@@ -135,14 +135,17 @@ fn one_corrupt_byte_loses_one_record_and_is_reported() {
     let batches: Vec<_> =
         frames(&beach, &log).into_iter().filter(|frame| frame.2 == "batch").collect();
     assert_eq!(batches.len(), 3000);
+
     for (index, at, byte) in [(0, 0, 0u8), (1500, 20, 0x55), (2000, 30, 0xff), (2998, 45, 0)] {
         let (offset, size, _) = batches[index];
         beach.damage(&log, |bytes| bytes[offset as usize + at] ^= byte | 3);
         let dump = beach.run(WAL, &["--ops", "--json", "sand"]);
         beach.damage(&log, |bytes| bytes[offset as usize + at] ^= byte | 3);
+
         assert_eq!(dump.code, 3, "{}", dump.err);
         assert!(dump.err.contains("corrupt place"), "{}", dump.err);
         assert_eq!(dump.of_kind("op").len(), 2999);
+
         let holes = dump.of_kind("hole");
         assert_eq!(holes.len(), 1);
         assert_eq!((&holes[0]["offset"], &holes[0]["size"]), (&offset.into(), &size.into()));
@@ -154,6 +157,7 @@ fn one_corrupt_byte_loses_one_record_and_is_reported() {
             );
         }
     }
+
     assert_eq!(beach.run(WAL, &["sand"]).code, 0);
 }
 
@@ -170,18 +174,22 @@ fn holes_are_classified() {
             .filter(|frame| frame.2 == "batch")
             .map(|frame| (frame.0 as usize, frame.1 as usize))
             .collect();
+
         beach.damage(&log, |bytes| damage(bytes, batches[20], batches[30]));
         let dump = beach.run(WAL, &["--json", "sand"]);
         assert_eq!(dump.code, 3);
         dump.of_kind("hole").remove(0)["class"].as_str().expect("a class").to_owned()
     };
+
     assert_eq!(class(&|bytes, (at, _), _| bytes[at + 40] ^= 8), "flipped_bit");
     assert_eq!(class(&|bytes, (at, size), _| bytes[at..at + size].fill(0)), "zero_filled");
     assert_eq!(class(&|bytes, (at, _), _| bytes[at + 30..at + 40].fill(0xee)), "hole");
+
     let copied = |bytes: &mut Vec<u8>, (to, size): Place, (from, _): Place| {
         bytes.copy_within(from..from + size, to);
     };
     assert_eq!(class(&copied), "misplaced");
+
     let other = Beach::log_of(50);
     let foreign = fs::read(other.path(&other.names(".wal")[0])).expect("a log");
     let pasted = |bytes: &mut Vec<u8>, (at, size): Place, _: Place| {
@@ -201,13 +209,16 @@ fn a_torn_tail_is_shown_and_is_not_corruption() {
         batch.put(format!("key{n}"), vec![b'v'; 100]);
         db.write(batch, Durability::Buffered).expect("write");
     }
+
     let log = beach.names(".wal").remove(0);
     let copy = Beach::new();
     fs::create_dir(copy.path("")).expect("the directory");
     fs::copy(beach.path(&log), copy.path(&log)).expect("a copy");
     drop(db);
+
     let (offset, size, _) = frames(&copy, &log).pop().expect("a frame");
     copy.damage(&log, |bytes| bytes[(offset + size / 2) as usize..].fill(0));
+
     let file = format!("sand/{log}");
     let dump = copy.run(WAL, &["--json", &file]);
     assert_eq!((dump.code, dump.err.as_str()), (0, ""));
@@ -215,6 +226,7 @@ fn a_torn_tail_is_shown_and_is_not_corruption() {
     assert_eq!(holes.len(), 1);
     assert_eq!((&holes[0]["class"], &holes[0]["damaged"]), (&"torn_tail".into(), &false.into()));
     assert_eq!(dump.of_kind("summary")[0]["torn"], 1);
+
     let text = copy.run(WAL, &[&file]);
     assert!(text.out.contains("a crash can explain this"), "{}", text.out);
 }
@@ -280,6 +292,7 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
     let (log, table, manifest) = (path(".wal"), path(".sst"), path("MANIFEST-"));
     fs::write(beach.path("photo.jpg"), [&b"\xff\xd8\xff\xe0"[..], &[7; 300]].concat())
         .expect("a file");
+
     for (tool, file, says) in [
         (WAL, table.as_str(), SST),
         (WAL, &manifest, MANIFEST),
@@ -297,6 +310,7 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
         assert_eq!((dump.code, dump.out.as_str()), (5, ""), "{tool} {file}: {}", dump.err);
         assert!(dump.err.contains(says), "{tool} {file}: {}", dump.err);
     }
+
     fs::create_dir(beach.home().join("empty")).expect("a directory");
     assert_eq!(beach.run(WAL, &["empty"]).code, 5);
     assert_eq!(beach.run(WAL, &[]).code, 2);

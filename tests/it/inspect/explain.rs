@@ -39,6 +39,7 @@ fn a_traced_get_returns_the_same_as_a_plain_get() {
             let value = value.expect("a read");
             assert_eq!(value, db.get(&key).expect("a read"), "seed {seed}");
             assert_eq!(value.as_deref(), history.pairs.get(&key).map(Vec::as_slice));
+
             let newest = history.ops.iter().rev().find(|(_, (made, _))| *made == key);
             match trace.steps.last().expect("a memtable at least").outcome {
                 TraceOutcome::Found { seqno, kind, value_size } => {
@@ -50,6 +51,7 @@ fn a_traced_get_returns_the_same_as_a_plain_get() {
                 // A compaction may have dropped a tombstone, but nothing else.
                 _ => assert!(newest.is_none_or(|(_, (_, put))| put.is_none()), "seed {seed}"),
             }
+
             let is =
                 |wanted: TraceOutcome| trace.steps.iter().filter(move |it| it.outcome == wanted);
             positives += is(TraceOutcome::FalsePositive).count();
@@ -58,6 +60,7 @@ fn a_traced_get_returns_the_same_as_a_plain_get() {
             assert!(is(TraceOutcome::Failed).next().is_none());
         }
     }
+
     assert!(negatives > 50 && cached > 50, "{negatives} {cached} {positives}");
 }
 
@@ -74,6 +77,7 @@ fn each_step_has_its_reason() {
         db.flush().expect("flush");
     }
     db.put("tide", "low").expect("put");
+
     let steps = |db: &Db, key: &str| {
         let (trace, value) = db.get_traced(key);
         value.expect("a read");
@@ -85,10 +89,13 @@ fn each_step_has_its_reason() {
         kind: Some(ValueKind::Put),
         value_size,
     };
+
     assert_eq!(outcomes(&steps(&db, "tide")), [found(8, 3)]);
+
     let cold = steps(&db, "m");
     let (out, no) = (TraceOutcome::OutOfRange, TraceOutcome::FilterNegative);
     assert_eq!(outcomes(&cold), [TraceOutcome::Absent, out, no, found(2, 4)]);
+
     let last = cold.last().expect("a step");
     let meta = db.tables().pop().expect("a table").1;
     let block = last.block.expect("a block");
@@ -97,13 +104,16 @@ fn each_step_has_its_reason() {
     let sizes = [meta.filter, meta.index, root].map(|part| u64::from(part.size));
     let parts = 64 + sizes.iter().sum::<u64>();
     assert_eq!(last.bytes_read, parts + block.size);
+
     let warm = steps(&db, "m");
     assert_eq!(outcomes(&warm), outcomes(&cold));
     let last = warm.last().expect("a step");
     assert!(!last.was_opened && last.bytes_read == 0 && last.block.expect("a block").cached);
+
     db.compact::<&str, _>(..).expect("compact");
     let below = steps(&db, "0");
     assert!(matches!(below[..], [_, TraceStep { outcome: TraceOutcome::OutOfRange, .. }]));
+
     let (trace, value) = db.get_traced([b'k'; 70_000]);
     assert!(value.is_err() && trace.steps.is_empty());
 }

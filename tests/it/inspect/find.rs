@@ -31,6 +31,7 @@ fn versions_in_files(beach: &Beach) -> BTreeSet<(Vec<u8>, u64, String)> {
         })
         .expect("the table");
     }
+
     let in_tables: BTreeSet<_> = versions.iter().map(|(_, seqno, _)| *seqno).collect();
     for name in [beach.names(".wal"), beach.names(".wal.old")].concat() {
         read_log::<Error>(&*open(&name), &Default::default(), &mut |item| {
@@ -43,6 +44,7 @@ fn versions_in_files(beach: &Beach) -> BTreeSet<(Vec<u8>, u64, String)> {
         })
         .expect("the log");
     }
+
     versions
 }
 
@@ -62,6 +64,7 @@ fn every_version_is_found_in_its_file() {
         let ran = history.beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
         assert_eq!(ran.code, 0, "{}", ran.err);
         ran.assert_valid("find");
+
         let found = ran.of_kind("found");
         let mut returned = std::collections::BTreeMap::new();
         let mut places = BTreeSet::new();
@@ -73,19 +76,23 @@ fn every_version_is_found_in_its_file() {
             assert_eq!(version["kind"], if value.is_some() { "put" } else { "del" });
             let size = value.as_ref().map_or(0, Vec::len) as u64;
             assert_eq!(version["value_size"], size, "{version}");
+
             if version["fate"] == "returned" {
                 assert!(returned.insert(key.clone(), value.clone().expect("a value")).is_none());
             }
+
             places.insert((key.clone(), seqno, file_name(version)));
             let place = (key, std::cmp::Reverse(seqno));
             assert!(last.is_none_or(|last| last <= place), "out of order: {version}");
             last = Some(place);
         }
+
         assert_eq!(returned, history.pairs, "seed {seed}");
         assert_eq!(places, versions_in_files(&history.beach), "seed {seed}");
         assert_eq!(places.len(), found.len());
         shadowed += found.iter().filter(|version| version["fate"] == "shadowed").count();
     }
+
     // In a single history, compactions may have dropped all shadowed versions.
     assert!(shadowed > 0);
 }
@@ -144,13 +151,16 @@ fn a_corrupt_block_is_reported_and_the_rest_is_found() {
     let beach = &history.beach;
     let table = beach.names(".sst").pop().expect("a table");
     let whole = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
+
     beach.damage(&table, |bytes| bytes[20] ^= 4);
     let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
     assert_eq!(ran.code, 3, "{}", ran.err);
     ran.assert_valid("find");
+
     let findings = ran.of_kind("finding");
     assert_eq!(findings.len(), 1);
     assert_eq!((&findings[0]["code"], &findings[0]["offset"]), (&"BT005".into(), &0.into()));
+
     let (first, last) = (bytes(&findings[0], "first"), bytes(&findings[0], "last"));
     let (found, all) = (ran.of_kind("found"), whole.of_kind("found"));
     // A retained WAL may still have the versions of the corrupt block.
@@ -160,6 +170,7 @@ fn a_corrupt_block_is_reported_and_the_rest_is_found() {
         let key = bytes(version, "key");
         assert!(file_name(version) == table && first <= key && key <= last, "{version}");
     }
+
     let text = beach.run(BEACH, &["--db", "sand", "find", "--prefix", ""]);
     assert_eq!((text.code, text.out.lines().count()), (3, found.len()));
     assert!(text.err.contains("BT005"), "{}", text.err);
@@ -264,14 +275,17 @@ fn records_after_a_torn_tail_are_dead() {
         db.write(batch, Durability::Buffered).expect("write");
     }
     drop(db);
+
     let log = beach.names(".wal").pop().expect("a log");
     let find = || beach.run(BEACH, &["--db", "sand", "--json", "find", "tide"]);
     let whole = find().of_kind("found");
     assert!(whole.len() == 6 && whole[0]["fate"] == "returned");
+
     let hole = &whole[2];
     let number = |name: &str| hole[name].as_u64().expect("a number") as usize;
     let (start, size) = (number("offset"), number("size"));
     beach.damage(&log, |bytes| bytes[start..start + size].fill(0));
+
     let ran = find();
     ran.assert_valid("find");
     let findings = ran.of_kind("finding");
@@ -279,6 +293,7 @@ fn records_after_a_torn_tail_are_dead() {
     let fates: Vec<Value> = ran.of_kind("found").iter().map(|it| it["fate"].clone()).collect();
     assert_eq!(fates, ["dead", "dead", "returned", "shadowed", "shadowed"]);
     assert_eq!(ran.of_kind("found")[0]["dead"], "behind_tail");
+
     let value = Db::open_read_only(beach.store()).expect("open").get("tide").expect("get");
     assert_eq!(value.as_deref(), Some("height 2".repeat(300).as_bytes()));
 }

@@ -59,6 +59,7 @@ impl History {
             History { beach, pairs: Pairs::new(), ops: BTreeMap::new(), then: Pairs::new() };
         let mut rng = Dice::new(seed, 0);
         let mut db = options(seed).open(history.beach.store()).expect("open");
+
         let steps = 250 + rng.below(250);
         let checkpoint = rng.below(steps);
         for step in 0..steps {
@@ -71,11 +72,13 @@ impl History {
                 }
                 _ => history.write(&db, &mut rng),
             }
+
             if step == checkpoint {
                 db.checkpoint(history.beach.home().join("then")).expect("checkpoint");
                 history.then = history.pairs.clone();
             }
         }
+
         db.close().expect("close");
         history
     }
@@ -96,8 +99,10 @@ impl History {
             };
             ops.push((key, value));
         }
+
         let count = ops.len() as u64;
         let last = db.write(batch, Durability::Buffered).expect("write");
+
         for (seqno, (key, value)) in (last.0 - count + 1..).map(SeqNo).zip(ops) {
             match &value {
                 Some(value) => self.pairs.insert(key.clone(), value.clone()),

@@ -44,16 +44,19 @@ fn write_until(over: &AtomicBool, dir: &Path) -> (u64, u64, u64) {
         let options = Options::new().memtable_size(12 << 10).log_size(4 << 10);
         let options = options.table_size(8 << 10).manifest_size(3 << 10);
         let db = options.open(dir).expect("open");
+
         for round in 0..400 {
             for _ in 0..rng.below(20) {
                 write_one(&db, &mut rng);
             }
+
             if round % 97 == 30 {
                 ingest(&db, round);
             }
             if round % 40 == 10 {
                 trim_history(dir);
             }
+
             if db.tables().len() > TABLES_MAX {
                 db.wait_for_compactions().expect("compactions");
             }
@@ -61,6 +64,7 @@ fn write_until(over: &AtomicBool, dir: &Path) -> (u64, u64, u64) {
                 break;
             }
         }
+
         let stats = db.stats();
         (flushes, compactions) = (flushes + stats.flushes, compactions + stats.compactions);
         rounds += 1;
@@ -68,6 +72,7 @@ fn write_until(over: &AtomicBool, dir: &Path) -> (u64, u64, u64) {
             db.close().expect("close");
         }
     }
+
     (flushes, compactions, rounds)
 }
 
@@ -125,24 +130,29 @@ fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     for finding in &view.findings {
         assert_no_damage(finding);
     }
+
     let check_finding = |found: Option<&Finding>| {
         if let Some(finding) = found {
             assert_no_damage(finding);
         }
         Ok::<(), Error>(())
     };
+
     for log in &view.logs {
         read_log(&*log.file, &log.expect, &mut |item| check_finding(item.finding()))?;
     }
+
     if let Some(manifest) = &view.manifest {
         read_manifest(&**manifest, &view.manifest_expect, &mut |item| {
             check_finding(item.finding())
         })?;
     }
+
     for table in &view.tables {
         let totals = read_table(&*table.file, false, &mut |item| check_finding(item.finding()))?;
         assert_eq!(Some(totals.entries), table.meta.as_ref().map(|meta| meta.entries));
     }
+
     Ok(())
 }
 
@@ -185,6 +195,7 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
     let (dir, over) = (beach.store(), AtomicBool::new(false));
     drop(Db::open(&dir).expect("a store"));
     let openings = openings();
+
     let (flushes, compactions, rounds) = thread::scope(|scope| {
         let writer = scope.spawn(|| write_until(&over, &dir));
         let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
@@ -193,6 +204,7 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
                 let jobs = Db::open_read_only(&dir).map(|db| db.stats().lifetime);
                 !writer.is_finished() && !jobs.is_ok_and(|it| it.flushes > 20 && it.compactions > 5)
             };
+
             for n in (0..).take_while(|n| *n < openings || needs_more_files()) {
                 let read = match n % 4 {
                     0 => check_whole(&OsVfs, &dir),
@@ -201,6 +213,7 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
                     _ => cover(&OsVfs, &dir),
                 };
                 read.unwrap_or_else(|error| panic!("opening {n}: {error}"));
+
                 if n % 25 == 7 {
                     let (tool, words) = TOOLS[(n / 25) as usize % TOOLS.len()];
                     let ran = beach.run(tool, words);
@@ -208,10 +221,12 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
                 }
             }
         }));
+
         over.store(true, Ordering::Release);
         let written = writer.join().expect("the writer");
         ended.map(|()| written).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     });
+
     println!("{openings} openings, {flushes} flushes, {compactions} compactions, {rounds} handles");
     assert!(flushes > 10 && compactions > 2, "{flushes} flushes, {compactions} compactions");
 }

@@ -76,11 +76,13 @@ fn on_disk(vfs: &SimVfs) -> Beach {
 fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
     let beach = on_disk(&store_with_history(30, 4 << 10));
     assert!(beach.names("MANIFEST").len() >= 3, "{:?}", beach.names("MANIFEST"));
+
     let all = beach.run(MANIFEST, &["--history", "--json", "sand"]);
     assert_eq!(all.code, 0, "{}", all.err);
     all.assert_valid("manifest");
     let edits = all.of_kind("edit");
     let last = edits.last().expect("edits")["edit"].as_u64().expect("a number");
+
     let mut tree = std::collections::BTreeMap::new();
     let mut checked = 0;
     for edit in &edits {
@@ -94,9 +96,11 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
         for table in edit["tables_added"].as_array().into_iter().flatten() {
             tree.insert(table["number"].as_u64(), table["level"].clone());
         }
+
         if at % 7 != 0 && at != last {
             continue;
         }
+
         checked += 1;
         let lsm = beach.run(MANIFEST, &["lsm", "--at", &at.to_string(), "sand", "--json"]);
         assert_eq!(lsm.code, 0, "{}", lsm.err);
@@ -107,11 +111,14 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
             .map(|table| (table["number"].as_u64(), table["level"].clone()))
             .collect();
         assert_eq!(shown, tree, "after edit {at}");
+
         let plain = beach.run(MANIFEST, &["--at", &at.to_string(), "sand", "--json"]);
         assert_eq!(plain.of_kind("table"), lsm.of_kind("table"));
         assert_eq!(plain.of_kind("edit").last().expect("edits")["edit"], at);
     }
+
     assert!(checked > 8, "{checked}");
+
     let text = beach.run(MANIFEST, &["lsm", "sand"]);
     assert!(text.out.starts_with(&format!("version after edit {last}, ")), "{}", text.out);
 }
@@ -287,6 +294,7 @@ fn extreme_numbers_cause_no_panic() {
         let (store, lineage) = (Some(store), Some(lineage));
         Edit { time_ms, job: u64::MAX, store, lineage, next_file, ..Edit::default() }
     };
+
     let last = names.last().expect("a manifest");
     for edits in [u64::MAX, u64::MAX - 1, 0, 5] {
         beach.damage(last, |bytes| {
@@ -295,6 +303,7 @@ fn extreme_numbers_cause_no_panic() {
                 corrupt::append(bytes, &first(edits).encode());
             }
         });
+
         for words in [
             &["sand"][..],
             &["--history", "sand"],

@@ -23,6 +23,7 @@ fn damaged() -> Beach {
         db.put(key, "old").expect("put");
     }
     db.flush().expect("flush");
+
     let mut batch = WriteBatch::new();
     batch
         .delete("ada")
@@ -33,13 +34,16 @@ fn damaged() -> Beach {
         .delete("lea");
     db.write(batch, Durability::Sync).expect("write");
     db.flush().expect("flush");
+
     db.put("kate", "newest").expect("put");
     db.close().expect("close");
+
     let copy = beach.home().join("sound");
     fs::create_dir(&copy).expect("a directory");
     for name in beach.names("") {
         fs::copy(beach.path(&name), copy.join(&name)).expect("a copy");
     }
+
     let newest = beach.names(".sst").pop().expect("a table");
     beach.damage(&newest, |bytes| bytes[8..16].fill(b'x'));
     beach
@@ -57,6 +61,7 @@ fn keys_that_may_be_outdated_are_listed() {
     let keys: Vec<_> = older.iter().map(|it| it["key"].as_str().expect("a key")).collect();
     assert_eq!((ran.code, keys), (6, vec!["ada", "bob", "dan"]), "{}", ran.out);
     assert_eq!((&older[0]["seqno"], &ran.of_kind("summary")[0]["older"]), (&1.into(), &3.into()));
+
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "again"]);
     assert!(text.out.contains("\nolder     ada#1: "), "{}", text.out);
     assert!(
@@ -66,8 +71,10 @@ fn keys_that_may_be_outdated_are_listed() {
         "{}",
         text.out
     );
+
     let scan = beach.run(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "ada\told\nbob\told\ndan\told\neve\told\nkate\tnewest\nzoe\told\n");
+
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "lean", "--leave-out-older"]);
     assert!(
         text.out.trim_end().ends_with("1 loss, with 1 key known to be missing; 3 keys left out"),
@@ -198,15 +205,18 @@ fn a_deleted_range_stays_deleted_without_its_table() {
         db.delete_range("key10".."key90").expect("delete");
         db.flush().expect("flush");
         db.close().expect("close");
+
         let newest = beach.names(".sst").pop().expect("a table");
         if is_missing {
             fs::remove_file(beach.path(&newest)).expect("gone");
         } else {
             beach.damage(&newest, |bytes| bytes.fill(7));
         }
+
         let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
         ran.assert_valid("repair");
         assert_eq!((ran.code, ran.of_kind("older").len()), (6, 0), "{}", ran.out);
+
         let count = beach.run(BEACH, &["--db", "new", "scan", "--count"]);
         assert_eq!(count.out.trim(), "20", "{}", ran.out);
         assert_eq!(beach.run(BEACH, &["--db", "new", "check"]).code, 0);

@@ -15,6 +15,7 @@ fn write_random_ops(beach: &Beach, seed: u64) -> Pairs {
     let memtable_size = if is_flushed { 2 << 10 } else { 1 << 20 };
     let options = Options::new().memtable_size(memtable_size).log_size(4 << 10).table_size(2 << 10);
     let db = options.open(beach.store()).expect("open");
+
     for _ in 0..20 + rng.below(200) {
         let (a, b) = (rng.below(30), rng.below(30));
         let key = |n: u64| format!("key{n:02}");
@@ -23,6 +24,7 @@ fn write_random_ops(beach: &Beach, seed: u64) -> Pairs {
             1 if is_flushed => db.compact::<&str, _>(..).expect("compact"),
             _ => {}
         }
+
         let mut batch = WriteBatch::new();
         match rng.below(3) {
             0 => batch.delete_range(key(a.min(b))..key(a.max(b))),
@@ -31,6 +33,7 @@ fn write_random_ops(beach: &Beach, seed: u64) -> Pairs {
         };
         db.write(batch, Durability::Buffered).expect("write");
     }
+
     let pairs = content_of(&db);
     db.close().expect("close");
     pairs

@@ -47,6 +47,7 @@ fn run_repair(beach: &Beach) -> (ToolOutput, Content) {
         names.map(|name| (name.clone(), fs::read(beach.path(&name)).expect("a file"))).collect()
     };
     let before = bytes(beach);
+
     let plan = beach.run(BEACH, &["--db", "sand", "repair", "--json"]);
     plan.assert_valid("repair");
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
@@ -56,6 +57,7 @@ fn run_repair(beach: &Beach) -> (ToolOutput, Content) {
         assert_eq!(plan.of_kind(kind), ran.of_kind(kind));
     }
     assert!(bytes(beach) == before, "the damaged store was changed");
+
     for tool in [WAL, SST, MANIFEST] {
         let dump = beach.run(tool, &["-q", "new"]);
         assert_eq!((dump.code, dump.err.as_str()), (0, ""), "{}", dump.out);
@@ -63,9 +65,11 @@ fn run_repair(beach: &Beach) -> (ToolOutput, Content) {
     let check = beach.run(BEACH, &["--db", "new", "check", "--coverage"]);
     assert_eq!(check.code, 0, "{}", check.out);
     let found = content_of(beach, "new");
+
     let again = beach.run(BEACH, &["--db", "new", "repair"]);
     assert_eq!(again.code, 0, "{}", again.out);
     assert!(again.out.contains("nothing to do"), "{}", again.out);
+
     fs::remove_dir_all(beach.home().join("new")).expect("gone");
     (ran, found)
 }
@@ -125,10 +129,12 @@ fn without_current_or_manifest_the_content_is_the_same() {
             false,
         ),
     ];
+
     for (index, (damage, is_proven)) in damages.into_iter().enumerate() {
         let beach = Beach::busy();
         let before = content_now(&beach);
         assert!(before.len() > 60 && !before.contains_key(&b"key005"[..]));
+
         damage(&beach);
         let (ran, after) = run_repair(&beach);
         assert!(!ran.of_kind("finding").is_empty());
@@ -173,8 +179,10 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
         }
     }
     db.close().expect("close");
+
     let before = content_now(&beach);
     assert_eq!(before.len(), 100);
+
     let name = beach.names("MANIFEST-").pop().expect("a manifest");
     let dump = beach.run(MANIFEST, &["--json", &format!("sand/{name}")]);
     let edits = dump.of_kind("edit");
@@ -182,6 +190,7 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
         edits.len() > 1 && beach.names("MANIFEST-").len() > 1,
         "no rollover, or nothing after it"
     );
+
     for edit in edits {
         let offset = edit["offset"].as_u64().expect("an offset") as usize;
         let sound = fs::read(beach.path(&name)).expect("the manifest");
@@ -328,20 +337,24 @@ fn a_damaged_table_costs_its_bad_block() {
     let name = beach.names(".sst").remove(0);
     let dump = beach.run(SST, &["--json", &format!("sand/{name}")]);
     let blocks = dump.of_kind("block");
+
     for index in [0, blocks.len() / 2, blocks.len() - 1] {
         let at = blocks[index]["offset"].as_u64().expect("an offset") as usize + 20;
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
         let (ran, after) = run_repair(&beach);
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
+
         assert_eq!(ran.code, 6);
         let losses = ran.of_kind("loss");
         assert_eq!(losses.len(), 1);
         assert_eq!(losses[0]["last"], blocks[index]["last"]);
+
         let entries = blocks[index]["entries"].as_u64().expect("a count") as usize;
         assert_eq!(after.len(), before.len() - entries);
         assert!(after.iter().all(|(key, value)| before.get(key) == Some(value)));
         assert!(before.keys().all(|key| after.contains_key(key) || may_be_lost(&losses, key)));
     }
+
     // The Bloom filter, the properties and the footer can be rebuilt from the data or the manifest.
     for part in ["filter", "properties"] {
         let at = dump.of_kind(part)[0]["offset"].as_u64().expect("an offset") as usize + 9;
@@ -353,6 +366,7 @@ fn a_damaged_table_costs_its_bad_block() {
         assert_eq!((ran.code, ran.of_kind("step")[0]["action"].as_str()), (0, Some(action)));
         assert!(after == before, "{part}");
     }
+
     let at = dump.of_kind("header")[0]["footer_offset"].as_u64().expect("an offset") as usize;
     beach.damage(&name, |bytes| bytes[at..].fill(0));
     let (ran, after) = run_repair(&beach);
@@ -387,17 +401,20 @@ fn a_lost_table_costs_its_keys() {
             0,
         ),
     ];
+
     for (damage, due) in damages {
         let beach = Beach::busy();
         let before = content_now(&beach);
         let lsm = beach.run(BEACH, &["--db", "sand", "lsm", "--json"]);
         let table = lsm.of_kind("table").pop().expect("a table");
         let name = format!("{:06}.sst", table["number"].as_u64().expect("a number"));
+
         damage(&beach, &name);
         let (ran, after) = run_repair(&beach);
         assert_eq!(ran.code, if due > 0 { 6 } else { 0 });
         let losses = ran.of_kind("loss");
         assert_eq!(losses.len(), due, "{losses:?}");
+
         for (key, value) in &before {
             assert!(after.get(key) == Some(value) || may_be_lost(&losses, key), "{losses:?}");
         }
@@ -460,6 +477,7 @@ fn a_tree_is_rebuilt_from_its_tables() {
         let mut random = SplitMix64::new(seed);
         let db = tiny(vfs.clone(), &runtime).table_size(600).open(DIR).expect("open");
         let mut model = Content::new();
+
         for step in 0..1500 + 100 * seed {
             let key = format!("key{:04}", random.below(400)).into_bytes();
             let mut batch = WriteBatch::new();
@@ -473,21 +491,25 @@ fn a_tree_is_rebuilt_from_its_tables() {
                 model.insert(key, value);
             }
             db.write(batch, Durability::Buffered).expect("write");
+
             for _ in 0..random.below(12) {
                 runtime.step_one(random.below(8) as usize);
             }
         }
+
         let left = copy_after_kill(&vfs);
         remove_manifests(&left);
         let (ran, found) = run_repair(&left);
         assert!(found == model, "seed {seed}: {}", ran.out);
         assert_eq!(certain_losses(&ran), 0, "seed {seed}: {}", ran.out);
+
         let summary = ran.of_kind("summary").remove(0);
         merged += summary["merged"].as_u64().expect("a count");
         let steps = ran.of_kind("step");
         levels +=
             steps.iter().filter_map(|step| step["level"].as_u64()).collect::<BTreeSet<_>>().len();
     }
+
     assert!(merged > 16 && levels > 2 * 16, "{merged} merged, {levels} levels");
 }
 

@@ -182,6 +182,7 @@ impl ModelledStore {
         let read = |value: Option<&(Vec<u8>, Attributes)>| {
             value.filter(|(_, attributes)| !attributes.is_expired(now_ms)).cloned()
         };
+
         let first = *self.states.range(..=upto.0).next_back().expect("a state").0;
         let mut counts = [0, 0];
         for key in (0..KEYS + 2).map(key).filter(|key| range.contains(key)) {
@@ -189,10 +190,12 @@ impl ModelledStore {
             let change = output.changes.get(&key);
             let after =
                 change.map_or_else(|| now.as_ref().ok().cloned(), |it| Some(read(it.as_ref())));
+
             let is_in =
                 |(from, to): &(Vec<u8>, Vec<u8>)| *from <= key && (to.is_empty() || key < *to);
             let may_be_gone = !matches!(now, Ok(Some(_))) && output.ranges.iter().any(is_in);
             let is_excused = output.unknown.contains(&key) || change.is_none() && may_be_gone;
+
             for (seqno, values) in self.states.range(first..=upto.1) {
                 let then = Some(read(values.get(&key)));
                 let name = key.escape_ascii();
@@ -201,6 +204,7 @@ impl ModelledStore {
                     "{name} at {seqno} of {upto:?}: {after:?} {then:?}"
                 );
             }
+
             let differs = now.ok() != Some(read(self.states[&first].get(&key)));
             counts[0] += usize::from(differs);
             counts[1] += usize::from(differs && !is_excused);
@@ -228,6 +232,7 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
     // Indexed by the retained WALs (none, a few, all), and then by the use of checkpoints (without,
     // with).
     let mut counts = [[[0, 0]; 2]; 3];
+
     for seed in 0..seeds {
         println!("seed {seed}");
         let (kept, strategy) = (seed as usize % 3, STRATEGIES[seed as usize / 3 % 3]);
@@ -237,6 +242,7 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
             for _ in 0..90 {
                 store.step(&mut may_restore);
             }
+
             let last = store.last().0.0;
             for round in 0..6 {
                 let at = last - store.rng.below(last.min([20, 80, 400][round % 3]) + 1);
@@ -251,6 +257,7 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
             }
         }
     }
+
     let percent = counts.map(|it| it.map(|[differ, known]| known * 100 / differ));
     println!("{percent:?}");
     assert!(percent[0][0] >= 25 && percent[1][0] >= 35 && percent[2][0] >= 50, "{percent:?}");

@@ -114,10 +114,12 @@ fn corruption_of_a_salvaged_wal_is_detected() {
     beach.damage(&log(&beach), |bytes| bytes[64 + 100..64 + 250].fill(0x33));
     let bad = format!("sand/{}", log(&beach));
     assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
+
     let sound = beach.run(WAL, &["--json", "good.wal"]);
     assert_eq!((sound.code, sound.err.as_str()), (0, ""));
     let frames = sound.of_kind("frame");
     assert!(sound.of_kind("hole").is_empty() && sound.of_kind("unused").is_empty());
+
     let path = beach.home().join("good.wal");
     let bytes = std::fs::read(&path).expect("the new log");
     let last = frames.last().expect("frames")["offset"].as_u64().expect("an offset") as usize;
@@ -127,6 +129,7 @@ fn corruption_of_a_salvaged_wal_is_detected() {
         std::fs::write(&path, damaged).expect("the new log");
         assert_eq!(beach.run(WAL, &["good.wal"]).code, 3, "{at:#x}");
     }
+
     // Salvaging a salvaged WAL loses nothing more.
     std::fs::write(&path, bytes).expect("the new log");
     let again = beach.run(WAL, &["salvage", "good.wal", "-o", "better.wal", "--json"]);

@@ -61,6 +61,7 @@ impl Beach {
         let beach = Beach::new();
         let options = Options::new().memtable_size(4 << 10).log_size(4 << 10).table_size(4 << 10);
         let db = options.open(beach.store()).expect("open");
+
         for round in 0..6 {
             for n in 0..40 {
                 let key = format!("key{:03}", (n * 7 + round) % 100);
@@ -70,6 +71,7 @@ impl Beach {
                 )
                 .expect("write");
             }
+
             db.delete(format!("key{:03}", round * 11)).expect("delete");
             db.flush().expect("flush");
             if round == 2 {
@@ -78,6 +80,7 @@ impl Beach {
                 db.compact("key"..).expect("compact");
             }
         }
+
         db.wait_for_compactions().expect("wait");
         let mut batch = WriteBatch::new();
         batch.put("tide", "high").put(b"\xff\x00", "bin\tary").delete("key005");

@@ -48,9 +48,11 @@ fn repair_saves_all_that_the_dump_shows_of_a_truncated_table() {
     db.flush().expect("flush");
     let all = content_of(&db);
     db.close().expect("close");
+
     let is_table = |path: &PathBuf| path.extension().is_some_and(|it| it == "sst");
     let table = vfs.dump().into_keys().find(is_table).expect("a table");
     let size = vfs.read_file(&table).expect("the table").len();
+
     let (mut parts, mut none, mut in_first_block) = (0, 0, 0);
     for left in
         (0..size).step_by(by_tier(1999, 499)).chain((size - 200..size).step_by(by_tier(67, 7)))
@@ -63,10 +65,12 @@ fn repair_saves_all_that_the_dump_shows_of_a_truncated_table() {
             {
                 disk.remove(&path).expect("gone");
             }
+
             let plan = repair::plan(&disk, Path::new(DIR), &mut |_| {}).expect("a plan");
             plan.apply(&disk, Path::new(NEW), &InlineRuntime::new(1)).expect("a repair");
             let options = Options::new().vfs(Arc::new(disk.clone())).create(false);
             let saved = content_of(&options.open(NEW).expect("what was made"));
+
             let case = format!("{left} of {size} bytes, manifest: {has_manifest}");
             let mut expected = dumped_pairs(&disk, &table);
             if in_first_block == 0 {
@@ -75,12 +79,14 @@ fn repair_saves_all_that_the_dump_shows_of_a_truncated_table() {
             if !has_manifest && expected.len() == in_first_block {
                 expected.clear();
             }
+
             assert_eq!(saved, expected, "{case}");
             assert!(saved == all || !plan.losses.is_empty(), "{case}");
             parts += usize::from(!saved.is_empty() && saved != all);
             none += usize::from(saved.is_empty());
         }
     }
+
     assert!(none > 0 && parts > none, "{parts} {none}");
 }
 

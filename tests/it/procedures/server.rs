@@ -55,6 +55,7 @@ fn a_migration_from_redis_keeps_databases_and_expiry_times() {
     if !has(Need::Redis, "redis-server --version && redis-cli --version") {
         return;
     }
+
     let (mut shop, mut source, mut commands) = (Shop::empty(), Contents::default(), Vec::new());
     source.next_round();
     for ((keyspace, key), (value, attributes)) in source.entries {
@@ -64,6 +65,7 @@ fn a_migration_from_redis_keeps_databases_and_expiry_times() {
             "3" => ("3", "3"),
             _ => ("15", "15"),
         };
+
         commands.extend(request(&["SELECT", number]));
         commands.extend(request(&[b"SET".as_slice(), &key, &value]));
         if let Some(at_ms) = attributes.expires_ms {
@@ -75,11 +77,13 @@ fn a_migration_from_redis_keeps_databases_and_expiry_times() {
         }
         shop.expected.put(name, key, value, Attributes { tag: 0, ..attributes });
     }
+
     fs::write(shop.path("commands"), commands).expect("a file");
     let mut redis = shop.command("redis-server");
     redis.args(["--port", "0", "--unixsocket", "redis.sock", "--save", "", "--logfile", "log"]);
     let _redis = redis.spawn().expect("it starts");
     let server = serve(&shop, &[]);
+
     shop.run(
         "until redis-cli -s redis.sock ping && [ -S shop/SOCKET ]; do sleep 0.1; done
         redis-cli -s redis.sock --pipe < commands
@@ -89,6 +93,7 @@ fn a_migration_from_redis_keeps_databases_and_expiry_times() {
         do sleep 0.1; done
         cat appendonlydir/*.base.aof | redis-cli -s shop/SOCKET --pipe",
     );
+
     stop(server);
     shop.assert_holds_all("shop");
 }

@@ -84,6 +84,7 @@ impl Contents {
         let step = [1, 3].get(round as usize).copied().unwrap_or(23);
         let plain = Attributes::default();
         let mut lines = Vec::new();
+
         for n in (round..1500).step_by(step) {
             let order = format!("{ORDERS}{n:08}/document");
             let expiring = Attributes::expiring(FAR_FUTURE_MS + n * 1009 + round);
@@ -93,6 +94,7 @@ impl Contents {
                 1 => self.put("default", order, note.to_string(), expiring),
                 _ => self.put("default", order, note.to_string(), plain),
             });
+
             if n % 3 == 1 {
                 let login = format!("login:{:016x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
                 let attributes = match (n + round) % 7 {
@@ -103,6 +105,7 @@ impl Contents {
                 };
                 lines.push(self.put("logins", login, format!("user:{n}:{round}"), attributes));
             }
+
             if n % 20 == 2 {
                 let reading = (n * 255 + round).to_le_bytes();
                 lines.push(self.put("3", n.to_be_bytes(), reading, expiring));
@@ -110,6 +113,7 @@ impl Contents {
                 lines.push(self.delete("jobs", &format!("job:{n}")));
             }
         }
+
         for (key, value) in [("city:東京", "=1+1"), ("tab\there", "'quoted"), ("-empty", "")] {
             lines.push(self.put("site settings", key, value, plain));
         }
@@ -118,9 +122,11 @@ impl Contents {
             let scan: Vec<u8> = (0..20_000u32).map(|n| (n * n / 7) as u8).collect();
             lines.push(self.put("files", "scan.pdf", scan, plain));
         }
+
         let prefix = format!("{ORDERS}{:07}", 40 + round);
         self.remove("default", &prefix);
         lines.push(json!({"op": "del_range", "from": prefix, "to": format!("{prefix}~")}));
+
         lines.iter().map(|line| format!("{line}\n")).collect()
     }
 

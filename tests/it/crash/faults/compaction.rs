@@ -164,6 +164,7 @@ const PLACES: &[(OpKind, &[&str])] = &[
 fn a_fault_anywhere_in_a_compaction_changes_nothing() {
     let killed = killed_store();
     let mut swept = SweepTotals::default();
+
     for &(op, paths) in PLACES {
         for path in paths {
             for times in [Times::Once, Times::Always].into_iter().skip(by_tier(1, 0)) {
@@ -185,6 +186,7 @@ fn a_fault_anywhere_in_a_compaction_changes_nothing() {
             }
         }
     }
+
     println!("{swept:?}");
     let calls = |op, path: &str| swept.sites.get(&(op, path.to_owned())).copied().unwrap_or(0);
     assert!(calls(OpKind::Create, ".sst") >= 2 && calls(OpKind::Read, ".sst") >= 3, "{swept:?}");

@@ -15,6 +15,7 @@ fn history() -> TestCase {
     let put = HistoryStep::put;
     // With no snapshot or iterator held, `Release` reads the store.
     let read = || HistoryStep::Release;
+
     let steps = vec![
         put("a", 20, true),
         put("b", 500, false),
@@ -42,6 +43,7 @@ fn history() -> TestCase {
         HistoryStep::Flush,
         put("k", 80, false),
     ];
+
     TestCase { seed: 1, shape: TINY, steps }
 }
 
@@ -61,10 +63,12 @@ fn must_be_reported(op: OpKind, path: &str, (times, error): (Times, FaultError))
 fn a_fault_anywhere_is_reported_and_loses_nothing() {
     let setup = history();
     let (mut calls, mut unknown) = (BTreeMap::new(), 0);
+
     for &(op, path) in PLACES {
         for way in WAYS {
             let seen = sweep(&setup, (op, path), way);
             let seen = seen.unwrap_or_else(|broken| panic!("{broken:#?}"));
+
             // A flush at close is skipped for lack of space, but any other flush reports that.
             let is_skipped =
                 path == ".sst" && way.1 != FaultError::Eio && seen.unnoticed < seen.runs;
@@ -77,10 +81,12 @@ fn a_fault_anywhere_is_reported_and_loses_nothing() {
                 || may_be_warm_up
                 || !must_be_reported(op, path, way);
             assert!(is_told, "{op:?} of {path:?}, {way:?}: {} swallowed", seen.unnoticed);
+
             calls.insert((op, path), seen.runs);
             unknown += seen.unknown;
         }
     }
+
     println!("{unknown} runs ended unknown; calls: {calls:?}");
     assert!(calls[&(OpKind::Sync, ".wal")] > 10 && calls[&(OpKind::Write, ".wal")] > 20);
     assert!(calls[&(OpKind::Sync, ".sst")] >= 3 && calls[&(OpKind::Rename, "")] >= 2);

@@ -27,6 +27,7 @@ fn summarize_dump(vfs: &SimVfs, path: &Path) -> DumpSummary {
     let mut places = Vec::new();
     let ok = Ok::<(), Error>;
     let expect = FileExpectation::default();
+
     let count = if is_log(path) {
         let visit = &mut |item: LogItem<'_>| {
             if let LogItem::Frame(frame) = item {
@@ -52,6 +53,7 @@ fn summarize_dump(vfs: &SimVfs, path: &Path) -> DumpSummary {
         };
         read_table(&*file, false, visit).expect("a table").entries
     };
+
     DumpSummary { count, places }
 }
 
@@ -86,6 +88,7 @@ fn every_flipped_bit_is_found_where_it_is() {
     const STRIDE: usize = by_tier(997, 1);
     let vfs = busy_store(1, |_| ());
     assert_eq!(damage(&vfs), []);
+
     let all = files(&vfs);
     let (mut flips, mut bytes) = (0, 0);
     for (path, content) in &all {
@@ -95,6 +98,7 @@ fn every_flipped_bit_is_found_where_it_is() {
         } else {
             summarize_dump(&vfs, path)
         };
+
         for offset in (0..content.len()).step_by(STRIDE) {
             bytes += 1;
             for bit in bits_to_flip(path, content.len(), &sound, offset) {
@@ -102,12 +106,14 @@ fn every_flipped_bit_is_found_where_it_is() {
                     vfs.corrupt(path, |bytes| bytes[offset] ^= 1 << bit).expect("the file");
                 };
                 let what = || format!("{} bit {bit} at {offset:#x}", path.display());
+
                 flip(&vfs);
                 let found = damage(&vfs);
                 assert!(!found.is_empty(), "{}: nothing found", what());
                 for finding in &found {
                     assert_eq!(&finding.path, path, "{}: {finding}", what());
                 }
+
                 let covers = |start: Option<u64>, size: Option<u64>| {
                     let start = start.unwrap_or(0);
                     (start..start + size.unwrap_or(u64::MAX)).contains(&(offset as u64))
@@ -117,16 +123,19 @@ fn every_flipped_bit_is_found_where_it_is() {
                     "{}: {found:?}",
                     what()
                 );
+
                 if !is_current {
                     let left = summarize_dump(&vfs, path).count;
                     let lost = at_most_lost(&sound, offset);
                     assert!(left + lost >= sound.count, "{}: {left} shown", what());
                 }
+
                 flip(&vfs);
                 flips += 1;
             }
         }
     }
+
     assert_eq!(damage(&vfs), []);
     assert_eq!(files(&vfs), all);
     println!("{flips} flipped bits in {bytes} bytes of {} files, all found", all.len());

@@ -47,12 +47,14 @@ fn a_missing_or_truncated_file_is_reported() {
             _ => Code::CurrentMissing,
         };
         assert!(gone.len() == 1 && gone[0].code == code, "{gone:?}");
+
         for size in [0, 1, bytes.len() / 2, bytes.len() - 1] {
             let what = format!("{what} cut to {size}");
             assert_reported(&vfs, &what, &[&path], |image| {
                 image.corrupt(&path, |bytes| bytes.truncate(size)).expect("cut");
             });
         }
+
         if is_table(&path) || path.ends_with("CURRENT") {
             assert_reported(&vfs, &format!("{what} longer"), &[&path], |image| {
                 image.corrupt(&path, |bytes| bytes.push(0)).expect("longer");
@@ -115,6 +117,7 @@ fn an_older_copy_is_named() {
     let mut older = Vec::new();
     let vfs = busy_store(6, |vfs| older.push(files(vfs)));
     let now = files(&vfs);
+
     let (mut reported, mut logs) = (0, 0);
     for (path, old) in older.iter().flatten() {
         let Some(new) = now.get(path).filter(|new| *new != old) else { continue };
@@ -124,6 +127,7 @@ fn an_older_copy_is_named() {
             old.resize(new.len(), 0);
         }
         image.install(path, &old).expect("installed");
+
         let (found, _) = findings(&image).expect("a store");
         let found: Vec<Finding> = found.into_iter().filter(Finding::is_damage).collect();
         if is_log(path) && found.is_empty() {
@@ -133,6 +137,7 @@ fn an_older_copy_is_named() {
         assert_eq!(reported_files(&found), BTreeSet::from([path.as_path()]), "{found:?}");
         reported += 1;
     }
+
     println!("{reported} older copies told, {logs} logs were those of an earlier moment");
     assert!(reported >= 4, "{reported}");
 }

@@ -117,10 +117,12 @@ fn records_and_rows_have_the_values_that_chromium_stored() {
         let text = String::from_utf8(ran.success().get_output().stdout.clone()).expect("text");
         text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
     };
+
     let (records, rows) = (scan("--records"), scan("--decode"));
     let [control, _, long, random, russian, _, _summary] = &records[..] else {
         panic!("six records")
     };
+
     let value = json!({"text": "plain control", "amount": 1250});
     assert_eq!(
         *control,
@@ -130,6 +132,7 @@ fn records_and_rows_have_the_values_that_chromium_stored() {
     assert_eq!(random["value"]["t"].as_str().map(str::len), Some(87_399));
     assert_eq!(russian["value"]["text"], "Привет, встреча в 5");
     assert_eq!(russian["value"]["file"]["name"], "a.txt");
+
     assert_eq!(rows.len(), scan("--quiet").len());
     for it in &records[..6] {
         assert!(
@@ -325,16 +328,20 @@ fn a_value_of_local_storage_reaches_a_script_unescaped() {
             row(b"_site\0\x01state", &wide(&state.encode_utf16().collect::<Vec<_>>())),
         ],
     );
+
     let mut get = Command::new("beach");
     get.arg("--db").arg(store.path("")).args(["get", "--raw", "--decode", "--", "site state"]);
     assert_eq!(get.output().expect("it runs").stdout, state.as_bytes());
+
     assert_eq!(store.beach("scan --decode -0 --match *state").1, format!("site state\t{state}\0"));
     assert_eq!(store.beach("scan --decode --values-only --match *draft").1, "П\u{fffd}\n");
+
     let metadata = store.beach("scan --decode --values-only META").1;
     assert!(
         metadata.starts_with(r#"{"modified":"2026-12-29T"#) && metadata.contains(r#""size":62"#),
         "{metadata}"
     );
+
     assert!(store.beach("scan site --decode").2.contains("use --match"));
 }
 

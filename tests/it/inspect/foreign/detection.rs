@@ -128,6 +128,7 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
     db.flush()?;
     db.put("b", "2")?;
     db.close()?;
+
     let current = fs::read(dir.join("CURRENT")).expect("CURRENT");
     let is_damaged = |what: &str| {
         // A reader sleeps before it rechecks suspected corruption. With this runtime, the sleep
@@ -137,22 +138,27 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
             assert!(matches!(refused, Err(Error::Corruption(_))), "{what}: {refused:?}");
         }
     };
+
     for stranger in [None, Some(("app.sqlite", &b"SQLite format 3\0"[..]))] {
         if let Some((name, bytes)) = stranger {
             fs::write(dir.join(name), bytes).expect("a file");
         }
+
         for bit in 0..current.len() * 8 {
             let mut flipped = current.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             fs::write(dir.join("CURRENT"), flipped).expect("CURRENT");
             is_damaged(&format!("bit {bit}"));
         }
+
         let plain = [&current[..15], b"\n"].concat();
         fs::write(dir.join("CURRENT"), plain).expect("CURRENT");
         is_damaged("as LevelDB writes it");
+
         fs::remove_file(dir.join("CURRENT")).expect("removed");
         is_damaged("no CURRENT");
     }
+
     for path in content(&dir).into_keys() {
         if path.extension().is_none_or(|extension| extension == "wal") {
             fs::remove_file(path).expect("removed");
@@ -172,6 +178,7 @@ fn every_tool_refuses_another_database() {
         let dir = home.path().join(name);
         make(&dir, files);
         let before = content(&dir);
+
         let refuses = |tool: &str, words: &[&str]| {
             let mut command = Command::new(tool);
             let output = command.current_dir(&dir).args(words).output().expect("it runs");
@@ -180,6 +187,7 @@ fn every_tool_refuses_another_database() {
             assert!(said.contains(&format!("it looks like {name}")), "{tool} {words:?}: {said}");
             assert!(!said.contains("repair") && output.stdout.is_empty(), "{said}");
         };
+
         for words in [
             &["get", "k"][..],
             &["put", "k", "v"],
@@ -196,6 +204,7 @@ fn every_tool_refuses_another_database() {
                 refuses("beach", &[&["--db", "."], words].concat());
             }
         }
+
         if DATABASES[..3].iter().all(|it| it.0 != name) {
             for tool in ["beach-walDump", "beach-sstDump", "beach-manifest"] {
                 refuses(tool, &["."]);
@@ -203,10 +212,12 @@ fn every_tool_refuses_another_database() {
             refuses("beach-walDump", &["--follow", "."]);
             refuses("beach-manifest", &["check", "."]);
         }
+
         if let [(file, _)] = files {
             refuses("beach", &["--db", file, "get", "k"]);
             refuses("beach", &["--db", file, "check"]);
         }
+
         assert_eq!(content(&dir), before, "{name}");
     }
 }

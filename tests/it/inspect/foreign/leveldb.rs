@@ -114,14 +114,17 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
             "{name}: {said}"
         );
         assert_eq!(said.contains("uses the comparator"), name == "reverse", "{name}: {said}");
+
         assert_eq!(store.beach("check").0, expected, "{name}");
         assert!(
             store.beach("--enc hex scan --reverse").1.lines().rev().eq(pairs.lines()),
             "{name}"
         );
+
         assert_eq!(store.tool("beach", "--db new load --no-sync -", &store.beach("dump").1).0, 0);
         let (status, differences, _) = store.beach("diff db new");
         assert_eq!((status, &*differences), (expected, ""), "{name}");
+
         if has_current {
             fs::remove_file(store.path("CURRENT")).expect("removed");
             let (status, again, _) = store.beach("--enc hex scan");
@@ -162,10 +165,12 @@ pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
         for name in lost {
             fs::remove_file(store.path(name)).expect("removed");
         }
+
         let content = || -> BTreeMap<_, _> {
             files(&store.path("")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect()
         };
         let before = content();
+
         let long_ago = fs::FileTimes::new().set_accessed(std::time::UNIX_EPOCH);
         for path in before.keys() {
             fs::File::open(path).and_then(|file| file.set_times(long_ago)).expect("times");
@@ -178,6 +183,7 @@ pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
             before.keys().chain([&store.path("")]).map(of).collect()
         };
         let old_times = times();
+
         for line in [
             "scan",
             "get k00003",
@@ -197,6 +203,7 @@ pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
             assert_valid(line.split(' ').next().expect("a command"), &printed);
             assert!(!(printed + &said).contains("repair"), "{line}: {said}");
         }
+
         for line in [
             "put a b",
             "del x",
@@ -218,6 +225,7 @@ pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
             assert_eq!((status, &*printed), (5, ""), "{line}: {said}");
             assert!(said.contains("beach --db db dump | beach --db NEW load -"), "{line}: {said}");
         }
+
         if cfg!(target_os = "linux") {
             assert_eq!(times(), old_times);
         }
@@ -247,6 +255,7 @@ fn corruption_is_reported_and_the_rest_is_read() {
         ("MANIFEST-000008", |it| it[20] ^= 5, 3, 291, "BM004"),
         ("MANIFEST-000008", |it| it.truncate(112), 3, 291, "BM007"),
     ];
+
     for (name, corrupt, status, left, finding) in cases {
         let store = StoreCopy::of("small");
         store.change(name, corrupt);
@@ -258,6 +267,7 @@ fn corruption_is_reported_and_the_rest_is_read() {
         );
         assert!(checked.1.contains(finding), "{finding}: {}", checked.1);
     }
+
     for (name, finding) in [("000005.ldb", "BT013"), ("000010.log", "BW013")] {
         let store = StoreCopy::of("small");
         fs::remove_file(store.path(name)).expect("removed");
@@ -293,6 +303,7 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
     let sound: BTreeMap<_, _> =
         files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
     let (all, _) = versions(&sound);
+
     for (path, bytes) in &sound {
         for (at, how) in
             (0..bytes.len()).step_by(bytes.len() / by_tier(7, 90) + 1).zip((0..3).cycle())
@@ -307,8 +318,10 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
                 }
             }
             bytes.truncate(bytes.len() - usize::from(how == 2));
+
             let mut files = sound.clone();
             files.insert(path.clone(), bytes);
+
             let (found, is_reported) = versions(&files);
             let lost_max = if how == 0 { 0 } else { 80 };
             let place = format!("{}@{at}, {how}: {} left", path.display(), found.len());

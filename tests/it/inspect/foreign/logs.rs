@@ -139,6 +139,7 @@ fn every_flipped_bit_is_restored_and_no_truncation_is_corruption() {
                     (records.clone(), vec![HoleClass::FlippedBit]),
                     "{layout:?} {at} {bit}"
                 );
+
                 bytes[at] ^= 1 << ((bit + 1) % 8);
                 let (left, holes) = read(&bytes);
                 assert!(
@@ -146,6 +147,7 @@ fn every_flipped_bit_is_restored_and_no_truncation_is_corruption() {
                     "{layout:?} {at} {bit}"
                 );
             }
+
             let (left, holes) = read(&sound[..at]);
             assert!(
                 records.starts_with(&left) && holes.iter().all(|it| *it == HoleClass::TornTail),
@@ -252,6 +254,7 @@ fn the_logs_of_the_fixtures_are_dumped() {
     ] {
         assert_output(run_dump(&StoreCopy::of(name), "beach-walDump", line), 0, parts);
     }
+
     let store = StoreCopy::of("../rocksdb/killed");
     let (_, said) = run_dump(&store, "beach-walDump", "--ops --from-seq 15000 --to-seq 15002 db");
     assert_eq!(said.lines().filter(|line| line.starts_with("    ")).count(), 3, "{said}");
@@ -294,6 +297,7 @@ fn every_item_of_a_batch_is_shown() {
         batch(13, 1, "12 other 11 earlier 0 t"),
     ];
     log.extend(encode_log(PLAIN, 0, &records));
+
     let listed = r#"    [family 1] "a"#.to_owned() + "\"#1,DEL\n";
     let parts = [
         &listed,
@@ -312,6 +316,7 @@ fn every_item_of_a_batch_is_shown() {
     ];
     assert_output(run_dump_on_bytes("beach-walDump", "--ops", &log), 0, &parts);
     assert_output(run_dump_on_bytes("beach-walDump", "--ops --key a", &log), 0, &["\"att\"#8"]);
+
     let pebble = encode_log(SYNCED, 9, &[batch(1, 1, "23 a size 3 note"), batch(2, 2, "0 a")]);
     assert_output(
         run_dump_on_bytes("beach-walDump", "--ops", &pebble),
@@ -350,14 +355,17 @@ fn the_manifests_of_the_fixtures_are_dumped() {
         "blob file 21: 40 values, 8934 bytes; garbage: 0 values",
     ];
     assert_output(run_dump(&store, "beach-manifest", "db"), 0, &parts);
+
     let (status, said) = run_dump(&store, "beach-manifest", "lsm --at 2 db/MANIFEST-000005");
     assert!(status == 0 && said.contains("after edit 2,") && !said.contains("blobs"), "{said}");
     assert_eq!(run_dump(&store, "beach-manifest", "--at 999 db").0, 2);
+
     assert_output(
         run_dump(&StoreCopy::of("../pebble"), "beach-manifest", "lsm"),
         0,
         &["of Pebble", "logs count from 7"],
     );
+
     type Corrupt = fn(&mut Vec<u8>);
     for (corrupt, parts) in [
         ((|it| it[20] ^= 4) as Corrupt, ["BM002", "logs count from 10"]),
@@ -383,6 +391,7 @@ fn every_edit_tag_is_applied_and_an_incomplete_group_is_ignored() {
         "6 1 11 300 2",
         "200 1 202 300 1",
     ];
+
     let (status, said) = run_dump_on_bytes("beach-manifest", "lsm", &manifest(&edits));
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     let version = "next file 20, last seqno 7 without 2 edits of a group that is not whole \
@@ -392,6 +401,7 @@ fn every_edit_tag_is_applied_and_an_incomplete_group_is_ignored() {
         family 1, second: order other, logs count from 5 level table size keys L0 16 99 B \"i\" .. \"j\" \
         log 4 is synced up to 0x22 log 5 is tracked it: 9 edits, no damage";
     assert_output((status, said), 0, &[version]);
+
     for wrong in ["4 8", "4 8 300 5"] {
         let broken = manifest(&[&edits[..], &[wrong]].concat());
         assert_output(
@@ -400,11 +410,13 @@ fn every_edit_tag_is_applied_and_an_incomplete_group_is_ignored() {
             &["BM008", "last seqno 7\n"],
         );
     }
+
     assert_output(
         run_dump_on_bytes("beach-manifest", "", &manifest(&[edits[0], "200 7 2 5"])),
         3,
         &["BM008"],
     );
+
     let pebble =
         manifest(&["1 order 3 9 4 0", "104 0 5 99 1 a! b! c! d! 1 2 6 \x07 1 11 0 5 10 a b 0 7"]);
     assert_output(
@@ -436,6 +448,7 @@ fn a_hundred_thousand_edits_leave_a_small_version() {
 fn unsupported_records_and_commands_are_named_in_the_error() {
     let log = |items| encode_log(NUMBERED, 9, &[batch(1, 1, "0 a"), batch(2, 1, items)]);
     let edit = |edit| manifest(&["1 order", edit]);
+
     for (tool, line, bytes, what) in [
         ("beach-walDump", "", log("19 a b"), "a Pebble range key"),
         ("beach-walDump", "", log("26 a"), "ingested"),

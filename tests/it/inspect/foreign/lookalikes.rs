@@ -14,6 +14,7 @@ fn with_crc(bytes: &[u8]) -> Vec<u8> {
 fn the_files_of_the_go_project_are_named() {
     let store = copy("ttl");
     store.files().try_for_each(fs::remove_file).expect("an empty directory");
+
     let record = |magic: &[u8]| {
         let payload = [3; 40];
         [magic, &[1, 1, 0, 0, 0, 40], &crc32c::crc32c(&payload).to_be_bytes(), &payload].concat()
@@ -27,6 +28,7 @@ fn the_files_of_the_go_project_are_named() {
     ] {
         fs::write(store.path(name), bytes).expect("a file");
     }
+
     for (tool, line) in [
         ("beach", "scan"),
         ("beach", "check"),
@@ -43,6 +45,7 @@ fn the_files_of_the_go_project_are_named() {
         let (status, _, said) = store.tool(tool, line, "");
         assert!(status == 5 && said.contains("written in Go"), "{tool} {line}: {status} {said}");
     }
+
     assert_eq!(store.files().count(), 4);
 }
 

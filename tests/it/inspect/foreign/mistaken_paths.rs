@@ -27,6 +27,7 @@ fn write(store: &StoreCopy, name: &str, bytes: &[u8]) {
 fn no_command_waits_for_a_named_pipe() {
     let store = StoreCopy::of("small");
     assert_eq!(store.beach("--db own put a 1").0, 0);
+
     for dir in ["db", "own"] {
         let path = store.path("..").join(dir);
         Command::new("mkfifo").arg(path.join("pipe")).assert().success();
@@ -36,6 +37,7 @@ fn no_command_waits_for_a_named_pipe() {
             assert_eq!(status, Some(0), "{dir} {verb}: {said}");
         }
     }
+
     assert_eq!(store.beach("--db made put a 1").0, 0);
     fs::rename(store.path("../own/pipe"), store.path("../own/CURRENT")).expect("renamed");
     for line in [

@@ -88,17 +88,21 @@ fn every_store_is_listed_as_its_engine_lists_it() {
         let store = copy(name);
         assert_eq!(digest(pairs(&store)), listed, "{name}");
         assert_eq!(all.map(|_| digest(versions(&store))), all, "{name}");
+
         let (status, checked, _) = store.beach("check");
         assert_eq!(status, 0, "{name}: {checked}");
+
         let expected = if wide > 0 { 6 } else { 0 };
         let (status, dump, said) = store.beach("dump");
         assert_eq!(status, expected, "{name}: {said}");
         assert_eq!(said.contains(&format!("warning: {wide} key")), wide > 0, "{said}");
+
         assert_eq!(store.tool("beach", "--db new load --no-sync -", &dump).0, 0);
         let (status, differences, _) = store.beach("--json diff db new");
         assert_valid("diff", &differences);
         let summary: Value = serde_json::from_str(&differences).expect("only a summary");
         assert_eq!((status, &summary["equal"]), (expected, &listed.0.into()), "{name}");
+
         let size: u64 = store.files().map(|it| it.metadata().expect("a file").len()).sum();
         assert!(
             store.beach("--json du").1.contains(&format!(r#""summary","bytes":{size},"#)),
@@ -212,23 +216,29 @@ fn merge_operands_blobs_columns_and_transactions_are_shown() {
         assert!(ended == status && printed.contains(shown), "{line}: {ended} {printed}");
         assert_valid(line.split(' ').next().expect("a command"), &printed);
     }
+
     assert_eq!(store.beach("get --raw m00000").1, "0,1,2");
+
     let (store, get) = (copy("merged"), "get --enc hex 00000000000000003030303030303030");
     let (status, printed, _) = store.beach(get);
     assert_eq!(
         (status, &*printed),
         (6, "operand\t#4\t7a22212f\noperand\t#3\t5e7b5668\nbase\t#1\t5e7b5668\n")
     );
+
     let (status, json, _) = store.beach(&format!("--json {get}"));
     assert!(status == 6 && !json.is_empty(), "status {status}: {json}");
     assert_valid("get", &json);
+
     let store = copy("timestamps");
     assert_eq!(store.beach("get k00000 k00001").1, "at 300\nin the log\n");
     assert!(store.beach("find k00001").1.contains("\ttimestamp 500\n"));
+
     let store = copy("prepared");
     assert_eq!(store.beach("scan").1, "a\tplain\nb\tby a transaction\nc\tin between\n");
     let all = store.beach("find --prefix ").1;
     assert!(all.contains("is pending") && all.contains("was rolled back"), "{all}");
+
     let (status, printed, said) = copy("plain-table").beach("scan");
     assert!(status == 5 && printed.is_empty() && said.contains("PlainTable"), "{said}");
 }

@@ -79,6 +79,7 @@ impl Listing {
                 }
                 Ok(())
             })?;
+
         Ok(Listing { damaged: totals.damaged, ..all })
     }
 
@@ -122,6 +123,7 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
             "v6" | "v7" => 0x46e9_84a3,
             _ => 0xc908_af86,
         };
+
         let lines = all.lines();
         // RocksDB's listing omits the keys that the range deletions cover.
         let is_covered = |line: &&str| *name < *"v6" && ("key/00050".."key/00070").contains(line);
@@ -129,6 +131,7 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
         assert_eq!((crc32fast::hash(listed.as_bytes()), all.damaged), (digest, 0), "{name}");
         assert_eq!(covered.lines().count(), if *name < *"v6" { 20 } else { 0 }, "{name}");
         assert!(all.ranges[0].starts_with("key/00050..key/000"), "{name}: {:?}", all.ranges);
+
         for (_, block) in &all.blocks {
             let key = block.split(' ').next().expect("a key");
             let found = Listing::of(&bytes, Some(key.as_bytes()))?;
@@ -138,6 +141,7 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
             assert!(found.blocks.iter().filter(|it| it.1.is_empty()).count() <= 2, "{name} {key}");
         }
     }
+
     Ok(())
 }
 
@@ -150,6 +154,7 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
         let (block, data_end) = (&all.blocks[1].0, all.blocks.last().expect("a block").0.end);
         let end = sound.len() - if *name < *"v6" { 53 } else { 0 };
         let others = (data_end..end).rev().step_by(173).filter(|_| !name.ends_with("aligned"));
+
         for at in [block.start, block.end - 5, block.end - 2].into_iter().chain(others) {
             let mut bytes = sound.clone();
             bytes[at] ^= 1 << (at % 8);
@@ -158,11 +163,13 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
                 found.iter().map(|it| it.cure.as_ref().map(|it| (it.offset, &*it.bytes))).collect();
             assert_eq!(cures, [Some((at as u64, &sound[at..=at]))], "{name} {found:?}");
         }
+
         let mut bytes = sound.clone();
         bytes[block.start + 9] ^= 4;
         let read = Listing::of(&bytes, None)?;
         assert_eq!((read.lines(), read.damaged), (all.lines(), 1), "{name}");
     }
+
     for name in
         ["v0-crc32c-lz4", "v1-xxhash-lz4", "v4-xxhash64-zstd-restart16", "v7-xxh3-zstd-trained"]
     {
@@ -172,6 +179,7 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
         assert_valid("sstDump-doctor", &printed);
         assert_eq!((status, fixed), (0, Some(table(name))), "{name}");
     }
+
     Ok(())
 }
 
@@ -183,6 +191,7 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
         let all = Listing::of(&sound, None)?;
         let data_end = all.blocks.last().expect("a block").0.end;
         let has_dictionary = name.ends_with("dictionary") || name.ends_with("trained");
+
         for (size, lost) in [
             (sound.len() - 53, 0..0),
             (sound.len() - 53, 20..60),
@@ -198,11 +207,13 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
             {
                 continue;
             }
+
             // This case is slow: every offset in the corrupt first block is tried with every
             // checksum type.
             if lost.start == 20 && !name.starts_with("v6") {
                 continue;
             }
+
             let mut bytes = sound[..size].to_vec();
             bytes[lost.clone()].fill(0x55);
             let read = Listing::of(&bytes, None)?;
@@ -217,6 +228,7 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
             );
         }
     }
+
     Ok(())
 }
 
@@ -284,12 +296,14 @@ fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
         (internal_key("b", 6, 18), b"\x80whole".into()),
         (internal_key("c", 5, 23), vec![7]),
     ]);
+
     let rows = [(0, &b"older"[..]), (1, b"..old")].map(|(number, values)| {
         let handle = built.raw(values);
         [number, handle[0], 0, handle[1]]
     });
     let values =
         (b"pebble.value_index".into(), [built.raw(rows.as_flattened()), vec![1, 2, 1]].concat());
+
     let read = Listing::of(&built.finish(4, vec![values]), None)?;
     let expected = [
         line(b"a", 9, "put", b"new"),
@@ -327,6 +341,7 @@ fn unsupported_formats_and_commands_are_named_in_the_error() {
         bytes
     };
     let trailer = Listing::of(&table("v5-none-none"), None).expect("a table").blocks[0].0.end - 5;
+
     for (bytes, line, name) in [
         (table("v2-xxhash64-bzip2"), "it", "bzip2"),
         (changed("v5-none-none", Some(trailer), 6), "it", "Xpress"),
@@ -368,6 +383,7 @@ fn the_tool_shows_a_table_of_any_engine() {
     let (sound, mut damaged) = (table("v5-xxh3-partitioned"), table("v5-xxh3-partitioned"));
     damaged[20..30].fill(0);
     let read = |name| fs::read(fixture(name)).expect("a fixture");
+
     for (bytes, line, status, shown) in [
         (&sound[..], "it", 0, "it: table of RocksDB, format 5, checksum xxh3, 9099 bytes\n"),
         (&sound, "it", 0, "    rocksdb.column.family.name \"default\"\n"),
@@ -392,9 +408,11 @@ fn the_tool_shows_a_table_of_any_engine() {
     ] {
         let (ended, printed, said, _) = tool(bytes, line);
         assert!(ended == status && printed.contains(shown), "{line}: {ended} {said}\n{printed}");
+
         let (ended, printed, ..) = tool(bytes, &format!("--json {line}"));
         assert_eq!(ended, status, "{line}");
         assert!(!printed.is_empty(), "{line} printed nothing");
+
         let verb = ["get", "histogram"].into_iter().find(|it| line.starts_with(it));
         // It is enough to validate one object of each shape.
         let mut lines: Vec<_> = printed.lines().collect();

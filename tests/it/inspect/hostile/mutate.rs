@@ -60,6 +60,7 @@ impl<'e> Mutator<'e> {
     fn mutate(&mut self, bytes: &mut Vec<u8>) {
         let at = self.below(bytes.len() + 1);
         let rest = &mut bytes[at..];
+
         match self.below(8) {
             0 => {
                 if let Some(byte) = rest.first_mut() {

@@ -55,30 +55,36 @@ pub(super) fn all() -> Vec<Seed> {
         let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 64;
         seeds.push(("log", flatten_path(path), bytes[..end.min(bytes.len())].to_vec()));
     }
+
     for path in MANIFESTS {
         let bytes = read(path);
         add_frame_seeds(&mut seeds, path, &bytes, FileKind::Manifest);
         seeds.push(("manifest", flatten_path(path), bytes));
     }
+
     for path in TABLES {
         let bytes = read(path);
         add_block_seeds(&mut seeds, path, &bytes);
         seeds.push(("table", flatten_path(path), bytes));
     }
+
     for (index, name) in ["MANIFEST-000002\n", "000001.wal", "000003.sst", "CURRENT", "9999999.sst"]
         .iter()
         .enumerate()
     {
         seeds.push(("names", format!("name-{index}"), name.as_bytes().to_vec()));
     }
+
     // The hints in a manifest whose predecessors were removed: a dropped WAL, a past tree and an
     // ingest.
     let hints = b"\x81\x0b\x04wal's id\x00\x09\x82\x04\x02\x05\x07\x09\x83\x03\x04\x09\x01";
     seeds.push(("edit", "hints".to_owned(), hints.to_vec()));
     seeds.push(("names", "current".to_owned(), read("v1/fresh/CURRENT")));
+
     for (name, bytes) in REQUESTS {
         seeds.push(("request", name.to_owned(), bytes.to_vec()));
     }
+
     add_store_seeds(&mut seeds);
     add_foreign_seeds(&mut seeds);
     seeds
@@ -96,6 +102,7 @@ fn flatten_path(path: &str) -> String {
 fn add_frame_seeds(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8], kind: FileKind) {
     let header = Header::decode(bytes, kind).expect("a sound header");
     seeds.push(("header", flatten_path(path), bytes[..HEADER_SIZE].to_vec()));
+
     let (mut at, mut count) = (HEADER_SIZE, 0);
     while let Decoded::Frame { kind, payload, size, .. } =
         frame::decode(&bytes[at..], header.id, at as u64)
@@ -114,6 +121,7 @@ fn add_frame_seeds(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8], kind: FileKi
                 seeds.push(("payload", name.clone(), payload.to_vec()));
             }
         }
+
         if kind == frame::FrameKind::Edit {
             let edit = Edit::decode(payload).expect("a sound edit");
             for (_, table) in edit.tables_added.iter().take(1) {
@@ -125,6 +133,7 @@ fn add_frame_seeds(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8], kind: FileKi
                 seeds.push(("edit", name, payload.to_vec()));
             }
         }
+
         at += size;
         count += 1;
     }
@@ -140,6 +149,7 @@ fn add_block_seeds(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8]) {
     let content = |kind, handle: Handle| {
         block::unseal(kind, stored(handle), footer.id, handle.offset).expect("a sound block")
     };
+
     seeds.push(("footer", name.clone(), bytes[start..].to_vec()));
     seeds.push(("filter", name.clone(), content(block::BlockKind::Filter, footer.filter)));
     seeds.push((
@@ -150,9 +160,11 @@ fn add_block_seeds(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8]) {
     if let Some(root) = footer.root(bytes.len() as u64) {
         seeds.push(("root", name.clone(), content(block::BlockKind::Root, root)));
     }
+
     let index = content(block::BlockKind::Index, footer.index);
     let data_end = footer.filter.offset.to_le_bytes();
     seeds.push(("index", name.clone(), [&data_end, index.as_slice()].concat()));
+
     let index = Block::new(index).expect("a sound index");
     for position in 0..index.count().min(PARTS_MAX) {
         let handle = Handle::decode(index.value(position)).expect("a sound handle");
@@ -175,6 +187,7 @@ fn add_store_seeds(seeds: &mut Vec<Seed>) {
     ] {
         seeds.push(("store", name.to_owned(), corruptions));
     }
+
     for (name, files) in [
         (
             "fresh",
@@ -235,9 +248,11 @@ fn add_foreign_seeds(seeds: &mut Vec<Seed>) {
             let size = (content.len() as u16).to_le_bytes();
             files.extend(kind.map(|kind| [&[kind as u8, number], &size, &content[..]].concat()));
         }
+
         let bytes = [engine].into_iter().chain(files.into_iter().flatten());
         seeds.push(("foreign_store", flatten_path(dir), bytes.collect()));
     }
+
     for (engine, path, size_max) in [
         (0, "leveldb/small/000009.ldb", usize::MAX),
         (0, "leveldb/small/000010.log", usize::MAX),
@@ -255,6 +270,7 @@ fn add_foreign_seeds(seeds: &mut Vec<Seed>) {
         let bytes = [engine].into_iter().chain(read(path).into_iter().take(size_max));
         seeds.push(("foreign_file", flatten_path(path), bytes.collect()));
     }
+
     add_columnar_seeds(seeds).expect("an SSTable");
 }
 

@@ -135,6 +135,7 @@ fn damaged(code: Code) -> Files {
     let place = |index: usize| edits[index].0 as usize..(edits[index].0 + edits[index].1) as usize;
     let empty = Edit { reason: Reason::Rotate, time_ms: 1_700_000_000_000, ..Edit::default() };
     let manifest = file_named(&mut files, "MANIFEST");
+
     match code {
         Code::CurrentDamaged => file_named(&mut files, "CURRENT")[3] ^= 4,
         Code::ManifestHeader => manifest[20..24].fill(0x77),
@@ -172,6 +173,7 @@ fn damaged(code: Code) -> Files {
         Code::ManifestMissing => files.retain(|(name, _)| !name.starts_with("MANIFEST")),
         other => panic!("{other} is not a manifest's"),
     }
+
     // SSTables do not matter here, and the last WAL matters only for its sync promises.
     let promised = matches!(code, Code::ManifestCut | Code::ManifestOlder | Code::ManifestMissing);
     let last = files.iter().map(|(name, _)| name.clone()).filter(|it| it.ends_with(".wal")).max();

@@ -52,6 +52,7 @@ fn files_that_are_not_in_the_manifest_are_reported() {
     let other = Beach::log_of(30);
     let table = &beach.names(".sst")[0];
     let log = &other.names(".wal")[0];
+
     for (code, name, bytes) in [
         (Code::Leftover, "CURRENT.tmp", b"MANIFEST".to_vec()),
         (Code::Leftover, "CHECKPOINT.tmp", Vec::new()),
@@ -65,10 +66,12 @@ fn files_that_are_not_in_the_manifest_are_reported() {
     ] {
         fs::write(beach.path(name), bytes).expect("a file");
         assert_eq!(codes(&beach.store()), [(code, name.to_owned())]);
+
         let ran = beach.run(MANIFEST, &["check", "sand"]);
         let is_damage = code == Code::FileOfAnotherStore;
         assert_eq!(ran.code, if is_damage { 3 } else { 0 }, "{name}: {}", ran.out);
         assert!(ran.out.contains(code.id()) && ran.out.contains(name), "{}", ran.out);
+
         fs::remove_file(beach.path(name)).expect("remove");
     }
 }
@@ -108,6 +111,7 @@ fn files_that_do_not_match_the_manifest_are_reported() {
             _ => beach.names(".wal").last().expect("a log").clone(),
         };
         let path = beach.path(&name);
+
         match change {
             0 | 4 => fs::remove_file(path).expect("remove"),
             1 => beach.damage(&name, |bytes| bytes.truncate(bytes.len() - 1)),
@@ -122,6 +126,7 @@ fn files_that_do_not_match_the_manifest_are_reported() {
             5 => drop(fs::copy(other.path(&name), &path).expect("a copy")),
             _ => beach.damage(&name, |bytes| bytes.truncate(bytes.len() - 1)),
         }
+
         assert!(codes(&beach.store()).contains(&(code, name.clone())), "{change}: {name}");
         assert_eq!(beach.run(MANIFEST, &["check", "sand"]).code, 3, "{change}");
     }

@@ -31,17 +31,20 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
         let sound = read(&bytes).expect("a reading");
         assert_eq!(sound.damaged, 0, "{:?}", sound.findings);
         assert!(sound.parts.len() >= 9 && sound.entries.len() == 28, "{:?}", sound.parts);
+
         for bit in (0..bytes.len() * 8).step_by(by_tier(67, 1)) {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             let place = (bit / 8) as u64;
             let hit = sound.parts.iter().find(|part| (part.offset..part.end).contains(&place));
             let hit = hit.expect("a part");
+
             let seen = read(&damaged).expect("a reading");
             let [finding] = &seen.findings[..] else { panic!("bit {bit}: {:?}", seen.findings) };
             assert_eq!((finding.code, finding.offset), (code(&hit.name), Some(hit.offset)));
             let named = format!("bit {} at {place:#x}", bit % 8);
             assert!(finding.why.ends_with(&named), "{finding}, expected {named}");
+
             let is_data = hit.name.starts_with("data");
             let kept = sound.entries.iter().filter(|entry| !is_data || entry.0 != hit.offset);
             assert!(kept.eq(seen.entries.iter()), "bit {bit}: entries are missing or changed");
@@ -52,6 +55,7 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
                     assert!(first <= key && key <= last, "{finding:?}");
                 }
             }
+
             let file = MemoryFile::of(damaged.clone());
             let diagnoses = doctor(&file, &[]).expect("a diagnosis");
             assert_eq!(diagnoses.len(), 1);
@@ -59,6 +63,7 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
                 diagnoses[0].causes,
                 [DamageCause::FlippedBit { offset: place, bit: (bit % 8) as u8 }]
             );
+
             for (offset, cure) in changes(&diagnoses) {
                 damaged[offset as usize..][..cure.len()].copy_from_slice(&cure);
             }
@@ -105,11 +110,13 @@ fn every_byte_has_a_name() {
             Ok::<(), Error>(())
         })
         .expect("a layout");
+
         for name in ["prefix", "trailer of entry ", "suffix of entry ", "value of entry ", "line "]
         {
             assert!(names.contains(name), "{name}: {names:?}");
         }
         assert_eq!(packed > 0, compression == Compression::Lz4);
+
         let mut keys = HashSet::new();
         for region in &regions {
             for offset in region.offset..region.offset + region.size {
@@ -122,6 +129,7 @@ fn every_byte_has_a_name() {
                 keys.extend(place.entry.map(|(_, key)| (key.user, key.trailer.0)));
             }
         }
+
         assert_eq!(keys.len(), 28);
         let size = regions.last().map_or(0, |region| region.offset + region.size);
         assert_eq!(at(&file, size).expect("a reading"), None);

@@ -84,12 +84,14 @@ pub(super) fn table(
         inputs: vec![FileNumber(4), FileNumber(5)],
         created_ms: 1_700_000_000_000,
     };
+
     let mut writer = TableWriter::new(file.clone(), options, origin);
     for (user, seqno, value) in entries {
         let kind = if value.is_some() { ValueKind::Put } else { ValueKind::Delete };
         let trailer = Trailer::new(SeqNo(seqno), kind);
         writer.add(&user, trailer, &value.unwrap_or_default()).expect("an entry");
     }
+
     writer.finish().expect("a table");
     file.bytes.lock().expect("a lock").clone()
 }
@@ -137,6 +139,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<TableReport> {
         let mut part = |name: &str, offset: u64, size: u64| {
             read.parts.push(Part { name: name.to_owned(), offset, end: offset + size });
         };
+
         match item {
             TableItem::Footer(report) => part("footer", report.offset, report.size - report.offset),
             TableItem::Properties(handle, _) => {
@@ -157,6 +160,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<TableReport> {
         }
         Ok::<(), Error>(())
     })?;
+
     read.damaged = totals.damaged;
     assert_eq!(read.findings.len() as u64, totals.damaged);
     read.parts.sort_by_key(|part| part.offset);

@@ -103,12 +103,14 @@ fn layout_and_hex_show_every_byte() {
         let beach = dir_with_table(&bytes);
         let layout = json(&beach, &["--layout", "t.sst"], "sstDump-layout");
         assert_eq!(layout.code, 0, "{}", layout.err);
+
         let mut end = 0;
         for region in layout.of_kind("region").iter().filter(|region| region["packed"] == false) {
             assert_eq!(region["offset"], end);
             end += region["size"].as_u64().expect("a size");
         }
         assert_eq!(end, bytes.len() as u64);
+
         for part in read(&bytes).expect("a reading").parts.into_iter().step_by(by_tier(4, 1)) {
             let name = part.name.trim_start_matches("data block ");
             let shown = json(&beach, &["--block", name, "--hex", "t.sst"], "sstDump-block");
@@ -117,6 +119,7 @@ fn layout_and_hex_show_every_byte() {
             let plain = regions.iter().filter(|region| region["packed"] == false);
             let digits: String = plain.map(|region| region["hex"].as_str().expect("hex")).collect();
             assert_eq!(digits, hex::encode(&bytes[part.offset as usize..part.end as usize]));
+
             let text = beach.run(SST, &["--block", name, "--hex", "t.sst"]);
             assert!(
                 text.out.contains("checksum ok") && text.out.lines().count() > 4,
@@ -124,6 +127,7 @@ fn layout_and_hex_show_every_byte() {
                 text.out
             );
         }
+
         assert_eq!(beach.run(SST, &["--block", "99", "t.sst"]).code, 1);
         assert_eq!(beach.run(SST, &["--block", "x", "t.sst"]).code, 2);
     }
@@ -219,6 +223,7 @@ fn cases() -> Vec<(&'static str, Vec<u8>)> {
         change(&mut bytes);
         bytes
     };
+
     vec![
         ("table-sound", sound.clone()),
         ("table-flip-in-data", changed(&|bytes| bytes[part("data block 2").start + 20] ^= 0x10)),
@@ -261,9 +266,11 @@ fn the_output_for_corrupt_tables_matches_the_golden_files() {
             fs::create_dir_all(&folder).expect("the directory");
             fs::write(path("sst"), &bytes).expect("the table");
         }
+
         let beach = Beach::new();
         let file = format!("{name}.sst");
         fs::copy(path("sst"), beach.home().join(&file)).expect("a file");
+
         let mut text = String::new();
         for words in [&["--entries", &file][..], &["doctor", &file]] {
             let ran = beach.run(SST, words);
@@ -273,6 +280,7 @@ fn the_output_for_corrupt_tables_matches_the_golden_files() {
             let sound = name == "table-sound";
             assert_eq!(ran.code, if sound { 0 } else { 3 }, "{name}: {err}");
         }
+
         if update {
             fs::write(path("txt"), &text).expect("the text");
         }

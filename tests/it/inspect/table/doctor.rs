@@ -203,9 +203,11 @@ fn overwritten_sectors_are_named() {
     let bytes = large(9, 0);
     let hit = part(&bytes, "data block 2");
     let sector = hit.offset.next_multiple_of(512);
+
     for fill in [0, 0xff] {
         let mut damaged = bytes.clone();
         damaged[sector as usize..sector as usize + 512].fill(fill);
+
         let diagnoses = diagnose(&damaged);
         assert_eq!(diagnoses.len(), 1);
         let DamageCause::Overwritten { offset, size, byte, sector_size: 512 } =
@@ -217,6 +219,7 @@ fn overwritten_sectors_are_named() {
         assert_eq!((offset, size, byte), (sector, 512, fill));
         assert_eq!((diagnoses[0].finding.offset, &diagnoses[0].cure), (Some(hit.offset), &None));
     }
+
     let mut damaged = bytes.clone();
     damaged[8192..12_288].fill(0);
     let diagnoses = diagnose(&damaged);
@@ -337,8 +340,10 @@ fn a_fixed_copy_is_written_beside_the_table() {
     file.write_at(&damaged, 0).expect("bytes");
     file.sync().expect("synced");
     vfs.sync_dir(Path::new("/")).expect("synced");
+
     let cures = changes(&doctor(&*file, &[]).expect("a diagnosis"));
     assert_eq!(write_fixed(&vfs, &*file, &cures, copy).expect("a copy"), 0);
+
     let content = |vfs: &SimVfs, path: &Path| {
         let file = vfs.open(path, Access::Read).expect("a file");
         let mut bytes = vec![0; file.size().expect("a size") as usize];
@@ -347,8 +352,10 @@ fn a_fixed_copy_is_written_beside_the_table() {
     };
     assert_eq!(content(&vfs, copy), bytes);
     assert_eq!(content(&vfs, table), damaged);
+
     let crashed = vfs.crash(&beachdb::vfs::sim::CrashPlan::LOSE_ALL);
     assert_eq!(content(&crashed, copy), bytes, "it survives a crash");
     assert_eq!(vfs.list(Path::new("/")).expect("names"), ["copy.sst", "t.sst"]);
+
     assert!(write_fixed(&vfs, &*file, &cures, copy).is_err(), "it exists");
 }

@@ -137,20 +137,25 @@ fn half_a_frame_is_waited_for() {
         .filter(|frame| frame["kind"] == "batch")
         .map(|frame| frame["offset"].as_u64().expect("an offset") as usize)
         .collect();
+
     let whole = std::fs::read(beach.path(&name)).expect("the log");
     // Write in place. A file that is truncated and rewritten is a different case.
     let file = OpenOptions::new().write(true).open(beach.path(&name)).expect("the log");
     let put = |from: usize, to: usize| {
         file.write_all_at(&whole[from..to], from as u64).expect("a write");
     };
+
     beach.damage(&name, |bytes| bytes[frames[1]..].fill(0));
     let following =
         FollowProcess::spawn(&beach, &["--follow", "--physical", &format!("sand/{name}")]);
     following.read_until("seqno 1,");
+
     put(frames[1], frames[1] + 30);
     assert!(following.is_silent());
+
     put(frames[1], frames[2]);
     following.read_until("seqno 2,");
+
     put(frames[3], frames[3] + 80);
     let printed = following.read_until("seqno 4,");
     assert!(printed[0].contains("zero-filled"), "{printed:?}");
@@ -183,10 +188,12 @@ fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
         .step_by(8)
         .filter(|at| whole[*at..].starts_with(&[0xbe, 0xac, 1]))
         .collect();
+
     let writer = OpenOptions::new().write(true).open(&path).expect("the log");
     let wipe = |from: usize, to: usize| {
         writer.write_all_at(&vec![0; to - from], from as u64).expect("a write");
     };
+
     let file = OsVfs.open(&path, Access::Read)?;
     let mut follower = Follower::begin(&*file, &FileExpectation::default());
     let mut poll = || -> beachdb::Result<(u64, u64)> {
@@ -197,8 +204,10 @@ fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
         })?;
         Ok((follower.totals().batches, holes))
     };
+
     wipe(batches[2], batches[3]);
     assert_eq!(poll()?, (2, 0));
+
     writer.write_all_at(&whole, 0).expect("a write");
     wipe(batches[4], batches[5]);
     assert_eq!(poll()?, (4, 0));

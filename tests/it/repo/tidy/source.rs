@@ -63,6 +63,7 @@ pub(super) fn paths(tokens: &[Token]) -> Vec<Path> {
     let mut inside: Vec<(String, usize)> = Vec::new();
     let mut depth = 0;
     let mut at = 0;
+
     while at < tokens.len() {
         match tokens[at].text.as_str() {
             "{" => depth += 1,
@@ -82,6 +83,7 @@ pub(super) fn paths(tokens: &[Token]) -> Vec<Path> {
         }
         at += 1;
     }
+
     found
 }
 
@@ -97,6 +99,7 @@ fn expand_path(
     let size = prefix.len();
     let line = tokens[at].line;
     let mut group = false;
+
     loop {
         match text(tokens, at) {
             "{" if at > 0 && text(tokens, at - 1) == "::" => {
@@ -116,12 +119,14 @@ fn expand_path(
             word if tokens.get(at).is_some_and(Token::is_word) => prefix.push(word.to_owned()),
             _ => break, // A turbofish: `::<`.
         }
+
         at += 1;
         if text(tokens, at) != "::" {
             break;
         }
         at += 1;
     }
+
     let alias = (text(tokens, at) == "as").then(|| text(tokens, at + 1).to_owned());
     if alias.is_some() {
         at += 2;
@@ -130,6 +135,7 @@ fn expand_path(
         let segments = prefix.clone();
         found.push(Path { segments, alias, inside: inside.to_vec(), line });
     }
+
     prefix.truncate(size);
     // Inside a group, an unknown token must not stall the loop above.
     if size > 0 && !matches!(text(tokens, at), "," | "}") { at + 1 } else { at }
