@@ -182,6 +182,7 @@ fn read_reply(stream: &mut impl BufRead) -> Vec<u8> {
         if stream.read_until(b'\n', &mut answer).unwrap_or(0) == 0 {
             return Vec::new();
         }
+
         let count = || {
             let digits = answer[begin + 1..].trim_ascii_end();
             str::from_utf8(digits).expect("digits").parse::<i64>().expect("a number")
@@ -197,6 +198,7 @@ fn read_reply(stream: &mut impl BufRead) -> Vec<u8> {
             _ => {}
         }
     }
+
     answer
 }
 

@@ -88,6 +88,7 @@ fn the_programs_agree_about_a_zeroed_page() {
     let place = prepared(
         "beach put a 1; beach flush; beach load --sorted rows; beach put b 2; mv s intact",
     );
+
     let mut count = 0;
     for file in fs::read_dir(place.path("intact")).expect("a store") {
         let name = format!("s/{}", file.expect("a file").file_name().display());
@@ -97,6 +98,7 @@ fn the_programs_agree_about_a_zeroed_page() {
             _ if name.contains("MANIFEST") || name.contains("CURRENT") => &["beach-manifest"],
             _ => continue,
         };
+
         for is_first in [true, false] {
             shell(&place, "rm -rf s; cp -R intact s").expect(0);
             zero_page(&place, &name, is_first);
@@ -107,6 +109,7 @@ fn the_programs_agree_about_a_zeroed_page() {
         }
         count += 1;
     }
+
     assert_eq!(count, 5);
 }
 

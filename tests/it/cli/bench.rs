@@ -74,6 +74,7 @@ fn read_workloads_find_exactly_the_existing_keys() {
         let words = format!("{words} --num 3000 --memtable 32KiB --json");
         last(bench(&place, &words.split(' ').collect::<Vec<_>>()))
     };
+
     for (words, found) in [
         ("fillseq readrandom", 3000),
         ("fillseq readrandom --threads 3 --batch 10", 3000),
@@ -85,10 +86,13 @@ fn read_workloads_find_exactly_the_existing_keys() {
     ] {
         assert_eq!(run(words)["found"], found, "{words}");
     }
+
     let after_random = run("fillrandom readrandom")["found"].as_u64().expect("a number");
     assert!((1700..2100).contains(&after_random), "{after_random}");
+
     let scan = run("fillseq readseq");
     assert_eq!((&scan["ops"], &scan["bytes"]), (&3000.into(), &(3000 * 116).into()));
+
     let sync = run("fillrandom --ops 20 --sync");
     assert_eq!((&sync["durability"], &sync["samples"]), (&"power-safe".into(), &20.into()));
     assert!(sync["syncs"].as_u64() >= Some(20) && sync["p99_us"].as_f64() > Some(0.0));
@@ -143,6 +147,7 @@ fn a_run_is_compared_with_an_earlier_one() {
     let told = first.objects();
     let file = place.file("before.ndjson", &first.out);
     let file = file.to_str().expect("a path in UTF-8");
+
     let again = [&words[..], &["--compare", file]].concat();
     let objects = bench(&place, &[&again[..], &["--json"]].concat()).expect(0).objects();
     let ratios: Vec<&Value> = objects.iter().filter(|object| object["t"] == "ratio").collect();
@@ -154,10 +159,12 @@ fn a_run_is_compared_with_an_earlier_one() {
         let is = ratio["ops_per_second"].as_f64().expect("a ratio");
         assert!((is / wanted - 1.0).abs() < 0.01, "{is} is not {wanted}");
     }
+
     let ran = bench(&place, &again).expect(0);
     assert!(ran.text().contains("ratio") && !ran.err.contains("warning"), "{}", ran.err);
     let other = [&again[..], &["--value-size", "200"]].concat();
     bench(&place, &other).expect(0).stderr_has("warning: the earlier run had value_size null");
+
     for (name, text) in [("empty", ""), ("other", "{\"t\":\"summary\"}\n"), ("prose", "fast\n")] {
         let file = place.file(name, text);
         let file = file.to_str().expect("a path in UTF-8");

@@ -196,6 +196,7 @@ fn input_that_is_not_a_dump_is_refused() {
         (b"\x7fELF\x02\0\t\n", "its first line"),
         (b"just a word\n", "its first line"),
     ];
+
     for (input, why) in known.into_iter().chain(unknown) {
         let ran = place.feed(&["load", "-"], input).expect(5);
         ran.stderr_has("standard input is not a BeachDB dump in NDJSON, TSV or CSV: ")
@@ -205,9 +206,11 @@ fn input_that_is_not_a_dump_is_refused() {
         place.feed(&["load", "--format", "tsv", "-"], input).expect(5).stderr_has(why);
     }
     assert!(!place.db().exists());
+
     for (input, why) in known {
         place.feed(&["apply"], input).expect(5).stderr_has("list of operations").stderr_has(why);
     }
+
     place.feed(&["load", "--format", "tsv", "-"], "").expect(0).stderr_has("loaded 0 records");
     place.run(["load", "/no/such"]).expect(5).stderr_has("could not open /no/such");
     place.run(["load", "/"]).expect(5).stderr_has("could not read /: is a directory");
@@ -251,6 +254,7 @@ fn input_that_is_not_sorted_is_refused_as_a_whole() {
     let place = TestDir::with(&[("a", "old")]);
     let good: String = (0..2500).map(|n| format!("k{n:05}\tv\n")).collect();
     let load = |text: String, code| place.feed(&["load", "--sorted", "-"], text).expect(code);
+
     for (bad, why) in [
         ("j\tv\n", "line 2501: key \"j\" is not greater than the previous key \"k02499\""),
         (
@@ -263,14 +267,17 @@ fn input_that_is_not_sorted_is_refused_as_a_whole() {
         let ran = load(format!("{good}{bad}k9\tv\n"), 2);
         ran.prints("").stderr_has(why).stderr_has("nothing was stored");
     }
+
     load("apple\t1\nBanana\t2\n".to_owned(), 2).stderr_has("LC_ALL=C sort");
     load(format!("#beach-dump version=1\n{good}"), 3)
         .stderr_has("is truncated")
         .stderr_has("nothing was stored");
     place.run(["scan"]).expect(0).prints("a\told\n");
     place.run(["lsm"]).expect(0).prints("no SSTables; everything is in the WAL\n");
+
     load(good, 0).stderr_has("loaded 2500 records");
     place.run(["scan", "--count"]).expect(0).prints("2501\n");
+
     for flag in ["--lenient", "--no-sync"] {
         place.run(["load", "--sorted", flag, "-"]).expect(2);
     }

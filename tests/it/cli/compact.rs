@@ -88,6 +88,7 @@ fn dropped_entries_are_counted_and_reads_are_unchanged() {
     let before = place.run(["scan"]).expect(0);
     let old = on_disk(&place);
     assert_eq!(old.len(), 2);
+
     let done = summary(place.run(["compact", "--json"]));
     let number = |name: &str| done[name].as_u64().expect(name);
     assert_eq!((number("tables_before"), number("tables")), (2, 1));
@@ -96,14 +97,17 @@ fn dropped_entries_are_counted_and_reads_are_unchanged() {
     assert_eq!(number("entries"), 400 + 10 - 110 - 10);
     assert!(number("bytes") < number("bytes_before") && number("read_bytes") > 0);
     assert_eq!(number("written_bytes"), number("bytes"));
+
     place.run(["scan"]).expect(0).prints(&before.out);
     assert_eq!(on_disk(&place), live(&place));
     assert!(on_disk(&place).is_disjoint(&old));
+
     let tree = summary(place.run(["lsm", "--json"]));
     assert_eq!((&tree["read_amplification"], &tree["tombstones"]), (&1.into(), &0.into()));
     assert_eq!(tree["space_amplification_max"], 1.0);
     let stats = summary(place.run(["stats", "--json"]));
     assert_eq!((&stats["compactions"], &stats["l0_tables"]), (&1.into(), &0.into()));
+
     // The second time, there is nothing to do.
     let again = summary(place.run(["compact", "--json"]));
     assert_eq!((&again["compactions"], &again["tables"]), (&0.into(), &1.into()));
@@ -121,6 +125,7 @@ fn a_compaction_frees_what_du_predicts() {
         }
         db.write(batch, Durability::Buffered).map(drop)
     };
+
     for kind in ["overwritten", "overwritten under a snapshot", "deleted", "range", "expired"] {
         let place = TestDir::new();
         let make = || -> beachdb::Result<()> {
@@ -128,6 +133,7 @@ fn a_compaction_frees_what_du_predicts() {
             db.put("stays", "1")?;
             let expires = Attributes::expiring(db.now_ms() + 1);
             fill(&db, 1, if kind == "expired" { expires } else { Attributes::default() })?;
+
             let snapshot = db.snapshot();
             if kind == "overwritten under a snapshot" {
                 fill(&db, 2, Attributes::default())?;
@@ -135,6 +141,7 @@ fn a_compaction_frees_what_du_predicts() {
             if kind != "expired" {
                 db.compact::<&str, _>(..)?;
             }
+
             // Otherwise a background compaction might free the garbage before `du` runs.
             db.stop_compactions();
             drop(snapshot);
@@ -148,9 +155,11 @@ fn a_compaction_frees_what_du_predicts() {
             db.close()
         };
         make().expect("a store with garbage");
+
         let frees = |of: RunResult| summary(of)["compaction_frees"].as_u64().expect("bytes");
         let expected = frees(place.run(["du", "--json"]));
         assert!(expected > 400_000, "{kind}: {expected}");
+
         let done = summary(place.run(["compact", "--json"]));
         let bytes = |name: &str| done[name].as_u64().expect(name);
         // The prediction is approximate: a compaction also compresses SSTables and merges their
@@ -244,6 +253,7 @@ fn a_corrupt_table_is_reported_and_left_alone() {
     table(&place, 0..1000, 2, 256);
     table(&place, 5000..6000, 3, 256);
     place.run(["del", "k005500"]).expect(0);
+
     let (tables, before) = (files(&place), live(&place));
     let victim = tables.values().next().expect("a table");
     let mut bytes = std::fs::read(victim).expect("the table");
@@ -251,6 +261,7 @@ fn a_corrupt_table_is_reported_and_left_alone() {
     bytes[at] ^= 0x10;
     std::fs::write(victim, &bytes).expect("the table");
     let name = victim.file_name().expect("a name").to_str().expect("a plain name").to_owned();
+
     for _ in 0..2 {
         let ran = place.run(["compact", "--to", "k003000"]).expect(3).prints("");
         ran.stderr_has(&format!("{name}@0x")).stderr_has("/db check\n");
@@ -258,10 +269,12 @@ fn a_corrupt_table_is_reported_and_left_alone() {
         assert_eq!(std::fs::read(victim).expect("it is still there"), bytes);
         assert_eq!(on_disk(&place), live(&place), "nothing half-made is left");
     }
+
     // The first read uses only the third SSTable. The second finds a newer version before it
     // reaches the corrupt SSTable.
     place.run(["scan", "--from", "k005000", "--count"]).expect(0).prints("999\n");
     place.run(["get", "k000000"]).expect(0);
+
     place.run(["compact", "--from", "k004000"]).expect(0);
     place.run(["get", "k005500"]).expect(1);
     place.run(["get", "k005501"]).expect(0);
@@ -276,10 +289,12 @@ fn a_signal_ends_a_compaction_and_leaves_the_tree_intact() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
         let place = TestDir::new();
         table(&place, 0..12_000, 0, 1024);
+
         // On a busy machine the compaction may finish before the signal arrives; then it is repeated.
         let interrupted = (1..=10).any(|round| {
             put(&place, 0..6000, round, 1024);
             let (before, pairs) = (live(&place), place.run(["scan"]).expect(0).out);
+
             let mut running = place.start(&["compact"]);
             // The flush creates one table, and the compaction another.
             let is_merging = || on_disk(&place).difference(&before).count() > 1;
@@ -290,6 +305,7 @@ fn a_signal_ends_a_compaction_and_leaves_the_tree_intact() {
             if !has_ended() {
                 running.signal(signal);
             }
+
             let ran = running.wait().quietly();
             assert!([0, code].contains(&ran.code), "{}", ran.code);
             place.run(["scan"]).expect(0).quietly().prints(pairs);
@@ -298,6 +314,7 @@ fn a_signal_ends_a_compaction_and_leaves_the_tree_intact() {
             before.is_subset(&after) && ran.prints("").code == code
         });
         assert!(interrupted, "no signal came in time");
+
         place.run(["compact", "--wait", "0"]).expect(0);
         assert_eq!(live(&place).len(), 1);
     }
@@ -312,6 +329,7 @@ fn readers_beside_a_compacting_writer_never_fail() {
     let keys = 200;
     table(&place, 0..keys, 0, 256);
     let (runs, compactions) = (AtomicU64::new(0), AtomicU64::new(0));
+
     std::thread::scope(|scope| {
         let read = || {
             // Stop after 5000 runs at most, in case the writer fails.
@@ -328,6 +346,7 @@ fn readers_beside_a_compacting_writer_never_fail() {
                 assert_eq!(got.out.len(), expected[(n % 3) as usize], "{words:?}");
             }
         };
+
         let readers = [scope.spawn(read), scope.spawn(read)];
         let mut round = 0;
         while readers.iter().any(|reader| !reader.is_finished()) {
@@ -337,6 +356,7 @@ fn readers_beside_a_compacting_writer_never_fail() {
             compactions.fetch_add(done["compactions"].as_u64().expect("a number"), Relaxed);
         }
     });
+
     assert!(compactions.into_inner() >= 5);
 }
 

@@ -37,14 +37,17 @@ fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
     let size = std::fs::metadata(&table).expect("the table").len() as usize;
     flip(&table, size / 2);
     let name = format!("{}@0x", table.file_name().expect("a name").display());
+
     let broken = place.run(["scan"]).expect(3).stderr_has(&name).stderr_has("/db check\n");
     assert!(whole.out.starts_with(&broken.out) && broken.out.len() < whole.out.len());
     let lines = broken.text().lines().count();
     assert!(lines > 100 && lines < 1900, "{lines}");
+
     // An iterator may read one pair ahead, so the block begins here or with the next key.
     let victim = format!("k{:04}", lines + 1);
     place.run(["get", &victim]).expect(3).prints("").stderr_has(&name);
     place.run(["get", "k0000", &victim]).expect(3).prints("").stderr_has(&name);
+
     let value = |key: &str| {
         let line = whole.text().lines().find(|line| line.starts_with(key)).expect("a line");
         line.split_once('\t').expect("a pair").1.to_owned() + "\n"
@@ -52,13 +55,16 @@ fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
     for key in ["k0000", "k1999"] {
         place.run(["get", key]).expect(0).prints(value(key));
     }
+
     place.run(["dump"]).expect(3).stderr_has(&name);
     // A dump that stops at corruption has no end line, so it is not mistaken for a complete one.
     let cut = place.run(["dump"]);
     TestDir::new().feed(&["load", "-"], &cut.out).expect(3);
+
     // JSON output has no summary, which marks it as truncated.
     let json = place.run(["scan", "--json"]).expect(3);
     assert!(!json.text().contains("\"summary\""));
+
     // A reverse scan also prints the keys up to the corrupt block.
     let reverse = place.run(["scan", "--reverse", "--keys-only"]).expect(3);
     assert!(reverse.text().starts_with("k1999\nk1998\n"));
@@ -73,19 +79,23 @@ fn a_flipped_bit_in_a_wal_fails_every_command_and_changes_nothing() {
     for key in ["b", "c", "d"] {
         pristine.run(["put", key, "value of it"]).expect(0);
     }
+
     let files = pristine.file_states();
     let log = files.keys().find(|path| path.extension().is_some_and(|it| it == "wal"));
     let log = log.expect("a log");
     let bytes = &files[log].0;
     let place_of = |text: &[u8]| bytes.windows(text.len()).position(|it| it == text);
     let first = place_of(b"value of it").expect("the record");
+
     for at in [20, first - 20, first, first + 90] {
         flip(log, at);
         let before = pristine.file_states();
         let name = format!("{}@0x", log.file_name().expect("a name").display());
+
         for words in [&["get", "a"][..], &["scan"], &["put", "e", "v"], &["flush"]] {
             pristine.run(words).expect(3).prints("").stderr_has(&name).stderr_has("/db check\n");
         }
+
         let content = |files: &std::collections::BTreeMap<PathBuf, (Vec<u8>, i64, i64)>| {
             let ours = files.iter().filter(|(path, _)| !path.ends_with("LOCK"));
             ours.map(|(path, (bytes, ..))| (path.clone(), bytes.clone())).collect::<Vec<_>>()
@@ -93,6 +103,7 @@ fn a_flipped_bit_in_a_wal_fails_every_command_and_changes_nothing() {
         assert_eq!(content(&pristine.file_states()), content(&before));
         flip(log, at);
     }
+
     pristine.run(["scan", "--count"]).expect(0).prints("4\n");
 }
 

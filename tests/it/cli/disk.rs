@@ -10,6 +10,7 @@ fn unwritable_output_is_an_error() {
     if !require(Need::Linux, std::path::Path::new("/dev/full").exists()) {
         return;
     }
+
     let place = TestDir::with(&[("a", "1"), ("b", "2")]);
     for words in [
         &["get", "a"][..],

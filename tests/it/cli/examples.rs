@@ -82,10 +82,12 @@ impl Shell {
         for dir in ["empty", "home", "tmp", "bin"] {
             fs::create_dir(place.path(dir)).expect("a directory");
         }
+
         // Stub out `open`, which would start a browser on macOS.
         std::os::unix::fs::symlink("/usr/bin/true", place.path("bin/open")).expect("a link");
         let path = std::env::join_paths([vec![place.path("bin")], search_path()].concat());
         let path = path.expect("a search path");
+
         let (keyboard, terminal) = terminal::open();
         let mut command = Command::new("bash");
         command.current_dir(place.path("empty")).env("PATH", path);
@@ -94,6 +96,7 @@ impl Shell {
         command.env("BEACH_LISTEN", "127.0.0.1:0").stdin(Stdio::piped());
         command.stdout(terminal.try_clone().expect("a descriptor")).stderr(terminal);
         let bash = command.spawn().expect("bash");
+
         let (sender, screen) = channel();
         let mut output = keyboard.try_clone().expect("a descriptor");
         std::thread::spawn(move || {
@@ -102,6 +105,7 @@ impl Shell {
                 && sender.send(bytes[..size].to_vec()).is_ok()
             {}
         });
+
         let (shown, ports) = (String::new(), BTreeMap::new());
         let mut shell = Shell { bash, keyboard, screen, shown, ports, _place: place };
         // A line fails if any of its commands fails, not only the last one.
@@ -147,6 +151,7 @@ impl Shell {
         let typed = self.with_free_ports(line);
         self.shown.clear();
         self.send(&format!("status=0; {{ {typed}\n}} <&2; printf '{MARK}%d{MARK}' $status"));
+
         let has_ended = |shown: &str| shown.matches(MARK).count() == 2;
         let is_in_background = line.contains(" & ");
         if is_in_background || comment.contains("Ctrl-") {
@@ -163,11 +168,13 @@ impl Shell {
                 return Err("it did not start".to_owned());
             }
         }
+
         if comment.contains("Ctrl-D") {
             self.keyboard.write_all(b"\x04").expect("a key");
         } else if comment.contains("Ctrl-C") {
             self.signal(Signal::INT).expect("bash is alive");
         }
+
         self.read_until(has_ended)?;
         match self.shown.split(MARK).nth(1).unwrap_or_default() {
             status if status == wanted || status == "130" && comment.contains("Ctrl-C") => Ok(()),
@@ -196,10 +203,12 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
     if !has(Need::Bash, "bash --version") || !terminal::is_available() {
         return;
     }
+
     let all = ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"];
     let mut blocks: Vec<_> = all.iter().flat_map(|program| blocks(&[program])).collect();
     let written = include_str!("../../../src/cli/examples.txt");
     assert_eq!(blocks.len(), written.lines().filter(|line| line.starts_with("# ")).count());
+
     if !has(Need::Man, "man -w") {
         for (_, lines) in &mut blocks {
             lines.retain(|line| !line.trim_start().starts_with("man "));
@@ -211,6 +220,7 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
             lines.retain(|line| !(line.contains("beach-crash power ") && line.contains(" -- ")));
         }
     }
+
     // Blocks are taken from the end of the list, where the slow ones are.
     let (blocks, failures) = (Mutex::new(blocks), Mutex::new(Vec::new()));
     let next = || blocks.lock().expect("no panic").pop();
@@ -221,6 +231,7 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
             }
         }
     };
+
     std::thread::scope(|scope| {
         for _ in 0..SHELLS {
             scope.spawn(work);

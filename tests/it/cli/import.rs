@@ -28,6 +28,7 @@ fn the_same_rows_are_loaded_from_every_csv_dialect() {
     let short = csv.replace("tall\",\n", "tall\"\n \t \n");
     let empty = "sku;name;price;;\n;;;;\nA1;Spade, rød;12,50;;\nB2;\"5'9\"\" tall\";;;\n;;;;\n";
     let title = format!("Stock on Monday;;\r\n\r\n{semicolons}");
+
     for input in [
         csv,
         semicolons,
@@ -46,6 +47,7 @@ fn the_same_rows_are_loaded_from_every_csv_dialect() {
         let wide = utf16(&format!("\u{feff}{text}"), u16::to_le_bytes);
         assert_eq!(loaded(&["--key", "sku"], wide), rows, "in UTF-16: {input}");
     }
+
     assert_eq!(loaded(&["--key", "sku", "--charset", "windows-1252"], latin), rows);
     let bare = utf16(semicolons, u16::to_be_bytes);
     assert_eq!(loaded(&["--key", "sku", "--charset", "utf-16be"], bare), rows);
@@ -69,13 +71,16 @@ fn json_is_loaded_by_a_field() {
     let long = format!("[\n{}\n]\n", indented.trim_end().replace("}\n{", "},\n{"));
     let rows = "1\t{\"name\":\"Ada\",\"at\":1.50}\n20\t{\"name\":\"Bob\",\"at\":12345678901234567890123}\n";
     let late = format!("\r\n{long}");
+
     for input in [lines, indented, &array, &long, &late, &lines.replace('\n', "\r\n")] {
         assert_eq!(loaded(&["--key", "id"], input), rows, "{input}");
         let names = loaded(&["--key", "name", "--value", "id"], input);
         assert_eq!(names, "Ada\t1\nBob\t20\n", "{input}");
     }
+
     let own = "[{\"key\":\"a\",\"value\":\"1\"},\n{\"key\":\"b\",\"value_b64\":\"Mg==\"}]";
     assert_eq!(loaded(&[], own), "a\t1\nb\t2\n");
+
     let refused = |options: &[&str], input: &str| {
         let place = TestDir::new();
         let ran = place.feed(&[&["load", "-"], options].concat(), input).expect(2);
@@ -108,15 +113,18 @@ fn the_escapes_option_controls_backslashes_in_tsv() {
         let ran = place.feed(&[&["load", "-"], options].concat(), input).expect(0);
         (place.run(["get", "--raw", "x"]).expect(0).text().to_owned(), ran.err)
     };
+
     let columns = ["--key", "id", "--value", "text"];
     let (literal, decoded) = ("C:\\new\\table", "C:\new\table");
     assert_eq!(value(&columns, sheet).0, literal);
     assert_eq!(value(&[&columns[..], &["--escapes"]].concat(), sheet).0, decoded);
+
     let plain = "x\tC:\\new\\table\n";
     let (found, told) = value(&[], plain);
     assert!(found == decoded && told.contains("backslash escapes"), "{told}");
     let (found, told) = value(&["--escapes=no"], plain);
     assert!(found == literal && !told.contains("escapes"), "{told}");
+
     // `scan` output is sorted and a dump has a header. Such input is recognised, and needs no
     // warning about escapes.
     assert!(!value(&[], "a\t1\nx\t2\n").1.contains("escapes"));
@@ -125,6 +133,7 @@ fn the_escapes_option_controls_backslashes_in_tsv() {
             .1
             .contains("escapes")
     );
+
     // If the first line may be a header but was loaded as a record, a warning names it.
     assert!(value(&[], "sku\tname\nA1\tSpade\nx\t1\n").1.contains("including the first (sku)"));
     for input in
@@ -173,6 +182,7 @@ fn ambiguous_input_is_refused_with_a_hint() {
         ran.stderr_has(why);
         assert!(!place.db().exists(), "a store for nothing");
     }
+
     let bob = "A1\t{\"name\":\"\\\"Big\\\" Bob\"}\n";
     assert_eq!(loaded(&["--key", "sku", "--no-quotes"], "sku\tname\nA1\t\"Big\" Bob\n"), bob);
     let skipped = "from,to\nMonday,Friday\nsku,name\nA1,x\n";
@@ -180,6 +190,7 @@ fn ambiguous_input_is_refused_with_a_hint() {
     assert_eq!(loaded(&["--key", "a", "--separator", ":"], "a:b\n1:2\n"), "1\t{\"b\":\"2\"}\n");
     assert_eq!(loaded(&["--key", "sku"], ",sku\n0,A1\n,B2\n"), "A1\t{\"\":\"0\"}\nB2\t{}\n");
     assert_eq!(loaded(&[], "key,value\na,1\n,\n"), "a\t1\n");
+
     // This is how `scan` prints an empty key with an empty value.
     assert_eq!(loaded(&[], "\t\nb\t1\n"), "\t\nb\t1\n");
     // These must not be mistaken for a JSON array, or for an Office file, which has `xl/` at byte
@@ -197,15 +208,18 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     let script = format!("put tide low\nload '{}'\n", bad.display());
     place.feed(&[], script).expect(2).stderr_has("nothing was stored");
     place.run(["scan"]).expect(0).prints("tide\tlow\n");
+
     let new = TestDir::new();
     let script = format!("load --sorted '{}'\n", bad.display());
     new.feed(&[], script).expect(2).stderr_has("removed the new store");
     assert!(!new.db().exists());
+
     // An empty directory that already existed, for example for a service, is kept.
     let made = TestDir::new();
     std::fs::create_dir(made.db()).expect("a directory");
     made.feed(&["load", "-"], "a\t1\nnonsense\n").expect(2).stderr_has("nothing was stored");
     assert_eq!(std::fs::read_dir(made.db()).expect("it is still there").count(), 0);
+
     // Another process writes to the same new store concurrently.
     for _ in 0..20 {
         let new = TestDir::new();

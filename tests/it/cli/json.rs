@@ -26,6 +26,7 @@ fn every_command_prints_objects_and_a_summary() {
     let [copy, backups, restored] = ["copy", "backups", "restored"].map(|name| place.path(name));
     let [copy, backups, restored] =
         [&copy, &backups, &restored].map(|path| path.to_str().expect("text"));
+
     let run = |words: &[&str], input: &str, code: i32, expected: &[&str]| {
         let line: Vec<&str> = words.iter().copied().chain(["--json"]).collect();
         let ran = place.feed(&line, input).expect(code);
@@ -34,19 +35,23 @@ fn every_command_prints_objects_and_a_summary() {
         assert_eq!(kinds(&objects), expected, "{words:?}");
         objects
     };
+
     run(&["put", "k", "v"], "", 0, &["summary"]);
     let refused = run(&["put", "k", "w", "--if-absent"], "", 1, &["summary"]);
     assert_eq!(refused[0]["written"], false);
     let sum = run(&["incr", "n", "7"], "", 0, &["summary"]);
     assert_eq!(sum[0]["value"], 7);
     run(&["del", "n"], "", 0, &["summary"]);
+
     run(&["ttl", "k"], "", 0, &["summary"]);
     run(&["ttl", "no"], "", 1, &["absent", "summary"]);
     run(&["keyspaces"], "", 0, &["keyspace", "summary"]);
     run(&["changes", "--since", "now"], "", 0, &["op", "summary"]);
+
     run(&["apply"], &apply, 0, &["summary"]);
     run(&["apply", "--ack", "--batch", "2"], &apply, 0, &["ack", "ack", "summary"]);
     run(&["del", "k"], "", 0, &["summary"]);
+
     let got = run(&["get", "a", "no", "b"], "", 1, &["value", "absent", "value", "summary"]);
     assert_eq!((&got[0]["key"], &got[0]["value"]), (&"a".into(), &"1".into()));
     assert_eq!((&got[3]["found"], &got[3]["absent"]), (&2.into(), &1.into()));
@@ -54,19 +59,23 @@ fn every_command_prints_objects_and_a_summary() {
     run(&["scan", "--keys-only", "--limit", "1"], "", 0, &["entry", "summary"]);
     let count = run(&["scan", "--count"], "", 0, &["summary"]);
     assert_eq!(count[0]["records"], 3);
+
     run(&["lsm"], "", 0, &["summary"]);
     run(&["flush"], "", 0, &["summary"]);
     run(&["checkpoint", copy], "", 0, &["summary"]);
     run(&["backup", backups], "", 0, &["summary"]);
     run(&["restore", backups, "--db", restored], "", 0, &["summary"]);
+
     run(&["lsm"], "", 0, &["level", "table", "summary"]);
     run(&["lsm", "--to", "a"], "", 0, &["level", "summary"]);
     run(&["compact"], "", 0, &["summary"]);
     run(&["stats"], "", 0, &["summary"]);
+
     run(&["dump"], "", 0, &["dump", "entry", "entry", "entry", "summary"]);
     run(&["load", "-"], "x\ty\n", 0, &["summary"]);
     run(&["load", "--sorted", "-"], "x\ty\n", 0, &["summary"]);
     run(&["load", "--lenient", "-"], "x\ty\nz\n", 6, &["skipped", "summary"]);
+
     run(&["man"], "", 0, &["page", "summary"]);
     run(&["completions", "bash"], "", 0, &["page", "summary"]);
 }
@@ -277,22 +286,26 @@ fn the_numbers_of_lsm_and_stats_add_up() {
     let empty = place.run(["stats", "--json"]).expect(0).objects();
     assert_eq!((&empty[0]["tables"], &empty[0]["write_amplification"]), (&0.into(), &Value::Null));
     assert_eq!(empty[0]["memtable_entries"], 2);
+
     for _ in 0..2 {
         place.run(["flush"]).expect(0);
         place.run(["put", "a", "3"]).expect(0);
     }
     place.run(["del", "b"]).expect(0);
     place.run(["flush"]).expect(0);
+
     let stats = place.run(["stats", "--json"]).expect(0).objects().remove(0);
     let tree = place.run(["lsm", "--json"]).expect(0).objects();
     let (summary, before) = tree.split_last().expect("a summary");
     let of_kind = |kind: &str| before.iter().filter(|it| it["t"] == kind).collect::<Vec<_>>();
     let (levels, tables) = (of_kind("level"), of_kind("table"));
+
     assert_eq!((levels.len(), &levels[0]["runs"], &levels[0]["tables"]), (1, &3.into(), &3.into()));
     for name in ["bytes", "raw_bytes", "entries", "tombstones"] {
         assert_eq!(levels[0][name], summary[name], "{name}");
     }
     assert_eq!((tables.len(), &stats["tables"], &summary["tables"]), (3, &3.into(), &3.into()));
+
     let sum =
         |name: &str| tables.iter().map(|table| table[name].as_u64().expect(name)).sum::<u64>();
     // Keys and values: a1 b22 and a3, the later a3, and the tombstone's key.
@@ -304,9 +317,11 @@ fn the_numbers_of_lsm_and_stats_add_up() {
     );
     assert_eq!((&stats["tombstones"], sum("tombstones")), (&1.into(), 1));
     assert_eq!((&stats["last_seq"], &stats["flushes"]), (&5.into(), &3.into()));
+
     let rounded = |ratio: f64| (ratio * 100.0).round() / 100.0;
     let write = sum("bytes") as f64 / sum("raw_bytes") as f64;
     assert_eq!(stats["write_amplification"].as_f64(), Some(rounded(write)));
+
     let largest = tables.iter().filter_map(|table| table["bytes"].as_u64()).max().expect("one");
     // The estimate assumes that the tombstone deletes one of the two entries of the largest
     // SSTable.

@@ -8,6 +8,7 @@ use crate::support::process::Command;
 fn every_command_uses_the_given_keyspace() {
     let place = TestDir::with(&[("ada", "plain")]);
     let users = |words: &[&str]| place.run([&["--in", "users"], words].concat());
+
     users(&["put", "ada", "1"]).expect(0).quietly();
     users(&["put", "ada", "2", "--if-absent"]).expect(1);
     users(&["incr", "ada", "4"]).expect(0).prints("5\n");
@@ -16,6 +17,7 @@ fn every_command_uses_the_given_keyspace() {
     users(&["scan", "--from", "a"]).expect(0).prints("ada\t5\n");
     users(&["get", "ada"]).expect(0).prints("5\n");
     place.run(["scan"]).expect(0).prints("ada\tplain\n");
+
     place.run(["flush"]).expect(0);
     assert!(users(&["find", "ada"]).expect(0).text().starts_with("[users] ada\t#"));
     assert_eq!(place.run(["find", "ada"]).expect(0).text().lines().count(), 1);
@@ -23,12 +25,15 @@ fn every_command_uses_the_given_keyspace() {
     assert!(place.run(["du", "--by-prefix", "0"]).expect(0).text().contains("\t[users] \n"));
     assert!(place.run(["lsm"]).expect(0).text().contains("ada .. [users] ada"));
     place.run(["keyspaces"]).expect(0).prints("default\nusers\n");
+
     users(&["del", "--from", "a"]).expect(0);
     users(&["scan", "--keys-only"]).expect(0).prints("\n");
+
     place.run(["keyspaces", "--drop", "user"]).expect(1).stderr_has("not found: user");
     place.run(["keyspaces", "--drop", "users"]).expect(0);
     place.run(["keyspaces"]).expect(0).prints("default\n");
     users(&["get", ""]).expect(1);
+
     // Commands that do not work on a keyspace refuse `--in`, and reading does not create a
     // keyspace.
     users(&["check"]).expect(2).stderr_has("--in does not apply");
@@ -66,6 +71,7 @@ fn a_dump_restores_keyspaces_expiry_times_and_tags() {
         {\"op\":\"put\",\"keyspace\":\"us ers\",\"key_b64\":\"//8=\",\"value\":\"3\",\"tag\":255}\n\
         {\"op\":\"put\",\"key_b64\":\"//8C\",\"value\":\"looks like a keyspace\"}\n";
     place.feed(&["apply"], operations).expect(0);
+
     for format in ["ndjson", "csv", "tsv"] {
         let dumped = place.run(["dump", "--format", format]).expect(0);
         for sorted in [&["load", "-"][..], &["load", "--sorted", "-"]] {
@@ -75,9 +81,11 @@ fn a_dump_restores_keyspaces_expiry_times_and_tags() {
             let (a, b) = (place.db(), copy.db());
             let (a, b) = (a.to_str().expect("text"), b.to_str().expect("text"));
             place.run(["diff", a, b]).expect(0);
+
             copy.run(["put", "t", "1"]).expect(0);
             place.run(["diff", a, b]).expect(1).prints("~ t\t1 -> 1, other attributes\n");
         }
+
         let users = place.run(["--in", "us ers", "dump", "--format", format]).expect(0);
         let copy = TestDir::new();
         copy.feed(&["--in", "others", "load", "-"], &users.out).expect(0).stderr_has("2 records");
@@ -93,20 +101,24 @@ fn the_dump_tools_name_keyspaces_by_number() {
     place.run(["--in", "users", "put", "ada", "1", "--ttl", "1h"]).expect(0);
     place.run(["--in", "users", "del", "--from", "b"]).expect(0);
     place.run(["--in", "users", "del", "--prefix", "c"]).expect(0);
+
     let tool = |name: &str, words: &[&str]| {
         let mut command = Command::new(name);
         let output = command.current_dir(place.db()).args(words).output().expect("it runs");
         String::from_utf8(output.stdout).expect("text")
     };
+
     let log = tool("beach-walDump", &["--ops", "."]);
     for shown in
         ["#2\"ada\"#2,PUTWITH = \"1\" until 20", "#2\"b\"#3,DELRANGE to the end", "up to \"d\""]
     {
         assert!(log.contains(shown), "{shown}: {log}");
     }
+
     let shown =
         |key: &str| tool("beach-walDump", &["--key", key, "."]).matches(" batch ok").count();
     assert_eq!((shown("ada"), shown("b"), shown("ca"), shown("a")), (1, 1, 2, 0));
+
     place.run(["flush"]).expect(0);
     let table = std::fs::read_dir(place.db()).expect("the store").find_map(|entry| {
         let name = entry.expect("an entry").file_name().into_string().expect("text");
@@ -115,6 +127,7 @@ fn the_dump_tools_name_keyspaces_by_number() {
     let table = table.expect("a table");
     assert!(tool("beach-sstDump", &["get", &table, "ada"]).contains("is not in the table"));
     assert!(tool("beach-sstDump", &["get", "--in", "#2", &table, "ada"]).contains("PUTWITH"));
+
     // Given a store's directory, `get` searches only the SSTables that may hold the key.
     place.run(["put", "other", "1"]).expect(0);
     place.run(["flush"]).expect(0);
@@ -268,6 +281,7 @@ fn prefixes_end_at_a_separator_and_the_largest_come_first() {
     let place =
         TestDir::with(&[&pairs[..], &[("d:1", &longer), ("d:1", "1"), ("e", "1")]].concat());
     place.run(["--in", "users", "put", "b:1", &long]).expect(0);
+
     let rows = |more: &[&str]| {
         let ran = place.run([&["du", "--json", "--by-prefix"], more].concat()).expect(0);
         crate::inspect::schema::assert_valid("du", ran.text());
@@ -283,14 +297,17 @@ fn prefixes_end_at_a_separator_and_the_largest_come_first() {
         };
         rows.map(row).collect::<Vec<_>>().join(" ")
     };
+
     assert_eq!(rows(&[":"]), "d:=1 usersb:=1 b:=4 =3");
     assert_eq!(rows(&[":", "--depth", "2"]), "d:=1 usersb:=1 b:=2 =3 b:1:=1 b:3:=1");
     assert_eq!(rows(&[":", "--limit", "1"]), "d:=1 3=8");
     assert_eq!(rows(&["1", "--limit", "2"]), "d=1 usersb=1 4=7");
+
     let ran = place.run(["du", "--by-prefix", ":"]).expect(0);
     let lines: Vec<&str> = ran.text().lines().collect();
     assert!(lines[1].split_whitespace().eq("1007 B 1 4 B 1003 B 100 d:".split(' ')), "{lines:?}");
     assert!(lines[2].ends_with("[users] b:") && lines[4].ends_with("(no separator)"), "{lines:?}");
+
     place.run(["du", "--by-prefix", ""]).expect(2).stderr_has("takes a separator");
     place.run(["du", "--by-prefix", "2", "--depth", "2"]).expect(2).stderr_has("needs a separator");
 }

@@ -124,6 +124,7 @@ fn a_condition_that_does_not_hold_changes_nothing() {
         .expect(1)
         .prints("")
         .stderr_has("lock already exists");
+
     place
         .run(["put", "lock", "bob", "--if-equals", "eve"])
         .expect(1)
@@ -131,6 +132,7 @@ fn a_condition_that_does_not_hold_changes_nothing() {
     place.run(["get", "lock"]).expect(0).prints("ada\n");
     place.run(["put", "lock", "bob", "--if-equals", "ada"]).expect(0);
     place.run(["put", "lock", "x", "--if-equals", "bob", "--if-absent"]).expect(2);
+
     place.run(["incr", "n"]).expect(0).prints("1\n");
     place.run(["incr", "n", "-5"]).expect(0).prints("-4\n");
     place
@@ -138,6 +140,7 @@ fn a_condition_that_does_not_hold_changes_nothing() {
         .expect(2)
         .stderr_has("cannot increment the non-integer value of \"lock\"");
     place.run(["incr", "n", "many"]).expect(2);
+
     place.run(["scan"]).expect(0).prints("lock\tbob\nn\t-4\n");
 }
 
@@ -150,20 +153,24 @@ fn ranges_are_deleted_and_shown() {
         place.run(["put", key, "1"]).expect(0);
     }
     place.run(["flush"]).expect(0);
+
     place.run(["del", "a", "b"]).expect(0).prints("").quietly();
     place.run(["del", "--prefix", "order:"]).expect(0).prints("").stderr_has("rewind");
     place.run(["del", "--from", "q", "--to", "r"]).expect(0).prints("").stderr_has("rewind");
+
     place.run(["del"]).expect(2);
     // An unset variable in a script must not delete everything.
     for option in ["--prefix", "--from", "--to"] {
         place.run(["del", option, ""]).expect(2).stderr_has("is empty");
     }
+
     place.run(["scan"]).expect(0).prints("p\t1\nr\t1\n");
     let shadowed = place.run(["find", "order:1"]).expect(0);
     assert!(shadowed.text().contains("shadowed by range delete #10"), "{}", shadowed.text());
     let found = place.run(["find", "q", "--json"]).expect(0).objects();
     assert_eq!(found.iter().find(|it| it["kind"] == "put").expect("it")["deleted_by"], 11);
     place.run(["explain", "get", "order:2"]).expect(1);
+
     place.run(["check"]).expect(0);
     place.run(["flush"]).expect(0);
     place.run(["check"]).expect(0);

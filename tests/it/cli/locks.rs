@@ -163,6 +163,7 @@ fn a_killed_holder_leaves_the_lock_free() {
 fn readers_work_while_another_process_writes() {
     let rounds = by_tier(3, 15);
     let place = TestDir::with(&[("k0000", "v")]);
+
     std::thread::scope(|scope| {
         let ((has_read, reads), place) = (std::sync::mpsc::sync_channel(0), &place);
         let writer = scope.spawn(move || {
@@ -175,6 +176,7 @@ fn readers_work_while_another_process_writes() {
                 place.run(["flush", "--wait", "60"]).expect(0);
             }
         });
+
         let mut seen = 0;
         while !writer.is_finished() {
             let ran = place.run(["scan", "--count", "-q"]).expect(0).quietly();
@@ -185,6 +187,7 @@ fn readers_work_while_another_process_writes() {
             let _ = has_read.try_send(());
         }
     });
+
     place.run(["scan", "--count"]).expect(0).prints(format!("{}\n", 20 * rounds));
 }
 

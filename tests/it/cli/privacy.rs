@@ -31,6 +31,7 @@ fn copies_and_new_files_are_as_private_as_the_store() {
     ] {
         let place = TestDir::new();
         script(&place, &format!("beach put a 1; {chmod}; {COPIES}"));
+
         for dir in ["copy", "existing", "backups", "restored", "repaired"] {
             assert_eq!(mode(&place, dir), of_dirs, "{chmod}: {dir}");
         }
@@ -44,6 +45,7 @@ fn copies_and_new_files_are_as_private_as_the_store() {
         ] {
             assert_eq!(mode(&place, file), of_files, "{chmod}: {file}");
         }
+
         if chmod.ends_with('*') {
             script(&place, "find . -type f -perm -004 ! -path ./backups/LOCK").prints("");
         }

@@ -179,6 +179,7 @@ fn the_printed_command_undoes_a_range_delete_and_nothing_else() {
     let pairs = [("-q1", "1"), ("a\\b", "2"), ("it's $x", "3"), ("m\n1", "4"), ("z", "5")];
     with_and_without_a_server(&pairs, |place| {
         place.run(["--in", "users", "put", "ada", "6"]).expect(0);
+
         for (selection, said) in [
             (&["--prefix=-q"][..], "with the prefix \"-q\""),
             (&["--prefix", "it's $"], "with the prefix \"it's $\""),
@@ -190,13 +191,16 @@ fn the_printed_command_undoes_a_range_delete_and_nothing_else() {
             place.run(["put", "z", "after"]).expect(0);
             let expected = dump();
             place.run(["put", "z", "before"]).expect(0);
+
             let deleted = RunResult::of(place.beach().arg("del").args(selection));
             let deleted = deleted.expect(0).prints("").stderr_has(said);
             place.run(["put", "z", "after"]).expect(0);
             assert_ne!(dump(), expected, "{selection:?}");
+
             undo(&deleted);
             assert_eq!(dump(), expected, "{}", deleted.err);
         }
+
         for selection in [["--from", "b", "--to", "a"], ["--in", "nobody", "--to", "a"]] {
             let deleted = RunResult::of(place.beach().arg("del").args(selection)).expect(0);
             assert!(!deleted.err.contains("rewind"), "{}", deleted.err);

@@ -93,6 +93,7 @@ fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
     let mut rng = SplitMix64::new(1);
     let place = random_store(&mut rng)?;
     let dir = place.0.path();
+
     let mut tombstones = 0;
     for (program, kind) in
         [("beach-walDump --old --ops", "op"), ("beach-sstDump --entries", "entry")]
@@ -110,6 +111,7 @@ fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
                 }
             };
             options.extend(keyspace.map(|name| format!(" --keyspace {name}")));
+
             let range = Range { from: prefix, to, keyspace };
             let expected: Vec<_> = all.iter().filter(|it| range.overlaps(it)).cloned().collect();
             tombstones +=
@@ -119,10 +121,12 @@ fn a_selection_shows_exactly_its_part_of_the_whole_dump() -> Result<()> {
                 expected,
                 "{options}"
             );
+
             let first = objects(dir, &format!("{program} {options} --limit 3 db"), kind);
             assert_eq!(first, expected[..expected.len().min(3)], "{options}");
         }
     }
+
     assert!(tombstones > 0, "no range tombstone started before a selection");
     Ok(())
 }
@@ -260,11 +264,13 @@ fn the_files_of_another_engine_have_the_same_selection() {
             );
         }
     }
+
     // This WAL was written before its column family had timestamps.
     for options in ["--ops", "--prefix customer:00003"] {
         let ops = objects(&dir, &format!("beach-walDump --old {options} timestamps-on-wal"), "op");
         assert!(ops.iter().any(|op| op["kind"] == "del_range"), "{options}");
     }
+
     assert_eq!(seqnos(&objects(&dir, "beach-walDump --last 2 base", "op")), [436, 437]);
     assert_valid("wal-foreign", run(&dir, "beach-walDump --stats --json base").expect(0).text());
     let edits = objects(&dir, "beach-manifest --in blobs base", "edit");

@@ -15,16 +15,19 @@ fn the_store_is_named_by_option_or_variable() {
         variable.map(|dir| command.env("BEACH_DB", dir));
         RunResult::of(&mut command)
     };
+
     let [db_flag, verb, key] = ["--db", "get", "k"].map(std::ffi::OsStr::new);
     let db = db.as_os_str();
     for line in [[db_flag, db, verb, key], [verb, db_flag, db, key], [verb, key, db_flag, db]] {
         get(&line, None).expect(0).prints("option\n");
         get(&line, Some(&env)).expect(0).prints("option\n");
     }
+
     get(&[verb, key], Some(&env)).expect(0).prints("variable\n");
     for none in [None, Some(std::path::Path::new(""))] {
         get(&[verb, key], none).expect(2).prints("").stderr_has("--db DIR").stderr_has("BEACH_DB");
     }
+
     // Other global options also work in either position.
     for line in [["--enc", "hex", "get", "6b"], ["get", "6b", "--enc", "hex"]] {
         place.run(line).expect(0).prints("6f7074696f6e\n");
@@ -107,10 +110,12 @@ fn readers_change_nothing() {
     let place = TestDir::with(&[("a", "1"), ("b", "2")]);
     place.run(["flush"]).expect(0);
     place.run(["put", "c", "3"]).expect(0);
+
     for killed in [false, true] {
         if killed {
             drop(place.hold_lock());
         }
+
         let before = place.file_states();
         for words in [
             &["get", "a", "c"][..],

@@ -69,6 +69,7 @@ fn colors_follow_the_terminal_the_environment_and_the_color_option() {
     if !is_available() {
         return;
     }
+
     let (_place, db) = store();
     for words in [&["--db", &db, "lsm"][..], &["get", "--help"]] {
         for (variables, is_colored) in [
@@ -80,10 +81,12 @@ fn colors_follow_the_terminal_the_environment_and_the_color_option() {
             let text = shown(words, variables);
             assert_eq!(text.contains("\x1b["), is_colored, "{words:?} {variables:?}: {text}");
         }
+
         let never = shown(&[&["--color", "never"], words].concat(), &[]);
         assert!(!never.contains("\x1b["), "{never}");
         let last = shown(&[words, &["--color", "never"]].concat(), &[]);
         assert!(!last.contains("\x1b["), "{last}");
+
         let piped = |color: &str| {
             let output = Command::new(BEACH).arg(color).args(words).output().expect("it runs");
             String::from_utf8(output.stdout).expect("text").contains("\x1b[")

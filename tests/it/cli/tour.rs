@@ -13,10 +13,12 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
     let mut command = bare();
     command.arg("tour").current_dir(place.0.path()).env("TMPDIR", place.0.path());
     let ran = RunResult::of(&mut command).expect(0).quietly();
+
     // The limit is meant for optimised code.
     if cfg!(feature = "full-tests") {
         assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
     }
+
     for text in [
         "1. Load the Unicode character database",
         "34924 pairs",
@@ -43,6 +45,7 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
     ] {
         assert!(ran.text().contains(text), "{text:?} is not in\n{}", ran.text());
     }
+
     assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 0);
 }
 

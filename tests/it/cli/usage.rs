@@ -30,6 +30,7 @@ fn completions_and_manual_pages_are_generated() {
         let mut shell = Command::new("bash");
         RunResult::of(shell.args(["-n", "/dev/stdin"]).write_stdin(script)).expect(0).quietly();
     }
+
     // zsh reads only one `#compdef` line per file, so that line must list all five programs.
     let script = run(&["completions", "zsh"]).expect(0);
     assert!(
@@ -39,6 +40,7 @@ fn completions_and_manual_pages_are_generated() {
     );
     assert_eq!(script.text().matches("#compdef").count(), 1);
     run(&["completions", "dos"]).expect(2);
+
     for page in [&["man"][..], &["man", "scan"]] {
         let ran = run(page).expect(0).quietly();
         assert!(ran.text().contains(".TH") && ran.text().contains("beach"));
@@ -47,6 +49,7 @@ fn completions_and_manual_pages_are_generated() {
     let put = run(&["man", "put"]).expect(0);
     assert!(put.text().contains(".SH SYNOPSIS\nbeach put [OPTIONS] <KEY>"), "{}", put.text());
     run(&["man", "nope"]).expect(2).stderr_has("nope");
+
     let dir = tempfile::tempdir().expect("a directory");
     let pages = dir.path().join("man1");
     run(&["man", "--dir", pages.to_str().expect("text")]).expect(0).stderr_has("manual pages");

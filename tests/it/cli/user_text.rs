@@ -19,6 +19,7 @@ fn no_output_has_raw_control_characters() {
     if !terminal::is_available() {
         return;
     }
+
     let place = TestDir::new();
     let dir = place.path(CONTROLS);
     let (dir, json) = (dir.to_str().expect("text"), serde_json::json!([CONTROLS]).to_string());
@@ -27,15 +28,18 @@ fn no_output_has_raw_control_characters() {
         command.args(words).env("NO_COLOR", "1").env("BEACH_DB", dir);
         assert_harmless(&terminal::run(command).1, words);
     };
+
     check(BEACH, &["get", "k"]);
     check(BEACH, &["put", CONTROLS, &json]);
     check(BEACH, &["--json", "--in", "a\u{202e}b", "put", "k", CONTROLS]);
     check(BEACH, &["--json", "flush"]);
     check(BEACH, &["--json", "put", "again", CONTROLS]);
+
     std::fs::write(format!("{dir}/{CONTROLS}.sst"), "stray").expect("a file");
     let sheet = place.file("sheet.csv", format!("a,{CONTROLS}\n1,2\n"));
     let dump = place.file("dump.tsv", format!("#beach-dump version={CONTROLS}\n"));
     let (backups, copy) = (format!("{dir}-backups"), format!("{dir}-copy"));
+
     for words in [
         &["get", CONTROLS][..],
         &["get", CONTROLS, "--decode", "json"],
@@ -63,6 +67,7 @@ fn no_output_has_raw_control_characters() {
     ] {
         check(BEACH, words);
     }
+
     check(env!("CARGO_BIN_EXE_beach-walDump"), &["--ops", dir]);
     check(env!("CARGO_BIN_EXE_beach-sstDump"), &["--entries", dir]);
     check(env!("CARGO_BIN_EXE_beach-manifest"), &[dir]);

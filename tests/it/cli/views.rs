@@ -74,6 +74,7 @@ fn realistic_writes(db: &Db) -> Result<()> {
     let order = |number: u64| format!("tenant/acme-industries/orders/2026/{number:08}/document");
     let logins = db.keyspace("logins")?;
     let readings = db.keyspace("readings")?;
+
     for round in 0..2 {
         let mut batch = WriteBatch::new();
         for number in round * 3 + 1..round * 3 + 5 {
@@ -90,12 +91,14 @@ fn realistic_writes(db: &Db) -> Result<()> {
             );
             batch.put(readings.key(u128::from(number).to_be_bytes()), "21.5");
         }
+
         batch.put("city:東京", "open").delete_range(order(30)..order(40));
         db.write(batch, Durability::Sync)?;
         if round == 0 {
             db.flush()?;
         }
     }
+
     Ok(())
 }
 
@@ -169,8 +172,10 @@ fn the_tour_and_the_reports_fit_a_terminal_of_80_columns() -> Result<()> {
     if !terminal::is_available() {
         return Ok(());
     }
+
     let place = store(realistic_writes)?;
     let key = "tenant/acme-industries/orders/2026/00000017/document";
+
     for line in
         ["tour", "explain", &format!("explain get {key}"), "lsm", "find --values --prefix t"]
     {
@@ -181,6 +186,7 @@ fn the_tour_and_the_reports_fit_a_terminal_of_80_columns() -> Result<()> {
             ("NO_COLOR", "1"),
             ("LANG", "C.UTF-8"),
         ]);
+
         let (_, text) = terminal::run(command);
         let wide: Vec<_> = text.lines().filter(|row| row.trim_end().chars().count() > 80).collect();
         assert!(wide.is_empty() && text.lines().count() > 2, "{line}: {wide:#?}");
@@ -190,6 +196,7 @@ fn the_tour_and_the_reports_fit_a_terminal_of_80_columns() -> Result<()> {
             );
         }
     }
+
     Ok(())
 }
 
@@ -221,12 +228,14 @@ fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
     let transcript = fs::read_to_string(fixture("golden/piped.txt")).expect("the transcript");
     let commands: Vec<_> = transcript.split("\n$ ").skip(1).collect();
     assert!(commands.len() > 10, "{}", commands.len());
+
     for command in commands {
         let (line, expected) = command.split_once('\n').expect("a command and its output");
         let printed = |more: &str| {
             let ran = run(&fixture(""), &format!("{line}{more}"), 80).expect(0);
             without_explanations(ran.text())
         };
+
         let (plain, expected) = (printed(""), without_explanations(expected));
         if line.starts_with("beach-walDump") && !line.contains("--") {
             let frames = plain.split_inclusive('\n').filter(|it| !it.starts_with("    "));

@@ -39,21 +39,26 @@ fn a_watch_switches_between_the_files_and_a_server() {
     let idle = step(watch, || (), |_| true);
     assert_eq!((&idle["source"], &idle["writes_per_s"]), (&"files".into(), &0.0.into()));
     assert!(["reads_per_s", "stalls", "stalled_us"].iter().all(|it| idle[it].is_null()), "{idle}");
+
     place.run(["del", "x", "y", "z"]).expect(0);
     let written = step(watch, || (), |it| it["last_seq"] == 4);
     let number = |name: &str| written[name].as_f64().expect("a number");
     assert_eq!((number("writes_per_s") * number("seconds")).round(), 3.0);
+
     place.run(["flush"]).expect(0);
     step(watch, || (), |it| it["flushes"] == 1);
+
     for hangs in [true, false] {
         let server = ServerProcess::start(&place.db(), &[]);
         let mut client = server.connect();
         let is_reading = |it: &Value| it["reads_per_s"].as_f64().is_some_and(|rate| rate > 0.0);
         let read = step(watch, || drop(client.call(&["GET", "a"])), is_reading);
         assert_eq!((&read["source"], &read["stalls"]), (&"server".into(), &0.into()));
+
         // The watch's own requests are not counted.
         step(watch, || (), |it| it["reads_per_s"] == 0.0 && it["slowest_us"].is_null());
         step(watch, || drop(client.call(&["SET", "a", "2"])), |it| it["slowest_us"].is_u64());
+
         let signal = if hangs { Signal::STOP } else { Signal::KILL };
         server.process.signal(signal);
         step(watch, || (), |it| it["source"] == "files" && it["reads_per_s"].is_null());
@@ -106,26 +111,31 @@ fn a_missing_keyspace_is_reported() {
     for name in ["audio", "audit", "prices"] {
         place.run(["--in", name, "put", "a", "1"]).expect(0);
     }
+
     let db = place.db().display().to_string();
     let told = |name: &str, line: &str, code| {
         let words = line.split(' ').map(|word| if word == "STORE" { db.as_str() } else { word });
         let ran = place.run(["--in", name].into_iter().chain(words)).expect(code);
         ran.err.matches(&format!("has no keyspace {name}; the nearest name is audit\n")).count()
     };
+
     assert_eq!(told("audti", "compact", 0), 1);
     assert_eq!(told("AUDIT", "diff STORE STORE", 0), 2);
     place.run(["keyspaces", "--drop", "price"]).expect(1).stderr_has("the nearest name is prices");
+
     for is_served in [false, true] {
         let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
         for line in ["scan", "dump", "lsm", "del a"] {
             assert_eq!(told("audti", line, 0), 1, "{line}");
         }
+
         let conditional = ["del a --if-equals 1", "put a 2 --if-equals 1"];
         for line in
             ["get a", "exists a", "ttl a", "find a", "explain get a"].iter().chain(&conditional)
         {
             assert_eq!(told("audti", line, 1), 1, "{line}");
         }
+
         place.run(["--in", "audti", "get", "a", "-q"]).expect(1).quietly();
         for name in ["audit", "default", "#2"] {
             place.run(["--in", name, "get", "none", "--json"]).expect(1).quietly();
@@ -141,11 +151,13 @@ fn a_get_is_explained_by_the_server() {
     place.run(["put", "e", "5", "--ttl", "0s"]).expect(0);
     place.run(["flush"]).expect(0);
     place.run(["del", "c", "--prefix", "d"]).expect(0);
+
     let explain = |key: &str| {
         let ran = place.run(["explain", "get", key, "--json"]);
         assert_valid("explain-get", ran.text());
         (ran.code, ran.objects())
     };
+
     let steady = |key: &str| {
         let (code, mut objects) = explain(key);
         for object in objects.iter_mut().filter_map(Value::as_object_mut) {
@@ -159,10 +171,12 @@ fn a_get_is_explained_by_the_server() {
         }
         (code, objects)
     };
+
     let keys = ["b", "bb", "c", "d", "e", "z"];
     let alone = keys.map(steady);
     let _server = ServerProcess::start(&place.db(), &[]);
     assert_eq!(keys.map(steady), alone);
+
     let (_, again) = explain("b");
     assert_eq!((&again[1]["cached"], &again[2]["served"]), (&true.into(), &true.into()));
     place.run(["explain", "get", "b"]).expect(0).stderr_has("stats --watch");

@@ -59,6 +59,7 @@ fn consumers_miss_no_entry() {
     let (_home, server) = served(HTTP);
     // The consumers must not get the entries of a neighbouring append log.
     server.connect().call(&["LOGADD", "log:dead:", "neighbour"]);
+
     let count = AtomicUsize::new(0);
     let write = |is_http: bool| {
         let mut client = server.connect();
@@ -72,6 +73,7 @@ fn consumers_miss_no_entry() {
         };
         values.map(add).collect::<Vec<_>>()
     };
+
     std::thread::scope(|scope| {
         let followers = [(); 3].map(|()| scope.spawn(|| follow(&server, 320)));
         let writers: Vec<_> = (0..8).map(|n| scope.spawn(move || write(n % 2 == 0))).collect();
@@ -95,6 +97,7 @@ fn an_append_log_never_reuses_a_key() {
         number += 1;
         assert_eq!(append(server, query, "v"), Some(entry(number)));
     };
+
     // These keys have the prefix but are not entries of the append log.
     server.connect().call(&[
         "MSET",
@@ -107,6 +110,7 @@ fn an_append_log_never_reuses_a_key() {
         "log:z",
         "",
     ]);
+
     add(&server, "");
     for loss in [&["DEL", &entry(1)][..], &["DELRANGE", "log:", "log;"], &["FLUSHALL"]] {
         server.connect().call(loss);
@@ -114,12 +118,14 @@ fn an_append_log_never_reuses_a_key() {
         until("it expires", || {
             (server.connect().call(&["KEYS", "log:00000*"]) == "*0\r\n").then_some(())
         });
+
         assert_eq!(beach(&dir, &["compact"]).0, 0);
         add(&server, "?ttl=1ms");
         drop(server);
         server = ServerProcess::start(&dir, HTTP);
         add(&server, "");
     }
+
     // Each keyspace has its own numbering, and a prefix need not be text.
     let other = http_call(&server, "POST /v1/keys/%FF?in=a+b", "there");
     assert_eq!(other.header("location"), "/v1/keys/%FF00000000000000000001?in=a%20b");
@@ -128,6 +134,7 @@ fn an_append_log_never_reuses_a_key() {
     assert_eq!(http_call(&server, "POST /v1/keys/log:\nIf-None-Match: *", "").status, 400);
     assert!(server.connect().call(&["LOGADD", &"k".repeat(65_500), "v"]).contains("longer"));
     drop(server);
+
     // The numbering continues without a server, and also in a copy that has only the entries.
     let (dump, line) = (home.path().join("dump"), home.path().join("line"));
     std::fs::write(&dump, beach(&dir, &["dump"]).1).expect("a file");
@@ -149,6 +156,7 @@ fn a_waiting_consumer_does_not_poll() {
         let all = client.call(&["INFO", "commandstats"]);
         all.split_once("cmdstat_range:calls=").map(|(_, rest)| rest[..2].to_owned())
     };
+
     std::thread::scope(|scope| {
         let follower = scope.spawn(|| follow(&server, 1));
         until("it waits", || ranges(&mut client));
@@ -157,12 +165,15 @@ fn a_waiting_consumer_does_not_poll() {
             client.call(&["SET", "elsewhere", "1"]);
         }
         assert_eq!(info_counter(&mut client, "total_commands_processed"), before + 201);
+
         client.call(&["LOGADD", "log:", "v"]);
         assert_eq!(follower.join().unwrap(), [(entry(1), "v".to_owned())]);
     });
+
     let empty =
         r#"{"t":"summary","records":0,"next":"/v1/keys?prefix=none&wait=1ms","complete":true}"#;
     assert_eq!(http_call(&server, "GET /v1/keys?prefix=none&wait=1ms", "").body.trim_end(), empty);
+
     std::thread::scope(|scope| {
         let follower = scope.spawn(|| http_call(&server, "GET /v1/keys?prefix=none&wait=1h", ""));
         until("it waits", || ranges(&mut client).filter(|calls| calls == "4,"));

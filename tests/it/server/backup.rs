@@ -71,6 +71,7 @@ fn a_backup_of_a_busy_server_holds_every_acknowledged_write() {
     let backups = backups.path();
     let (home, server) = served(&["--backup-dir", text(backups)]);
     let dir = home.path().join("sand");
+
     let (answered, is_enough) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
     let mut client = server.connect();
     let write = {
@@ -90,6 +91,7 @@ fn a_backup_of_a_busy_server_holds_every_acknowledged_write() {
         }
     };
     let writer = std::thread::spawn(write);
+
     let by_client = || {
         let answer = server.connect().call(&["BACKUP"]);
         PathBuf::from(answer.split("\r\n").nth(1).unwrap_or_else(|| panic!("{answer}")))
@@ -103,6 +105,7 @@ fn a_backup_of_a_busy_server_holds_every_acknowledged_write() {
     };
     let by_command = || back_up(&dir, backups, &[]);
     let ways: [&dyn Fn() -> PathBuf; 3] = [&by_client, &by_socket, &by_command];
+
     for (index, make) in ways.iter().cycle().take(6).enumerate() {
         while answered.load(Ordering::Acquire) < 20 * (index as u64 + 1) {
             std::thread::sleep(Duration::from_millis(1));
@@ -114,6 +117,7 @@ fn a_backup_of_a_busy_server_holds_every_acknowledged_write() {
         assert_eq!(a, b);
         assert!(a[..6].parse::<u64>().expect("a number") >= before, "{before}: {}", &a[..6]);
     }
+
     is_enough.store(true, Ordering::Release);
     writer.join().expect("the writer");
 }
@@ -188,6 +192,7 @@ fn corrupt_files_are_neither_restored_nor_backed_up() {
 fn an_interrupted_backup_is_not_treated_as_a_backup() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
+
     let mut was_cut = false;
     // If processes start slowly, longer delays are needed to kill one in the middle of a backup.
     for delay in 0..400 {
@@ -203,6 +208,7 @@ fn an_interrupted_backup_is_not_treated_as_a_backup() {
         was_cut |= backups.join("unfinished").exists();
     }
     assert!(was_cut);
+
     // Simulate an unfinished backup that is complete but was never verified.
     let left = backups.join("unfinished");
     let _ = fs::remove_dir_all(&left);
@@ -211,11 +217,13 @@ fn an_interrupted_backup_is_not_treated_as_a_backup() {
         assert_eq!(beach(&backups.join(name), &["check"]).0, 0, "{name}");
         fs::remove_dir_all(backups.join(name)).expect("removed");
     }
+
     let (code, _, error) = beach(&home.path().join("then"), &["restore", text(&backups)]);
     assert!(
         code == 5 && error.contains("not a BeachDB backup: the directory contains no backups"),
         "{error}"
     );
+
     let made = back_up(&dir, &backups, &[]);
     assert_eq!(
         names(&backups),
@@ -261,12 +269,14 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
     if !chown_to_nobody(home.path()) {
         return;
     }
+
     for path in [&old, &left, &backups.join("LOCK")] {
         chown(path, Some(0), Some(0)).expect("root's again");
         // These are the permissions that the usual umask gives.
         let mode = if path.is_dir() { 0o755 } else { 0o644 };
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("permissions");
     }
+
     for round in 1..=3 {
         let mut command = beach_as_nobody(home.path());
         command.arg("--db").arg(&dir).args(["-q", "backup", "--keep", "1"]).arg(&backups);
@@ -276,11 +286,13 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
         let remains: Vec<_> = error.lines().filter(|line| line.contains("denied")).collect();
         assert_eq!(remains.len(), 2, "{error}");
         assert!(remains[0].contains("unfinished") && remains[1].contains(text(&old)), "{error}");
+
         let made = PathBuf::from(String::from_utf8(made.stdout).expect("text").trim_end());
         assert_eq!(beach(&made, &["check"]).0, 0);
         assert_eq!(names(&backups).len(), 4, "{round}: {:?}", names(&backups));
     }
     assert_eq!(beach(&old, &["check"]).0, 0);
+
     // Root can tidy up.
     back_up(&dir, &backups, &["--keep", "1"]);
     assert_eq!(names(&backups).len(), 2, "{:?}", names(&backups));

@@ -20,10 +20,12 @@ fn operation(random: &mut SplitMix64, is_first: bool) -> Value {
     let kinds = [
         "put", "put", "put", "tagged", "expired", "append", "incr", "del", "range", "tail", "head",
     ];
+
     let kind = match pick(&["expect", "absent", "typo", "", "", "", "", "", ""]) {
         kind if is_first && !kind.is_empty() => kind,
         _ => pick(&kinds),
     };
+
     let mut operation = match kind {
         "put" => json!({"op": "put", "key": key, "value": value}),
         "tagged" => json!({"op": "put", "key": key, "value": value, "tag": 3, "expires_ms": 4e12}),
@@ -38,6 +40,7 @@ fn operation(random: &mut SplitMix64, is_first: bool) -> Value {
         "absent" => json!({"op": "expect", "key": key, "absent": true}),
         _ => json!({"op": "del_range", "from": key, "end": other}),
     };
+
     if let name @ ("users" | "c#" | "#9" | "1") = pick(&["users", "c#", "#9", "1", "", "", "", ""])
     {
         operation["keyspace"] = name.into();
@@ -62,15 +65,18 @@ fn random_batches_have_the_same_effect_on_every_path() {
     let (alone, file) = (by_socket.path().join("alone"), by_socket.path().join("batch"));
     let (by_socket, by_http) = (by_socket.path().join("sand"), by_http.path().join("sand"));
     assert_eq!(beach(&alone, &["apply", "/dev/null"]).0, 0);
+
     let (mut random, mut seen) = (SplitMix64::new(52), [0; 3]);
     for _ in 0..by_tier(40, 200) {
         let lines =
             (0..=random.below(5)).map(|at| format!("{}\n", operation(&mut random, at == 0)));
         let batch = lines.collect::<String>() + "{\"op\":\"commit\"}\n";
         std::fs::write(&file, &batch).expect("a file");
+
         let words = ["apply", "-q", "--require-commit", file.to_str().expect("text")];
         let (status, printed, errors) = beach(&alone, &words);
         assert_eq!(beach(&by_socket, &words), (status, printed.clone(), errors), "{batch}");
+
         let answer = http_call(&server, "POST /v1/batch", &batch);
         assert_eq!(answer.status, [200, 412, 400][status as usize], "{batch}{}", answer.body);
         if status == 0 {
@@ -80,11 +86,13 @@ fn random_batches_have_the_same_effect_on_every_path() {
                 |it: &Value| it["key"].as_str().map_or(it["value"].to_string(), str::to_owned);
             assert_eq!(results.map(|it| shown(it) + "\n").collect::<String>(), printed, "{batch}");
         }
+
         let expected = contents(&alone);
         assert_eq!(contents(&by_socket), expected, "{batch}");
         assert_eq!(contents(&by_http), expected, "{batch}");
         seen[status as usize] += 1;
     }
+
     assert!(!seen.contains(&0), "written, unmet and refused: {seen:?}");
 }
 
@@ -100,12 +108,15 @@ fn a_change_feed_can_be_applied_through_a_server() {
         assert_eq!(status, 0, "{errors}");
         out
     };
+
     let append = "{\"op\":\"append\",\"prefix\":\"log:\",\"value\":\"\",\"keyspace\":\"events\"}\n";
     run(&source, &["--in", "users", "load"], "ada\t1\n");
     run(&source, &["apply"], &append.repeat(3));
     assert_eq!(beach(&source, &["--in", "events", "del", "--prefix", "log:"]).0, 0);
+
     let first = beach(&source, &["changes"]).1;
     run(&copy, &["apply"], &first);
+
     let commit: Value =
         serde_json::from_str(first.lines().last().expect("a commit")).expect("JSON");
     assert_eq!(beach(&source, &["keyspaces", "--drop", "users"]).0, 0);
@@ -114,6 +125,7 @@ fn a_change_feed_can_be_applied_through_a_server() {
     run(&copy, &["apply"], &beach(&source, &since).1);
     assert_eq!(contents(&copy), contents(&source));
     assert_eq!(run(&copy, &["apply"], append), "log:00000000000000000004\n");
+
     run(&copy, &["load"], "loaded\tthrough the server\n");
     assert_eq!(beach(&copy, &["get", "loaded"]).1, "through the server\n");
 }

@@ -80,17 +80,20 @@ fn applying_the_change_feed_reproduces_the_store() {
 fn consumers_receive_each_transaction_as_it_commits() {
     for durability in ["sync", "none"] {
         let (home, server) = served(&[HTTP, &["--durability", durability]].concat());
+
         let mut command = Command::new("beach");
         command
             .args(["changes", "--since", "now", "--follow", "--db"])
             .arg(home.path().join("sand"));
         let mut tool = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let printed = BufReader::new(tool.stdout.take().expect("a pipe")).lines();
+
         let both: [Box<dyn Iterator<Item = String>>; 2] = [
             Box::new(follow(&server, "since=now")),
             Box::new(printed.map(|it| it.expect("a line"))),
         ];
         let mut both = both.map(|mut lines| lines.next().map(|_| lines).expect("a position"));
+
         let mut client = server.connect();
         for round in ["1", "2"] {
             assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);

@@ -18,11 +18,13 @@ fn the_rust_redis_client_works() -> redis::RedisResult<()> {
     let (_home, server) = served(&[]);
     let client = redis::Client::open(format!("redis://127.0.0.1:{}/?protocol=resp3", server.port))?;
     let mut connection = client.get_connection()?;
+
     connection.set_ex("greeting", "hello", 100)?;
     assert_eq!(connection.get("greeting")?.as_deref(), Some("hello"));
     let answers: (i64, Option<String>) =
         redis::pipe().atomic().incr("count", 2).get("none").query(&mut connection)?;
     assert_eq!(answers, (2, None));
+
     let add = |client: redis::Client| -> redis::RedisResult<()> {
         let mut connection = client.get_connection()?;
         for _ in 0..50 {
@@ -33,6 +35,7 @@ fn the_rust_redis_client_works() -> redis::RedisResult<()> {
         }
         Ok(())
     };
+
     let threads: Vec<_> = (0..4)
         .map(|_| {
             let client = client.clone();
@@ -42,6 +45,7 @@ fn the_rust_redis_client_works() -> redis::RedisResult<()> {
     for thread in threads {
         thread.join().expect("a thread")?;
     }
+
     assert_eq!(connection.get_int("tickets")?, Some(200));
     let keys: Vec<String> = connection.scan_match("*t*")?.collect::<redis::RedisResult<_>>()?;
     assert_eq!(keys, ["count", "greeting", "tickets"]);
@@ -84,6 +88,7 @@ fn python_node_and_go_clients_work() {
     let (_home, server) = served(&[]);
     let port = server.port.to_string();
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
+
     for (interpreter, probe, script, parts) in [
         ("python3", &["-c", "import redis, django, flask_session"][..], "clients.py", 5),
         (
@@ -101,6 +106,7 @@ fn python_node_and_go_clients_work() {
         {
             continue;
         }
+
         let output = run(&script.split(' ').chain([&*port]).collect::<Vec<_>>()).expect("it runs");
         let said = String::from_utf8_lossy(&output.stdout);
         let errors = String::from_utf8_lossy(&output.stderr);
@@ -122,6 +128,7 @@ fn locks_and_rate_limits_hold_through_a_kill() {
         ServerProcess::run(command.current_dir(home.path()), false)
     };
     let mut server = start();
+
     let modules = "import 'redlock'; import 'rate-limit-redis'; import 'rate-limiter-flexible'";
     for (interpreter, probe, script, parts) in [
         ("python3", &["-c", "import redis, limits"][..], "scripts.py", 2),
@@ -132,12 +139,14 @@ fn locks_and_rate_limits_hold_through_a_kill() {
             command.args(args).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients"));
             command
         };
+
         if !require(
             clients_of(interpreter),
             command(probe).output().is_ok_and(|it| it.status.success()),
         ) {
             continue;
         }
+
         let mut job = command(&[script, &port.to_string()]);
         let mut job = job.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
         let mut said = String::new();
@@ -149,6 +158,7 @@ fn locks_and_rate_limits_hold_through_a_kill() {
                 writeln!(job.stdin.as_mut().expect("its input")).expect("it listens");
             }
         }
+
         assert!(job.wait().expect("it ends").success(), "{script}: {said}");
         assert_eq!((said.matches("ok:").count(), said.matches("kill").count()), (parts, 3));
     }

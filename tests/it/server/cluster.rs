@@ -170,19 +170,23 @@ fn three_servers_serve_the_same_data() {
     }
     let all = "*3\r\n$1\r\nv\r\n$1\r\nv\r\n$1\r\nv\r\n";
     assert!((1..=3).all(|it| servers.call(it, &["MGET", "k1", "k2", "k3"]) == all));
+
     // A transaction can begin at any server, and the command line goes through the server of its store.
     let mut client = servers.connect(3);
     assert_eq!(client.call(&["MULTI"]), "+OK\r\n");
     assert_eq!(client.call(&["INCR", "n"]), "+QUEUED\r\n");
     assert_eq!(client.call(&["EXEC"]), "*1\r\n:1\r\n");
+
     // A command fails with status 5 if the leader changes meanwhile.
     let got = until("a reply", || Some(servers.beach(2, &["get", "n"])).filter(|ran| ran.0 != 5));
     assert_eq!(got, (0, "1\n".to_owned(), String::new()));
+
     let leader = servers.leader();
     let figures = servers.call(leader, &["METRICS"]);
     assert!(figures.contains("beachdb_raft_leads 1\n"), "{figures}");
     let other = format!("beachdb_raft_silence_seconds{{node=\"{}\"}}", leader % 3 + 1);
     assert!(figures.contains(&other), "{figures}");
+
     servers.kill(leader);
     let other = leader % 3 + 1;
     assert_eq!(servers.call(other, &["INCR", "n"]), ":2\r\n");
@@ -243,20 +247,24 @@ fn administrator_mistakes_are_reported_and_change_nothing() {
     assert_eq!(servers.call(1, &["SET", "k", "v"]), "+OK\r\n");
     let own = format!("127.0.0.1:{}", free_port());
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
+
     // Joining fails for an empty store with a used node number, for a store that has keys, and
     // without `--join`.
     let new = servers.home.path().join("new");
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--join", &first];
     let (status, _, why) = beach(&new, &[&joins[..], &["--node", "1"]].concat());
     assert!(status == 2 && why.contains("number 1 belongs or belonged to another server"), "{why}");
+
     let full = servers.home.path().join("full");
     assert_eq!(beach(&full, &["put", "mine", "1"]).0, 0);
     let (status, _, why) = beach(&full, &[&joins[..], &["--node", "2"]].concat());
     assert!(status == 2 && why.contains("already contains keys"), "{why}");
     assert_eq!(beach(&full, &["get", "mine"]).1, "1\n");
+
     let alone = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
     let (status, _, why) = beach(&servers.home.path().join("empty"), &alone);
     assert!(status == 2 && why.contains("does not belong to a cluster yet"), "{why}");
+
     servers.kill(1);
     for words in [&["put", "k", "w"][..], &["compact"], &["serve"]] {
         let (status, _, why) = servers.beach(1, words);
@@ -265,9 +273,11 @@ fn administrator_mistakes_are_reported_and_change_nothing() {
     let (status, _, why) = servers.beach(1, &[&alone[..5], &["--bootstrap"]].concat());
     assert!(status == 2 && why.contains("start it without --bootstrap"), "{why}");
     assert_eq!(servers.beach(1, &["get", "k"]).1, "v\n", "it can be read");
+
     let (status, _, why) =
         beach(&new, &["serve", "--peer-listen", "192.0.2.1:7381", "--bootstrap"]);
     assert!(status == 2 && why.contains("--peer-ca"), "{why}");
+
     let secret = servers.home.path().join("secret");
     fs::write(&secret, "tide\n").expect("written");
     let secret = secret.to_str().expect("a name");
@@ -286,6 +296,7 @@ fn servers_authenticate_each_other_with_certificates() {
         assert_eq!(beach(home.path(), &["cert", &file(name), "--name", "127.0.0.1"]).0, 0);
     }
     fs::write(file("secret"), "tide\n").expect("written");
+
     let [cert, key, secret] = ["peers.pem", "peers.key", "secret"].map(file);
     let known = ["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &cert];
     let guarded = [&known[..], &["--password-file", &secret], &PATIENT].concat();
@@ -293,11 +304,13 @@ fn servers_authenticate_each_other_with_certificates() {
     let first = format!("127.0.0.1:{}", peer_ports[0]);
     let mut servers = TestCluster { home, peer_ports, running: vec![None, None] };
     servers.start(1, &[&guarded[..], &["--node", "1", "--bootstrap"]].concat());
+
     let own = format!("127.0.0.1:{}", servers.peer_ports[1]);
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
     let joins = [&joins[..], &["--join", &first]].concat();
     let (status, _, why) = servers.beach(2, &[&joins[..], &known].concat());
     assert!(status == 2 && why.contains("requires no password from clients"), "{why}");
+
     let [cert, key] = ["strangers.pem", "strangers.key"].map(|it| servers.home.path().join(it));
     let [cert, key] = [&cert, &key].map(|it| it.to_str().expect("a name"));
     let stranger = ["--tls-cert", cert, "--tls-key", key, "--peer-ca", cert];
@@ -305,6 +318,7 @@ fn servers_authenticate_each_other_with_certificates() {
         let (status, _, why) = servers.beach(2, &[&joins[..], words].concat());
         assert!(status == 2 && why.contains("cannot join the cluster"), "{words:?} {why}");
     }
+
     servers.start(2, &[&guarded[..], &["--node", "2", "--join", &first]].concat());
     servers.wait_for_voters(2);
     assert_eq!(servers.beach(2, &["put", "k", "v"]).0, 0);
@@ -343,12 +357,14 @@ fn peer_certificates_with_host_names_can_be_renewed() {
     for name in ["old", "new"] {
         assert_eq!(beach(home.path(), &["cert", &file(name), "--name", "localhost"]).0, 0);
     }
+
     let [cert, key] = ["used.pem", "used.key"].map(file);
     let use_files = |name: &str| {
         fs::copy(file(&format!("{name}.pem")), &cert).expect("a copy");
         fs::copy(file(&format!("{name}.key")), &key).expect("a copy");
     };
     use_files("old");
+
     let ports = [free_port(), free_port()];
     let start = |number: usize, words: &[&str]| {
         let own = format!("localhost:{}", ports[number - 1]);
@@ -356,9 +372,11 @@ fn peer_certificates_with_host_names_can_be_renewed() {
         let words = [&words[..], &["--tls-key", &key, "--peer-ca", &cert]].concat();
         ServerProcess::start(&home.path().join(format!("n{number}")), &words)
     };
+
     let first = format!("localhost:{}", ports[0]);
     let leader = start(1, &["--node", "1", "--bootstrap"]);
     let other = start(2, &["--node", "2", "--join", &first]);
+
     let has = |number: usize, value: &str| {
         let dir = home.path().join(format!("n{number}"));
         until("it has the value", || {
@@ -367,11 +385,13 @@ fn peer_certificates_with_host_names_can_be_renewed() {
     };
     assert_eq!(beach(&home.path().join("n1"), &["put", "k", "1"]).0, 0);
     has(2, "1");
+
     use_files("new");
     let process = rustix::process::Pid::from_child(&leader.process);
     rustix::process::kill_process(process, rustix::process::Signal::HUP).expect("it is alive");
     drop(other);
     let _other = start(2, &[]);
+
     until("both lead again", || {
         (beach(&home.path().join("n1"), &["put", "k", "2"]).0 == 0).then_some(())
     });
@@ -387,6 +407,7 @@ fn peer_certificates_with_host_names_can_be_renewed() {
 fn a_server_restored_to_an_earlier_state_is_refused() {
     let mut servers = TestCluster::new(3);
     assert_eq!(servers.call(1, &["SET", "k", "old"]), "+OK\r\n");
+
     let leader = servers.leader();
     let (back, away) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     servers.kill(back);
@@ -394,26 +415,31 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     copy_dir(&dir, &copy);
     servers.start(back, &[]);
     until("it is up to date", || (servers.beach(back, &["scan"]).1 == "k\told\n").then_some(()));
+
     servers.kill(away);
     assert_eq!(servers.call(leader, &["SET", "k", "new"]), "+OK\r\n");
     until("it has it", || (servers.beach(back, &["scan"]).1 == "k\tnew\n").then_some(()));
+
     servers.kill(leader);
     servers.kill(back);
     let kept = servers.home.path().join("kept");
     fs::rename(&dir, &kept).expect("away with it");
     copy_dir(&copy, &dir);
     servers.start(away, &[]);
+
     let own = format!("127.0.0.1:{}", servers.peer_ports[back - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     for words in [&again[..], &[&again[..], &["--check-config"]].concat()] {
         let (status, _, why) = servers.beach(back, words);
         assert!(status == 2 && why.contains(&format!("cluster remove {back}")), "{status}: {why}");
     }
+
     fs::remove_dir_all(&dir).expect("away with it");
     fs::rename(&kept, &dir).expect("back");
     servers.start(back, &[]);
     servers.start(leader, &[]);
     assert_eq!(servers.call(leader, &["GET", "k"]), "$3\r\nnew\r\n");
+
     // Now overwrite the files in place, on a follower that has replied to the current leader.
     let leader = servers.leader();
     let back = leader % 3 + 1;
@@ -421,10 +447,12 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
     servers.kill(back);
     copy_dir(&dir, &copy);
     servers.start(back, &[]);
+
     assert_eq!(servers.call(leader, &["SET", "k", "newest"]), "+OK\r\n");
     until("it has it", || (servers.beach(back, &["scan"]).1 == "k\tnewest\n").then_some(()));
     servers.kill(back);
     restore_in_place(&copy, &dir);
+
     let own = format!("127.0.0.1:{}", servers.peer_ports[back - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     let mut messages = Vec::new();
@@ -433,8 +461,10 @@ fn a_server_restored_to_an_earlier_state_is_refused() {
         assert!(status == wanted && why.contains("cluster remove"), "{status}: {why}");
         messages.push(why);
     }
+
     servers.remove_as_advised(&messages[0], back, leader);
     assert_eq!(servers.call(leader, &["GET", "k"]), "$6\r\nnewest\r\n");
+
     // A server without a quorum returns an error instead of making its clients wait forever.
     for number in 1..=3 {
         servers.kill(number);
@@ -455,10 +485,12 @@ fn a_server_with_writes_that_the_others_lost_stops() {
     let mut servers = TestCluster::new(3);
     let leader = servers.leader();
     let (back, away) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+
     let (dir, copy) = (servers.dir(back), servers.home.path().join("copy"));
     servers.kill(back);
     copy_dir(&dir, &copy);
     servers.start(back, &[]);
+
     servers.kill(away);
     let set = |servers: &TestCluster, number, key| {
         until("it is written", || {
@@ -467,12 +499,14 @@ fn a_server_with_writes_that_the_others_lost_stops() {
     };
     set(&servers, leader, "lost");
     until("it has it", || (servers.beach(leader, &["scan"]).1 == "lost\t1\n").then_some(()));
+
     servers.kill(leader);
     servers.kill(back);
     restore_in_place(&copy, &dir);
     servers.start(back, &[]);
     servers.start(away, &[]);
     set(&servers, away, "later");
+
     let own = format!("127.0.0.1:{}", servers.peer_ports[leader - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     let (status, _, why) = servers.beach(leader, &again);
@@ -555,6 +589,7 @@ fn http_statuses_are_accurate_when_the_leader_fails() {
     let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
     let follower = servers.running[number - 1].as_ref().expect("it runs");
     assert!(follower.connect().call(&["INFO", "replication"]).contains("role:master"));
+
     // Reuse one connection, as a proxy does. The metrics are the follower's own, even after a read
     // was forwarded to the leader.
     let mut proxy =
@@ -563,6 +598,7 @@ fn http_statuses_are_accurate_when_the_leader_fails() {
     write!(proxy, "GET /v1/keys/a {head}\r\nGET /metrics {head}Connection: close\r\n\r\n")
         .expect("sent");
     assert!(std::io::read_to_string(proxy).expect("text").contains("\nbeachdb_raft_leads 0"));
+
     let (count, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
     let put = || {
         let key = count.fetch_add(1, Ordering::Relaxed).to_string();
@@ -570,6 +606,7 @@ fn http_statuses_are_accurate_when_the_leader_fails() {
     };
     let write =
         || std::iter::from_fn(|| (!is_over.load(Ordering::Relaxed)).then(put)).collect::<Vec<_>>();
+
     let written: Vec<_> = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..24).map(|_| scope.spawn(write)).collect();
         until("they write", || (count.load(Ordering::Relaxed) > 200).then_some(()));
@@ -577,6 +614,7 @@ fn http_statuses_are_accurate_when_the_leader_fails() {
         is_over.store(true, Ordering::Relaxed);
         writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect()
     });
+
     let keys = until("another leads", || {
         Some(servers.call(number, &["KEYS", "*"])).filter(|it| it.starts_with('*'))
     });
@@ -587,6 +625,7 @@ fn http_statuses_are_accurate_when_the_leader_fails() {
             "{key}: {status}"
         );
     }
+
     servers.kill(number % 3 + 1);
     let alone = servers.running[number - 1].as_ref().expect("it runs");
     assert_eq!(http_call(alone, "GET /v1/keys/0", "").status, 503);
@@ -600,6 +639,7 @@ fn every_http_write_has_a_known_outcome_when_the_leader_shuts_down() {
     let leader = servers.leader();
     let mut stopping = servers.running[leader - 1].take().expect("it runs");
     let follower = servers.running[leader % 3].as_ref().expect("it runs");
+
     let (count, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
     let put = || {
         let key = count.fetch_add(1, Ordering::Relaxed).to_string();
@@ -607,6 +647,7 @@ fn every_http_write_has_a_known_outcome_when_the_leader_shuts_down() {
     };
     let write =
         || std::iter::from_fn(|| (!is_over.load(Ordering::Relaxed)).then(put)).collect::<Vec<_>>();
+
     let written: Vec<_> = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..8).map(|_| scope.spawn(write)).collect();
         until("they write", || (count.load(Ordering::Relaxed) > 100).then_some(()));
@@ -615,6 +656,7 @@ fn every_http_write_has_a_known_outcome_when_the_leader_shuts_down() {
         is_over.store(true, Ordering::Relaxed);
         writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect()
     });
+
     let keys = servers.call(leader % 3 + 1, &["KEYS", "*"]);
     for (status, key) in written {
         let is_there = keys.lines().any(|line| line == key);
@@ -631,6 +673,7 @@ fn conditional_batches_and_append_logs_survive_a_failover() {
     let leader = servers.leader();
     let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
     let server = servers.running[number - 1].as_ref().expect("it runs");
+
     let file = servers.home.path().join("batch");
     let batch = r#"{"op":"expect","key":"done","absent":true}
         {"op":"put","key":"done","value":""}
@@ -639,18 +682,21 @@ fn conditional_batches_and_append_logs_survive_a_failover() {
         {"op":"del","key":"log:00000000000000000002"}"#;
     fs::write(&file, batch).expect("a file");
     let apply = || servers.beach(number, &["apply", file.to_str().expect("text")]);
+
     std::thread::scope(|scope| {
         let follower = scope.spawn(|| follow(server, 2));
         // This batch is too large for one Raft proposal, so none of it may be written.
         let large = format!(r#"{{"op":"put","key":"done","value":"{}"}}"#, "v".repeat(11 << 20));
         assert_eq!(http_call(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 400);
         assert_eq!(apply().1, format!("{}\n{}\n", entry(1), entry(2)));
+
         drop(doomed);
         until("the batch is refused", || (apply().0 == 1).then_some(()));
         assert_eq!(until("it is appended", || append(server, "", "last")), entry(3));
         let seen = [(entry(1), "first".to_owned()), (entry(3), "last".to_owned())];
         assert_eq!(follower.join().expect("a follower"), seen);
     });
+
     for number in (1..=3).filter(|it| *it != leader) {
         assert_eq!(servers.beach(number, &["compact", "--from", "log:"]).0, 0);
         assert!(servers.beach(number, &["lsm", "--json"]).1.contains(r#""t":"table""#));
@@ -677,6 +723,7 @@ fn restore_in_place(copy: &Path, dir: &Path) {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_documented_recovery_procedures_work() {
     let (mut servers, mut expected) = TestCluster::realistic();
+
     // A disk is lost: the others remove that server, and a new one joins.
     servers.lose(1);
     let leader = servers.leader();
@@ -684,6 +731,7 @@ fn the_documented_recovery_procedures_work() {
         servers.beach(leader, &["cluster", "remove", "1"]),
         (0, String::new(), String::new())
     );
+
     servers.peer_ports[0] = servers.peer_ports[leader - 1];
     let (status, said, _) = servers.beach(leader, &["cluster", "add"]);
     let join = format!("--join 127.0.0.1:{}\n", servers.peer_ports[0]);
@@ -691,6 +739,7 @@ fn the_documented_recovery_procedures_work() {
     servers.join();
     servers.write_more(4, &mut expected);
     servers.assert_all_hold(&expected);
+
     // A majority is lost: the remaining server starts a cluster of its own.
     servers.lose(2);
     servers.lose(3);
@@ -698,6 +747,7 @@ fn the_documented_recovery_procedures_work() {
     let (status, _, said) = servers.beach(4, &["cluster", "recover"]);
     assert!(status == 0 && said.contains("--bootstrap"), "{said}");
     expected.assert_in(&servers.dir(4));
+
     servers.start(4, &["--node", "1", "--bootstrap"]);
     servers.write_more(4, &mut expected);
     servers.peer_ports[0] = servers.peer_ports[3];

@@ -103,6 +103,7 @@ fn del_match_deletes_many_keys_while_other_clients_read() {
     let server = ServerProcess::start(&dir, &[]);
     let mut client = server.connect();
     let mut writer = server.connect();
+
     let mut most_reads = 0;
     let (status, _, hint) = thread::scope(|scope| {
         let delete = scope.spawn(|| beach(&dir, &["del", "--match", "cache:*"]));
@@ -118,6 +119,7 @@ fn del_match_deletes_many_keys_while_other_clients_read() {
         }
         delete.join().expect("the command")
     });
+
     assert!(status == 0 && hint.contains(&format!("\ndeleted {count} keys")), "{hint}");
     assert!(most_reads > 10, "only {most_reads} reads overtook a write");
     assert_eq!(beach(&dir, &["scan", "--keys-only"]).1, "probe\n");
@@ -180,6 +182,7 @@ fn a_server_without_the_newer_operations_still_runs_every_command() {
             drop(relay_as_old_server(stream, &real));
         }
     });
+
     for (line, status, out) in [
         ("put a 1 --ttl 1h", 0, ""),
         ("put a 2 --if-absent", 1, ""),

@@ -39,6 +39,7 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
             std::fs::write(&file, operations(short)).expect("a file");
             beach(&dir, &[&["apply", file.to_str().expect("text")], words].concat())
         };
+
         for (short, status, printed, told) in [
             (first, 0, "5\n", "3 operations in 1 batch"),
             (first, 1, "", "line 1: at does not meet the condition"),
@@ -77,6 +78,7 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
             assert!(errors.contains(told), "{dir:?}: {short}: {errors}");
         }
         assert_eq!(beach(&dir, &["scan"]).1, "at\t1\nl00000000000000000001\tkept\nn\t7\n");
+
         let short =
             "expect key=at value=0; del key=at; commit; incr key=n; put key=t value= ttl=2h";
         let (_, out, _) = apply(short, &["--ack", "--json"]);
@@ -138,10 +140,12 @@ fn only_one_of_several_batches_with_the_same_condition_is_written() {
 fn start_lossy_proxy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let (own, commits) = (listener.local_addr().expect("a port").port(), Arc::clone(commits));
+
     let pass = move |client: TcpStream, commits: &AtomicUsize| {
         let server = TcpStream::connect(("127.0.0.1", port))?;
         client.set_nodelay(true).and(server.set_nodelay(true))?;
         let is_lost = AtomicBool::new(false);
+
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let mut bytes = [0; 1 << 16];
@@ -152,6 +156,7 @@ fn start_lossy_proxy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
                 }
                 client.shutdown(Shutdown::Both)
             });
+
             let mut bytes = [0; 1 << 16];
             while !is_lost.load(Ordering::SeqCst)
                 && let Ok(size @ 1..) = (&client).read(&mut bytes)
@@ -163,10 +168,12 @@ fn start_lossy_proxy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
                 }
                 let _ = (&server).write_all(&bytes[..size]);
             }
+
             // The server processes the requests it has received before it closes the connection.
             server.shutdown(Shutdown::Write)
         })
     };
+
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let commits = Arc::clone(&commits);
@@ -186,6 +193,7 @@ fn nothing_is_counted_twice_when_replies_are_lost() {
     let commits = Arc::new(AtomicUsize::new(0));
     let ports = [server.port, server.http.expect("HTTP")]
         .map(|port| start_lossy_proxy(port, &commits).to_string());
+
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
     let node = ["--input-type=module", "-e", "import 'ioredis'; import 'redis'"];
     for (interpreter, probe, script, exact, too_much) in [
@@ -212,12 +220,14 @@ fn nothing_is_counted_twice_when_replies_are_lost() {
         {
             continue;
         }
+
         for way in exact.split(' ').chain(too_much.split_whitespace()) {
             server.connect().call(&["MSET", "offset", "0", "total", "0"]);
             commits.store(0, Ordering::SeqCst);
             let words: Vec<_> = script.split(' ').chain([way, &ports[0], &ports[1]]).collect();
             let output = run(&words).expect("it runs");
             assert!(output.status.success(), "{way}: {}", String::from_utf8_lossy(&output.stderr));
+
             let total: u64 =
                 http_call(&server, "GET /v1/keys/total", "").body.parse().expect("a number");
             assert!(commits.load(Ordering::SeqCst) >= 12, "{way}: no answer was lost");

@@ -86,11 +86,13 @@ fn a_configuration_is_checked_without_a_server() {
     fs::write(home.join("users.txt"), "alice write hash\n").expect("written");
     fs::write(home.join("note.txt"), "").expect("written");
     fs::create_dir_all(home.join("member/raft")).expect("a directory");
+
     let check = |words: &[&str]| {
         run_to_completion(beach(&["serve", "--check-config", "--db"], home).args(words))
     };
     assert_eq!(check(&["sand"]).0, Some(0));
     assert_eq!(run_to_completion(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
+
     for (words, status, what) in [
         (
             &["sand", "--users", "users.txt"][..],
@@ -187,20 +189,24 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     command.stderr(File::create(home.path().join("log")).expect("a file"));
     let mut server = ServerProcess::run(command, false);
     let mut client = server.connect();
+
     for _ in 0..200 {
         assert!(client.call(&["AUTH", "eve\n", "sesame 8"]).starts_with("-WRONGPASS"));
     }
     assert_eq!(client.call(&["AUTH", "sesame 7"]), "+OK\r\n");
+
     client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "-1"]);
     let set = |number: usize| request(&["SET", &number.to_string(), "v"]);
     client.send(&(0..50_000).flat_map(set).collect::<Vec<u8>>());
     for _ in 0..50_000 {
         assert_eq!(client.read_reply(), b"+OK\r\n");
     }
+
     client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
     client.call(&["KEYS", "*"]);
     client.call(&["SHUTDOWN"]);
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
+
     let log = fs::read_to_string(home.path().join("log")).expect("a log");
     assert!(!log.contains("sesame"), "{log}");
     let parse = |line: &str| serde_json::from_str::<Value>(line).expect("an object");
@@ -210,10 +216,12 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
         assert!(time.starts_with("20") && time.ends_with('Z'), "{line}");
         lines.entry(line["message"].as_str().expect("a text").to_owned()).or_default().push(line);
     }
+
     let of = |message: &str| lines.get(message).cloned().unwrap_or_default();
     assert_eq!(of("listening")[0]["address"], format!("127.0.0.1:{}", server.port));
     assert_eq!(of("created a new store")[0]["store"], "sand");
     assert_eq!(of("ended").len(), 1);
+
     let refused = of("refused a login");
     assert_eq!((&refused[0]["user"], &refused[0]["level"]), (&"eve\n".into(), &"WARN".into()));
     assert!(refused[0]["address"].as_str().is_some_and(|it| it.starts_with("127.0.0.1:")));
@@ -221,6 +229,7 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     let left_out: u64 = more.iter().filter_map(|line| line["count"].as_u64()).sum();
     assert_eq!(refused.len() as u64 + left_out, 200);
     assert!(refused.len() < 200);
+
     let keys = of("slow").into_iter().find(|line| line["command"] == "keys").expect("a line");
     assert_eq!(keys["why"], "scan", "{keys}");
     assert!(keys["wait_us"].as_u64() <= keys["took_us"].as_u64());

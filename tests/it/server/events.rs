@@ -78,6 +78,7 @@ impl EventStream {
         let number = |table: &Value| table["n"].as_u64().expect("a number");
         let kind = event["t"].as_str().expect("a kind");
         self.kinds.insert(kind.to_owned());
+
         match kind {
             "hello" => {
                 let levels = event["state"]["levels"].as_array().expect("levels");
@@ -122,6 +123,7 @@ fn each_step_of_a_write_emits_an_event() {
     redis.call(&["SET", "kiwi", "29"]);
     let mut events = EventStream::open(&server);
     events.until("tick");
+
     redis.call(&["SET", "fig", "<b>12</b>"]);
     redis.call(&["DEL", "kiwi"]);
     let write = events.until("write");
@@ -130,6 +132,7 @@ fn each_step_of_a_write_emits_an_event() {
     assert!(synced["seq"].as_u64() >= write["seq"].as_u64(), "{synced} after {write}");
     assert!(synced["upto"].as_u64() >= write["at"].as_u64(), "{synced} after {write}");
     assert_eq!(events.until("write")["value"], Value::Null);
+
     // `FLUSHDB` triggers a memtable flush, to free disk space at once.
     redis.call(&["SELECT", "5"]);
     redis.call(&["FLUSHDB"]);
@@ -137,10 +140,12 @@ fn each_step_of_a_write_emits_an_event() {
     let job = events.until("flush_begun")["job"].clone();
     let ended = events.until("flush_ended");
     assert_eq!(ended["job"], job);
+
     let list = ended["table"]["list"].as_array().expect("few entries");
     let find = |key: &str| list.iter().find(|entry| entry["key"] == key).expect("an entry");
     assert_eq!(find("fig")["value"], "<b>12</b>");
     assert_eq!(find("kiwi")["value"], Value::Null);
+
     // A new observer starts with the same SSTables.
     let again = EventStream::open(&server);
     assert_eq!(again.tables, events.tables);
@@ -173,10 +178,12 @@ fn the_tree_rebuilt_from_events_matches_the_store() {
     let mut events = EventStream::open(&server);
     let (mut redis, mut other) = (server.connect(), server.connect());
     other.call(&["SELECT", "5"]);
+
     // Random values keep the flushed SSTables large enough for a compaction to report its progress.
     let mut random = beachdb::runtime::inline::SplitMix64::new(1);
     let value: String = (0..250).map(|_| format!("{:016x}", random.next_u64())).collect();
     let sand = home.path().join("sand");
+
     // The server may resend its full state in a new `hello`. It then omits the events of the jobs
     // that this state includes, so the test must not wait for any particular event.
     let wanted =
@@ -186,11 +193,13 @@ fn the_tree_rebuilt_from_events_matches_the_store() {
             break;
         }
         assert!(round < 64, "some kinds of event are missing from {:?}", events.kinds);
+
         let pairs = (0..200).flat_map(|key| [format!("{key:04}-{round}"), value.clone()]);
         let words: Vec<String> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
         assert_eq!(redis.call(&words.iter().map(String::as_str).collect::<Vec<_>>()), "+OK\r\n");
         // `FLUSHDB` triggers a memtable flush, to free disk space at once.
         other.call(&["FLUSHDB"]);
+
         loop {
             let stats = stats(&sand);
             let in_l0 = events.tables.values().filter(|level| **level == 0).count();
@@ -208,6 +217,7 @@ fn the_tree_rebuilt_from_events_matches_the_store() {
 fn events_require_permission_to_read_all_keys() {
     let (home, server) = served(HTTP);
     drop(server);
+
     let file = home.path().join("users.txt");
     let user = |options: &[&str]| {
         let mut command = Command::new("beach");
@@ -215,17 +225,20 @@ fn events_require_permission_to_read_all_keys() {
         let output = command.output().expect("it runs");
         assert!(output.status.success(), "{output:?}");
     };
+
     std::fs::write(home.path().join("secret"), "open\n").expect("written");
     user(&["ann", "--role", "read", "--password-file", "secret"]);
     user(&["bob", "--role", "write", "--prefix", "b:", "--password-file", "secret"]);
     let options = ["--http", "127.0.0.1:0", "--users", file.to_str().expect("text")];
     let server = ServerProcess::start(&home.path().join("sand"), &options);
+
     assert_eq!(http_call(&server, "GET /v1/events", "").status, 401);
     // bob:open
     assert_eq!(
         http_call(&server, "GET /v1/events\nAuthorization: Basic Ym9iOm9wZW4=", "").status,
         403
     );
+
     let address = ("127.0.0.1", server.http.expect("HTTP"));
     let mut stream = TcpStream::connect(address).expect("a connection");
     // ann:open
@@ -235,6 +248,7 @@ fn events_require_permission_to_read_all_keys() {
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("an option");
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.starts_with("data: {\"t\":\"hello\"")));
+
     user(&["ann", "--remove"]);
     server.process.signal(Signal::HUP);
     // Counting the lines blocks until the server ends the stream.

@@ -184,12 +184,14 @@ fn clients_that_use_too_much_memory_are_evicted() {
     let (_home, server) = served(&["--durability", "none", "--memory", "64M"]);
     let mut kept = server.connect();
     assert_eq!(kept.call(&["CLIENT", "NO-EVICT", "ON"]), "+OK\r\n");
+
     let half = "x".repeat(12 << 20);
     kept.call(&["MULTI"]);
     for _ in 0..3 {
         assert_eq!(kept.call(&["SET", "k", &half]), "+QUEUED\r\n");
     }
     kept.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{half}", 24 << 20).as_bytes());
+
     let begin =
         [request(&["MULTI"]), request(&["SET", "h", &half[..512 << 10]]).repeat(24)].concat();
     let halves: Vec<TcpStream> = (0..40)
@@ -200,14 +202,17 @@ fn clients_that_use_too_much_memory_are_evicted() {
             stream
         })
         .collect();
+
     let info = server.connect().call(&["INFO", "stats"]);
     let evicted = info.lines().find_map(|line| line.strip_prefix("evicted_clients:"));
     assert!(evicted.is_some_and(|count| count.parse::<u64>().is_ok_and(|it| it > 30)), "{info}");
     assert!(memory(&server) < 200 << 20, "{} bytes", memory(&server));
+
     kept.send(format!("{half}\r\n").as_bytes());
     assert_eq!(kept.read_reply(), b"+QUEUED\r\n");
     assert_eq!(kept.call(&["EXEC"]).matches("+OK").count(), 4);
     drop(halves);
+
     // A single client may exceed the limit for all clients together.
     assert_eq!(server.connect().call(&["SET", "large", &"x".repeat(100 << 20)]), "+OK\r\n");
 }
@@ -253,12 +258,14 @@ fn a_flood_is_survived() {
         assert_eq!(client.call(&["SET", "mine", "1"]), "+OK\r\n");
         began.elapsed()
     };
+
     std::thread::scope(|scope| {
         scope.spawn(|| flood(port, 200, &is_enough));
         let has_begun = (0..600).any(|_| {
             std::thread::sleep(Duration::from_millis(100));
             server.connect().call(&["EXISTS", "key:1"]) == ":1\r\n"
         });
+
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(3) {
             waits.push(ask());
@@ -267,6 +274,7 @@ fn a_flood_is_survived() {
         is_enough.store(true, Ordering::Release);
         assert!(has_begun, "no request of the flood was served");
     });
+
     let after = ask();
     waits.sort();
     assert!(waits[waits.len() / 2] < Duration::from_secs(1), "{waits:?}");
@@ -305,6 +313,7 @@ fn browsers_that_do_not_read_take_little_memory() {
     let mut client = server.connect();
     client.call(&["SET", "large", &"x".repeat(8 << 20)]);
     let before = memory(&server);
+
     let stuck: Vec<TcpStream> = (0..300)
         .map(|_| {
             let http = server.http.expect("HTTP");
@@ -316,6 +325,7 @@ fn browsers_that_do_not_read_take_little_memory() {
         })
         .collect();
     std::thread::sleep(Duration::from_millis(700));
+
     let taken = || memory(&server).saturating_sub(before);
     // Many responses were in progress at once. Most of the later clients get a response that asks
     // them to retry.
@@ -326,9 +336,11 @@ fn browsers_that_do_not_read_take_little_memory() {
         }
     });
     assert!(is_little, "{} bytes for {} who do not read", taken(), stuck.len());
+
     let most = status(&server, "VmHWM:");
     assert!(most < 800 << 20, "{most} bytes at a time for {} who do not read", stuck.len());
     assert_eq!(client.call(&["STRLEN", "large"]), format!(":{}\r\n", 8 << 20));
+
     drop(stuck);
     // Until the stuck clients time out, other requests for the large value must be retried.
     let is_back = || http_call(&server, "GET /v1/keys/large", "").body.len() == 8 << 20;

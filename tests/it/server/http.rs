@@ -76,6 +76,7 @@ fn the_openapi_description_is_complete() {
     let (_home, server) = served(HTTP);
     let all = http_call(&server, "GET /openapi.json", "").body;
     let all: serde_json::Value = serde_json::from_str(&all).expect("JSON");
+
     for (path, methods) in all["paths"].as_object().expect("paths") {
         for method in ["get", "put", "post", "delete"] {
             let parts = [&methods["parameters"], &methods[method]["parameters"]];
@@ -85,11 +86,13 @@ fn the_openapi_description_is_complete() {
                 .map(|it| it["name"].as_str().expect("a name"));
             let query: String = names.map(|name| format!("{name}=1&")).collect();
             let method = method.to_uppercase();
+
             if path == "/v1/events" && method == "GET" {
                 // This endpoint accepts no parameters, and a successful response never ends.
                 assert_eq!(http_call(&server, "GET /v1/events?other=1", "").status, 400);
                 continue;
             }
+
             let answer = http_call(&server, &format!("{method} {path}?{query}"), "");
             assert!(!answer.body.contains("unknown parameter"), "{}", answer.body);
             if path.starts_with("/v1") && answer.status != 405 {
@@ -107,27 +110,33 @@ fn a_key_is_a_resource_with_conditional_requests() {
     let (_home, server) = served(HTTP);
     let answer = |head: &str, body: &str| http_call(&server, head, body);
     let status = |head: &str, body: &str| answer(head, body).status;
+
     assert_eq!(status("GET /v1/keys/tide", ""), 404);
     assert_eq!(status("PUT /v1/keys/tide\nIf-Match: *", "low"), 412);
     assert_eq!(status("PUT /v1/keys/tide\nIf-None-Match: *", "low"), 201);
     assert_eq!(status("PUT /v1/keys/tide\nIf-None-Match: *", "high"), 412);
+
     let low = answer("GET /v1/keys/tide", "");
     assert_eq!((low.status, &*low.body), (200, "low"));
     let tag = low.header("etag");
     assert_eq!(status(&format!("GET /v1/keys/tide\nIf-None-Match: {tag}"), ""), 304);
+
     let changed = answer(&format!("PUT /v1/keys/tide?ttl=90s\nIf-Match: {tag}"), "high");
     assert_eq!(changed.status, 204);
     assert_eq!(status(&format!("DELETE /v1/keys/tide\nIf-Match: {tag}"), ""), 412);
     let high = answer("GET /v1/keys/tide", "");
     assert_eq!((&*high.body, high.header("etag")), ("high", changed.header("etag")));
     assert!(high.header("beach-expires-ms").parse::<u64>().is_ok());
+
     // HTTP and Redis clients read each other's writes, including a key with arbitrary bytes and another keyspace.
     assert_eq!(status("PUT /v1/keys/a%2Fb/%00?in=7", "odd"), 204);
     let mut client = server.connect();
     client.call(&["SELECT", "7"]);
     assert_eq!(client.call(&["GET", "a/b/\0"]), "$3\r\nodd\r\n");
+
     assert_eq!(status("DELETE /v1/keys/tide", ""), 204);
     assert_eq!(status("GET /v1/keys/tide", ""), 404);
+
     for (head, wanted) in [
         ("PUT /v1/keys/a?tll=5", "unknown parameter \\\"tll\\\""),
         ("PUT /v1/keys/a?ttl=soon", "ttl: "),
@@ -150,6 +159,7 @@ fn ranges_are_paginated_with_next_links() {
     for key in keys.iter().map(|key| &**key).chain(["j", "l"]) {
         client.call(&["SET", key, "v"]);
     }
+
     for reverse in ["", "&reverse"] {
         let mut next = format!("/v1/keys?prefix=k%25&limit=10{reverse}");
         let mut found = Vec::new();
@@ -162,11 +172,13 @@ fn ranges_are_paginated_with_next_links() {
             found.extend(pairs.iter().map(|it| it["key"].as_str().expect("a key").to_owned()));
             next = end["next"].as_str().unwrap_or_default().to_owned();
         }
+
         if !reverse.is_empty() {
             found.reverse();
         }
         assert_eq!(found, keys);
     }
+
     let page = http_call(&server, "GET /v1/keys?from=k&to=k%250&keys_only=1", "").body;
     assert_eq!(page, "{\"t\":\"summary\",\"records\":0,\"complete\":true}\n");
     let last = http_call(&server, "GET /v1/keys?from=l&keys_only", "").body;
@@ -260,6 +272,7 @@ fn a_refused_body_is_read_to_its_end() {
     let stream = TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("it");
     let mut stream = std::io::BufReader::new(stream);
     let body = vec![b'x'; 3_000_000];
+
     for _ in 0..5 {
         let head = format!(
             "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: *\r\nContent-Length: {}\r\n\r\n",
@@ -268,6 +281,7 @@ fn a_refused_body_is_read_to_its_end() {
         stream.get_mut().write_all(head.as_bytes()).expect("sent");
         std::thread::sleep(std::time::Duration::from_millis(20));
         stream.get_mut().write_all(&body).expect("sent");
+
         let (mut line, mut size) = (String::new(), 0);
         stream.read_line(&mut line).expect("an answer");
         assert!(line.starts_with("HTTP/1.1 412"), "{line}");
@@ -279,6 +293,7 @@ fn a_refused_body_is_read_to_its_end() {
         }
         stream.read_exact(&mut vec![0; size]).expect("its body");
     }
+
     // If the body takes too long, the response has `Connection: close`.
     let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: *\r\nContent-Length: 1\r\n\r\n";
     stream.get_mut().write_all(head.as_bytes()).expect("sent");
@@ -359,6 +374,7 @@ fn clients_over_the_limit_are_refused_over_tls() {
     command.args(["-c", run, "sh", beach, "-q", "--db"]).arg(home.path().join("sand"));
     command.args(["serve", "--listen", "127.0.0.1:0", "--tls-cert", &certificate]);
     let server = ServerProcess::run(command.arg("--tls-key").arg(&key), false);
+
     let mut clients = vec![connect_tls(server.port, &certificate).expect("TLS")];
     clients[0].write_all(&request(&["INFO", "clients"])).expect("sent");
     let info = read_reply(&mut std::io::BufReader::new(&mut clients[0]));
@@ -366,11 +382,13 @@ fn clients_over_the_limit_are_refused_over_tls() {
     let most = info.lines().find_map(|line| line.strip_prefix("maxclients:")).expect("a limit");
     let most: usize = most.parse().expect("a number");
     assert!((10..100).contains(&most), "{most}");
+
     while clients.len() < most {
         clients.push(connect_tls(server.port, &certificate).expect("TLS"));
     }
     let refused = std::panic::catch_unwind(|| connect_tls(server.port, &certificate).map(drop));
     assert!(!matches!(refused, Ok(Ok(()))), "one more than {most}");
+
     clients.pop();
     super::until("the server notices the closed connection", || {
         clients[0].write_all(&request(&["INFO", "clients"])).expect("sent");
@@ -389,24 +407,28 @@ fn a_client_that_reads_nothing_is_disconnected_over_tls() {
     if !crate::support::skips::is_linux() {
         return;
     }
+
     let home = tempfile::tempdir().expect("a directory");
     let [certificate, key] = create_certificate(home.path(), "tls");
     let server = ServerProcess::start(
         &home.path().join("sand"),
         &["--tls-cert", &certificate, "--tls-key", &key],
     );
+
     let sockets = || {
         let files =
             std::fs::read_dir(format!("/proc/{}/fd", server.process.id())).expect("its files");
         let files = files.flatten().filter_map(|file| file.path().read_link().ok());
         files.filter(|file| file.to_string_lossy().starts_with("socket:")).count()
     };
+
     let mut client = connect_tls(server.port, &certificate).expect("TLS");
     let with_one_client = sockets();
     for words in [&["SET", "k", &"x".repeat(500_000)][..], &["CONFIG", "SET", "timeout", "4"]] {
         client.write_all(&request(words)).expect("sent");
         assert_eq!(read_reply(&mut std::io::BufReader::new(&mut client)), b"+OK\r\n");
     }
+
     client = connect_tls(server.port, &certificate).expect("TLS");
     client.write_all(&request(&["GET", "k"]).repeat(200)).expect("sent");
     let began = std::time::Instant::now();
@@ -453,11 +475,13 @@ fn health_checks_and_metrics_are_accurate() {
     let (home, mut server) = served(HTTP);
     assert_eq!(http_call(&server, "GET /health/live", "").status, 200);
     assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);
+
     let mut client = server.connect();
     for _ in 0..3 {
         client.call(&["SET", "k", "v"]);
     }
     client.call(&["SET", "k"]);
+
     let page = http_call(&server, "GET /metrics", "").body;
     for line in [
         "beachdb_command_duration_seconds_count{command=\"set\"} 4",
@@ -465,6 +489,7 @@ fn health_checks_and_metrics_are_accurate() {
     ] {
         assert!(page.lines().any(|it| it == line), "{line} is not in\n{page}");
     }
+
     // The store is moved away under the server, so writes are no longer possible.
     std::fs::rename(home.path().join("sand"), home.path().join("gone")).expect("moved");
     std::fs::remove_dir_all(home.path().join("gone")).expect("removed");
@@ -512,17 +537,20 @@ fn tls_works_and_its_certificate_is_reloaded_on_sighup() {
     let store = home.path().join("sand");
     let options = ["--http", "127.0.0.1:0", "--tls-cert", &certificate, "--tls-key", &key];
     let server = ServerProcess::start(&store, &options);
+
     let mut before = connect_tls(server.port, &certificate).expect("TLS");
     let value = "x".repeat(3_000_000);
     before.write_all(&request(&["SET", "k", &value])).expect("sent");
     let mut reader = std::io::BufReader::new(&mut before);
     assert_eq!(read_reply(&mut reader), b"+OK\r\n");
+
     // A plaintext request gets no value back, and does not block other clients.
     let mut plain = TcpStream::connect(("127.0.0.1", server.port)).expect("a connection");
     plain.write_all(&request(&["GET", "k"])).expect("sent");
     let mut said = Vec::new();
     let _ = plain.read_to_end(&mut said);
     assert!(!said.starts_with(b"$"));
+
     let [new, new_key] = create_certificate(home.path(), "new");
     std::fs::rename(&new_key, &key).expect("replaced");
     std::fs::copy(&new, &certificate).expect("replaced");
@@ -532,6 +560,7 @@ fn tls_works_and_its_certificate_is_reloaded_on_sighup() {
         std::thread::sleep(std::time::Duration::from_millis(50));
         false
     }));
+
     before.write_all(&request(&["STRLEN", "k"])).expect("sent");
     assert_eq!(read_reply(&mut std::io::BufReader::new(&mut before)), b":3000000\r\n");
 }
@@ -546,10 +575,12 @@ fn pagination_reaches_the_last_key_with_large_values() {
             .map(|n| format!("{{\"op\":\"put\",\"key\":\"{n:05}\",\"value\":\"{value}\"}}\n"))
             .collect()
     };
+
     for part in 0..4 {
         let batch = http_call(&server, "POST /v1/batch", &lines(part * 500..(part + 1) * 500));
         assert_eq!(batch.status, 200, "{}", batch.body);
     }
+
     let (mut address, mut count) = ("/v1/keys?limit=100000".to_owned(), 0);
     loop {
         let page = http_call(&server, &format!("GET {address}"), "").body;

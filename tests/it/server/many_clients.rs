@@ -18,6 +18,7 @@ fn a_thousand_clients_log_in_at_once() {
     if !can_open_files(4096) {
         return;
     }
+
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
     let made = Command::new("beach").arg("user").arg(&users).arg("app").output();
@@ -25,6 +26,7 @@ fn a_thousand_clients_log_in_at_once() {
     let password = password.trim();
     let users = users.display().to_string();
     let mut server = ServerProcess::start(&home.path().join("sand"), &["--users", &users]);
+
     let began = Instant::now();
     let mut clients: Vec<Connection> = (0..1000).map(|_| server.connect()).collect();
     let login = request(&["AUTH", "app", password]);
@@ -35,11 +37,13 @@ fn a_thousand_clients_log_in_at_once() {
         assert_eq!(client.read_reply(), b"+OK\r\n");
     }
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+
     // The successful logins do not let in a client with the wrong password or user name.
     let mut client = server.connect();
     assert!(client.call(&["AUTH", "app", "x"]).starts_with("-WRONGPASS"));
     assert!(client.call(&["AUTH", "ap", password]).starts_with("-WRONGPASS"));
     assert!(client.call(&["GET", "a"]).starts_with("-NOAUTH"));
+
     // Each wrong password is hashed anew, and 500 take twenty seconds of CPU time. The hashing is
     // skipped for clients that have disconnected.
     let mut guesses = (0..).map(|n| request(&["AUTH", "app", &format!("guess {n}")]));
@@ -48,6 +52,7 @@ fn a_thousand_clients_log_in_at_once() {
         client.send(&guess);
     }
     assert!(client.call(&["AUTH", "app", "y"]).starts_with("-WRONGPASS"));
+
     // The hashing is also skipped once the server is shutting down.
     for (client, guess) in clients.iter_mut().zip(guesses) {
         client.send(&guess);
@@ -69,19 +74,23 @@ fn a_login_does_not_wait_for_long_commands() {
     });
     let options = ["--users", &users, "--durability", "none"];
     let server = ServerProcess::start(&home.path().join("sand"), &options);
+
     let mut clients: Vec<Connection> = (0..8).map(|_| server.connect()).collect();
     for client in &mut clients {
         assert_eq!(client.call(&["AUTH", "first", &first]), "+OK\r\n");
     }
+
     for number in 0..400 {
         let key = format!("{}{number}", "a".repeat(10_000));
         assert_eq!(clients[0].call(&["SET", &key, "v"]), "+OK\r\n");
     }
+
     let search = request(&["KEYS", &format!("*{}b*", "a".repeat(5000))]);
     for client in &mut clients {
         client.send(&search);
     }
     std::thread::sleep(Duration::from_millis(100));
+
     let began = Instant::now();
     assert_eq!(server.connect().call(&["AUTH", "second", &second]), "+OK\r\n");
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
@@ -168,6 +177,7 @@ fn replies_have_the_details_that_libraries_rely_on() {
         client.call(&["SET", &format!("user:{key:02}"), "1"]);
         client.call(&["SET", &format!("zone:{key:02}"), "1"]);
     }
+
     // A cursor must be below 2^53, so that it is exact as a JavaScript number. Only keys with the
     // pattern's prefix count towards `COUNT`.
     let (mut cursor, mut found, mut pages) = ("0".to_owned(), 0, 0);
@@ -179,8 +189,10 @@ fn replies_have_the_details_that_libraries_rely_on() {
         pages += 1;
     }
     assert_eq!((found, pages), (100, 11));
+
     let count = client.call(&["COMMAND", "COUNT"]);
     assert!(client.call(&["COMMAND"]).starts_with(&count.replace(':', "*")));
+
     let info = client.call(&["INFO"]);
     for field in [
         "used_memory_rss:",
@@ -193,6 +205,7 @@ fn replies_have_the_details_that_libraries_rely_on() {
     ] {
         assert!(info.contains(&format!("\r\n{field}")), "{field} is not in {info}");
     }
+
     for (words, wrong) in [
         (&["CONFIG", "SET", "save", "nonsense"][..], "Invalid save parameters"),
         (&["CONFIG", "SET", "notify-keyspace-events", "KEA"], "notify-keyspace-events"),
@@ -202,6 +215,7 @@ fn replies_have_the_details_that_libraries_rely_on() {
         let answer = client.call(words);
         assert!(answer.starts_with('-') && answer.contains(wrong), "{words:?}: {answer}");
     }
+
     assert_eq!(client.call(&["CONFIG", "SET", "save", "3600 1"]), "+OK\r\n");
     assert_eq!(client.call(&["CONFIG", "SET", "tcp-keepalive", "60"]), "+OK\r\n");
 }

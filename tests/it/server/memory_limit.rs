@@ -58,6 +58,7 @@ fn a_reply_that_does_not_fit_is_refused_even_for_many_clients_at_once() {
     let keys = ["doc:0"; 400];
     let collect =
         "local all = {} for n = 1, 120 do all[n] = redis.call('get', 'doc:0') .. n end return all";
+
     for words in [
         vec!["RANGE", "", ""],
         [&["MGET"], &keys[..]].concat(),
@@ -71,12 +72,14 @@ fn a_reply_that_does_not_fit_is_refused_even_for_many_clients_at_once() {
             client.send(&request(&words));
         }
         assert_serves(&server);
+
         for client in &mut clients {
             let reply = client.read_reply();
             assert!(reply.starts_with(b"-"), "{} gave {} bytes", words[0], reply.len());
             assert_eq!(client.call(&["PING"]), "+PONG\r\n");
         }
     }
+
     assert!(server.connect().call(&["RANGE", "", "", "LIMIT", "10"]).len() > 10 * VALUE_SIZE);
 }
 

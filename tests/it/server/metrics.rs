@@ -107,12 +107,14 @@ fn the_dashboard_uses_only_existing_metrics_and_labels() {
     let (_home, server) = server_with_table();
     load(&mut server.connect(), 0);
     let page = http_call(&server, "GET /metrics", "").body;
+
     let [(_leader_home, leader), _follower] = leader_and_follower();
     let cluster_page = until("the leader reports on its follower", || {
         let page = http_call(&leader, "GET /metrics", "").body;
         let names = ["beachdb_raft_entries_behind{", "beachdb_raft_silence_seconds{"];
         names.iter().all(|name| page.contains(name)).then_some(page)
     });
+
     // Prometheus itself adds the `up` metric.
     let mut figures = BTreeMap::from([("up", BTreeSet::new())]);
     for line in page.lines().chain(cluster_page.lines()).filter(|line| !line.starts_with('#')) {
@@ -120,6 +122,7 @@ fn the_dashboard_uses_only_existing_metrics_and_labels() {
         let labels = line[end..].split(['{', ',']).filter_map(|part| Some(part.split_once('=')?.0));
         figures.entry(&line[..end]).or_default().extend(labels);
     }
+
     let questions = dashboard_queries();
     assert!(questions.len() > 16, "{questions:?}");
     for (panel, question) in questions {
@@ -129,6 +132,7 @@ fn the_dashboard_uses_only_existing_metrics_and_labels() {
         let words = bare.split(|c: char| !c.is_alphanumeric() && c != '_');
         let words = words.filter(|it| it.starts_with(char::is_alphabetic));
         let words: Vec<&str> = words.filter(|it| !LANGUAGE.contains(it)).collect();
+
         let known: BTreeSet<&str> =
             words.iter().filter_map(|it| figures.get(it)).flatten().copied().collect();
         for word in words {
@@ -205,6 +209,7 @@ fn the_exporter_for_redis_feeds_prometheus() {
     for n in 0..300 {
         client.call(&["SET", &format!("job:{n}"), "1"]);
     }
+
     let port = free_port();
     let mut command = Command::new("prometheus-redis-exporter");
     command.arg(format!("-redis.addr=127.0.0.1:{}", server.port));
@@ -214,6 +219,7 @@ fn the_exporter_for_redis_feeds_prometheus() {
         return;
     };
     let Some(prometheus) = Prometheus::start(home.path(), &[port]) else { return };
+
     for question in [
         "redis_up == 1",
         "redis_exporter_last_scrape_error == 0",

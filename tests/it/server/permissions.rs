@@ -57,6 +57,7 @@ fn no_command_bypasses_permissions() {
         &home.path().join("sand"),
         &["--users", &path, "--durability", "none"],
     );
+
     let mut root = log_in(&server, "root", &admin);
     for database in ["0", "1"] {
         root.call(&["SELECT", database]);
@@ -72,6 +73,7 @@ fn no_command_bypasses_permissions() {
             "2",
         ]);
     }
+
     let mut others = || {
         let mut seen = String::new();
         for database in ["0", "1"] {
@@ -82,10 +84,12 @@ fn no_command_bypasses_permissions() {
         seen
     };
     let before = others();
+
     let commands = all_commands(&mut log_in(&server, "root", &admin));
     assert!(commands.len() > 100, "{commands:?}");
     let mut random = SplitMix64::new(1);
     let mut draw = |below: usize| random.below(below as u64) as usize;
+
     for (name, password) in [("shop", &shop), ("reader", &reader)] {
         let mut client = log_in(&server, name, password);
         for command in &commands {
@@ -94,12 +98,14 @@ fn no_command_bypasses_permissions() {
             {
                 continue;
             }
+
             let tries: Vec<Vec<&str>> = (0..by_tier(30, 300))
                 .map(|_| {
                     let words = (0..draw(6)).map(|_| WORDS[draw(WORDS.len())]).collect::<Vec<_>>();
                     command.iter().map(|it| &**it).chain(words).collect()
                 })
                 .collect();
+
             client.send(&tries.iter().flat_map(|words| request(words)).collect::<Vec<_>>());
             for words in &tries {
                 let answer = String::from_utf8_lossy(&client.read_reply()).into_owned();
@@ -109,14 +115,17 @@ fn no_command_bypasses_permissions() {
             client.call(&["DISCARD"]);
             client.call(&["SELECT", "0"]);
         }
+
         assert_eq!(others(), before, "{name} has changed what is others'");
     }
+
     // Permitted commands do work.
     let mut client = log_in(&server, "shop", &shop);
     assert_eq!(client.call(&["SET", "shop:1", "new"]), "+OK\r\n");
     assert_eq!(client.call(&["RANGE", "shop:1", "shop:10"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
     assert!(client.call(&["RANGE", "", "", "PREFIX", "shop:"]).contains("shop:1"));
     assert!(client.call(&["LOGADD", "shop:log:", "1"]).contains("shop:log:0"));
+
     for words in [
         &["RANGE", "", "", "PREFIX", "shop", "COUNT"][..],
         &["RANGE", "", "", "PREFIX", "other:", "PREFIX", "shop:"],
@@ -130,15 +139,18 @@ fn no_command_bypasses_permissions() {
     assert!(
         client.call(&["RANGE", "", "", "PREFIX", "shop:", "PREFIX", "other:"]).starts_with("-ERR")
     );
+
     assert!(client.call(&["SCAN", "0", "MATCH", "shop:*"]).contains("shop:1"));
     assert!(client.call(&["SCAN", "0", "MATCH", "shop:*", "MATCH", "*"]).starts_with("-NOPERM"));
     assert!(client.call(&["KEYSPACE", "beach server"]).starts_with("-ERR"));
     assert_eq!(log_in(&server, "reader", &reader).call(&["READY"]), "+OK\r\n");
+
     // `AUTH` is refused in a transaction, so that other clients never wait for a password to be
     // hashed.
     client.call(&["MULTI"]);
     assert!(client.call(&["AUTH", "shop", &shop]).starts_with("-ERR"));
     client.call(&["DISCARD"]);
+
     // A refused command invalidates the transaction, as in Redis.
     client.call(&["MULTI"]);
     assert!(client.call(&["GET", "other:1"]).starts_with("-NOPERM"));
@@ -150,14 +162,17 @@ fn permissions_apply_over_http_and_a_removed_user_is_disconnected() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
     user(&users, &["alice", "--prefix", "shop:"]);
+
     // Changing a password keeps the user's prefix and the file's mode.
     std::fs::set_permissions(&users, std::fs::Permissions::from_mode(0o640)).expect("changed");
     let password = user(&users, &["alice"]);
     assert!(std::fs::read_to_string(&users).expect("users").ends_with(" shop:\n"));
     assert_eq!(std::fs::metadata(&users).expect("a file").permissions().mode() & 0o777, 0o640);
+
     let path = users.display().to_string();
     let options = ["--users", &path, "--http", "127.0.0.1:0"];
     let server = ServerProcess::start(&home.path().join("sand"), &options);
+
     let bearer = format!("Authorization: Bearer alice:{password}");
     for (headers, wanted) in [
         ("", 401),
@@ -169,9 +184,11 @@ fn permissions_apply_over_http_and_a_removed_user_is_disconnected() {
         let got = http_call(&server, &format!("PUT /v1/keys/shop:1\n{headers}"), "v").status;
         assert_eq!(got, wanted, "{headers}");
     }
+
     assert_eq!(http_call(&server, &format!("PUT /v1/keys/other\n{bearer}"), "v").status, 403);
     assert_eq!(http_call(&server, &format!("GET /v1/keys\n{bearer}"), "").status, 403);
     assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);
+
     let mut alice = log_in(&server, "alice", &password);
     user(&users, &["alice", "--remove"]);
     server.process.signal(Signal::HUP);
@@ -194,9 +211,11 @@ fn restricted_users_can_select_new_keyspaces_but_not_count_keys() {
     let server = ServerProcess::start(&home.path().join("sand"), &["--users", &path]);
     let (mut reader, mut root) =
         (log_in(&server, "shop", &password), log_in(&server, "root", &admin));
+
     root.call(&["SET", "other", "1"]);
     assert!(root.call(&["INFO", "keyspace"]).contains("keys=1"));
     assert!(!reader.call(&["INFO"]).contains("db0:"));
+
     for words in [["KEYSPACE", "watched"], ["WATCH", "shop:1"], ["KEYSPACE", "selected"]] {
         assert_eq!(reader.call(&words), "+OK\r\n");
     }
@@ -206,6 +225,7 @@ fn restricted_users_can_select_new_keyspaces_but_not_count_keys() {
             root.call(&["SET", "shop:1", name]);
         }
     }
+
     assert_eq!(reader.call(&["GET", "shop:1"]), "$8\r\nselected\r\n");
     reader.call(&["MULTI"]);
     assert_eq!(reader.call(&["EXEC"]), "*-1\r\n");

@@ -16,6 +16,7 @@ fn ranges_can_be_selected_by_prefix_and_counted() {
     let keys = (0..1500).map(|number| format!("on:{number:04}")).collect::<Vec<_>>();
     let pairs = keys.iter().map(|key| &**key).chain(["on", "on;"]).flat_map(|key| [key, "v"]);
     client.call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>());
+
     for (words, wanted) in [
         ("RANGE   PREFIX on: COUNT", ":1500\r\n"),
         ("RANGE on:1490 z COUNT PREFIX on:", ":10\r\n"),
@@ -34,6 +35,7 @@ fn ranges_can_be_selected_by_prefix_and_counted() {
     ] {
         assert_eq!(client.call(&words.split(' ').collect::<Vec<_>>()), wanted, "{words}");
     }
+
     let counted = http_call(&server, "GET /v1/keys?prefix=on:&count", "").body;
     assert_eq!(counted, "{\"t\":\"summary\",\"records\":1400,\"complete\":true}\n");
     assert_eq!(
@@ -88,6 +90,7 @@ fn a_running_server_flushes_and_compacts() {
     let (home, server) = served(&[]);
     let (there, here) = (home.path().join("sand"), home.path().join("own"));
     let mut client = server.connect();
+
     for words in [
         "put a 1",
         "put b 1",
@@ -108,6 +111,7 @@ fn a_running_server_flushes_and_compacts() {
         let steady = |out: &str| out.lines().filter(|it| !it.contains(" B")).collect::<String>();
         assert_eq!((there.0, steady(&there.1)), (0, steady(&here.1)), "{words:?}: {}", there.2);
     }
+
     let report = beach(&there, &["compact", "--json"]).1;
     crate::inspect::schema::assert_valid("compact", &report);
     assert!(report.contains("\"tables\":1,") && report.contains("\"entries\":2,"), "{report}");

@@ -78,17 +78,20 @@ fn a_server_reopens_its_store_after_a_failed_sync() {
     let vfs = FaultVfs::over_sim(sim.clone());
     let server = LocalServer::start(vfs.clone(), &dir);
     let [mut client, mut watcher, mut named] = [(); 3].map(|()| Connection::to(server.port));
+
     // Only the second keyspace gets a key, so the store does not record the keyspaces in the order
     // in which they were selected.
     assert_eq!(client.call(&["KEYSPACE", "empty"]), "+OK\r\n");
     assert_eq!(named.call(&["KEYSPACE", "names"]), "+OK\r\n");
     assert_eq!(named.call(&["SET", "ada", "1"]), "+OK\r\n");
     assert_eq!(client.call(&["SELECT", "0"]), "+OK\r\n");
+
     for key in 0..30 {
         client.call(&["SET", &format!("key{key}"), "1"]);
     }
     let begun = watcher.call(&["SCAN", "0", "COUNT", "10"]);
     let cursor = begun.split("\r\n").nth(2).expect("a cursor").to_owned();
+
     let (mut last, mut unknown) = (0, 0);
     for round in 1..=60u64 {
         if round % 5 == 0 {
@@ -104,6 +107,7 @@ fn a_server_reopens_its_store_after_a_failed_sync() {
                 vfs.clear();
             });
         }
+
         let value = round.to_string();
         let answer = call_until_reopened(&mut client, &["MSET", "left", &value, "right", &value]);
         if answer.starts_with(UNKNOWN) {
@@ -112,6 +116,7 @@ fn a_server_reopens_its_store_after_a_failed_sync() {
             assert_eq!(answer, "+OK\r\n");
         }
         assert_eq!(answer.starts_with(UNKNOWN), round % 5 == 0, "{answer}");
+
         let before = client.call(&["MGET", "left", "right"]);
         assert!(before == pair(round) || before == pair(last), "{before:?} after {last}, {round}");
         if round % 5 == 0 {
@@ -121,15 +126,18 @@ fn a_server_reopens_its_store_after_a_failed_sync() {
             assert_eq!(watcher.call(&["SET", "left", "mine"]), "+QUEUED\r\n");
             assert_eq!(watcher.call(&["EXEC"]), "*-1\r\n");
         }
+
         let after = client.call(&["MGET", "left", "right"]);
         assert!(after == pair(round) || after == pair(last), "{after:?} after {last}, {round}");
         last = if after == pair(round) { round } else { last };
         assert!(round % 5 == 0 || last == round);
     }
+
     assert_eq!(unknown, 12);
     assert_eq!(named.call(&["GET", "ada"]), "$1\r\n1\r\n");
     assert!(watcher.call(&["SCAN", &cursor, "COUNT", "100"]).contains("key29"));
     assert!(client.call(&["METRICS"]).contains("\nbeachdb_store_reopened_total 12\n"));
+
     server.stop().expect("a clean end");
     let left = Options::new().vfs(Arc::new(sim.crash(&CrashPlan::LOSE_ALL)));
     let db = left.open(&dir).expect("a store");
@@ -195,6 +203,7 @@ fn keys_can_be_read_while_the_disk_fails() {
     let mut server = ServerProcess::run(command, false);
     let mut client = server.connect();
     assert_eq!(client.call(&["SET", "a", "1"]), "+OK\r\n");
+
     let Some(mut failing) = FailingSyncs::of(&server.process) else {
         return skip(Need::Strace);
     };
@@ -208,15 +217,18 @@ fn keys_can_be_read_while_the_disk_fails() {
         }
     };
     assert!(answer.starts_with(UNKNOWN), "{answer}");
+
     for _ in 0..20 {
         assert_eq!(client.call(&["GET", "a"]), "$1\r\n1\r\n");
         let refused = client.call(&["SET", "a", "2"]);
         assert!(refused.starts_with("-MISCONF nothing was written: "), "{refused}");
         sleep(Duration::from_millis(50));
     }
+
     drop(failing);
     assert_eq!(call_until_reopened(&mut client, &["SET", "a", "3"]), "+OK\r\n");
     assert_eq!(client.call(&["GET", "a"]), "$1\r\n3\r\n");
+
     client.call(&["SHUTDOWN"]);
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
     let log = fs::read_to_string(log).expect("a log");

@@ -23,6 +23,7 @@ fn the_backups_of_a_replaced_store_are_not_rotated_away() {
         let (home, dir) = store();
         let (backups, saved) = (home.path().join("backups"), home.path().join("saved"));
         assert!(Command::new("cp").arg("-r").args([&dir, &saved]).status().expect("cp").success());
+
         assert_eq!(beach(&dir, &["put", "order", "paid"]).0, 0);
         let old = [0; 2].map(|_| back_up(&dir, &backups, &[]));
         if how.ends_with("version") {
@@ -30,18 +31,21 @@ fn the_backups_of_a_replaced_store_are_not_rotated_away() {
                 fs::write(backup.join("LOCK"), "1\n").expect("written");
             }
         }
+
         fs::remove_dir_all(&dir).expect("removed");
         if how == "put back" {
             fs::rename(&saved, &dir).expect("moved");
         } else {
             assert_eq!(beach(&dir, &["put", "heartbeat", "0"]).0, 0);
         }
+
         // After a few rounds, the new store has a longer history than the replaced one.
         for _ in 0..6 {
             let messages = keep_one(&dir, &backups);
             assert!(messages.contains("kept 2 backups from "), "{how}: {messages}");
             assert_eq!(beach(&dir, &["incr", "heartbeat"]).0, 0);
         }
+
         assert_eq!(count(&backups), 3, "{how}");
         assert!(old.iter().all(|backup| beach(backup, &["get", "order"]).1 == "paid\n"), "{how}");
     }
@@ -60,26 +64,31 @@ fn desktop_metadata_blocks_nothing_and_other_files_are_reported() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
     let [visited, annotated] = [0; 2].map(|_| back_up(&dir, &backups, &[]));
+
     let litter = |dir: &Path| {
         fs::create_dir_all(dir).expect("a directory");
         for name in [".DS_Store", "._CURRENT", "Thumbs.db"] {
             fs::write(dir.join(name), "view options").expect("written");
         }
     };
+
     litter(&visited);
     fs::write(annotated.join("notes.txt"), "mine").expect("written");
     let [new, restored, copy, repaired] = ["new", "restored", "copy", "repaired"].map(|name| {
         litter(&home.path().join(name));
         home.path().join(name)
     });
+
     assert_eq!(beach(&new, &["put", "c", "1"]).0, 0);
     assert_eq!(beach(&restored, &["restore", text(&visited)]).0, 0);
     assert_eq!(beach(&dir, &["checkpoint", text(&copy)]).0, 0);
+
     let messages = keep_one(&dir, &backups);
     assert!(
         messages.contains("notes.txt") && !visited.exists() && annotated.exists(),
         "{messages}"
     );
+
     fs::remove_file(dir.join("CURRENT")).expect("removed");
     beach(&dir, &["repair", "-o", text(&repaired)]);
     for made in [new, restored, copy, repaired] {

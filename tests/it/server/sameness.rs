@@ -285,6 +285,7 @@ impl CommandGenerator {
             61 => text(&["OBJECT", self.pick(&["FREQ", "NOSUCH"]), &self.key()]),
             _ => text(&["GET", &self.key()]),
         };
+
         if self.below(100) == 0 {
             words.pop();
         }
@@ -315,6 +316,7 @@ fn are_same(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
     if ours == theirs {
         return true;
     }
+
     let name = String::from_utf8_lossy(&words[0]).to_uppercase();
     match name.as_str() {
         // The remaining time differs, since each server reads its own clock.
@@ -458,19 +460,23 @@ fn compare_with(
 ) {
     let home = tempfile::tempdir().expect("a directory");
     let Some(redis) = redis(program, home.path()) else { return };
+
     let number = |name: &str, or: u64| {
         std::env::var(name).ok().map_or(or, |text| text.parse().expect("a number"))
     };
     let (count, seed) = (number("BEACH_COMPARED", count), number("BEACH_SEED", 1));
+
     assert_eq!(connect().call(&["FLUSHALL"]), "+OK\r\n");
     let now_ms = ThreadRuntime::default().now_ms();
     let mut generator = CommandGenerator { random: SplitMix64::new(seed), now_ms };
+
     let connect = |_| Pair { ours: connect(), theirs: Connection::to(redis.1), queued: Vec::new() };
     let mut clients: Vec<_> = (0..3).map(connect).collect();
     for pair in &mut clients[2..] {
         pair.ours.call(&["HELLO", "3"]);
         pair.theirs.call(&["HELLO", "3"]);
     }
+
     let (mut compared, mut history) = (0, Vec::<(usize, Words)>::new());
     while compared < count {
         let client = generator.below(3) as usize;
@@ -480,6 +486,7 @@ fn compare_with(
         let pair = &mut clients[client];
         pair.ours.send(&bytes);
         pair.theirs.send(&bytes);
+
         let mut have_parted = false;
         for words in batch {
             let difference = pair.difference(&words);
@@ -495,6 +502,7 @@ fn compare_with(
                     have_parted = true;
                     continue;
                 }
+
                 for (client, words) in history.iter().rev().take(60).rev() {
                     eprintln!("{client}: {}", shown(words));
                 }
@@ -506,14 +514,17 @@ fn compare_with(
             }
             compared += u64::from(!have_parted);
         }
+
         for Pair { ours, theirs, queued } in clients.iter_mut().filter(|_| have_parted) {
             queued.clear();
             for words in [&["DISCARD"][..], &["UNWATCH"], &["SELECT", "0"], &["FLUSHALL"]] {
                 drop((ours.call(words), theirs.call(words)));
             }
         }
+
         let kept = history.len().saturating_sub(200);
         history.drain(..kept);
     }
+
     println!("compared {compared} commands");
 }

@@ -54,6 +54,7 @@ fn a_script_that_exceeds_a_limit_is_undone() {
     let (mut client, mut watcher) = (server.connect(), server.connect());
     client.call(&["SET", "kept", "1"]);
     watcher.call(&["WATCH", "kept", "new"]);
+
     let writes = "redis.call('incr', 'kept') redis.call('set', 'new', 1) redis.call('swapdb', 0, 2)
         redis.call('select', 3) redis.call('set', 'far', 1) redis.call('flushall') ";
     let much = ["local s = ('x'):rep(1e6) for i = 1, 1000 do redis.pcall('set', i, s) end"];
@@ -62,6 +63,7 @@ fn a_script_that_exceeds_a_limit_is_undone() {
         ("60000", GREEDY, "64 MiB"),
         ("60000", &much, "write size limit"),
     ];
+
     for (time, scripts, why) in kinds {
         assert_eq!(client.call(&["CONFIG", "SET", "lua-time-limit", time]), "+OK\r\n");
         for script in scripts {
@@ -74,6 +76,7 @@ fn a_script_that_exceeds_a_limit_is_undone() {
             );
         }
     }
+
     assert_eq!(client.call(&["KEYSPACES"]), "*1\r\n$7\r\ndefault\r\n");
     watcher.call(&["MULTI"]);
     watcher.call(&["DBSIZE"]);
@@ -203,6 +206,7 @@ fn a_script_has_the_permissions_of_its_user() {
 fn a_script_stays_in_its_sandbox() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
+
     let absent =
         ["io", "require", "dofile", "loadfile", "debug", "getfenv", "setfenv", "newproxy", "print"];
     for name in absent {
@@ -210,6 +214,7 @@ fn a_script_stays_in_its_sandbox() {
             assert!(eval(&mut client, &script).contains("nonexistent global variable"), "{script}");
         }
     }
+
     for (script, wanted) in [
         ("return os.execute", "$-1"),
         (
@@ -238,6 +243,7 @@ fn a_script_stays_in_its_sandbox() {
         let said = eval(&mut client, script);
         assert!(said.contains(wanted), "{script}: {said:.300}");
     }
+
     // The expiry clock is frozen while a script runs.
     let waits = "redis.call('set', 'brief', 1, 'px', 1) local began = os.clock()
         repeat until os.clock() > began + 0.01 return redis.call('pttl', 'brief')";
@@ -371,18 +377,21 @@ fn monitors_see_the_commands_of_a_script() {
 fn a_script_is_atomic_and_durable_across_kills() {
     const MOVE: &str =
         "redis.call('decr', 'from') for i = 1, ARGV[1] do end return redis.call('incr', 'to')";
+
     let (home, mut server) = served(&[]);
     for round in 0..4 {
         let (clients, mut looker) =
             (["0", "0", "1000000"].map(|work| (server.connect(), work)), server.connect());
         let number =
             |said: String| said.lines().last()?.trim_start_matches(':').parse::<i64>().ok();
+
         let answered = std::thread::scope(|scope| {
             let threads = clients.map(|(mut client, work)| {
                 scope.spawn(move || {
                     std::iter::from_fn(|| number(client.try_call(&["EVAL", MOVE, "0", work]))).max()
                 })
             });
+
             let first = number(looker.call(&["INCRBY", "to", "0"]));
             until("they work", || {
                 (number(looker.call(&["GET", "to"])) > first.map(|it| it + 20)).then_some(())
@@ -391,6 +400,7 @@ fn a_script_is_atomic_and_durable_across_kills() {
             drop(server);
             threads.map(|thread| thread.join().expect("no panic")).into_iter().max().flatten()
         });
+
         server = ServerProcess::start(&home.path().join("sand"), &[]);
         let [from, to] = ["from", "to"].map(|key| number(server.connect().call(&["GET", key])));
         assert!(to >= answered && from == to.map(|it| -it), "{from:?} {to:?} {answered:?}");

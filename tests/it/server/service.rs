@@ -160,6 +160,7 @@ fn a_refused_commit_is_reported_and_writes_resume() {
     let server = ServerProcess::run(command, false);
     let mut client = server.connect();
     assert_eq!(client.call(&["KEYSPACE", "early"]), "+OK\r\n");
+
     let pid = server.process.id().to_string();
     let allow = |files: usize| {
         let mut command = Command::new("prlimit");
@@ -169,18 +170,22 @@ fn a_refused_commit_is_reported_and_writes_resume() {
     if !allow(open).is_ok_and(|status| status.success()) {
         return skip(Need::UtilLinux);
     }
+
     let value = "x".repeat(1 << 20);
     let mut set = || client.call(&["SET", "k", &value]);
     let refused = (0..200).map(|_| set()).find(|answer| answer != "+OK\r\n");
     assert!(refused.as_ref().is_some_and(|it| it.starts_with("-MISCONF nothing")), "{refused:?}");
+
     allow(1000).expect("as before");
     assert!((0..50).any(|_| set() == "+OK\r\n"));
     assert_eq!(client.call(&["KEYSPACE", "late"]), "+OK\r\n");
     assert_eq!(client.call(&["GET", "k"]), "$-1\r\n");
+
     let lines = |what: &str| {
         let log = std::fs::read_to_string(&log).expect("a log");
         log.lines().filter(|line| line.contains(what)).map(str::to_owned).collect::<Vec<_>>()
     };
+
     let goes_on = (0..100).any(|_| {
         std::thread::sleep(Duration::from_millis(100));
         assert_eq!(client.call(&["SET", "small", "1"]), "+OK\r\n");
@@ -285,6 +290,7 @@ fn point_operations_are_the_same_beside_a_server() {
     for store in [&there, &here] {
         assert_eq!(beach(store, &["put", "begun", "1"]).0, 0);
     }
+
     for words in [
         &["put", "a", "1"][..],
         &["get", "a"],
@@ -318,10 +324,12 @@ fn point_operations_are_the_same_beside_a_server() {
     ] {
         assert_eq!(beach(&there, words), beach(&here, words), "{words:?}");
     }
+
     let (_, left, _) = beach(&there, &["put", "--ttl", "90s", "t", "v"]);
     assert_eq!(left, "");
     assert!(beach(&there, &["ttl", "t"]).1.starts_with('8'));
     assert_eq!(server.connect().call(&["GET", "c"]), "$1\r\n1\r\n");
+
     // The command line uses the default keyspace, whatever number clients have assigned to it.
     server.connect().call(&["SWAPDB", "0", "1"]);
     assert_eq!(beach(&there, &["get", "c"]), (0, "1\n".to_owned(), String::new()));
@@ -330,6 +338,7 @@ fn point_operations_are_the_same_beside_a_server() {
         beach(&here, &["--in", "#2", "get", "c"])
     );
     server.connect().call(&["SWAPDB", "0", "1"]);
+
     drop(server);
     // A killed server leaves a stale socket, which does not confuse commands or the next server.
     assert!(there.join("SOCKET").exists());

@@ -239,12 +239,14 @@ fn many_tables(dir: &Path, keys: u32) {
         }
         db.write(batch, beachdb::Durability::Buffered).expect("written");
     };
+
     let db = open(64 << 20).expect("open");
     for from in (0..keys).step_by(1000) {
         write(&db, from..from + 1000);
     }
     db.compact::<&[u8], _>(..).expect("merged");
     db.close().expect("closed");
+
     let db = open(1 << 20).expect("open");
     for from in (0..keys / 5).step_by(1000) {
         write(&db, from..from + 1000);
@@ -267,12 +269,14 @@ fn the_web_ui_shows_a_store_under_load_accurately() {
         &["--http", "127.0.0.1:0", "--memory", "32M", "--durability", "second"],
     );
     let address = format!("http://127.0.0.1:{}/", server.http.expect("HTTP"));
+
     let is_enough = AtomicBool::new(false);
     let seen = std::env::var_os("BEACH_SCREENSHOTS")
         .map_or_else(|| home.path().to_owned(), Into::into)
         .join("seen");
     // It may exist from an earlier run.
     let _ = std::fs::remove_file(&seen);
+
     let report = std::thread::scope(|scope| {
         scope.spawn(|| {
             let (mut client, mut number) = (server.connect(), 1_u32);
@@ -289,20 +293,24 @@ fn the_web_ui_shows_a_store_under_load_accurately() {
                 }
             }
         });
+
         let report = std::panic::catch_unwind(|| visit("watch", &address, home.path()));
         is_enough.store(true, Ordering::Release);
         report.unwrap_or_else(|why| std::panic::resume_unwind(why))
     });
     let Some(report) = report else { return };
     println!("{report}");
+
     let (code, stats, _) = beach(&dir, &["stats", "--json"]);
     assert_eq!(code, 0);
     let stats: Value = serde_json::from_str(stats.lines().next().expect("figures")).expect("JSON");
     let figure = |name: &str| stats[name].as_f64().unwrap_or_else(|| panic!("{name}: {stats}"));
+
     let memtable = report["levels"][0].as_str().expect("a label");
     assert!(memtable.ends_with("% of 8.0 MiB"), "a quarter of the memory: {memtable}");
     let holds = report["holds"].as_str().expect("a line");
     assert!(holds.contains(" entries from user/0000000 to user/0199999: "), "{holds}");
+
     let gauges = &report["gauges"];
     // Allow for two roundings: the web UI rounds the exact number, and `stats` rounds it to
     // hundredths.
@@ -314,6 +322,7 @@ fn the_web_ui_shows_a_store_under_load_accurately() {
         let shown: f64 = gauges[gauge].as_str().and_then(|it| it.parse().ok()).expect("a number");
         assert!((shown - figure(name)).abs() < half_a_digit + 0.0051, "{gauge}: {shown}, {stats}");
     }
+
     let tables = |label: &Value| -> Option<f64> {
         let (_, rest) = label.as_str()?.strip_prefix('L')?.split_at(1);
         rest.split(" SSTable").next()?.replace(',', "").parse().ok()

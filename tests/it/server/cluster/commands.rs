@@ -14,6 +14,7 @@ fn random_command(random: &mut SplitMix64) -> Vec<&'static str> {
     let value = pick(&["", "1", "+007", "9223372036854775807", "text\t\\"]);
     let ttl = pick(&["1h", "0", "1e17"]);
     let pattern = pick(&["a*", "*:?", "[^a-t]*", "[!a]", "*x"]);
+
     let template = pick(&[
         "put KEY VALUE",
         "put KEY VALUE",
@@ -46,6 +47,7 @@ fn random_command(random: &mut SplitMix64) -> Vec<&'static str> {
         "load rows.tsv",
         "apply operations.ndjson",
     ]);
+
     let options =
         [pick(&["--in=users", "--in=1", "", "", "", ""]), pick(&["--json", "-q", "", ""])];
     let word = |word| match word {
@@ -82,11 +84,13 @@ fn random_commands_give_the_same_results_alone_beside_a_server_and_on_a_follower
     let home = servers.home.path();
     let follower = servers.dir(3 - servers.leader());
     let _server = ServerProcess::start(&home.join("served"), &[]);
+
     fs::write(home.join("rows.tsv"), "a:1\t5\nb\tloaded\n").expect("a file");
     let operations = r#"{"op":"put","key":"tagged","value":"4","tag":3}
         {"op":"append","prefix":"log:","value":"entry"}
         {"op":"incr","key":"b"}"#;
     fs::write(home.join("operations.ndjson"), operations).expect("a file");
+
     let stores = [home.join("alone"), home.join("served"), follower];
     let run = |dir: &PathBuf, words: &[&str]| {
         let mut command = Command::new("beach");
@@ -98,11 +102,13 @@ fn random_commands_give_the_same_results_alone_beside_a_server_and_on_a_follower
         let messages = text(&ran.stderr).replace(" (or the server's --old-logs)", "");
         (ran.status.code(), without_numbers(&text(&ran.stdout)), without_numbers(&messages))
     };
+
     let mut random =
         SplitMix64::new(std::env::var("BEACH_SEED").map_or(1, |it| it.parse().expect("a seed")));
     let commands = (0..by_tier(80, 600)).map(|_| random_command(&mut random));
     let first = vec!["-q", "apply", "operations.ndjson"];
     let mut statuses = std::collections::BTreeSet::new();
+
     for (number, words) in [first].into_iter().chain(commands).chain([vec!["dump"]]).enumerate() {
         let [alone, served, follower] = stores.each_ref().map(|dir| run(dir, &words));
         assert_eq!(served, alone, "command {number} beside a server: {words:?}");
@@ -154,6 +160,7 @@ fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
     let follower = 3 - servers.leader();
     assert_eq!(servers.beach(follower, &["put", "tide", "low"]).0, 0);
     assert!(!servers.beach(follower, &["dump"]).1.contains("stale"));
+
     for (number, why) in
         [(3 - follower, "not in contact with a leader"), (follower, "does not respond")]
     {
@@ -166,6 +173,7 @@ fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
             assert_valid(name, &out);
         }
     }
+
     let (_, dump, _) = servers.beach(follower, &["dump"]);
     let mut load = Command::new("beach");
     load.arg("--db")

@@ -28,11 +28,13 @@ fn clients_get_no_error_and_keep_their_connections_during_planned_handovers() {
     let mut queued = servers.connect(2);
     assert_eq!(queued.call(&["MULTI"]), "+OK\r\n");
     assert_eq!(queued.call(&["INCR", "queued"]), "+QUEUED\r\n");
+
     std::thread::scope(|scope| {
         let clients = [(1, "a"), (1, "b"), (2, "c"), (2, "d")].map(|(number, name)| {
             let (client, progress, is_over) = (servers.connect(number), &progress, &is_over);
             scope.spawn(move || count(client, name, progress, is_over))
         });
+
         let wait_for_progress = || {
             let before = progress.load(Ordering::Acquire);
             let has_failed = || clients.iter().any(|it| it.is_finished());
@@ -40,10 +42,12 @@ fn clients_get_no_error_and_keep_their_connections_during_planned_handovers() {
                 (progress.load(Ordering::Acquire) > before + 20 || has_failed()).then_some(())
             });
         };
+
         let transfers = ["2", "1", "3", "2", "3"].map(|leader| {
             wait_for_progress();
             servers.beach(1, &["cluster", "transfer", leader])
         });
+
         wait_for_progress();
         let leader = &servers.running[2].as_ref().expect("it runs").process;
         kill_process(Pid::from_child(leader), Signal::TERM).expect("a signal");
@@ -52,6 +56,7 @@ fn clients_get_no_error_and_keep_their_connections_during_planned_handovers() {
         is_over.store(true, Ordering::Release);
         assert!(transfers.iter().all(|ran| ran.0 == 0) && status == Some(0), "{transfers:?}");
     });
+
     assert_eq!(queued.call(&["EXEC"]), "*1\r\n:1\r\n");
 }
 

@@ -56,24 +56,29 @@ fn a_follower_without_a_majority_reports_the_outage_everywhere() {
     let mut servers = TestCluster::with_logs("300ms");
     let number = servers.leader() % 3 + 1;
     servers.wait_for_metric(number, "beachdb_raft_has_leader 1");
+
     let lines = follow_changes(servers.running[number - 1].as_ref().expect("it runs"), "");
     for other in (1..=3).filter(|it| *it != number) {
         servers.kill(other);
     }
     let last = lines.take(5).find(|line| line.contains(r#""t":"error""#));
     assert!(last.is_some_and(|line| line.contains(r#""status":503"#)));
+
     servers.wait_for_metric(number, "beachdb_raft_has_leader 0");
     servers.wait_for_log(number, "the cluster has no leader");
     assert_eq!(servers.beach(number, &["cluster", "status"]).0, 1);
+
     let server = servers.running[number - 1].as_ref().expect("it runs");
     for request in ["GET /health/ready", "GET /v1/changes"] {
         let response = http_call(server, request, "");
         assert!(response.status == 503 && response.body.contains("leader"), "{}", response.body);
     }
+
     assert!(servers.call(number, &["CHANGES"]).starts_with("-CLUSTERDOWN"));
     let (status, _, why) = servers.beach(number, &["changes"]);
     assert!(status == 5 && why.contains("may lack recent writes"), "{status}: {why}");
     assert!(servers.paste(&why, "see: ", number).1.contains("no leader"));
+
     let backups = servers.home.path().join("backups");
     let (status, _, why) = servers.beach(number, &["backup", backups.to_str().expect("a name")]);
     assert!(status == 0 && why.contains("may lack recent writes"), "{status}: {why}");

@@ -66,6 +66,7 @@ fn old_members_do_not_stop_a_restored_cluster() {
 #[test]
 fn a_member_can_advertise_another_address() {
     let mut servers = TestCluster::stable(1);
+
     let mapped = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let advertised = mapped.local_addr().expect("an address").to_string();
     let (own_port, relayed) = (free_port(), std::sync::Arc::new(AtomicBool::new(false)));
@@ -80,14 +81,17 @@ fn a_member_can_advertise_another_address() {
             }
         }
     });
+
     servers.peer_ports.push(own_port);
     servers.running.push(None);
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
     let words = ["--node", "2", "--join", &first, "--peer-advertise", &advertised];
     servers.start(2, &[&words[..], &PATIENT].concat());
     servers.wait_for_voters(2);
+
     assert!(servers.beach(1, &["cluster", "status"]).1.contains(&advertised));
     assert!(relayed.load(Ordering::Acquire));
+
     for address in ["db1", "0.0.0.0:7381", "db1:0"] {
         let (status, _, why) =
             servers.beach(3, &["serve", "--peer-listen", "0", "--peer-advertise", address]);
@@ -126,6 +130,7 @@ fn passwords_that_others_could_get_around_get_a_warning() {
     let (store, users) = (home.path().join("store"), home.path().join("users"));
     assert_eq!(beach(&store, &["put", "tide", "low"]).0, 0);
     fs::write(&users, "").expect("written");
+
     let warnings = |listen: &str, mode: u32| {
         for path in [home.path(), &store, &store.join("CURRENT")] {
             fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("a mode");
@@ -134,6 +139,7 @@ fn passwords_that_others_could_get_around_get_a_warning() {
         let (status, _, err) =
             beach(&store, &["serve", "--check-config", "--users", users, "--listen", listen]);
         assert_eq!(status, 0, "{err}");
+
         if let Some((_, chmod)) = err.lines().find_map(|line| line.split_once("them with: ")) {
             crate::support::process::Command::new("sh")
                 .args(["-c", chmod])
@@ -143,6 +149,7 @@ fn passwords_that_others_could_get_around_get_a_warning() {
         }
         [err.contains("unencrypted"), err.contains("chmod o-rwx")]
     };
+
     let is_open = |dir: &Path| dir.metadata().is_ok_and(|it| it.permissions().mode() & 1 == 1);
     let can_be_reached =
         home.path().canonicalize().expect("a path").ancestors().skip(1).all(is_open);

@@ -16,6 +16,7 @@ fn scripts_are_replicated_by_their_effects() {
         let drawn = [3, 1].map(|number| servers.call(number, &["EVALSHA", &name, "0"]));
         drawn.iter().all(|it| it.starts_with('$')).then(|| (name, drawn[1].clone()))
     });
+
     let leader = servers.leader();
     let other = leader % 3 + 1;
     servers.connect(leader).call(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
@@ -24,12 +25,15 @@ fn scripts_are_replicated_by_their_effects() {
     until("it runs", || {
         servers.call(leader, &["INFO", "clients"]).contains("running_scripts:1").then_some(())
     });
+
     assert_eq!(servers.call(other, &["GET", "drawn"]), drawn);
     assert_eq!(servers.call(other, &["SCRIPT", "KILL"]), "+OK\r\n");
     assert!(client.read_reply().starts_with(b"-"));
+
     servers.kill(leader);
     assert_eq!(servers.call(other, &["GET", "drawn"]), drawn);
     assert!(servers.call(other, &["EVALSHA", &name, "0"]).starts_with("-NOSCRIPT"));
+
     // A script whose writes do not fit in one Raft proposal is undone completely.
     let much =
         "redis.call('del', 'drawn') for i = 1, 30 do redis.pcall('setrange', i, 1e6, 'x') end";

@@ -8,6 +8,7 @@ use crate::server::{changes, request};
 fn lab_cluster() -> TestCluster {
     let mut servers = TestCluster::empty();
     servers.peer_ports = (0..3).map(|_| free_port()).collect();
+
     let peer = |number: usize| format!("127.0.0.1:{}", servers.peer_ports[number - 1]);
     let start = |number: usize| {
         let mut command = Command::new("beach-crash");
@@ -19,6 +20,7 @@ fn lab_cluster() -> TestCluster {
         };
         // Such a server stops when its standard input ends.
         command.stdin(std::process::Stdio::piped());
+
         let mut server = ServerProcess::run(command, false);
         server.http = Some(until("the HTTP address is known", || {
             let address = fs::read_to_string(servers.dir(number).with_extension("http")).ok()?;
@@ -26,6 +28,7 @@ fn lab_cluster() -> TestCluster {
         }));
         Some(server)
     };
+
     servers.running = (1..=3).map(start).collect();
     servers.wait_for_voters(3);
     servers
