@@ -163,14 +163,17 @@ mod tests {
             "2026-01-14T11:00:00.000",
         ];
         assert_eq!(texts.map(ago), [5, 90, 2, 1439, 720, 1500, 60].map(Some));
+
         for text in ["2026-03-01T13:30:05Z", "2026-03-01 14:30:05+01:00", "@1772371805"] {
             assert_eq!(parse(text), Ok(1_772_371_805_000), "{text}");
         }
+
         let noon = "2026-03-01T12:00:00Z".parse::<DateTime<Local>>().unwrap();
         for text in ["16:00Z", "16:00 UTC", "2026-02-28 16:00Z", "01:00+09:00", "11:00:00-05:00"] {
             let expected = noon - TimeDelta::hours(20);
             assert_eq!(parse_at(text, noon), Some(expected.timestamp_millis()), "{text}");
         }
+
         for wrong in
             ["", "5", "-5m", "yesterday", "25:00", "2026-02-30", "1969-01-01", "99999d", "@x"]
         {

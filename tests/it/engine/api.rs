@@ -202,6 +202,7 @@ fn a_range_scan_returns_the_keys_within_its_bounds() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     let model = mixed_store(&db)?;
+
     let mut ends: Vec<Vec<u8>> = model.keys().cloned().collect();
     ends.extend([b"a0".to_vec(), b"gone".to_vec(), b"\xff\xff\xff".to_vec(), b"\x01".to_vec()]);
     let bounds: Vec<Bound<Vec<u8>>> = ends
@@ -209,6 +210,7 @@ fn a_range_scan_returns_the_keys_within_its_bounds() -> Result<()> {
         .flat_map(|end| [Bound::Included(end.clone()), Bound::Excluded(end.clone())])
         .chain([Bound::Unbounded])
         .collect();
+
     for from in &bounds {
         for to in &bounds {
             let expected = model.keys().filter(|key| {
@@ -226,6 +228,7 @@ fn a_range_scan_returns_the_keys_within_its_bounds() -> Result<()> {
             });
             let expected: Vec<_> =
                 expected.map(|key| format!("{}=v", key.escape_ascii())).collect();
+
             let found = scan_both_ways(|| db.range((from.clone(), to.clone())));
             assert_eq!(found, expected, "{from:?} to {to:?}");
         }
@@ -308,11 +311,13 @@ fn later_writes_change_neither_a_snapshot_nor_an_iterator() -> Result<()> {
     for n in 0..20 {
         db.put(format!("key{n:02}"), "first")?;
     }
+
     let expected = scan_both_ways(|| db.iter());
     let snapshot = db.snapshot();
     let seqno = snapshot.seqno();
     let (fresh, mut begun) = (db.iter(), db.iter());
     let mut seen = texts(begun.by_ref().take(7));
+
     for round in 0..10 {
         for n in 0..20 {
             match (n + round) % 3 {
@@ -322,16 +327,20 @@ fn later_writes_change_neither_a_snapshot_nor_an_iterator() -> Result<()> {
         }
         db.put(format!("new{round}"), "x")?;
         db.flush()?;
+
         assert_eq!(scan_both_ways(|| snapshot.iter()), expected, "round {round}");
         assert_eq!(snapshot.get("key03")?.as_deref(), Some(&b"first"[..]));
         assert_eq!(snapshot.get(format!("new{round}"))?, None);
     }
+
     assert!(db.stats().flushes >= 10);
     assert_eq!((db.stats().snapshots, db.stats().oldest_snapshot), (1, Some(seqno)));
+
     seen.extend(texts(begun));
     assert_eq!(seen, expected);
     assert_eq!(texts(fresh), expected);
     assert_ne!(texts(db.iter()), expected);
+
     drop(snapshot);
     assert_eq!((db.stats().snapshots, db.stats().oldest_snapshot), (0, None));
     Ok(())

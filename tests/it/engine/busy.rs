@@ -287,6 +287,7 @@ fn reads_are_consistent_during_flushes_and_compactions() {
         let db = options(strategy).open(&sand).expect("a store");
         let progress = Progress::new();
         let looks = AtomicU64::new(0);
+
         thread::scope(|scope| {
             let readers: Vec<_> = (0..by_tier(2, 8))
                 .map(|seed| {
@@ -295,17 +296,20 @@ fn reads_are_consistent_during_flushes_and_compactions() {
                     scope.spawn(move || looks.fetch_add(reader.run(), Ordering::Relaxed))
                 })
                 .collect();
+
             let writer = scope.spawn(|| write_until_busy(&db, &progress, seconds() * 1_000_000));
             let written = writer.join();
             progress.over.store(true, Ordering::Release);
             assert!(written.is_ok(), "the writer failed");
             assert!(readers.into_iter().all(|reader| reader.join().is_ok()), "a reader failed");
         });
+
         let stats = db.stats();
         let (flushes, compactions) = (stats.flushes, stats.compactions);
         println!("{strategy:?}: {looks:?} looks, {flushes} flushes, {compactions} compactions");
         assert!(looks.into_inner() > 0, "nothing was read");
         assert!(flushes >= 20 && compactions >= 8, "{flushes} flushes, {compactions} compactions");
+
         check_final_content(&db, &progress);
         db.close().expect("close");
         check_final_content(&options(strategy).open(&sand).expect("open"), &progress);
@@ -340,10 +344,12 @@ fn open_and_refresh(
     let mut reader: Option<Db> = None;
     let clock = ThreadRuntime::default();
     let is_left = || left.load(Ordering::Relaxed) > 0;
+
     while is_left() || !enough.load(Ordering::Acquire) {
         let take = |left: u64| Some(left.saturating_sub(1));
         _ = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
         clock.sleep_us(1000);
+
         let done: Vec<u64> = (0..GROUPS).map(|group| progress.done(group)).collect();
         match &reader {
             Some(reader) if dice.below(4) > 0 => reader.refresh().expect("refresh"),
@@ -352,11 +358,13 @@ fn open_and_refresh(
                 reader = Some(opened.expect("an opening beside the writer"));
             }
         }
+
         let Some(reader) = &reader else { continue };
         let shown = check_atomicity(pairs(reader.iter()).into_iter());
         for group in 0..GROUPS {
             progress.check(group, done[group as usize], shown.get(&group).copied());
         }
+
         let group = dice.below(GROUPS);
         for part in PARTS {
             assert_eq!(get(&reader.snapshot(), part, group), shown.get(&group).copied());
@@ -374,6 +382,7 @@ fn read_only_opens_succeed_while_the_writer_compacts() {
     let db = options(Strategy::Hybrid).open(&sand).expect("a store");
     let progress = Progress::new();
     progress.write(&db, 0, Durability::Sync);
+
     let (left, enough) = (AtomicU64::new(openings()), AtomicBool::new(false));
     thread::scope(|scope| {
         let readers: Vec<_> = (0..3)
@@ -382,6 +391,7 @@ fn read_only_opens_succeed_while_the_writer_compacts() {
                 scope.spawn(move || open_and_refresh(sand, progress, until, seed))
             })
             .collect();
+
         let is_busy = || db.stats().flushes >= 20 && db.stats().compactions >= 8;
         while readers.iter().any(|reader| !reader.is_finished()) {
             write_for(&db, &progress, 20_000);
@@ -390,6 +400,7 @@ fn read_only_opens_succeed_while_the_writer_compacts() {
         }
         assert!(readers.into_iter().all(|reader| reader.join().is_ok()), "a reader failed");
     });
+
     let stats = db.stats();
     println!("{} flushes, {} compactions", stats.flushes, stats.compactions);
     assert!(stats.flushes >= 20 && stats.compactions >= 8, "{stats:?}");

@@ -100,6 +100,7 @@ fn random_write(db: &Db, dice: &mut SplitMix64) -> Result<()> {
         _ => Keyspace::DEFAULT,
     };
     let (key, value) = (|n: u64| keyspace.key(format!("{n:02}")), dice.next_u64().to_string());
+
     if dice.below(25) == 0 {
         let (mut writer, first) = (db.ingest_writer()?, dice.below(50));
         writer.put_with(key(first), value.repeat(60), Attributes::expiring(1 << 60))?;
@@ -110,6 +111,7 @@ fn random_write(db: &Db, dice: &mut SplitMix64) -> Result<()> {
         }
         return writer.commit().map(drop);
     }
+
     let mut batch = WriteBatch::new();
     for _ in 0..=dice.below(3) {
         let n = dice.below(50);
@@ -120,6 +122,7 @@ fn random_write(db: &Db, dice: &mut SplitMix64) -> Result<()> {
             _ => batch.put(key(n), value.repeat(dice.below(9) as usize)),
         };
     }
+
     let durability = if dice.below(3) == 0 { Durability::Sync } else { Durability::Buffered };
     db.write(batch, durability).map(drop)
 }
@@ -139,6 +142,7 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
         let (mut db, mut dice) = (options(&sim).open(DIR)?, SplitMix64::new(seed));
         let mut copiers = [Copier::new(false)?, Copier::new(true)?];
         let mut may_miss = [is_short; 2];
+
         for step in 0..=300 {
             let choice = if step == 300 { 0 } else { dice.below(50) };
             match choice {
@@ -155,6 +159,7 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
                         let at = copier.position.as_deref().map(str::parse).transpose()?;
                         *may_miss |= end == 8 && at.map(ChangePosition::seqno) < flushed;
                     }
+
                     sim = match end {
                         6 => sim,
                         7 => sim.kill(),
@@ -162,6 +167,7 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
                     };
                     drop(db);
                     db = options(&sim).open(DIR)?;
+
                     for position in copiers.iter().filter_map(|it| it.position.as_ref()) {
                         let told = position.parse::<ChangePosition>()?.seqno();
                         assert!(told <= db.snapshot().seqno(), "{seed}: {told} was taken back");
@@ -170,12 +176,14 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
                 9..=11 => copiers[dice.below(2) as usize].changes = None,
                 _ => random_write(&db, &mut dice)?,
             }
+
             for (copier, may_miss) in copiers.iter_mut().zip(&mut may_miss) {
                 let count = match choice {
                     0 => usize::MAX,
                     _ if step > 20 && dice.below(3) == 0 => 1 + dice.below(8) as usize,
                     _ => continue,
                 };
+
                 match copier.follow(&db, &options(&sim), count) {
                     Err(Error::BeginAgain(why)) => {
                         assert!(*may_miss, "{seed}, step {step}: {why}");
@@ -185,6 +193,7 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
                     }
                     other => other.unwrap_or_else(|error| panic!("{seed}, step {step}: {error}")),
                 }
+
                 if choice == 0 {
                     assert!(contents(&copier.copy)? == contents(&db)?, "{seed}, step {step}");
                     *may_miss = is_short;
@@ -192,6 +201,7 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
             }
         }
     }
+
     assert!(begun_again > 0, "the short logs never were too short");
     Ok(())
 }
@@ -208,15 +218,19 @@ fn the_feed_emits_only_durable_writes() -> Result<()> {
     let mut told = |wanted: &[&str]| {
         both.iter_mut().try_for_each(|changes| keys(changes).map(|it| assert_eq!(it, wanted)))
     };
+
     db.write(WriteBatch::new().put("a", "1").delete("b").clone(), Durability::Sync)?;
     buffered(&db, "c")?;
     told(&["ab"])?;
+
     db.sync()?;
     buffered(&db, "d")?;
     told(&["c"])?;
     assert_eq!(reader.position()?.seqno().0, 3);
+
     db.flush()?;
     told(&["d"])?;
+
     faulty.add(Fault {
         op: OpKind::Sync,
         path_contains: String::new(),
@@ -234,6 +248,7 @@ fn the_feed_emits_only_durable_writes() -> Result<()> {
 fn no_power_failure_undoes_a_change_that_another_process_received() -> Result<()> {
     let (sim, _, db) = fresh()?;
     let start = db.position()?;
+
     let looks = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let noted = Arc::clone(&looks);
     sim.set_observer(Box::new(move |_, disk| {
@@ -246,6 +261,7 @@ fn no_power_failure_undoes_a_change_that_another_process_received() -> Result<()
         };
         noted.lock().push(look());
     }));
+
     let mut dice = SplitMix64::new(1);
     for round in 0..by_tier(2, 8) {
         (0..5).try_for_each(|_| random_write(&db, &mut dice))?;
@@ -253,6 +269,7 @@ fn no_power_failure_undoes_a_change_that_another_process_received() -> Result<()
         if round % 2 == 0 { db.flush()? } else { ingest(&db, "loaded")? }
     }
     sim.clear_observer();
+
     let looks = std::mem::take(&mut *looks.lock()).into_iter().collect::<Result<Vec<_>>>()?;
     assert!(looks.iter().all(|(told, left)| told <= left), "{looks:?}");
     assert!(looks.last().is_some_and(|(told, _)| told.0 > by_tier(10, 50)), "{looks:?}");
@@ -415,6 +432,7 @@ fn consumers_keep_up_with_writers() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let db = Options::new().memtable_size(64 << 10).old_logs_size(1 << 30).open(dir.path())?;
     let (start, outside) = (db.position()?, Db::open_read_only(dir.path())?);
+
     let follow = |handle: &Db, is_inside: bool| -> Result<Changes> {
         let mut changes = handle.changes_since(start)?;
         for count in 1..=400 {
@@ -428,17 +446,20 @@ fn consumers_keep_up_with_writers() -> Result<()> {
         }
         Ok(changes)
     };
+
     let count = |tx: &mut beachdb::Transaction| -> Result<()> {
         let next = tx.last_seqno().0 / 2 + 1;
         tx.put("count", next.to_string()).put(next.to_string(), [0; 1000]);
         Ok(())
     };
+
     std::thread::scope(|scope| {
         let inside = scope.spawn(|| follow(&db, true)?.wait(LONG));
         let outside = scope.spawn(|| follow(&outside, false)?.wait(Duration::ZERO));
         let writers =
             [(); 4].map(|()| scope.spawn(|| (0..100).try_for_each(|_| db.transact(count))));
         writers.into_iter().try_for_each(|it| it.join().expect("a writer"))?;
+
         assert!(outside.join().expect("a follower")?.is_none());
         db.clone().close()?;
         assert!(matches!(inside.join().expect("a follower"), Err(Error::Closed)));

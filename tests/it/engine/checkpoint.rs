@@ -37,20 +37,25 @@ fn populated_store(vfs: impl Vfs + 'static) -> Db {
             db.put(format!("key{n}"), value.repeat(20)).expect("put");
         }
     };
+
     fill(0, "old");
     fill(5, "old");
     db.flush().expect("flush");
+
     fill(2, "new");
     db.delete("key5").expect("delete");
     db.flush().expect("flush");
+
     fill(3, "wait");
     while db.stats().immutable_memtables == 0 {
         db.put("filler", vec![b'f'; 300]).expect("put");
     }
+
     db.delete("key0").expect("delete");
     let mut batch = WriteBatch::new();
     batch.put("last1", "1").put("last2", "2");
     db.write(batch, Durability::Buffered).expect("write");
+
     assert!(db.tables().len() >= 2 && db.stats().immutable_memtables == 1);
     assert!(db.stats().memtable_entries > 0);
     db
@@ -145,10 +150,12 @@ impl CrashOutcomes {
         if !self.seen.insert(image.image_hash()) {
             return;
         }
+
         let db = open(image.clone(), DIR).unwrap_or_else(|why| panic!("{what}: {why}"));
         if acknowledged {
             assert_eq!(&content_of(&db), content, "{what}: the original");
         }
+
         let out = Path::new(OUT);
         if image.exists(&out.join("CURRENT")).expect("exists") {
             self.complete += 1;
@@ -158,10 +165,12 @@ impl CrashOutcomes {
             } else {
                 self.absent += 1;
             }
+
             let opened = tiny(image.clone(), &InlineRuntime::new(2)).create(false).open(out);
             assert!(matches!(opened, Err(Error::NoStore { .. })), "{what}: {opened:?}");
             db.checkpoint(out).unwrap_or_else(|why| panic!("{what}: again: {why}"));
         }
+
         let copy = open(image.clone(), OUT).unwrap_or_else(|why| panic!("{what}: copy: {why}"));
         if acknowledged {
             assert_eq!(&content_of(&copy), content, "{what}: the copy");
@@ -216,10 +225,12 @@ fn a_fault_anywhere_in_a_checkpoint_is_reported_and_a_retry_succeeds() {
                 let db = populated_store(vfs.clone());
                 let content = content_of(&db);
                 let what = format!("{op:?} {times:?} {error:?} after {after}");
+
                 vfs.add(Fault { op: *op, path_contains: "copy".into(), after, times, error });
                 let made = db.checkpoint(OUT);
                 let injected = vfs.injected();
                 vfs.clear();
+
                 if let Err(error) = made {
                     assert!(matches!(error, Error::Io { .. }), "{what}: {error}");
                     failed += 1;
@@ -233,6 +244,7 @@ fn a_fault_anywhere_in_a_checkpoint_is_reported_and_a_retry_succeeds() {
                         db.checkpoint(OUT).unwrap_or_else(|why| panic!("{what}: again: {why}"));
                     }
                 }
+
                 let copy = open(sim.clone(), OUT).expect("the copy");
                 assert_eq!(content_of(&copy), content, "{what}");
                 db.put("after", "1").unwrap_or_else(|why| panic!("{what}: {why}"));
@@ -242,6 +254,7 @@ fn a_fault_anywhere_in_a_checkpoint_is_reported_and_a_retry_succeeds() {
             }
         }
     }
+
     println!("{failed} failed, {cleared} left nothing");
     assert!(failed > by_tier(14, 100) && cleared > by_tier(7, 50), "{failed} {cleared}");
 }
@@ -356,11 +369,14 @@ fn a_checkpoint_excludes_concurrent_writes() {
         }
         Ok(())
     });
+
     let db = Arc::new(populated_store(vfs));
     let content = content_of(&db);
     *waiting.lock() = Some(Arc::downgrade(&db));
+
     let made = db.checkpoint(OUT).expect("a checkpoint");
     assert!(db.get("zzz").expect("get").is_some(), "it was written");
+
     let copy = open(sim, OUT).expect("the checkpoint");
     assert!(copy.tables().iter().all(|(_, table)| table.max_seqno <= made.last_seqno));
     copy.put("a", "1").expect("put");
@@ -388,12 +404,14 @@ fn a_checkpoint_excludes_ranges_deleted_before_it() {
         }
         Ok(())
     });
+
     let db = Arc::new(populated_store(vfs));
     // All deletes go into one memtable.
     db.flush().expect("flush");
     db.delete_prefix("key").expect("deleted");
     let content = content_of(&db);
     *waiting.lock() = Some(Arc::downgrade(&db));
+
     let made = db.checkpoint(OUT).expect("a checkpoint");
     assert_eq!(db.stats().last_seqno, made.last_seqno.plus(4), "the deletes went on");
     assert_eq!(content_of(&open(sim, OUT).expect("the checkpoint")), content);
@@ -425,6 +443,7 @@ fn checkpoints_during_writes_are_consistent() {
     let db = options.open(place.path().join("db")).expect("a store");
     let done = AtomicBool::new(false);
     let acknowledged = Mutex::new(0u64);
+
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for n in 1u64.. {
@@ -438,22 +457,26 @@ fn checkpoints_during_writes_are_consistent() {
                 }
             }
         });
+
         for round in 0..8 {
             let before = *acknowledged.lock();
             let out = place.path().join(format!("copy{round}"));
             let made = db.checkpoint(&out).expect("a checkpoint");
+
             let copy = Db::open(&out).expect("the checkpoint");
             assert_eq!(copy.stats().last_seqno, made.last_seqno);
             let number = |key: &str| {
                 let value = copy.get(key).expect("get");
                 value.map_or(0, |value| u64::from_be_bytes((*value).try_into().expect("8 bytes")))
             };
+
             assert_eq!(number("left"), number("right"));
             assert_eq!(made.last_seqno.0, 3 * number("left"));
             assert!(number("left") >= before);
             let dir = out.to_str().expect("text");
             verify_tables(&OsVfs, &copy, dir);
         }
+
         done.store(true, Ordering::Relaxed);
     });
     assert!(db.stats().flushes > 0);

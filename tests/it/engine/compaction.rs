@@ -93,6 +93,7 @@ fn a_snapshot_reads_its_state_through_compactions_of_everything() {
     for tree in trees().step_by(by_tier(4, 1)) {
         let store = Store::new(tree);
         let db = &store.db;
+
         let mut held = Vec::new();
         for (n, value) in ["one", "two", "three", "four"].into_iter().enumerate() {
             write(db, (0..60).filter(|key| key % (n as u32 + 1) == 0), Some(value));
@@ -100,9 +101,11 @@ fn a_snapshot_reads_its_state_through_compactions_of_everything() {
             held.push((db.snapshot(), content_of(db)));
             db.compact(format!("key{:03}", n * 10)..).expect("compact");
         }
+
         write(db, 0..60, Some("last"));
         write(db, 20..40, None);
         let last = content_of(db);
+
         let mut before = u64::MAX;
         while !held.is_empty() {
             compact_all(db);
@@ -113,6 +116,7 @@ fn a_snapshot_reads_its_state_through_compactions_of_everything() {
             assert_eq!(content_of(db), last, "{tree:?}");
             assert!(entries(db) < before, "{} entries, {before} before: {tree:?}", entries(db));
             before = entries(db);
+
             held.remove(0);
             // SSTables that a snapshot does not see completely are compacted again only together
             // with overlapping data, so write some.
@@ -120,6 +124,7 @@ fn a_snapshot_reads_its_state_through_compactions_of_everything() {
             write(db, 40..60, Some("last"));
             write(db, 20..40, None);
         }
+
         compact_all(db);
         assert_eq!(content_of(db), last);
         assert_eq!(entries(db), 40, "{tree:?}");
@@ -140,6 +145,7 @@ fn obsolete_tables_are_deleted_after_their_last_reader() {
         db.flush().expect("flush");
         let content = content_of(db);
         let inputs = live_tables(db);
+
         let mut iter = db.iter();
         let first = iter.next().expect("a pair").expect("a pair");
         let snapshot = db.snapshot();
@@ -147,15 +153,18 @@ fn obsolete_tables_are_deleted_after_their_last_reader() {
         drop(snapshot);
         let reader = tree.on(store.sim.clone(), &store.runtime).open_read_only(DIR);
         let reader = reader.expect("a reader");
+
         write(db, 0..75, None);
         compact_all(db);
         assert!(db.stats().compactions > 0 && content_of(db).is_empty());
         assert_eq!(store.obsolete_files(), inputs, "{tree:?}");
+
         let pairs = std::iter::once(first).chain(iter.map(|item| item.expect("a pair")));
         assert_eq!(pairs.map(|(key, value)| (key, value.to_vec())).collect::<Content>(), content);
         assert_eq!(store.obsolete_files(), inputs, "the other iterator still reads: {tree:?}");
         assert_eq!(later.rev().count(), content.len());
         assert_eq!(store.obsolete_files(), BTreeSet::new(), "{tree:?}");
+
         // A read-only handle acts like another process: it keeps the files open, but does not
         // prevent their deletion.
         assert_eq!(content_of(&reader), content);
@@ -281,12 +290,14 @@ fn the_marks_of_many_jobs_fit_in_the_preallocated_wal() {
         let shape = Thresholds { table_size: 1, memtable_size: 1 << 20, ..TINY };
         shape.on(sim.clone(), &runtime).strategy(strategy).open(DIR).expect("a store")
     };
+
     let db = open(Strategy::Fifo { size_max: u64::MAX });
     for n in 0..1000 {
         write(&db, [n % 10, 100 + n % 7], Some("value"));
         db.flush().expect("flush");
     }
     db.close().expect("close");
+
     let db = open(Strategy::Hybrid);
     db.delete("key000").expect("delete");
     let before = db.stats();
@@ -294,10 +305,12 @@ fn the_marks_of_many_jobs_fit_in_the_preallocated_wal() {
     let after = db.stats();
     let jobs = after.compactions + after.moves - before.compactions - before.moves;
     assert!(jobs > 100, "{jobs} jobs");
+
     let log = sim.list(Path::new(DIR)).expect("names").into_iter().find(|it| it.ends_with(".wal"));
     let path = Path::new(DIR).join(log.expect("a log"));
     let size = sim.open(&path, Access::Read).and_then(|file| file.size()).expect("its size");
     assert_eq!(Some(size), after.logs.map(|(_, bytes)| bytes));
+
     db.close().expect("close");
     let size = sim.open(&path, Access::Read).and_then(|file| file.size()).expect("its size");
     assert_eq!(Some(size), after.logs.map(|(_, bytes)| bytes), "the closes had no room");
@@ -311,6 +324,7 @@ fn a_wait_for_compactions_merges_more_than_a_pause() {
     use beachdb::runtime::Runtime;
     let store = Store::with(TINY, |it| it.memtable_size(16 << 10).table_size(32 << 10));
     let (mut dice, db) = (beachdb::runtime::inline::SplitMix64::new(1), &store.db);
+
     let above = || {
         store.runtime.run_until_idle();
         let bytes = |is_bottom| {
@@ -319,6 +333,7 @@ fn a_wait_for_compactions_merges_more_than_a_pause() {
         };
         bytes(false) / bytes(true)
     };
+
     for round in 0.. {
         let mut batch = WriteBatch::new();
         for _ in 0..60 {
@@ -329,13 +344,16 @@ fn a_wait_for_compactions_merges_more_than_a_pause() {
         }
         db.write(batch, Durability::Buffered).expect("written");
         db.flush().expect("flushed");
+
         if above() > 0.2 && round > 200 {
             break;
         }
         assert!(round < 500, "it is merged as if it were at rest");
     }
+
     store.runtime.sleep_us(61_000_000);
     assert!(above() > 0.2, "{}", above());
+
     db.wait_for_compactions().expect("no failure");
     assert!(above() < 0.11, "{}", above());
 }

@@ -50,6 +50,7 @@ fn put(db: &Db, key: &str, value: &str, durability: Durability) -> beachdb::Resu
 fn writers_that_wait_share_a_sync() {
     let sim = slow_syncs();
     let db = Options::new().vfs(Arc::new(sim.clone())).open(DIR).expect("a store");
+
     let begin = Barrier::new(WRITERS as usize);
     let write = |writer: u64| {
         begin.wait();
@@ -59,15 +60,18 @@ fn writers_that_wait_share_a_sync() {
         assert!(numbers.is_sorted(), "a writer's own writes are in its order");
         numbers
     };
+
     let mut numbers: Vec<u64> = thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS).map(|w| scope.spawn(move || write(w))).collect();
         writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect()
     });
     numbers.sort_unstable();
     assert!(numbers.into_iter().eq(1..=WRITERS * 100));
+
     let stats = db.stats();
     assert!(stats.syncs < stats.writes / 2, "{} syncs, {} writes", stats.syncs, stats.writes);
     assert_eq!(db.iter().count(), 800);
+
     sim.clear_observer();
     let lost = sim.crash(&CrashPlan::LOSE_ALL);
     let db = Options::new().vfs(Arc::new(lost)).open(DIR).expect("what a power loss left");
@@ -116,6 +120,7 @@ fn batches_are_atomic_for_every_reader() {
         .open(dir.path().join("sand"))
         .expect("a store");
     write_number(&db, 0, Durability::Buffered);
+
     let done = AtomicBool::new(false);
     let looks = AtomicU64::new(0);
     thread::scope(|scope| {
@@ -127,12 +132,14 @@ fn batches_are_atomic_for_every_reader() {
                         if n % 100 == 50 {
                             wait_for_increase(looks);
                         }
+
                         let synced = n % 40 == writer;
                         let durability =
                             if synced { Durability::Sync } else { Durability::Buffered };
                         let seqno = write_number(db, n * 4 + writer, durability);
                         let snapshot = db.snapshot();
                         assert!(snapshot.seqno().0 >= seqno, "its own write is not seen");
+
                         put(db, &format!("own/{writer}"), &n.to_string(), Durability::Buffered)
                             .expect("put");
                         let own = db.get(format!("own/{writer}")).expect("get").expect("a value");
@@ -141,6 +148,7 @@ fn batches_are_atomic_for_every_reader() {
                 })
             })
             .collect();
+
         for _ in 0..3 {
             scope.spawn(|| {
                 let mut last = 0;
@@ -152,6 +160,7 @@ fn batches_are_atomic_for_every_reader() {
                     let number = read_number(&snapshot);
                     assert_eq!(read_number(&snapshot), number, "a snapshot moved");
                     looks.fetch_add(1, Ordering::Relaxed);
+
                     held.push((snapshot, number));
                     if held.len() > 8 {
                         let (oldest, number) = held.remove(0);
@@ -160,14 +169,17 @@ fn batches_are_atomic_for_every_reader() {
                 }
             });
         }
+
         let results: Vec<_> = writers.into_iter().map(thread::ScopedJoinHandle::join).collect();
         done.store(true, Ordering::Release);
         assert!(results.iter().all(Result::is_ok), "a writer failed");
     });
+
     let stats = db.stats();
     println!("{} looks, {} flushes", looks.into_inner(), stats.flushes);
     assert!(stats.flushes >= by_tier(2, 10), "{} flushes", stats.flushes);
     assert_eq!(stats.last_seqno.0, 5 + 4 * count * 6);
+
     db.close().expect("close");
     let db = Db::open(dir.path().join("sand")).expect("open");
     read_number(&db.snapshot());
@@ -186,6 +198,7 @@ fn a_power_loss_leaves_a_prefix_of_concurrent_writes() {
         let acknowledged = Mutex::new(BTreeMap::new());
         let durable = AtomicU64::new(0);
         let images = Mutex::new(Vec::new());
+
         thread::scope(|scope| {
             for writer in 0..WRITERS {
                 let (db, acknowledged, durable, images, sim) =
@@ -199,6 +212,7 @@ fn a_power_loss_leaves_a_prefix_of_concurrent_writes() {
                         let (key, value) = (format!("key{}", n % 7), format!("{writer}-{n:0100}"));
                         let seqno = put(db, &key, &value, durability).expect("put");
                         acknowledged.lock().insert(seqno, (key, value));
+
                         if durability == Durability::Sync {
                             durable.fetch_max(seqno, Ordering::AcqRel);
                         }
@@ -211,12 +225,15 @@ fn a_power_loss_leaves_a_prefix_of_concurrent_writes() {
                 });
             }
         });
+
         let acknowledged = acknowledged.into_inner();
         assert!(acknowledged.keys().copied().eq(1..=WRITERS * 30));
+
         for (floor, image) in images.into_inner() {
             let db = Options::new().vfs(Arc::new(image)).open(DIR).expect("what was left");
             let last = db.recovery().last_seqno.0;
             assert!(last >= floor, "{last} left of {floor}");
+
             let expected: BTreeMap<_, _> =
                 acknowledged.range(..=last).map(|(_, pair)| pair.clone()).collect();
             let found: BTreeMap<_, _> = db
@@ -249,6 +266,7 @@ fn a_sync_that_waited_for_a_failed_one_fails_too() {
         }
         Ok(())
     });
+
     let db = Options::new().vfs(Arc::new(vfs)).open(DIR).expect("a store");
     let (times, error) = (Times::Once, FaultError::Eio);
     faulty.add(Fault {
@@ -259,6 +277,7 @@ fn a_sync_that_waited_for_a_failed_one_fails_too() {
         error,
     });
     armed.store(true, Ordering::SeqCst);
+
     thread::scope(|scope| {
         let write = scope.spawn(|| db.put("a", "1"));
         begun.wait();
@@ -279,6 +298,7 @@ fn a_failed_sync_fails_its_whole_group() {
         let db = Options::new().vfs(Arc::new(vfs.clone())).open(DIR).expect("a store");
         let (times, error) = (Times::Once, FaultError::Eio);
         vfs.add(Fault { op: OpKind::Sync, path_contains: ".wal".to_owned(), after, times, error });
+
         let write = |writer: u64| {
             let mut acknowledged = Vec::new();
             for n in 0..20 {
@@ -294,15 +314,18 @@ fn a_failed_sync_fails_its_whole_group() {
             }
             (acknowledged, false)
         };
+
         let results: Vec<_> = thread::scope(|scope| {
             let write = &write;
             let writers: Vec<_> = (0..WRITERS).map(|w| scope.spawn(move || write(w))).collect();
             writers.into_iter().map(|writer| writer.join().expect("a writer")).collect()
         });
+
         assert_eq!(vfs.injected(), 1);
         let group = results.iter().filter(|(_, io)| *io).count();
         assert!(group >= 1, "nobody was told the reason");
         failures += group;
+
         sim.clear_observer();
         let lost = sim.crash(&CrashPlan::LOSE_ALL);
         drop(db);
@@ -311,6 +334,7 @@ fn a_failed_sync_fails_its_whole_group() {
             assert!(db.get(key).expect("get").is_some(), "{key} was acknowledged");
         }
     }
+
     assert!(failures > 12, "no group had more than one writer: {failures}");
 }
 
@@ -325,6 +349,7 @@ fn a_reader_never_mistakes_a_write_in_progress_for_corruption() {
     let options = || Options::new().memtable_size(5000).log_size(4096).manifest_size(1500);
     let db = options().open(&sand).expect("a store");
     write_number(&db, 0, Durability::Sync);
+
     let done = AtomicBool::new(false);
     let (opened, moved) = (AtomicU64::new(0), AtomicU64::new(0));
     thread::scope(|scope| {
@@ -349,6 +374,7 @@ fn a_reader_never_mistakes_a_write_in_progress_for_corruption() {
                 })
             })
             .collect();
+
         for number in 1..600 {
             let synced = number % 50 == 0;
             write_number(&db, number, if synced { Durability::Sync } else { Durability::Buffered });
@@ -358,6 +384,7 @@ fn a_reader_never_mistakes_a_write_in_progress_for_corruption() {
         }
         done.store(true, Ordering::Release);
     });
+
     let (opened, moved) = (opened.into_inner(), moved.into_inner());
     println!("{opened} openings, {moved} moved, {} flushes", db.stats().flushes);
     assert!(opened > 10 && db.stats().flushes > 20, "{opened}, {}", db.stats().flushes);

@@ -285,6 +285,7 @@ fn a_panic_in_a_commit_does_not_hang_writers() {
         Ok(())
     });
     let db = Arc::new(Options::new().vfs(Arc::new(vfs)).open(DIR).expect("a store"));
+
     let (send, receive) = mpsc::channel();
     let start = |name: &'static str| {
         let (db, send) = (Arc::clone(&db), send.clone());
@@ -294,12 +295,14 @@ fn a_panic_in_a_commit_does_not_hang_writers() {
             thread::Builder::new().spawn(move || send.send(std::panic::catch_unwind(work)));
         assert!(spawned.is_ok());
     };
+
     let arrived = || assert!(reached.recv_timeout(HANG_TIMEOUT).is_ok(), "no write came");
     let go_on = || {
         // Give the started threads time to queue up behind the blocked write.
         thread::sleep(Duration::from_millis(100));
         release.send(()).expect("a write waits");
     };
+
     start("first");
     arrived();
     let _ = ["a", "b", "c", "d"].map(start);
@@ -307,6 +310,7 @@ fn a_panic_in_a_commit_does_not_hang_writers() {
     arrived();
     start("late");
     go_on();
+
     let (mut done, mut failed, mut panicked) = (Vec::new(), 0, 0);
     for _ in 0..6 {
         match receive.recv_timeout(HANG_TIMEOUT) {
@@ -319,9 +323,11 @@ fn a_panic_in_a_commit_does_not_hang_writers() {
             Err(_) => panic!("writers hang"),
         }
     }
+
     assert_eq!((done, failed, panicked), (vec!["first"], 4, 1));
     assert!(is_poisoned(&db));
     assert_eq!(keys_of(&db), ["first"]);
+
     drop(db);
     let db = Options::new().vfs(Arc::new(sim)).open(DIR).expect("reopened");
     assert_eq!(keys_of(&db), ["first"]);
@@ -363,6 +369,7 @@ fn open_during_write_burst(at: u64, burst: u64, once: bool) -> bool {
     let busy = SteppedWriter::new(&sim);
     busy.write(13);
     let before = busy.written.load(Ordering::Relaxed) as usize;
+
     let calls = Arc::new(AtomicU64::new(0));
     let vfs = {
         let (calls, busy) = (Arc::clone(&calls), busy.clone());
@@ -376,9 +383,11 @@ fn open_during_write_burst(at: u64, burst: u64, once: bool) -> bool {
             Ok(())
         })
     };
+
     let what = format!("{burst} pairs at {at}, once: {once}");
     let reader = tiny(vfs, &InlineRuntime::new(2)).open_read_only(DIR);
     let reader = reader.unwrap_or_else(|error| panic!("{what}: {error}"));
+
     assert_eq!(reader.recovery().dropped, [], "{what}");
     let keys = keys_of(&reader);
     assert!((0..keys.len()).map(|n| format!("key{n:05}")).eq(keys.iter().cloned()), "{what}");
@@ -442,6 +451,7 @@ fn an_unreadable_wal_outside_the_manifest_is_an_error() {
 fn race_to_create(at: u64, close: bool) -> bool {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     sim.create_dir_all(Path::new(DIR)).expect("a directory");
+
     let (calls, other) = (Arc::new(AtomicU64::new(0)), Mutex::new(None));
     let vfs = {
         let calls = Arc::clone(&calls);
@@ -449,6 +459,7 @@ fn race_to_create(at: u64, close: bool) -> bool {
             if calls.fetch_add(1, Ordering::Relaxed) != at {
                 return Ok(());
             }
+
             let Ok(db) = tiny(sim.clone(), &runtime).open(DIR) else { return Ok(()) };
             put(&db, "a", 10, Durability::Sync).expect("put");
             if close {
@@ -458,6 +469,7 @@ fn race_to_create(at: u64, close: bool) -> bool {
             Ok(())
         })
     };
+
     match tiny(vfs, &InlineRuntime::new(2)).open(DIR) {
         Ok(_) | Err(Error::Locked { .. }) => {}
         Err(error) => panic!("call {at}: {error}"),

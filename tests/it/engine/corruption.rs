@@ -132,6 +132,7 @@ fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -
         let path = corrupt_file(error, what);
         assert!(culprits.is_empty() || culprits.contains(&path.as_path()), "{what}: {error}");
     };
+
     let reader = options(image, 7).open_read_only(DIR);
     let writer = options(image, 7).open(DIR);
     match (reader, writer) {
@@ -147,6 +148,7 @@ fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -
             }
             let by_reader = read_errors(&reader, expected, what);
             assert_eq!(by_reader.is_empty(), errors.is_empty(), "{what}");
+
             match (errors.is_empty(), writer.recovery().dropped.is_empty()) {
                 (false, _) => Detected::OnRead,
                 (true, false) => Detected::AsTail,
@@ -293,6 +295,7 @@ fn every_overwrite_of_synced_bytes_is_found() {
             } else {
                 promised(&store.0, &path).max(64) as usize
             };
+
             for start in (0..synced).step_by(5 * STRIDE) {
                 for size in [2, 13, 64] {
                     let end = (start + size).min(synced);
@@ -300,6 +303,7 @@ fn every_overwrite_of_synced_bytes_is_found() {
                         if bytes[start..end].iter().all(|&byte| byte == fill) {
                             continue;
                         }
+
                         let what = format!("{start:#x}..{end:#x} filled with {fill:02x}");
                         let found =
                             damage(&store, &path, &what, |bytes| bytes[start..end].fill(fill));
@@ -309,6 +313,7 @@ fn every_overwrite_of_synced_bytes_is_found() {
                 }
             }
         }
+
         println!("{refused} patches refused");
         assert!(refused > 1000 / STRIDE);
     }

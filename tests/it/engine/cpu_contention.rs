@@ -40,6 +40,7 @@ fn busy_neighbours_do_not_starve_compaction() {
     let db = options.open(dir.path().join("sand")).expect("a store");
     let is_over = AtomicBool::new(false);
     let busy = 2 * thread::available_parallelism().map_or(1, usize::from);
+
     thread::scope(|scope| {
         for _ in 0..busy {
             scope.spawn(|| {
@@ -48,11 +49,13 @@ fn busy_neighbours_do_not_starve_compaction() {
                 }
             });
         }
+
         let writer = scope.spawn(|| write_slowly(&db));
         let written = writer.join();
         is_over.store(true, Ordering::Relaxed);
         assert!(written.is_ok(), "the writer failed");
     });
+
     let stats = db.stats();
     let stalls = stats.stalls;
     println!("{stalls:?}, {} flushes, {} compactions", stats.flushes, stats.compactions);

@@ -78,18 +78,22 @@ fn changing_the_working_directory_does_not_affect_an_open_store() {
             db.close().expect("closed");
         }
         let before = file_contents(&other.join("data"));
+
         std::env::set_current_dir(&home).expect("moved");
         let db = Options::new().memtable_size(10_000).open("data").expect("opened");
         let reader = Db::open_read_only("data").expect("opened");
+
         std::env::set_current_dir(&other).expect("moved");
         for n in 0..2000 {
             buffered(&db, format!("key{n}"), b"some value").expect("put");
         }
         db.compact::<&str, _>(..).expect("compacted");
         db.checkpoint("copy").expect("a checkpoint where the process is");
+
         reader.refresh().expect("the same store");
         assert_eq!(reader.iter().count(), 2001);
         db.close().expect("closed");
+
         assert_eq!(file_contents(&other.join("data")), before);
         assert_eq!((count(&home.join("data")), count(&other.join("copy"))), (2001, 2001));
     });
@@ -123,6 +127,7 @@ fn in_a_forked_child_a_handle_does_nothing() {
         let db = Db::open(&sand).expect("opened");
         db.put("before", "1").expect("put");
         db.flush().expect("flushed");
+
         // The flush deletes its WAL in the background. Reopen, so that this is not mistaken for a
         // change by the child.
         db.close().expect("closed");
@@ -131,6 +136,7 @@ fn in_a_forked_child_a_handle_does_nothing() {
         let mut ingest = db.ingest_writer().expect("a writer");
         ingest.put("k", "v").expect("put");
         let mut ingest = Some(ingest);
+
         let before = file_contents(&sand);
         let refused = in_child(|| {
             let refused = |result: Result<()>| matches!(result, Err(Error::Poisoned(_)));
@@ -141,15 +147,18 @@ fn in_a_forked_child_a_handle_does_nothing() {
                 && refused(db.checkpoint(top.join("copy")).map(drop))
         });
         assert!(refused, "the child could do something");
+
         assert!(in_child(|| ingest.take().map(drop).is_some()));
         assert_eq!(file_contents(&sand), before, "the child took an ingest back");
         drop(ingest);
+
         let before = file_contents(&sand);
         let mut db = Some(db);
         assert!(in_child(|| db.take().is_some_and(|db| db.close().is_err())));
         assert!(in_child(|| db.take().map(drop).is_some()));
         assert_eq!(file_contents(&sand), before, "the child changed something");
         assert!(matches!(Db::open(&sand), Err(Error::Locked { .. })), "the lock is gone");
+
         let db = db.expect("the parent's");
         for n in 0..100 {
             db.put(format!("after{n}"), "1").expect("put");
@@ -169,6 +178,7 @@ fn a_forked_child_never_waits_for_an_inherited_lock() {
     child::run_ok(|top| {
         let db = Arc::new(Db::open(top.join("sand")).expect("opened"));
         db.delete_prefix("gone").expect("deleted");
+
         let busy = [false, true].map(|writes| {
             let db = Arc::clone(&db);
             std::thread::spawn(move || {
@@ -180,6 +190,7 @@ fn a_forked_child_never_waits_for_an_inherited_lock() {
                 }
             })
         });
+
         for _ in 0..300 {
             let (mut held, mut iter) = (Some(db.snapshot()), Some(db.iter()));
             let ended = in_child(|| {
@@ -190,6 +201,7 @@ fn a_forked_child_never_waits_for_an_inherited_lock() {
             });
             assert!(ended, "a child hung");
         }
+
         assert!(busy.iter().all(|thread| !thread.is_finished()), "a thread has panicked");
         // SAFETY: the other threads need not end first.
         unsafe { libc::_exit(0) }
@@ -202,6 +214,7 @@ fn a_child_does_not_keep_the_store_of_its_killed_parent_locked() -> Result<()> {
     let ran = child::run(|top| {
         let db = Db::open(top.join("sand")).expect("opened");
         db.put("a", "1").expect("put");
+
         // SAFETY: this is the only running thread, and neither process returns.
         unsafe {
             match libc::fork() {
@@ -220,11 +233,13 @@ fn a_child_does_not_keep_the_store_of_its_killed_parent_locked() -> Result<()> {
             }
         }
     });
+
     let Some((dir, _)) = ran else { return Ok(()) };
     let child: i32 =
         fs::read_to_string(dir.path().join("child")).expect("forked").parse().expect("a pid");
     // SAFETY: signal 0 checks whether the process exists; it belongs to this test.
     assert_eq!(unsafe { libc::kill(child, 0) }, 0, "the child has ended: nothing is shown");
+
     let opened =
         Db::open(dir.path().join("sand")).map(|db| db.get("a").is_ok_and(|it| it.is_some()));
     // SAFETY: the process belongs to this test.
@@ -262,6 +277,7 @@ fn no_write_is_acknowledged_after_its_file_was_replaced() -> Result<()> {
         fs::write(path, bytes).expect("written");
     };
     let moved = |path: &Path| fs::rename(path, path.with_extension("old")).expect("moved");
+
     let restored = |path: &Path| {
         let (sand, backup) = (
             path.parent().expect("a store"),
@@ -271,6 +287,7 @@ fn no_write_is_acknowledged_after_its_file_was_replaced() -> Result<()> {
         fs::remove_dir_all(sand).expect("removed");
         fs::rename(backup, sand).expect("restored");
     };
+
     for (what, harm) in
         [("replaced", &replaced as &dyn Fn(&Path)), ("moved", &moved), ("restored", &restored)]
     {
@@ -279,6 +296,7 @@ fn no_write_is_acknowledged_after_its_file_was_replaced() -> Result<()> {
             let sand = dir.path().join("sand");
             let db = Db::open(&sand)?;
             db.put("before", "1")?;
+
             let file = file_contents(&sand).into_iter().map(|(path, _)| path);
             let file = file
                 .into_iter()
@@ -286,12 +304,14 @@ fn no_write_is_acknowledged_after_its_file_was_replaced() -> Result<()> {
                 .expect("a file");
             harm(&file);
             let after = file_contents(&sand);
+
             let write = if harmed == "wal" { db.put("after", "1").map(drop) } else { db.flush() };
             let error = write.expect_err(what).to_string();
             assert!(error.contains("removed or replaced") || what == "restored", "{what}: {error}");
             assert!(db.put("later", "1").is_err(), "{what} {harmed}");
             assert!(matches!(db.put("later", "1"), Err(Error::Poisoned(_))), "{what} {harmed}");
             assert_eq!(&*db.get("before")?.expect("reads go on"), b"1");
+
             drop(db);
             if what == "restored" {
                 assert_eq!(file_contents(&sand), after);
@@ -315,15 +335,18 @@ fn a_store_overwritten_in_place_stops_accepting_writes() -> Result<()> {
         db.stop_compactions();
         db.put("before", "1")?;
         let backup = file_contents(&sand);
+
         for n in 0..5 {
             db.put(format!("later{n}"), "1")?;
             if with_flushes {
                 db.flush()?;
             }
         }
+
         for (path, bytes) in backup {
             fs::write(path, bytes).expect("overwritten");
         }
+
         let write = db.put("after", "1");
         assert_eq!(write.is_ok(), with_flushes);
         let error = write.and_then(|_| db.flush()).expect_err("overwritten").to_string();
@@ -375,18 +398,21 @@ fn a_full_disk_only_refuses_writes() -> Result<()> {
         let (image, top) = (dir.path().join("image"), dir.path().join("top"));
         fs::create_dir(&top).expect("a directory");
         fs::File::create(&image).and_then(|file| file.set_len(320 << 20)).expect("a file");
+
         let ran = |command: &mut Command| command.output().is_ok_and(|ran| ran.status.success());
         let is_mounted = ran(Command::new(make).arg("-q").arg(&image))
             && ran(Command::new("mount").args(["-o", "loop"]).args([&image, &top]));
         if !require(Need::DiskImages, is_mounted) {
             continue;
         }
+
         let worked = (|| {
             let sand = top.join("sand");
             let db = Db::open(&sand)?;
             db.put("early", "1")?;
             assert!(ran(Command::new("cp").arg("-r").args([&sand, &top.join("copy")])));
             fill(&top.join("filler"));
+
             let mut written = 0;
             let refused = loop {
                 match db.put(format!("key{written}"), [b'v'; 100]) {
@@ -394,10 +420,12 @@ fn a_full_disk_only_refuses_writes() -> Result<()> {
                     Err(error) => break error,
                 }
             };
+
             println!("{make}: {written} written, then: {refused}");
             assert_eq!(refused.io_kind(), Some(ErrorKind::StorageFull), "{make}: {refused}");
             assert!(db.get("early")?.is_some());
             db.sync()?;
+
             fs::remove_file(top.join("filler")).expect("removed");
             assert!(ran(Command::new("sync").arg("-f").arg(&top)));
             db.put("late", "1")?;
@@ -405,6 +433,7 @@ fn a_full_disk_only_refuses_writes() -> Result<()> {
             assert_eq!(count(&sand), written + 2, "{make}");
             Ok(())
         })();
+
         assert!(ran(Command::new("umount").arg("-l").arg(&top)));
         worked?;
     }
@@ -432,14 +461,17 @@ fn a_network_file_system_is_reported() -> Result<()> {
 fn a_store_on_an_overlay_works_as_elsewhere() -> Result<()> {
     let dir = scratch();
     let at = |name: &str| dir.path().join(name);
+
     let db = Db::open(at("lower/sand"))?;
     db.put("below", "1")?;
     db.flush()?;
     db.put("below too", "1")?;
     db.close()?;
+
     for name in ["upper", "work", "merged"] {
         fs::create_dir(at(name)).expect("a directory");
     }
+
     let text = |name: &str| at(name).to_string_lossy().into_owned();
     let layers =
         format!("lowerdir={},upperdir={},workdir={}", text("lower"), text("upper"), text("work"));
@@ -450,23 +482,27 @@ fn a_store_on_an_overlay_works_as_elsewhere() -> Result<()> {
     if !require(Need::Mount, mount.is_ok_and(|ran| ran.status.success())) {
         return Ok(());
     }
+
     let sand = at("merged/sand");
     let worked = (|| {
         let before = file_contents(&at("lower/sand"));
         let reader = Db::open_read_only(&sand)?;
         let db = Db::open(&sand)?;
         assert!(matches!(Db::open(&sand), Err(Error::Locked { .. })));
+
         for n in 0..500 {
             db.put(format!("key{n}"), "v")?;
         }
         db.compact::<&str, _>(..)?;
         reader.refresh()?;
         assert_eq!(reader.iter().count(), 502);
+
         db.close()?;
         assert_eq!(count(&sand), 502);
         assert_eq!(file_contents(&at("lower/sand")), before);
         Ok(())
     })();
+
     let unmounted = Command::new("umount").arg("-l").arg(at("merged")).status();
     assert!(unmounted.is_ok_and(|status| status.success()));
     worked

@@ -42,9 +42,11 @@ fn an_expired_value_is_absent_and_hides_older_versions() -> Result<()> {
             db.put(key, "older")?;
         }
         db.flush()?;
+
         db.put_with("b", "newer", Attributes::expiring(100))?;
         set_store_time(&db, 99)?;
         assert_eq!((db.get("b")?.as_deref(), db.now_ms()), (Some(&b"newer"[..]), 99));
+
         let before = db.snapshot();
         set_store_time(&db, 100)?;
         if steps > 0 {
@@ -53,16 +55,19 @@ fn an_expired_value_is_absent_and_hides_older_versions() -> Result<()> {
         if steps > 1 {
             db.compact::<&str, _>(..)?;
         }
+
         assert_eq!(
             (keys(before.iter()), before.get("b")?.as_deref()),
             ("abc".into(), Some(&b"newer"[..]))
         );
         drop(before);
+
         if steps > 2 {
             db.compact::<&str, _>(..)?;
             db.close()?;
             db = open(&sim, Clock::Written);
         }
+
         assert_eq!((db.get("b")?, db.get_in_memory("b")?), (None, None), "after {steps}");
         assert_eq!((keys(db.iter()), keys(db.iter().rev())), ("ac".into(), "ca".into()));
         let left = db.transact(|tx| -> Result<bool> { Ok(tx.get("b")?.is_some()) })?;
@@ -86,6 +91,7 @@ fn attributes_stay_with_their_value() -> Result<()> {
     for (key, attributes) in all {
         db.put_with(key, "value", attributes)?;
     }
+
     let check = |db: &Db| {
         for (key, attributes) in all {
             let value = db.get(key).expect("a read").expect("it is there");
@@ -95,12 +101,16 @@ fn attributes_stay_with_their_value() -> Result<()> {
         assert!(found.eq(all.map(|it| it.1)));
     };
     check(&db);
+
     db.flush()?;
     check(&db);
+
     db.compact::<&str, _>(..)?;
     check(&db);
+
     db.checkpoint("/copy")?;
     check(&tiny(sim.clone(), &InlineRuntime::new(2)).clock(Clock::Written).open("/copy")?);
+
     let mut taken = db.ingest_writer()?;
     for (key, attributes) in all {
         taken.put_with(key, "value", attributes)?;
@@ -132,6 +142,7 @@ fn expired_values_stay_expired_when_the_clock_is_set_back() -> Result<()> {
             db.transact_with(Durability::Buffered, found).expect("an answer")
         },
     ];
+
     let endings: [fn(Db, &InlineRuntime) -> Option<Db>; 4] = [
         |db, _| db.put("tide", "low").is_ok().then_some(db),
         |db, runtime| {
@@ -144,6 +155,7 @@ fn expired_values_stay_expired_when_the_clock_is_set_back() -> Result<()> {
             None
         },
     ];
+
     for (n, (is_gone, end)) in
         finders.iter().flat_map(|it| endings.map(|end| (it, end))).enumerate()
     {
@@ -152,16 +164,20 @@ fn expired_values_stay_expired_when_the_clock_is_set_back() -> Result<()> {
         let began = db.now_ms();
         db.put_with("lease", "ada", Attributes::expiring(began + 500))?;
         assert!(!is_gone(&db));
+
         while !is_gone(&db) {}
         assert!(db.now_ms() > began + 500);
+
         let _open = end(db, &runtime);
         // Each runtime's clock starts at the same time as the first one's.
         let left = open(&sim.crash(&CrashPlan::LOSE_ALL), Clock::System);
         assert_eq!(left.get("lease")?, None, "{n}");
+
         // The store's clock continues from the saved time, so new values still expire.
         assert!(left.ahead_ms() > 0);
         left.put_with("short", "1", Attributes::expiring(left.now_ms() + 20))?;
         assert!((0..100).any(|_| left.get("short").expect("a read").is_none()));
+
         let fresh = SimVfs::new();
         assert!(open(&fresh, Clock::System).now_ms() < began + 500, "the clock was not set back");
     }
@@ -227,20 +243,24 @@ fn reads_do_not_write() -> Result<()> {
     }
     db.put("stays", "1")?;
     wait(&runtime, 0);
+
     let written = || (db.stats().last_seqno.0, sim.sync_count());
     let before = written();
     assert!(db.get("stays")?.is_some() && db.iter().next().is_some());
     assert_eq!(runtime.woken_count(), 0);
+
     runtime.sleep_us(2_000_000);
     for n in 0..100u64 {
         assert_eq!(db.get_in_memory(n.to_be_bytes())?, None);
         assert_eq!(db.get(n.to_be_bytes())?, None);
     }
     assert_eq!((written(), runtime.woken_count()), (before, 1));
+
     wait(&runtime, 0);
     assert_eq!(written(), before);
     wait(&runtime, 1_000_000);
     assert_eq!(written(), (before.0 + 1, before.1 + 1), "the time");
+
     db.put_with("late", "1", Attributes::expiring(db.now_ms() + 10))?;
     while db.get("late")?.is_some() {}
     db.put("tide", "low")?;
@@ -259,6 +279,7 @@ fn the_space_of_expired_values_is_reclaimed() -> Result<()> {
     let options = Options::new().vfs(Arc::new(SimVfs::new()));
     let options = options.runtime(Arc::new(runtime.clone()));
     let db = options.clone().open(DIR)?;
+
     let mut batch = WriteBatch::new();
     let expires = Attributes::expiring(db.now_ms() + 10_000);
     for n in 0..10_000u32 {
@@ -267,6 +288,7 @@ fn the_space_of_expired_values_is_reclaimed() -> Result<()> {
     db.write(batch, Durability::Sync)?;
     db.put("stays", "1")?;
     db.flush()?;
+
     let size = || db.stats().levels.iter().map(|level| level.bytes).sum::<u64>();
     let pass = |seconds: u64| {
         for _ in 0..seconds {
@@ -274,14 +296,17 @@ fn the_space_of_expired_values_is_reclaimed() -> Result<()> {
             runtime.run_until_idle();
         }
     };
+
     pass(1);
     assert!(size() > 100_000, "{}", size());
+
     db.close()?;
     let db = options.open(DIR)?;
     let size = || db.stats().levels.iter().map(|level| level.bytes).sum::<u64>();
     let snapshot = db.snapshot();
     pass(20);
     assert!(size() > 100_000, "the snapshot sees them");
+
     drop(snapshot);
     pass(2);
     assert!(size() < 1000, "{} bytes are left", size());
@@ -532,6 +557,7 @@ fn expired_keys_can_be_read_on_a_full_disk() -> Result<()> {
     let vfs = FaultVfs::over_sim(sim.clone());
     let options = tiny(vfs.clone(), &runtime).clock(Clock::System).memtable_size(1 << 20);
     let db = options.open(Path::new(DIR))?;
+
     for n in 0..30u32 {
         db.put_with(n.to_be_bytes(), "1", Attributes::expiring(db.now_ms() + 1_000_000))?;
         // Add enough permanent entries that no compaction runs just to drop the expired ones.
@@ -539,10 +565,12 @@ fn expired_keys_can_be_read_on_a_full_disk() -> Result<()> {
         db.put((200 + n).to_be_bytes(), "1")?;
     }
     db.flush()?;
+
     let (path_contains, error) = (".sst".to_owned(), FaultError::Enospc);
     vfs.add(Fault { op: OpKind::Create, path_contains, after: 0, times: Times::Always, error });
     db.put("one", "more")?;
     assert!(db.flush().is_err());
+
     wait(&runtime, 2_000_000_000);
     let before = db.stats();
     assert_eq!(db.get(7u32.to_be_bytes())?, None);
@@ -553,6 +581,7 @@ fn expired_keys_can_be_read_on_a_full_disk() -> Result<()> {
     }
     assert_eq!(db.stats().last_seqno, before.last_seqno);
     assert!(matches!(db.put("two", "more"), Err(Error::Io { .. })), "the next write is told");
+
     vfs.clear();
     db.put("two", "more")?;
     let left = open(&sim.crash(&CrashPlan::LOSE_ALL), Clock::System);

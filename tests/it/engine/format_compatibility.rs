@@ -54,6 +54,7 @@ fn make(name: &str) -> SimVfs {
         .manifest_size(2 << 10)
         .vfs(Arc::new(vfs.clone()))
         .runtime(runtime);
+
     if name == "zstd" {
         // The first SSTable has a dictionary, and the second is too small for one.
         let options = options.memtable_size(8 << 20).table_size(160 << 10);
@@ -66,18 +67,22 @@ fn make(name: &str) -> SimVfs {
         db.close().expect("close");
         return vfs;
     }
+
     if name == "settings" {
         let db = options.memtable_size(64 << 10).open(DIR).expect("open");
         db.save_settings(|settings| *settings = saved_settings()).expect("the settings");
+
         // These two series make the flush write two SSTables.
         for n in 0..40 {
             db.put(format!("gauge{}:{n:02}", n % 2), "high tide ".repeat(9)).expect("put");
         }
         db.flush().expect("flush");
+
         db.put("tide", "low").expect("put");
         db.close().expect("close");
         return vfs;
     }
+
     if name == "leaves" {
         // Write an SSTable with a partitioned index, in whose last partition every entry has a TTL.
         let db = options.memtable_size(8 << 20).table_size(8 << 20).open(DIR).expect("open");
@@ -91,9 +96,11 @@ fn make(name: &str) -> SimVfs {
         db.close().expect("close");
         return vfs;
     }
+
     let db = options.open(DIR).expect("open");
     db.put("tide", "low").expect("put");
     db.put(b"\xff\x00\n\\", b"bin\tary\0").expect("put");
+
     if name == "reserved" {
         for n in [1u16, 0x80, 0xff00, 0xffff] {
             db.put([&[0xff, 0xff], &n.to_be_bytes()[..]].concat(), "before keyspaces")
@@ -102,20 +109,24 @@ fn make(name: &str) -> SimVfs {
         }
         db.put([0xff; 2], "in the log").expect("put");
     }
+
     if name == "keyspaces" {
         // Put entries in an SSTable and in the WAL.
         fill_keyspaces(&db, "in a table").expect("a write");
         db.flush().expect("flush");
         fill_keyspaces(&db, "in the log").expect("a write");
     }
+
     if matches!(name, "fresh" | "reserved" | "keyspaces") {
         db.close().expect("close");
         return vfs;
     }
+
     if name == "levels" {
         // This value needs a wide block, with four-byte offsets.
         db.put("large", vec![b's'; 70_000]).expect("put");
     }
+
     for round in 0..5u32 {
         for n in 0..40u32 {
             let mut batch = WriteBatch::new();
@@ -129,14 +140,17 @@ fn make(name: &str) -> SimVfs {
         db.flush().expect("flush");
         db.wait_for_compactions().expect("wait");
     }
+
     let mut writer = db.ingest_writer().expect("a writer");
     for n in 0..20 {
         writer.put(format!("shell{n:02}"), "taken in").expect("put");
     }
     writer.commit().expect("finish");
     db.flush().expect("flush");
+
     db.delete("tide").expect("delete");
     db.put("gull", "").expect("put");
+
     match name {
         "checkpoint" => {
             db.checkpoint("/checkpoint").expect("checkpoint");

@@ -79,6 +79,7 @@ pub(crate) fn open_monitored(setup: &TestCase) -> (HistoryRunner, Arc<AtomicU64>
     let mut player = HistoryRunner::new(setup);
     let removals = Arc::<AtomicU64>::default();
     let (counted, made) = (Arc::clone(&removals), Arc::<AtomicU64>::default());
+
     player.watch(move |disk, _| {
         let (counted, made) = (Arc::clone(&counted), Arc::clone(&made));
         let mut before = named_tables(disk);
@@ -86,6 +87,7 @@ pub(crate) fn open_monitored(setup: &TestCase) -> (HistoryRunner, Arc<AtomicU64>
             let now = named_tables(disk);
             let new = now.difference(&before).count() as u64;
             assert!(made.fetch_add(new, Ordering::Relaxed) < TABLES_MAX, "no end of compactions");
+
             if before.difference(&now).next().is_some() {
                 let left = tiny(disk.crash(&CrashPlan::LOSE_ALL), &InlineRuntime::new(1));
                 let named =
@@ -98,6 +100,7 @@ pub(crate) fn open_monitored(setup: &TestCase) -> (HistoryRunner, Arc<AtomicU64>
             before = now;
         }));
     });
+
     player.open().expect("open");
     (player, removals)
 }

@@ -144,20 +144,24 @@ fn an_ingest_is_newer_than_writes_made_before_its_commit() -> Result<()> {
     let vfs = SimVfs::new();
     let db = open(vfs.clone());
     db.put("k0", "before")?;
+
     let mut writer = db.ingest_writer()?;
     for n in 0..40 {
         writer.put(format!("k{n:02}"), vec![b'i'; 100])?;
         db.put(format!("k{n:02}"), "meanwhile")?;
     }
     let last = db.put("z", "meanwhile")?;
+
     let seqno = writer.commit()?;
     assert!(seqno > last);
     for n in 0..40 {
         assert_eq!(db.get(format!("k{n:02}"))?.as_deref(), Some(&[b'i'; 100][..]), "k{n:02}");
     }
+
     assert_eq!(db.put("k05", "behind")?, SeqNo(seqno.0 + 1));
     assert!(db.tables().iter().all(|(_, table)| table.max_seqno <= seqno));
     assert_no_orphans(&vfs, &db, "tables with the first number are gone");
+
     let content = content_of(&db);
     for db in [open(vfs.kill()), open_again(&vfs, &db, 1)] {
         assert_eq!(content_of(&db), content);
@@ -221,6 +225,7 @@ fn an_ingest_avoids_the_output_range_of_a_running_compaction() -> Result<()> {
         let db = hook.lock().take().and_then(|db| db.upgrade());
         db.map_or(Ok(()), |db| ingest(&db, &["m"], "ingested").map(drop))
     });
+
     let db = Arc::new(open(vfs));
     for keys in [["a", "b"], ["a", "b"], ["y", "z"], ["y", "z"]] {
         for key in keys {
@@ -228,15 +233,18 @@ fn an_ingest_avoids_the_output_range_of_a_running_compaction() -> Result<()> {
         }
         db.flush()?;
     }
+
     *waiting.lock() = Some(Arc::downgrade(&db));
     db.compact::<&[u8], _>(..)?;
     assert!(waiting.lock().is_none(), "it ingested");
     assert_eq!(texts(db.iter()), ["a=old", "b=old", "m=ingested", "y=old", "z=old"]);
+
     let spans: Vec<_> = (db.tables().iter())
         .map(|(level, table)| (level.0, table.smallest.user.clone(), table.largest.user.clone()))
         .collect();
     let key = |key: &str| key.as_bytes().to_vec();
     assert_eq!(spans, [(0, key("m"), key("m")), (6, key("a"), key("z"))]);
+
     db.put("b", "new")?;
     db.compact::<&[u8], _>(..)?;
     assert_eq!(texts(db.iter()), ["a=old", "b=new", "m=ingested", "y=old", "z=old"]);
@@ -293,6 +301,7 @@ fn ingests_are_atomic_among_writers_and_readers() {
     let options = Options::new().memtable_size(50_000).table_size(3000);
     let db = Arc::new(options.open(place.path().join("db")).expect("a store"));
     let (rounds, done, seen) = (10u64, AtomicU64::new(0), AtomicU64::new(0));
+
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for round in 1..=rounds {
@@ -306,6 +315,7 @@ fn ingests_are_atomic_among_writers_and_readers() {
             }
             done.store(1, Ordering::Release);
         });
+
         scope.spawn(|| {
             for n in 0u64.. {
                 let mut batch = WriteBatch::new();
@@ -316,12 +326,14 @@ fn ingests_are_atomic_among_writers_and_readers() {
                 }
             }
         });
+
         scope.spawn(|| {
             while done.load(Ordering::Acquire) == 0 {
                 let round_of = |pair: Result<(Vec<u8>, beachdb::Value)>| -> u64 {
                     let value = pair.expect("a pair").1;
                     str::from_utf8(&value[..8]).expect("text").parse().expect("a number")
                 };
+
                 // The scan returns the key that is written after each ingest, and then the ingested
                 // keys.
                 let found: Vec<u64> = db.prefix("many").map(round_of).collect();
@@ -329,17 +341,21 @@ fn ingests_are_atomic_among_writers_and_readers() {
                     Some((behind, ingested)) if found.len() == 101 => (*behind, ingested),
                     _ => (0, &found[..]),
                 };
+
                 assert!(matches!(ingested.len(), 0 | 100), "{} of 100", ingested.len());
                 let round = ingested.first().copied().unwrap_or(0);
                 assert!(ingested.iter().all(|other| *other == round), "{ingested:?}");
                 assert!(round == behind || round == behind + 1, "{behind} without {round}");
+
                 seen.fetch_add(1, Ordering::Relaxed);
                 std::thread::sleep(std::time::Duration::from_millis(1));
             }
         });
     });
+
     assert_eq!(db.prefix("many").count(), 101);
     assert!(seen.load(Ordering::Relaxed) > 10);
+
     let last = db.stats().last_seqno;
     drop(db);
     let db = Db::open(place.path().join("db")).expect("again");

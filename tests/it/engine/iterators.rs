@@ -45,6 +45,7 @@ pub(crate) fn walk<S: Strategy<Value = Vec<u8>>>(key: fn() -> S) -> impl Strateg
             key().prop_map(Bound::Excluded),
         ]
     };
+
     let part = prop_oneof![
         4 => (bound(), bound()).prop_map(|(from, to)| Part::Range(from, to)),
         1 => (key(), 0usize..9).prop_map(|(mut key, size)| {
@@ -52,6 +53,7 @@ pub(crate) fn walk<S: Strategy<Value = Vec<u8>>>(key: fn() -> S) -> impl Strateg
             Part::Prefix(key)
         }),
     ];
+
     let call = prop_oneof![
         5 => Just(Call::Next),
         5 => Just(Call::Back),
@@ -60,6 +62,7 @@ pub(crate) fn walk<S: Strategy<Value = Vec<u8>>>(key: fn() -> S) -> impl Strateg
         1 => Just(Call::First),
         1 => Just(Call::Last),
     ];
+
     (part, vec(call, 1..30)).prop_map(|(part, calls)| Walk { part, calls })
 }
 
@@ -100,6 +103,7 @@ impl Walk {
                 }
                 Call::SeekBack(_) | Call::First | Call::Last => continue,
             };
+
             let expected = match call {
                 _ if !is_left => None,
                 Call::Next => {
@@ -111,6 +115,7 @@ impl Walk {
                     Some(pairs[back])
                 }
             };
+
             let found = found.map(|pair| pair.expect("a pair"));
             let found = found.as_ref().map(|(key, value)| (&key[..], &value[..]));
             assert_eq!(found, expected.map(slices), "an iterator after {:?}", &self.calls[..=step]);
@@ -122,6 +127,7 @@ impl Walk {
     pub(crate) fn with_cursor(&self, cursor: &mut Cursor, pairs: &[Pair<'_>]) {
         cursor.first().expect("a move");
         let mut at = Some(0usize).filter(|_| !pairs.is_empty());
+
         for (step, call) in self.calls.iter().enumerate() {
             let (moved, to) = match call {
                 Call::Next => (cursor.next(), at.map(|at| at + 1)),
@@ -138,6 +144,7 @@ impl Walk {
             };
             moved.expect("a move");
             at = to.filter(|&at| at < pairs.len());
+
             let expected = at.map(|at| slices(pairs[at]));
             let found = cursor.valid().then(|| (cursor.key(), cursor.value()));
             assert_eq!(found, expected, "a cursor after {:?}", &self.calls[..=step]);

@@ -29,12 +29,14 @@ fn texts(pairs: impl Iterator<Item = Result<(Vec<u8>, Value)>>) -> String {
 fn the_same_key_is_independent_in_each_keyspace() -> Result<()> {
     let (options, mut db) = simulated();
     let (users, orders) = (db.keyspace("users")?, db.keyspace("orders")?);
+
     let mut batch = WriteBatch::new();
     for key in ["", "a", "ab", "b"] {
         batch.put(key, "plain").put(users.key(key), "user").put(orders.key(key), "order");
     }
     batch.delete("b").delete(users.key("a")).delete_range(orders.key("a")..);
     db.write(batch, Durability::Sync)?;
+
     for round in 0..4 {
         assert_eq!(texts(db.iter()), "=plain a=plain ab=plain ", "round {round}");
         assert_eq!(texts(db.iter().rev()), "ab=plain a=plain =plain ");
@@ -46,6 +48,7 @@ fn the_same_key_is_independent_in_each_keyspace() -> Result<()> {
         assert_eq!(db.get(users.key("b"))?.as_deref(), Some(&b"user"[..]));
         assert_eq!((db.get("b")?, db.get(orders.key("a"))?), (None, None));
         assert_eq!(db.get(orders)?.as_deref(), Some(&b"order"[..]), "its empty key");
+
         match round {
             0 => db.flush()?,
             1 => db.compact::<&str, _>(..)?,
@@ -185,12 +188,14 @@ fn names_as_pairs(numbers: std::ops::Range<u32>) -> WriteBatch {
 fn a_number_belongs_to_one_name() -> Result<()> {
     let (options, mut db) = simulated();
     let mut numbers = vec![db.keyspace("a")?, db.keyspace("b")?];
+
     let refused = db.transact(|tx| -> Result<()> {
         let made = tx.keyspace("c")?;
         tx.put(made.key("1"), "1");
         Err(Error::ReadOnly)
     });
     assert!(refused.is_err());
+
     numbers.push(db.keyspace("d")?);
     numbers.push(db.transact(|tx| {
         let (e, f) = (tx.keyspace("e")?, tx.keyspace("f")?);
@@ -199,12 +204,15 @@ fn a_number_belongs_to_one_name() -> Result<()> {
         Ok::<_, Error>(e)
     })?);
     numbers.push(db.keyspace("f")?);
+
     db.write(names_as_pairs(20..30), Durability::Sync)?;
     assert_eq!(db.snapshot().keyspace_names()?.len(), 1 + 5 + 10);
     numbers.push(db.keyspace("g")?);
+
     db.close()?;
     db = options.open(Path::new(DIR))?;
     numbers.push(db.keyspace("h")?);
+
     let names = db.snapshot().keyspace_names()?;
     assert_eq!(names.len(), 1 + 7 + 10, "{names:?}");
     for (name, number) in ["a", "b", "d", "e", "f", "g", "h"].into_iter().zip(numbers) {

@@ -37,6 +37,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
         let open = |sim: &SimVfs| tiny(sim.clone(), &runtime).old_logs_size(40 << 10).open(DIR);
         let (mut db, mut dice) = (open(&sim)?, SplitMix64::new(seed));
         let mut writes: Vec<(SeqNo, u64, u64)> = Vec::new();
+
         for step in 0..300 {
             let (before, key) = (runtime.now_ms(), format!("{step:03}"));
             match dice.below(40) {
@@ -64,6 +65,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
                 }
             }
         }
+
         db.checkpoint("/copy")?;
         for dir in [DIR, "/copy"] {
             let timeline = log_history(&sim, dir)?.timeline;
@@ -74,6 +76,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
                 assert!(fits && period.to_ms - period.from_ms < 1000, "{seed}: {seqno} {period:?}");
             }
         }
+
         for log in log_history(&sim, DIR)?.logs {
             let Some(seqnos) = log.seqnos else { continue };
             read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
@@ -86,6 +89,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
             })?;
         }
     }
+
     assert!(compared > 0, "no WAL claimed an operation");
     Ok(())
 }
@@ -96,16 +100,19 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
 fn a_wal_has_at_most_one_time_mark_per_second_and_none_without_writes() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let open = || tiny(sim.clone(), &runtime).memtable_size(1 << 20).open(DIR);
+
     let begun = runtime.now_ms();
     for _ in 0..50 {
         open()?.put("tide", "low")?;
         runtime.sleep_us(100_000);
     }
+
     let (ended, db) = (runtime.now_ms(), open()?);
     runtime.sleep_us(10_000_000);
     db.sync()?;
     runtime.run_until_idle();
     db.close()?;
+
     let mut marks = Vec::new();
     for log in log_history(&sim, DIR)?.logs {
         read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
@@ -117,6 +124,7 @@ fn a_wal_has_at_most_one_time_mark_per_second_and_none_without_writes() -> Resul
             Ok(())
         })?;
     }
+
     assert!(marks.len() >= 5 && marks.iter().all(|at| (begun..ended).contains(at)), "{marks:?}");
     assert!(marks.windows(2).all(|pair| pair[1] - pair[0] >= 1000), "{marks:?}");
     Ok(())
@@ -178,23 +186,28 @@ fn retained_wals_are_deleted_first_when_the_disk_is_full() -> Result<()> {
         (OpKind::Write, ".sst", |db| flushes(db, 1)),
         (OpKind::Write, ".sst", |db| db.compact("a".."z")),
     ];
+
     // In the last case, the compaction waits for many seconds before it tries again.
     for (op, path, work) in cases.into_iter().take(by_tier(4, 5)) {
         let sim = SimVfs::new();
         let vfs = FaultVfs::over_sim(sim.clone());
         let db = tiny(vfs.clone(), &InlineRuntime::new(1)).old_logs_size(1 << 20).open(DIR)?;
         flushes(&db, 3)?;
+
         // A failed WAL preallocation is first retried with a smaller size, so it must fail twice.
         let count = if op == OpKind::Allocate { 2 } else { 1 };
         for after in 0..count {
             vfs.add(Fault { after, ..once(op, path, FaultError::Enospc) });
         }
+
         work(&db)?;
         assert!(vfs.injected() == count && old_logs(&sim).len() <= 1, "{op:?} {path}");
     }
+
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let db = tiny(sim.clone(), &runtime).open(DIR)?;
     flushes(&db, 1)?;
+
     let sim = sim.kill();
     let vfs = FaultVfs::over_sim(sim.clone());
     vfs.add(once(OpKind::Allocate, ".wal", FaultError::Enospc));

@@ -133,6 +133,7 @@ fn histories_that_once_failed_match_the_model() {
         HistoryStep::Write { changes, sync: true }
     };
     let to = Some("key01".to_owned());
+
     for (memtable_size, steps) in [
         (
             1500,
@@ -171,6 +172,7 @@ fn histories_that_once_failed_match_the_model() {
 fn long_history(seed: u64) -> Vec<HistoryStep> {
     let dice = &mut Dice::new(seed, 0);
     let key = |n: u64| Some(format!("key{n:02}"));
+
     let mut steps = Vec::new();
     for _ in 0..600 {
         steps.push(match dice.below(40) {
@@ -216,15 +218,18 @@ fn long_histories_compact_in_every_way() {
             let shape = Thresholds { strategy, table_size, ..TINY };
             let setup = TestCase { seed, shape, steps: long_history(seed * 31 + table_size) };
             let (mut player, removed) = open_monitored(&setup);
+
             for (index, step) in setup.steps.iter().enumerate() {
                 run_step(&mut player, step);
                 if index % 20 == 0 {
                     player.check(&mut |_, _| ()).expect("what the model says");
                 }
             }
+
             happened += finish(player);
             removals += removed.load(Ordering::Relaxed);
         }
+
         println!("{strategy}: {removals} removals, {happened:?}");
         assert!(happened.merges > 60 && removals > 200, "{happened:?}");
         assert!(happened.dropped_shadowed > 200, "{happened:?}");

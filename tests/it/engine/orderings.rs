@@ -115,6 +115,7 @@ fn rotation_model(first: bool) -> bool {
         // visible sequence number, and the last acknowledged write.
         let cells: [AtomicU64; 5] = std::array::from_fn(|_| AtomicU64::new(0));
         let store = Arc::new(cells);
+
         let writer = {
             let store = Arc::clone(&store);
             thread::spawn(move || {
@@ -127,6 +128,7 @@ fn rotation_model(first: bool) -> bool {
                 acknowledged.store(2, Ordering::Release);
             })
         };
+
         let [one, two, view, visible, acknowledged] = &*store;
         let acknowledged = acknowledged.load(Ordering::Acquire);
         let (view, seqno) = if first {
@@ -135,6 +137,7 @@ fn rotation_model(first: bool) -> bool {
             let seqno = visible.load(Ordering::Acquire);
             (view.load(Ordering::Acquire), seqno)
         };
+
         let second = view == 1 && seqno >= 2 && two.load(Ordering::Acquire) == 1;
         let found = u64::from(seqno >= 1 && one.load(Ordering::Acquire) == 1) + u64::from(second);
         assert!(found >= acknowledged, "a write that had returned is not seen");
@@ -143,6 +146,7 @@ fn rotation_model(first: bool) -> bool {
         if view == 1 {
             assert_eq!(found, seqno, "the view holds all up to the number");
         }
+
         writer.join().expect("the writer");
     })
 }
@@ -162,6 +166,7 @@ fn snapshot_model(inside: bool) -> bool {
         // The pinned sequence numbers, the visible sequence number, and whether the old version
         // still exists.
         let store = Arc::new((Mutex::new(Vec::new()), AtomicU64::new(1), AtomicU64::new(1)));
+
         let compactor = {
             let store = Arc::clone(&store);
             thread::spawn(move || {
@@ -172,6 +177,7 @@ fn snapshot_model(inside: bool) -> bool {
                 }
             })
         };
+
         let early = store.1.load(Ordering::Acquire);
         let seqno = {
             let mut pinned = store.0.lock().expect("the list");
@@ -179,6 +185,7 @@ fn snapshot_model(inside: bool) -> bool {
             pinned.push(seqno);
             seqno
         };
+
         compactor.join().expect("the compactor");
         let kept = store.2.load(Ordering::Acquire) == 1;
         assert!(seqno == 2 || kept, "the version that the snapshot sees was dropped");

@@ -45,11 +45,13 @@ fn a_range_delete_hides_keys_from_all_later_reads() -> Result<()> {
     for key in ["a", "b", "ba", "bb", "c", "d"] {
         db.put(key, key)?;
     }
+
     let before = db.snapshot();
     db.delete_range("b".."c")?;
     let (seqno, deleted) = (db.stats().last_seqno, db.snapshot());
     assert_eq!(seqno.0, 7, "one operation");
     db.put("ba", "again")?;
+
     let check = |db: &Db, what: &str| -> Result<()> {
         assert_eq!(keys(db.iter())?, "abacd", "{what}");
         assert_eq!(keys(db.iter().rev())?, "dcbaa", "{what}");
@@ -58,6 +60,7 @@ fn a_range_delete_hides_keys_from_all_later_reads() -> Result<()> {
         Ok(())
     };
     check(&db, "in memory")?;
+
     for step in [Db::flush, |db: &Db| db.compact::<&str, _>(..)] {
         step(&db)?;
         inline.run_until_idle();
@@ -69,6 +72,7 @@ fn a_range_delete_hides_keys_from_all_later_reads() -> Result<()> {
         );
     }
     drop((before, deleted));
+
     let left = db.transact(|tx| -> Result<String> {
         tx.put("bz", "own").delete_prefix("b").put("bx", "own");
         tx.delete_range("c"..);
@@ -123,6 +127,7 @@ fn a_scan_skips_a_million_deleted_keys_at_once() -> Result<()> {
     db.compact::<&str, _>(..)?;
     db.delete_range(key(1)..key(1_000_001))?;
     db.flush()?;
+
     let clock = ThreadRuntime::default();
     let took = |backwards: bool| {
         let times = (0..5).map(|_| {
@@ -138,12 +143,14 @@ fn a_scan_skips_a_million_deleted_keys_at_once() -> Result<()> {
         });
         times.min().expect("five")
     };
+
     let (forwards, backwards) = (took(false), took(true));
     println!("{forwards} us forwards, {backwards} us backwards");
     assert!(
         forwards < 1000 && backwards < 1000,
         "{forwards} us forwards, {backwards} us backwards"
     );
+
     let before = db.stats().compacted_bytes_in;
     inline.run_until_idle();
     db.wait_for_compactions()?;
@@ -151,6 +158,7 @@ fn a_scan_skips_a_million_deleted_keys_at_once() -> Result<()> {
     let size: u64 = stats.levels.iter().map(|level| level.bytes).sum();
     assert!(size < 6 << 20, "{size} bytes are left");
     assert!(stats.compacted_bytes_in - before < 6 << 20, "what is deleted is not read");
+
     db.compact::<&str, _>(..)?;
     db.compact::<&str, _>(..)?;
     let left: u64 = db.stats().levels.iter().map(|level| level.tombstones).sum();
@@ -165,6 +173,7 @@ fn a_scan_skips_a_million_deleted_keys_at_once() -> Result<()> {
 fn a_queue_keeps_its_speed_and_its_size() -> Result<()> {
     let (inline, db) = store(Options::new().memtable_size(1 << 20).table_size(1 << 20));
     let clock = ThreadRuntime::default();
+
     let mut rounds = Vec::new();
     for round in 0..8u64 {
         let began = clock.monotonic_us();
@@ -181,6 +190,7 @@ fn a_queue_keeps_its_speed_and_its_size() -> Result<()> {
         rounds.push(clock.monotonic_us() - began);
         inline.run_until_idle();
     }
+
     println!("{rounds:?}");
     assert!(rounds[7] < 4 * rounds[0].max(rounds[1]), "{rounds:?}");
     let size: u64 = db.stats().levels.iter().map(|level| level.bytes).sum();

@@ -153,12 +153,14 @@ impl Search {
         let (mut player, removals) = open_monitored(&setup);
         let mut path: Vec<Action> = Vec::new();
         found.histories += 1;
+
         for place in 0..self.length {
             if place == open.len() {
                 let mut steps = next_steps(&player, &path, self.writes_max);
                 steps.reverse();
                 open.push(steps);
             }
+
             let Some(&step) = open[place].last() else { break };
             let before = progress(&player);
             path.push(step);
@@ -166,12 +168,14 @@ impl Search {
             if place < known {
                 continue;
             }
+
             found.steps += 1;
             self.check(&player, &path);
             if step.is_work() && progress(&player) == before {
                 break;
             }
         }
+
         if path.len() == open.len() {
             open.last_mut().map(Vec::pop);
         }

@@ -99,6 +99,7 @@ impl ScriptRunner {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let (rest, snapshot) = rest.split_once('@').unwrap_or((rest, ""));
         let rest = rest.trim();
+
         match command {
             "put" | "batch" | "del" => self.write(command, rest),
             "sync" => self.db().sync().expect("sync"),
@@ -115,6 +116,7 @@ impl ScriptRunner {
             "scan" | "rscan" | "prefix" | "rprefix" => self.scan(line, command, rest, snapshot),
             other => panic!("no such command: {other}"),
         }
+
         match self.variant {
             Variant::FlushEachTime => self.db().flush().expect("flush"),
             Variant::ReopenEachTime if self.snapshots.is_empty() => self.reopen(),
@@ -187,6 +189,7 @@ impl ScriptRunner {
                 &held
             }
         };
+
         let iter: Iter = match command {
             "prefix" | "rprefix" => snapshot.prefix(unescape(rest)),
             _ => {
@@ -195,12 +198,14 @@ impl ScriptRunner {
                 if to.is_empty() { snapshot.range(from..) } else { snapshot.range(from..to) }
             }
         };
+
         let items: Vec<_> =
             if command.starts_with('r') { iter.rev().collect() } else { iter.collect() };
         let pairs = items.into_iter().map(|item| {
             let (key, value) = item.expect("a pair");
             format!("{}={}", key.escape_ascii(), value.escape_ascii())
         });
+
         let pairs = pairs.collect::<Vec<_>>().join(" ");
         let pairs = if pairs.is_empty() { "nothing" } else { &pairs };
         writeln!(self.answers, "{line} → {pairs}").expect("a string");

@@ -33,25 +33,30 @@ fn a_transaction_sees_the_store_and_its_own_writes() -> Result<()> {
     db.flush()?;
     db.put("b", "memory")?;
     let before = db.stats().last_seqno;
+
     let keys = |pairs: Vec<(Vec<u8>, beachdb::Value)>| -> String {
         let shown = |(key, value): &(Vec<u8>, beachdb::Value)| {
             format!("{}={} ", key.escape_ascii(), value.escape_ascii())
         };
         pairs.iter().map(shown).collect()
     };
+
     let seen = db.transact(move |tx| -> Result<Vec<String>> {
         let mut seen = vec![keys(tx.range::<&str, _>(..).collect::<Result<_>>()?)];
         tx.put("d", "own").delete("a");
         seen.push(keys(tx.range::<&str, _>(..).rev().collect::<Result<_>>()?));
+
         tx.put("b", "own");
         let old = tx.range::<&str, _>(.."c");
         tx.put("a", "again").put("a", "and again");
         seen.push(keys(tx.prefix("a").collect::<Result<_>>()?));
         seen.push(keys(old.collect::<Result<_>>()?));
+
         assert_eq!(tx.get("a")?.as_deref(), Some(&b"and again"[..]));
         assert_eq!(tx.get("x")?, None);
         Ok(seen)
     })?;
+
     assert_eq!(
         seen,
         ["a=table b=memory c=table ", "d=own c=table b=memory ", "a=and again ", "b=own "]
@@ -275,6 +280,7 @@ fn nothing_comes_between_the_reads_and_writes_of_a_transaction() -> Result<()> {
     const EACH: usize = 200;
     let home = tempfile::tempdir().expect("a directory");
     let db = Db::open(home.path())?;
+
     let step = |tx: &mut Transaction| -> Result<i64> {
         let old = tx
             .get("count")?
@@ -283,6 +289,7 @@ fn nothing_comes_between_the_reads_and_writes_of_a_transaction() -> Result<()> {
         tx.put("count", (old + 1).to_string()).put(format!("n{old:05}"), "");
         Ok(old)
     };
+
     let mut given: Vec<i64> = std::thread::scope(|scope| {
         let noise =
             scope.spawn(|| (0..EACH).try_for_each(|n| db.put(format!("x{n}"), "").map(drop)));
@@ -292,12 +299,14 @@ fn nothing_comes_between_the_reads_and_writes_of_a_transaction() -> Result<()> {
             (0..EACH / 8).map(|_| db.transact_with(durability, step)).collect::<Result<Vec<_>>>()
         };
         let threads: Vec<_> = (0..8).map(|thread| scope.spawn(move || counting(thread))).collect();
+
         noise.join().expect("no panic").expect("puts");
         threads
             .into_iter()
             .flat_map(|thread| thread.join().expect("no panic").expect("numbers"))
             .collect()
     });
+
     given.sort_unstable();
     assert_eq!(given, (0..EACH as i64).collect::<Vec<_>>());
     Ok(())
@@ -345,8 +354,10 @@ fn a_transaction_reads_no_file_while_it_holds_the_commit_queue() -> Result<()> {
     }
     db.compact::<&str, _>(..)?;
     db.close()?;
+
     let db = Arc::new(tiny(sim, &InlineRuntime::new(2)).cache_size(1 << 20).open(Path::new(DIR))?);
     assert!(matches!(db.get_in_memory("k150"), Err(Error::NotInMemory)));
+
     let (reader, runs) = (Arc::clone(&db), Arc::new(AtomicU32::new(0)));
     let counted = Arc::clone(&runs);
     let found = db.transact(move |tx| -> Result<usize> {
@@ -359,6 +370,7 @@ fn a_transaction_reads_no_file_while_it_holds_the_commit_queue() -> Result<()> {
         assert_eq!(reader.stats().reads.blocks_read, before, "a file was read");
         Ok(found? + counted)
     })?;
+
     assert_eq!(found, 31);
     assert!(runs.load(Ordering::Relaxed) > 1);
     assert!(db.get_in_memory("k150")?.is_some());
@@ -375,6 +387,7 @@ fn submitted_transactions_call_back_in_order_once_durable() -> Result<()> {
     let db = Arc::new(options.runtime(Arc::new(ThreadRuntime::default())).open(Path::new(DIR))?);
     db.put("cold", "1")?;
     db.flush()?;
+
     let (tell, told) = mpsc::channel();
     for n in 0..500u64 {
         let (tell, sim) = (tell.clone(), sim.clone());
@@ -392,6 +405,7 @@ fn submitted_transactions_call_back_in_order_once_durable() -> Result<()> {
             tell.send((n, sum.expect("it is written"))).expect("somebody listens");
         })?;
     }
+
     let cold = tell.clone();
     db.submit(
         Durability::Sync,
@@ -402,6 +416,7 @@ fn submitted_transactions_call_back_in_order_once_durable() -> Result<()> {
         },
     )?;
     drop(tell);
+
     // A callback may submit more work, but a blocking write could wait for its own thread.
     let (waiting, (tell, refused)) = (Arc::clone(&db), mpsc::channel());
     db.submit(
@@ -414,6 +429,7 @@ fn submitted_transactions_call_back_in_order_once_durable() -> Result<()> {
         },
     )?;
     assert!(matches!(refused.recv(), Ok(Err(Error::InvalidArgument(_)))));
+
     Arc::into_inner(db).expect("the last handle").close()?;
     let told: Vec<(u64, u64)> = told.iter().collect();
     assert_eq!(told.len(), 501);

@@ -135,6 +135,7 @@ fn one_intact_copy_of_the_dictionary_is_enough() {
     db.compact_all().expect("compact");
     let (path, intact) = only_table(&vfs, &db, DIR);
     drop(db);
+
     let inspect = |bytes: &[u8]| {
         vfs.install(&path, bytes).expect("install");
         let (file, mut blocks) = (vfs.open(&path, Access::Read).expect("open"), Vec::new());
@@ -147,10 +148,12 @@ fn one_intact_copy_of_the_dictionary_is_enough() {
         });
         (totals.expect("the totals").entries, blocks)
     };
+
     let (_, blocks) = inspect(&intact);
     let carriers: Vec<_> = blocks.iter().filter(|(bytes, _)| intact[bytes.end - 11] == 5).collect();
     let [first, second, last] = carriers[..] else { panic!("{carriers:?}") };
     assert_eq!(Some(last), blocks.last());
+
     for lost in [&[first][..], &[second], &[first, second], &[first, second, last]] {
         let rest = ORDERS - lost.iter().map(|(_, entries)| entries).sum::<u64>();
         let expected = if lost.len() < 3 { rest } else { 0 };
@@ -161,6 +164,7 @@ fn one_intact_copy_of_the_dictionary_is_enough() {
         assert_eq!(inspect(&bytes).0, expected);
         assert_eq!(readable_orders(&options(&vfs).open_read_only(DIR).expect("open")), expected);
     }
+
     let before_cut = blocks[..5].iter().map(|(_, entries)| entries).sum::<u64>();
     assert_eq!(inspect(&intact[..blocks[5].0.start + 9]).0, before_cut);
 }

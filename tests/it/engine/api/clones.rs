@@ -70,6 +70,7 @@ fn a_store_is_closed_while_its_clones_write() -> Result<()> {
             writer.commit().map(drop)
         }),
     };
+
     for round in 0..10 {
         let dir = tempfile::tempdir().expect("a directory");
         let db = Options::new().memtable_size(32 << 10).open(dir.path())?;
@@ -80,11 +81,13 @@ fn a_store_is_closed_while_its_clones_write() -> Result<()> {
                 (0_usize..).find_map(end).expect("an end")
             })
         });
+
         for _ in 0..=round {
             db.next_write()?.wait(Duration::from_secs(60));
         }
         db.close()?;
         let ends = writers.map(|it| it.join().expect("a writer"));
+
         let db = Db::open(dir.path())?;
         for (kind, (count, error)) in ends.into_iter().enumerate() {
             assert!(matches!(error, Error::Closed), "{kind}: {error}");

@@ -163,6 +163,7 @@ fn large_values_are_compressed_by_a_flush_and_copied_by_a_compaction() -> Result
         let ((_dir, sand), mut rng) = (sand(), SplitMix64::new(1));
         let half: Vec<u8> = (0..size / 2).map(|_| rng.next_u64() as u8).collect();
         let value = half.chunks(50).flat_map(|piece| piece.repeat(2)).collect::<Vec<_>>();
+
         let db = Db::open(&sand)?;
         for run in 0..2 {
             for number in (run..count).step_by(2) {
@@ -171,8 +172,10 @@ fn large_values_are_compressed_by_a_flush_and_copied_by_a_compaction() -> Result
             assert!(db.get(key(run))?.is_some_and(|it| *it == *value && it.attributes().tag == 7));
             db.flush()?;
         }
+
         let is_packed = |(_, it): &(_, beachdb::table::TableMeta)| it.size < it.raw_bytes / 4 * 3;
         assert_eq!(db.tables().iter().all(is_packed), size > 100, "{size}");
+
         db.compact_all()?;
         assert!(db.tables().iter().all(is_packed));
         // Each large value has its own block, which the compaction copies without decompressing it.

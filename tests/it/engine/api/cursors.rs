@@ -77,6 +77,7 @@ fn cursors_and_iterators_walk_like_those_of_a_map() -> Result<()> {
 fn a_key_with_many_versions_is_returned_once() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
+
     let (mut rng, mut pairs, mut shown) = (Dice::new(5, 0), Content::new(), Vec::new());
     for step in 0..4000u64 {
         let key = key(rng.below(12) * 3);
@@ -90,6 +91,7 @@ fn a_key_with_many_versions_is_returned_once() -> Result<()> {
             pairs.insert(key, value);
         }
         db.write(batch, Durability::Buffered)?;
+
         if step % 350 == 100 {
             shown.push((db.snapshot(), pairs.clone()));
         }
@@ -98,6 +100,7 @@ fn a_key_with_many_versions_is_returned_once() -> Result<()> {
         }
     }
     shown.push((db.snapshot(), pairs));
+
     for (snapshot, content) in &shown {
         let walked = runner(60).run(&walk(any_key), |walk| {
             walk.over(snapshot, content);

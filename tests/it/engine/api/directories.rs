@@ -131,12 +131,14 @@ fn an_interrupted_creation_can_be_retried() -> Result<()> {
             let fault =
                 Fault { op, path_contains: String::new(), after, times, error: FaultError::Eio };
             vfs.add(fault);
+
             match Options::new().vfs(Arc::new(vfs.clone())).open(&sand) {
                 Ok(_) if vfs.injected() == 0 => break,
                 Ok(db) => drop(db),
                 Err(error) => assert!(matches!(error, Error::Io { .. }), "{op:?} {after}: {error}"),
             }
             left_behind += usize::from(sand.exists() && !files(&sand).is_empty());
+
             let db = Db::open(&sand)?;
             db.put("a", "1")?;
             db.close()?;
@@ -145,6 +147,7 @@ fn an_interrupted_creation_can_be_retried() -> Result<()> {
             assert_eq!((kinds(".wal"), kinds("CURRENT")), (1, 1), "{op:?} {after}");
         }
     }
+
     assert!(left_behind >= 8, "only {left_behind} were broken off in the middle");
     Ok(())
 }
@@ -356,8 +359,10 @@ fn a_log_grows_and_is_never_used_again() -> Result<()> {
         assert_eq!(logs.len(), 1);
         (logs[0].0.clone(), logs[0].1.len() as u64)
     };
+
     let (first, mut size) = log();
     assert_eq!(size, 64 << 10);
+
     let mut growths = Vec::new();
     for n in 0..400 {
         let mut batch = WriteBatch::new();
@@ -371,6 +376,7 @@ fn a_log_grows_and_is_never_used_again() -> Result<()> {
         }
     }
     assert!(growths.len() >= 2 && growths.len() < 12 && growths.is_sorted(), "{growths:?}");
+
     db.flush()?;
     db.close()?;
     let (second, size) = log();

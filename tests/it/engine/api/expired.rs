@@ -53,18 +53,21 @@ fn skipped_expired_entries_hide_exactly_their_older_versions() -> Result<()> {
         let draw = |below: u32| (runtime.random_u64() % u64::from(below)) as u32;
         let (db, mut model, mut snapshots) =
             (open_without_compactions(&runtime)?, BTreeMap::new(), Vec::new());
+
         for _ in 0..10 {
             let (first, step) = (draw(1000), [1, 1, 2, 300][draw(4) as usize]);
             let keys = (first..first + draw(1000)).step_by(step);
             let lifetime_ms = [None, Some(1_000), Some(1_000), Some(60_000)][draw(4) as usize];
             model.extend(keys.clone().map(|key| (key, lifetime_ms != Some(1_000))));
             fill(&db, keys, lifetime_ms)?;
+
             // The snapshot makes an SSTable keep several versions of a key.
             snapshots.push(db.snapshot());
             if draw(3) > 0 {
                 db.flush()?;
             }
         }
+
         runtime.sleep_us(2_000_000);
         let found = db.iter().map(|pair| Ok(pair?.0)).collect::<Result<Vec<_>>>()?;
         let expected = model.iter().filter(|(_, is_live)| **is_live);

@@ -53,6 +53,7 @@ fn the_space_of_a_removed_wal_is_freed_in_chunks() -> Result<()> {
     let notes = std::sync::Arc::<parking_lot::Mutex<String>>::default();
     let vfs = std::sync::Arc::new(cold_reads::Recording(beachdb::vfs::os::OsVfs, notes.clone()));
     let db = without_compactions().memtable_size(3 << 20).vfs(vfs).open(&sand)?;
+
     let sand = sand.canonicalize().expect("a directory");
     let removed = || {
         let open = std::fs::read_dir("/proc/self/fd").expect("the process's own files");
@@ -61,6 +62,7 @@ fn the_space_of_a_removed_wal_is_freed_in_chunks() -> Result<()> {
             .filter(|path| path.starts_with(&sand) && path.to_string_lossy().ends_with("(deleted)"))
             .count()
     };
+
     let start = std::time::Instant::now();
     for n in 0..60 {
         db.put(key(n), vec![1; 500_000])?;
@@ -70,6 +72,7 @@ fn the_space_of_a_removed_wal_is_freed_in_chunks() -> Result<()> {
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
     }
+
     assert!(notes.lock().contains("--"), "nothing was freed in pieces");
     Ok(())
 }
@@ -115,6 +118,7 @@ fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
     if let Some(sand) = child::argument() {
         return read_with_few_files(&sand);
     }
+
     let (_dir, sand) = sand();
     let db = without_compactions().open(&sand)?;
     for n in 0..400 {
@@ -122,6 +126,7 @@ fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
         db.flush()?;
     }
     db.close()?;
+
     let mut child = child::command(&sand)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -130,9 +135,11 @@ fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
     let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
     let has_read = output.any(|line| line.expect("a line") == "has read");
     assert!(has_read, "the child ended early");
+
     let db = Db::open(&sand).expect("a store");
     db.compact::<&str, _>(..).expect("compacted");
     db.delete(key(0)).expect("deleted");
+
     drop(child.stdin.take());
     let rest: Vec<_> = output.map_while(std::io::Result::ok).collect();
     assert!(child.wait().expect("waited for").success(), "{rest:#?}");
@@ -209,6 +216,7 @@ fn memory_stays_within_its_budget() -> Result<()> {
     // The statistics are read one by one, so a flush on another thread could change them in between.
     let runtime = InlineRuntime::new(1);
     let db = options.runtime(std::sync::Arc::new(runtime.clone())).open(&sand)?;
+
     for round in 0..40u64 {
         let mut batch = WriteBatch::new();
         for n in 0..200 {
@@ -218,6 +226,7 @@ fn memory_stays_within_its_budget() -> Result<()> {
         for n in 0..200 {
             db.get(key(n * 40 + round / 2))?;
         }
+
         let memory = db.stats().memory;
         let used = memory.memtable_bytes + memory.block_cache_bytes + memory.index_bytes;
         // The second batch takes the active memtable to twice its planned size, plus its hash
@@ -227,9 +236,11 @@ fn memory_stays_within_its_budget() -> Result<()> {
         assert!(memory.block_cache_bytes <= memory.block_cache_capacity, "{memory:?}");
         runtime.run_until_idle();
     }
+
     db.flush()?;
     assert_eq!(db.iter().count(), 8000);
     assert_eq!(db.iter().count(), 8000);
+
     let memory = db.stats().memory;
     assert!(memory.block_cache_bytes > 2 << 20, "{memory:?}");
     assert!(memory.index_bytes > 0 && memory.filter_bytes > 0, "{memory:?}");
@@ -277,19 +288,23 @@ fn reads_are_counted() -> Result<()> {
     let (_dir, sand) = sand();
     let db = without_compactions().open(&sand)?;
     fill(&db, 1, 1000, 100)?;
+
     // The handle that flushed the SSTable may load its blocks in the background.
     db.close()?;
     let db = without_compactions().open(&sand)?;
+
     (0..1000).try_for_each(|n| db.get(key(n)).map(drop))?;
     let first = db.stats().reads;
     assert_eq!((first.filter_checked, first.filter_negative), (1000, 0));
     assert_eq!(first.cache_misses, first.blocks_read);
     assert_eq!((first.cache_inserted, first.cache_evicted), (first.blocks_read, 0));
     assert_eq!(first.cache_hits + first.cache_misses, 1000);
+
     (0..1000).try_for_each(|n| db.get(key(n)).map(drop))?;
     let second = db.stats().reads;
     assert_eq!(second.cache_hits, first.cache_hits + 1000);
     assert_eq!(second.block_bytes_read, first.block_bytes_read);
+
     for n in 0..1000 {
         assert_eq!(db.get([&key(n)[..], b"x"].concat())?, None);
     }

@@ -146,6 +146,7 @@ fn a_refresh_reads_only_new_records() -> Result<()> {
         db.write(batch, Durability::Buffered)
     };
     (0..300).try_for_each(|n| put(n * 1000, n * 1000 + 1000).map(drop))?;
+
     // The machine may be busy, so take the fastest of several runs.
     let fastest = |work: &dyn Fn() -> Result<()>| {
         let times = (0..10).map(|_| {
@@ -154,6 +155,7 @@ fn a_refresh_reads_only_new_records() -> Result<()> {
         });
         times.collect::<Result<Vec<_>>>().map(|times| times.into_iter().min())
     };
+
     let reader = Db::open_read_only(&sand)?;
     reader.refresh()?;
     let opening = fastest(&|| Db::open_read_only(&sand).map(drop))?;
@@ -164,6 +166,7 @@ fn a_refresh_reads_only_new_records() -> Result<()> {
         assert_eq!(reader.stats().last_seqno, seqno);
         Ok(())
     })?;
+
     let limit = opening.map(|opening| opening / 10);
     assert!(nothing < limit && little < limit, "{nothing:?} and {little:?}, opening {opening:?}");
     Ok(())
@@ -178,6 +181,7 @@ fn a_refresh_follows_whatever_the_writer_does() -> Result<()> {
     let mut db = options.clone().open(&sand)?;
     db.put("key 0", "0")?;
     let reader = Db::open_read_only(&sand)?;
+
     let mut seen = Vec::new();
     for round in 0..by_tier(35, 300) {
         let key = format!("key {}", round * 7 % 40);
@@ -203,6 +207,7 @@ fn a_refresh_follows_whatever_the_writer_does() -> Result<()> {
                 db.write(batch, Durability::Buffered)?;
             }
         }
+
         reader.refresh()?;
         let now = texts(db.iter());
         assert_eq!(texts(reader.iter()), now, "round {round}");
@@ -212,6 +217,7 @@ fn a_refresh_follows_whatever_the_writer_does() -> Result<()> {
             seen.push((reader.snapshot(), reader.iter(), now));
         }
     }
+
     for (snapshot, iter, content) in seen {
         assert_eq!(texts(snapshot.iter()), content);
         assert_eq!(texts(iter), content);

@@ -35,6 +35,7 @@ fn a_listener_receives_an_event_for_every_job() -> Result<()> {
         .vfs(Arc::new(SimVfs::new()))
         .runtime(Arc::new(InlineRuntime::new(1)));
     let db = options.clone().open("/sand")?;
+
     for round in 0..3u8 {
         write(&db, 0, &[round; 50])?;
         db.flush()?;
@@ -43,6 +44,7 @@ fn a_listener_receives_an_event_for_every_job() -> Result<()> {
     let stats = db.stats();
     drop(db);
     drop(options.open("/sand")?);
+
     let events = recorder.0.lock();
     let count = |wanted: fn(&Event) -> bool| events.iter().filter(|event| wanted(event)).count();
     assert!(matches!(events.first(), Some(Event::Opened { clean: true, .. })));
@@ -51,6 +53,7 @@ fn a_listener_receives_an_event_for_every_job() -> Result<()> {
     assert_eq!(count(|event| matches!(event, Event::FlushBegun { entries: 100, .. })), 3);
     assert_eq!(count(|event| matches!(event, Event::FlushEnded { table: Some(_), .. })), 3);
     assert_eq!(count(|event| matches!(event, Event::JobFailed { .. })), 0);
+
     let dropped: u64 = events
         .iter()
         .filter_map(|event| match event {
@@ -72,6 +75,7 @@ fn statistics_match_the_tree() -> Result<()> {
     let db = options.open("/sand")?;
     assert_eq!((db.stats().read_amplification, db.stats().space_amplification), (0, None));
     assert_eq!(db.stats().write_amplification(), None);
+
     for from in (0..2000).step_by(100) {
         write(&db, from, &[7; 100])?;
     }
@@ -79,11 +83,13 @@ fn statistics_match_the_tree() -> Result<()> {
     let stats = db.stats();
     assert_eq!((stats.read_amplification, stats.space_amplification), (1, Some(1.0)));
     assert!(stats.write_amplification().is_some_and(|times| times > 0.1 && times < 3.0));
+
     let all = db.approximate_size::<&[u8], _>(..)?;
     assert_eq!(all, stats.levels.iter().map(|level| level.bytes).sum::<u64>());
     let half = db.approximate_size(b"key00000".as_slice()..b"key01000".as_slice())?;
     assert!(half > all * 35 / 100 && half < all * 60 / 100, "{half} of {all}");
     assert_eq!(db.approximate_size(b"l".as_slice()..b"m".as_slice())?, 0);
+
     // After a range delete of half the keys, still in the memtable, the SSTables have about twice
     // the live bytes.
     let mut batch = beachdb::WriteBatch::new();

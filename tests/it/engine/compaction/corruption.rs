@@ -43,6 +43,7 @@ fn assert_correct_or_corrupt(db: &Db, content: &Content, what: &str) {
 fn corruption_stops_a_compaction_and_is_never_copied() {
     let tree = Thresholds { memtable_size: 1 << 20, table_size: 9000, ..TINY };
     let (sim, content, tables) = closed_store(tree);
+
     let (mut refused, mut harmless, mut copied) = (0, 0, 0);
     for number in &tables {
         let path = format!("{DIR}/{number:06}.sst");
@@ -51,9 +52,11 @@ fn corruption_stops_a_compaction_and_is_never_copied() {
             let what = format!("bit {} of byte {at} of {path}", at % 8);
             let disk = sim.crash(&CrashPlan::KEEP_ALL);
             disk.corrupt(&path, |bytes| bytes[at] ^= 1 << (at % 8)).expect("damaged");
+
             // A different seed from the store's first process, since file ids are random.
             let runtime = InlineRuntime::new(2);
             let db = tree.on(disk.clone(), &runtime).open(DIR).expect("open");
+
             let mut left = content.clone();
             match db.compact::<&[u8], _>(ALL) {
                 Ok(()) => {
@@ -71,11 +74,13 @@ fn corruption_stops_a_compaction_and_is_never_copied() {
                 }
                 Err(error) => panic!("{what}: {error}"),
             }
+
             drop(db);
             let db = tree.on(disk, &runtime).open(DIR).expect("open");
             assert_correct_or_corrupt(&db, &left, &what);
         }
     }
+
     println!("{refused} refused, {harmless} harmless, {copied} blocks copied in them");
     assert!(refused > by_tier(10, 100) && harmless > by_tier(0, 5) && copied > by_tier(0, 10));
 }

@@ -55,14 +55,17 @@ fn overwritten_values_are_reclaimed_after_their_snapshot_is_dropped() {
         fill(&store.db, 0..4000, 1);
         let snapshot = store.db.snapshot();
         fill(&store.db, 0..4000, 2);
+
         compact_all(&store.db);
         idle_for(&store, 10);
         let (both, merges) = (size(&store.db), store.db.stats().compactions);
         assert!(both > 8_000_000, "{both} bytes");
+
         idle_for(&store, 30);
         compact_all(&store.db);
         assert_eq!((size(&store.db), store.db.stats().compactions), (both, merges), "{way}");
         assert_eq!(snapshot.iter().count(), 4000);
+
         drop(snapshot);
         match way {
             "by itself" => idle_for(&store, 70),
@@ -75,6 +78,7 @@ fn overwritten_values_are_reclaimed_after_their_snapshot_is_dropped() {
                 compact_all(&store.db);
             }
         }
+
         // The automatic reclaiming ends when about a fifth of the store is garbage.
         let (entries_max, tenths_max) = if way == "by itself" { (5200, 7) } else { (4000, 6) };
         assert!((4000..=entries_max).contains(&entries(&store.db)), "{way}");

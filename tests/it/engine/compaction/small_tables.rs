@@ -40,6 +40,7 @@ fn many_small_tables_become_a_few() {
     for ingests in [true, false] {
         let store = store();
         let db = &store.db;
+
         let (mut most, mut added) = (0, 0);
         for n in 0..count {
             if ingests {
@@ -51,10 +52,12 @@ fn many_small_tables_become_a_few() {
             store.runtime.run_until_idle();
             most = most.max(db.tables().len());
         }
+
         let stats = db.stats();
         println!("{most} tables, {} bytes written for {added}", stats.compacted_bytes_out);
         assert!(most < 60, "{most} tables");
         assert!(stats.compacted_bytes_out < 6 * added, "{stats:?}");
+
         compact_all(db);
         assert!(db.tables().len() < 5, "{} tables", db.tables().len());
         assert_eq!(db.iter().count(), count as usize * if ingests { 1 } else { 10 });
@@ -85,6 +88,7 @@ fn a_store_that_has_many_small_tables_gets_rid_of_them() {
         let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
         let shape = Thresholds { memtable_size: 1 << 20, table_size: 1 << 20, ..TINY };
         let open = || shape.on(sim.clone(), &runtime).open(DIR).expect("a store");
+
         // Nothing is compacted until the workers run.
         let db = open();
         let mut writer = db.ingest_writer().expect("a writer");
@@ -93,11 +97,13 @@ fn a_store_that_has_many_small_tables_gets_rid_of_them() {
         }
         writer.commit().expect("commit");
         let large: BTreeSet<u64> = live_tables(&db);
+
         for n in 0..1000 {
             ingest(&db, &format!("{}{n:04}", if n % 2 == 0 { "a" } else { "z" }));
         }
         assert_eq!(db.tables().len(), 1000 + large.len());
         db.close().expect("close");
+
         let db = open();
         if requested {
             compact_all(&db);
@@ -106,6 +112,7 @@ fn a_store_that_has_many_small_tables_gets_rid_of_them() {
             db.flush().expect("flush");
             runtime.run_until_idle();
         }
+
         let after = live_tables(&db);
         assert!(after.len() < 20, "{} tables", after.len());
         assert!(large.is_subset(&after), "{large:?}, {after:?}");

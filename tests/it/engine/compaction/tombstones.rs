@@ -48,6 +48,7 @@ fn a_scan_over_deleted_keys_stays_fast() {
     let inline = InlineRuntime::new(1);
     let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(Arc::new(inline.clone()));
     let db = options.open(DIR).expect("a store");
+
     fill(&db, "dead", Some(b"some value"));
     fill(&db, "live", Some(b"some value"));
     db.flush().expect("flush");
@@ -55,14 +56,17 @@ fn a_scan_over_deleted_keys_stays_fast() {
     db.flush().expect("flush");
     let tombstones = || -> u64 { db.stats().levels.iter().map(|level| level.tombstones).sum() };
     assert_eq!(tombstones(), u64::from(COUNT));
+
     let (live, dead) = (scan(&db, &clock, "live"), scan(&db, &clock, "dead"));
     assert_eq!((live.1, dead.1), (COUNT as usize, 0));
     // Twice as many entries have to be skipped, in two SSTables.
     assert!(dead.0 < 8 * live.0, "{} us over deleted keys, {} over live ones", dead.0, live.0);
+
     // A store is idle after one minute.
     inline.sleep_us(61_000_000);
     inline.run_until_idle();
     assert_eq!(tombstones(), 0, "tombstones are reason enough for a merge");
+
     let gone = scan(&db, &clock, "dead");
     println!("live {} us, deleted {} us, merged {} us", live.0, dead.0, gone.0);
     assert!(gone.1 == 0 && gone.0 < live.0 / 20 + 100, "{} us over nothing", gone.0);

@@ -102,16 +102,19 @@ fn an_older_copy_of_a_file_is_found_or_gives_the_older_state() {
     let vfs = SimVfs::new();
     let runtime = InlineRuntime::new(41);
     let db = tiny(vfs.clone(), &runtime).memtable_size(4000).open(DIR).expect("a store");
+
     let mut moments = Vec::new();
     for n in 0..60 {
         db.put(format!("key{:02}", n % 17), vec![b'a' + (n % 26) as u8; 100]).expect("put");
         runtime.run_until_idle();
         moments.push((store_files(&vfs), content_of(&db)));
     }
+
     let content = content_of(&db);
     assert!(db.stats().flushes >= 2, "{}", db.stats().flushes);
     db.close().expect("close");
     let now = store_files(&vfs);
+
     let (mut refused, mut earlier) = (0, 0);
     for (files, then) in &moments {
         for (path, old) in files {
@@ -122,6 +125,7 @@ fn an_older_copy_of_a_file_is_found_or_gives_the_older_state() {
                 old.resize(new.len(), 0);
             }
             image.install(path, &old).expect("installed");
+
             match options(&image, 8).open(DIR) {
                 Err(error) => {
                     corrupt_file(&error, "an older copy");
@@ -136,6 +140,7 @@ fn an_older_copy_of_a_file_is_found_or_gives_the_older_state() {
             }
         }
     }
+
     println!("{refused} older copies refused, {earlier} logs were those of an earlier moment");
     assert!(refused > 60);
 }

@@ -59,13 +59,16 @@ fn a_torn_tail_is_dropped_and_reported() {
             image.corrupt(&log, |bytes| bytes[cut..begins[3]].fill(fill)).expect("a log");
             let before = image.read_file(&log).expect("a log");
             let expected = begins.iter().filter(|&&begin| begin <= cut).count() - 1;
+
             let hash = image.image_hash();
             let reader = options(&image, 7).open_read_only(DIR).expect("a reader");
             assert_eq!(image.image_hash(), hash);
+
             let db = options(&image, 7).open(DIR).expect("open");
             assert_eq!(batches_left(&db), expected, "cut at {cut:#x}");
             assert_eq!(batches_left(&reader), expected);
             by_count[expected] += 1;
+
             assert!(!db.recovery().clean);
             for recovery in [db.recovery(), reader.recovery()] {
                 match recovery.dropped.as_slice() {
@@ -81,15 +84,18 @@ fn a_torn_tail_is_dropped_and_reported() {
                     more => panic!("{more:?}"),
                 }
             }
+
             assert_eq!(image.read_file(&log).expect("still there"), before);
             db.put("later", "1").expect("put");
             assert_eq!(image.read_file(&log).expect("still there"), before);
+
             db.flush().expect("flush");
             assert!(image.read_file(&log).is_err(), "the flushed log is gone");
             db.close().expect("close");
             assert!(options(&image, 8).open(DIR).expect("open").recovery().clean);
         }
     }
+
     assert!(by_count.iter().all(|&count| count > by_tier(2, 20)), "{by_count:?}");
 }
 

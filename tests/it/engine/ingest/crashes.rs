@@ -36,6 +36,7 @@ fn a_crash_in_an_ingest_leaves_all_of_it_or_nothing() {
         let meanwhile = meanwhile.iter().map(|key| KeyChange::new(*key, Some(200))).collect();
         HistoryStep::Ingest { changes, meanwhile }
     };
+
     for overtaken in [&[][..], &["b003"]] {
         let put = |key, sync| HistoryStep::put(key, 200, sync);
         let steps = [
@@ -50,6 +51,7 @@ fn a_crash_in_an_ingest_leaves_all_of_it_or_nothing() {
             ingest("f", 3, &[]),
             put("e", false),
         ];
+
         let seen = crash_at_every_operation(Thresholds { table_size: 900, ..TINY }, &steps);
         assert!(seen.distinct > 500 && seen.orphans > 0 && seen.unknown_kept > 0, "{seen:?}");
     }
@@ -86,10 +88,12 @@ fn run_with(fault: Fault, how: Scenario) -> bool {
     } else {
         FaultVfs::new(Arc::new(sim.clone()))
     };
+
     let db = open(vfs.clone()).expect("a store");
     db.put("a", "before").expect("put");
     db.put("b001", "before").expect("put");
     let before = content_of(&db);
+
     vfs.add(fault);
     let result = (|| {
         let mut writer = db.ingest_writer()?;
@@ -103,6 +107,7 @@ fn run_with(fault: Fault, how: Scenario) -> bool {
     })();
     let injected = vfs.injected();
     vfs.clear();
+
     let taken_in = match &result {
         Ok(_) => true,
         Err(error) => {
@@ -111,12 +116,14 @@ fn run_with(fault: Fault, how: Scenario) -> bool {
             db.get("b005").expect("get").is_some()
         }
     };
+
     let mut content = content_of(&db);
     if taken_in {
         assert_eq!(content.len(), 15, "{what}");
     } else {
         assert_eq!(content, before, "{what}");
     }
+
     // A failed flush is reported once, here or already earlier.
     let written = db.put("later", "1").or_else(|_| db.put("later", "1"));
     match &written {
@@ -126,6 +133,7 @@ fn run_with(fault: Fault, how: Scenario) -> bool {
         }
         Err(error) => assert!(matches!(error, Error::Poisoned(_)), "{what}: {error}"),
     }
+
     let images = CrashPlan::all(1).map(|plan| sim.crash(&plan)).chain([sim.kill()]);
     for image in images {
         let again = open(image).unwrap_or_else(|why| panic!("{what}: after a crash: {why}"));
@@ -138,6 +146,7 @@ fn run_with(fault: Fault, how: Scenario) -> bool {
             (Err(_), false) => assert!(matches!(ingested, 1 | 14), "{what}: {ingested}"),
         }
     }
+
     if written.is_ok() && !taken_in {
         db.flush().unwrap_or_else(|why| panic!("{what}: {why}"));
         assert_no_ingest_left(&sim, &db, &what);
@@ -176,6 +185,7 @@ fn a_fault_in_an_ingest_is_reported_and_the_ingest_stays_atomic() {
             }
         }
     }
+
     println!("{runs} runs with a fault");
     assert!(runs > by_tier(10, 300), "{runs}");
 }

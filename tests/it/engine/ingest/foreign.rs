@@ -65,10 +65,12 @@ fn one_invalid_file_fails_the_whole_ingest() -> Result<()> {
     db.put("a", "2")?;
     db.flush()?;
     let (before, last) = (content_of(&db), db.stats().last_seqno);
+
     build(&vfs, "/out/1", &["a", "c"]);
     build(&vfs, "/out/2", &["c", "d"]);
     vfs.install("/out/picture", &[0xff; 300])?;
     let versions = format!("{}/{}.sst", super::DIR, db.tables()[0].1.number);
+
     let refused = |files: [&str; 2], why: &str| {
         let error = db.ingest(files).expect_err("refused");
         assert!(error.to_string().contains(why), "{error}");
@@ -76,6 +78,7 @@ fn one_invalid_file_fails_the_whole_ingest() -> Result<()> {
         assert_no_orphans(&vfs, &db, why);
         error
     };
+
     assert!(matches!(
         refused(["/out/2", "/out/1"], "/out/2: their key ranges overlap"),
         Error::InvalidArgument(_)
@@ -125,14 +128,18 @@ fn a_builder_makes_a_whole_table_or_none() -> Result<()> {
     table.put("", "1").expect_err("refused");
     table.delete("b").expect_err("refused");
     table.put("c", "1")?;
+
     drop(table);
     let is_there = |vfs: &SimVfs| vfs.exists(Path::new("/out/1")).expect("exists");
     assert!(!is_there(&vfs));
+
     builder(&vfs, "/out/1").finish().expect_err("no entries");
     assert!(!is_there(&vfs));
+
     vfs.sync_dir(Path::new("/"))?;
     build(&vfs, "/out/1", &["a"]);
     assert!(is_there(&vfs.crash(&beachdb::vfs::sim::CrashPlan::LOSE_ALL)));
+
     let options = tiny(vfs.clone(), &InlineRuntime::new(6));
     options.build_table("/out/1").expect_err("it exists");
     assert!(is_there(&vfs));

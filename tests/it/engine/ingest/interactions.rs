@@ -19,6 +19,7 @@ fn a_table_of_an_ingest_is_read_before_older_versions_merged_with_its_siblings()
         let options = tiny(sim.clone(), &InlineRuntime::new(4)).strategy(strategy);
         options.table_size(2000).manifest_size(1 << 20).compression(Compression::None)
     };
+
     let db = options(Strategy::Hybrid).open(DIR)?;
     let mut batch = WriteBatch::new();
     for n in 0..64 {
@@ -26,17 +27,20 @@ fn a_table_of_an_ingest_is_read_before_older_versions_merged_with_its_siblings()
     }
     db.write(batch, Durability::Buffered)?;
     db.flush()?;
+
     let mut writer = db.ingest_writer()?;
     for n in 0..64 {
         writer.put(format!("key{n:02}"), vec![b'n'; if n == 63 { 20_000 } else { 90 }])?;
     }
     writer.commit()?;
+
     let sizes: Vec<u64> = db.tables().iter().map(|(_, table)| table.size).collect();
     let (last, others) = sizes.split_first().expect("tables");
     assert!(others.len() == 4 && others.iter().all(|size| *last > 2 * size), "{sizes:?}");
     assert!(db.tables().iter().all(|(level, _)| *level == Level(0)));
     let expected = content_of(&db);
     drop(db);
+
     for round in 0..2 {
         let db = options(Strategy::SizeTiered).open(DIR)?;
         db.wait_for_compactions()?;

@@ -175,8 +175,10 @@ fn run(seed: u64) -> u64 {
         merging: AtomicBool::new(false),
         ingests_inside: AtomicU64::new(0),
     });
+
     let mut db = open(&sim, &runtime, &driver);
     let mut snapshots: Vec<(Snapshot, Content)> = Vec::new();
+
     for step in 0..STEPS {
         match driver.below(20) {
             0..=5 => driver.write(&db),
@@ -204,6 +206,7 @@ fn run(seed: u64) -> u64 {
             }
             _ => {}
         }
+
         check(&db, &driver, &snapshots, &format!("seed {seed}, step {step}"));
     }
     driver.ingests_inside.load(Ordering::SeqCst)

@@ -86,6 +86,7 @@ fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result
     let (publish, published) = mpsc::channel::<()>();
     let published = Mutex::new(published);
     let (arm, disarm) = (Arc::clone(&armed), Arc::clone(&armed));
+
     let vfs = FaultVfs::watched(Arc::new(SimVfs::new()), move |call, path, _| {
         let is_edit = call == OpKind::Sync && path.to_string_lossy().contains("MANIFEST");
         if is_edit && arm.load(Ordering::Acquire) {
@@ -94,6 +95,7 @@ fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result
         }
         Ok(())
     });
+
     let hook = move || {
         if disarm.load(Ordering::Acquire) && begin.send(()).is_ok() {
             let _ = published.lock().recv_timeout(Duration::from_secs(5));
@@ -102,12 +104,14 @@ fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result
             disarm.store(false, Ordering::Release);
         }
     };
+
     let runtime = Held { inner: ThreadRuntime::default(), hook: Arc::new(hook) };
     let options = Options::new().vfs(Arc::new(vfs)).runtime(Arc::new(runtime));
     let db = Arc::new(options.open(Path::new(DIR))?);
     db.put("a", "old")?;
     db.flush()?;
     db.wait_for_compactions()?;
+
     let (done, ended) = mpsc::channel();
     armed.store(true, Ordering::Release);
     let (waiter, told) = (Arc::clone(&db), done.clone());
@@ -118,6 +122,7 @@ fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result
         done.send(ingest(&ingester, &["m"], "taken in").map(drop))
     });
     assert!(waits.is_ok() && ingests.is_ok());
+
     for _ in 0..2 {
         ended.recv_timeout(Duration::from_secs(10)).expect("they wait for each other")?;
     }

@@ -25,17 +25,20 @@ fn every_call_that_covers_earlier_writes_covers_the_queued_ones() -> Result<()> 
             ingest.commit().map(drop)
         },
     ];
+
     for (index, call) in calls.into_iter().enumerate() {
         let disk = SimVfs::new();
         let db = options_on(&disk).open(DIR)?;
         let mut batch = WriteBatch::new();
         batch.put("crab", "red").put("tide", "high");
         drop(db.write_async(batch, Durability::Buffered));
+
         call(&db)?;
         let survivor = after_power_loss(&disk)?;
         assert!(survivor.get("crab")?.is_some(), "call {index}");
         assert_eq!(survivor.get("tide")?.expect("a value") == "low", index == 4);
     }
+
     let disk = SimVfs::new();
     let db = options_on(&disk).open(DIR)?;
     drop(db.put_async("crab", "red"));
@@ -123,11 +126,13 @@ fn fifo_compaction_keeps_names_counters_and_snapshots() -> Result<()> {
     let disk = SimVfs::new();
     let fifo = Strategy::Fifo { size_max: 20_000 };
     let open = || options_on(&disk).strategy(fifo).compression(Compression::None).open(DIR);
+
     let db = open()?;
     let events = db.open_keyspace("events")?;
     let first = events.append("log", "first")?.to_vec();
     db.flush()?;
     let snapshot = db.snapshot();
+
     for round in 0..40 {
         db.open_keyspace(&format!("day {}", round / 8))?.put("key", "")?;
         events.put(format!("{round:02}"), [1; 2000])?;
@@ -136,6 +141,7 @@ fn fifo_compaction_keeps_names_counters_and_snapshots() -> Result<()> {
     }
     assert!(!events.contains_key(&first)? && events.at(&snapshot).contains_key(&first)?);
     assert!(db.tables().len() < 12, "{} SSTables", db.tables().len());
+
     drop((events, snapshot));
     db.close()?;
     let db = open()?;

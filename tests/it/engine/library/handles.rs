@@ -136,6 +136,7 @@ fn a_key_from_an_iterator_keeps_its_keyspace() -> Result<()> {
             })
         },
     ];
+
     for index in [0, 2] {
         for delete_all in loops {
             let keyspaces = filled_keyspaces()?;

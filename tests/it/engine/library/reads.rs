@@ -47,6 +47,7 @@ fn counting_a_corrupt_sstable_is_an_error() -> Result<()> {
             let index = bytes.len() / 3;
             bytes[index] ^= 1;
         })?;
+
         let db = options_on(&disk).open(DIR)?;
         let (keyspace, snapshot) = (db.open_keyspace(name)?, db.snapshot());
         let mut counts = vec![
@@ -61,6 +62,7 @@ fn counting_a_corrupt_sstable_is_an_error() -> Result<()> {
         if name == "default" {
             counts.extend([db.len(), snapshot.len()]);
         }
+
         for count in counts {
             assert!(matches!(count, Err(Error::Corruption(_))), "{name}: {count:?}");
         }

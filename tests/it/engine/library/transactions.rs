@@ -47,6 +47,7 @@ fn a_transaction_runs_once_with_a_cold_cache() -> Result<()> {
 fn transactions_of_many_threads_keep_a_counter_exact() -> Result<()> {
     type Writer = fn(&Db) -> Result<Vec<i64>>;
     const ROUNDS: i64 = 100;
+
     fn increment_in_transactions(db: &Db) -> Result<Vec<i64>> {
         let sums = Rc::new(RefCell::new(Vec::new()));
         for _ in 0..ROUNDS {
@@ -54,6 +55,7 @@ fn transactions_of_many_threads_keep_a_counter_exact() -> Result<()> {
         }
         Ok(sums.take())
     }
+
     let writers: [Writer; 6] = [
         increment_in_transactions,
         increment_in_transactions,
@@ -74,11 +76,13 @@ fn transactions_of_many_threads_keep_a_counter_exact() -> Result<()> {
             Ok(Vec::new())
         },
     ];
+
     let db = &Db::in_memory()?;
     let sums: Result<Vec<Vec<i64>>> = thread::scope(|scope| {
         let threads = writers.map(|write| scope.spawn(move || write(db)));
         threads.into_iter().map(|thread| thread.join().expect("no panic")).collect()
     });
+
     let mut sums = sums?.concat();
     sums.sort_unstable();
     assert_eq!(sums, (1..=4 * ROUNDS).collect::<Vec<_>>());
@@ -99,9 +103,11 @@ fn commit_as_one_group(
     let hook = move || _ = sender.send(());
     let runtime = Held { inner: ThreadRuntime::default(), hook: Arc::new(hook) };
     let db = &options_on(disk).runtime(Arc::new(runtime)).open(DIR)?;
+
     db.put("count", "0")?;
     queued.try_iter().for_each(drop);
     let sync_count = disk.sync_count();
+
     let write = move |index: usize| {
         let caller = thread::current().id();
         db.transaction(|tx| {
@@ -109,6 +115,7 @@ fn commit_as_one_group(
             work(tx, index)
         })
     };
+
     thread::scope(|scope| {
         let mut threads = Vec::new();
         db.transaction(|_| -> Result<()> {
@@ -118,6 +125,7 @@ fn commit_as_one_group(
             }
             Ok(())
         })?;
+
         let results: Vec<_> = threads.into_iter().map(|thread| thread.join().ok()).collect();
         assert_eq!(disk.sync_count(), sync_count + 1);
         Ok(results)

@@ -60,6 +60,7 @@ impl Store {
         let Store { db, runtime, readings, log } = self;
         let (key, other, value) = (random_key(dice), random_key(dice), dice.below(1000));
         let map = &mut model.readings;
+
         match dice.below(16) {
             0..=3 => {
                 readings.put_buffered(&key, &value)?;

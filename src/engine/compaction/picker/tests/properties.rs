@@ -185,6 +185,7 @@ impl History {
                 self.snapshot = take.then(|| self.tree.last_seqno());
             }
         }
+
         self.check();
     }
 
