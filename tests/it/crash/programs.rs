@@ -76,11 +76,15 @@ fn chosen_seeds(variable: &str, usual: std::ops::Range<u64>) -> Vec<u64> {
     (start.parse().expect("a seed")..end.parse().expect("a seed")).collect()
 }
 
-/// Each command block in `docs/crash-testing.md` has the documented result.
+/// Each command block in `docs/crash-testing.md` and `docs/disk-faults.md` has the documented result.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_examples_for_testing_your_program_work() {
-    let (page, yard) = (include_str!("../../../docs/crash-testing.md"), Trial::empty());
+    let page = concat!(
+        include_str!("../../../docs/crash-testing.md"),
+        include_str!("../../../docs/disk-faults.md")
+    );
+    let yard = Trial::empty();
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
     let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
