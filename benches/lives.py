@@ -201,7 +201,7 @@ def main() -> None:
     rows += [(mixed, MIXED_COMMANDS, strategy) for strategy in STRATEGIES]
     chosen = [row for row in rows if row[0].__name__ in sys.argv] or rows
     print(
-        "| Life | Commands | MiB put | MiB read | MiB written | MiB on disk | Slowest command, ms | Sorted runs"
+        "| Workload | Commands | MiB put | MiB read | MiB written | MiB on disk | Slowest command, ms | Sorted runs"
         " | MiB read for the first job |"
     )
     print("|---" + "|---:" * 8 + "|")

@@ -1,4 +1,4 @@
-//! Measures the peak of a store's resident memory, for the table in docs/reference/tuning.md.
+//! Measures the peak of a store's resident memory, for the table in docs/reference/benchmarks.md.
 //!
 //! Usage, on Linux: `cargo bench -q --no-default-features --bench memory`
 //!

@@ -323,7 +323,7 @@ SENTENCES = {
     "server": "{kills} servers killed under load, {answered} requests answered",
     "cluster": "{actions} requests, with {kills} servers killed, {pauses} paused, {cuts} isolated and {replaced} replaced, "
     "and with {corruptions} corrupt stores, {stalled_disks} stalled disks, {full_disks} full disks and {skewed_clocks} wrong clocks. "
-    "A fit majority always accepted a write within {unserved_ms} ms.",
+    "While a majority was healthy, a write always succeeded within {unserved_ms} ms.",
     "simulation": "2,000 simulated clusters",
     "sameness": "{commands} commands with the same replies as Redis 7.0, from ten seeds",
     "mutants": "{caught} of {mutants} deliberate bugs caught",

@@ -1,6 +1,6 @@
 //! A whole LSM engine, to be read from top to bottom.
 //!
-//! It promises that **a write survives any crash once `put` or `delete` has returned**. A power cut
+//! It promises that **a write survives any crash once `put` or `delete` has returned**. A power loss
 //! keeps what was fsynced, and may keep or lose any other change. The fsync of a file saves its
 //! bytes, and the fsync of a directory saves the names in it. The promise rests on three rules:
 //!
@@ -85,7 +85,7 @@ impl Engine {
         self.manifest.append_flush(&sstable, &new_wal)?;
         self.manifest.fsync()?; // Until now, recovery may need the old WAL.
 
-        // This needs no fsync. If a power cut brings the file back, recovery removes it.
+        // This needs no fsync. If a power loss brings the file back, recovery removes it.
         self.dir.remove(&self.wal.name)?;
         self.wal = new_wal;
         self.sstables.push(sstable);
@@ -229,7 +229,7 @@ impl Engine {
         manifest.cut_torn_tail()?;
 
         // After a kill, some of what was just read may be only in the page cache.
-        wal.fsync()?; // A get must not return a write that a power cut can still undo.
+        wal.fsync()?; // A get must not return a write that a power loss can still undo.
         manifest.fsync()?; // The files that its last edit dropped are removed next.
         dir.fsync()?; // `CURRENT` may be new.
 

@@ -1,5 +1,5 @@
-//! Whole lives of a store stay within the bounds of "What upkeep costs" in
-//! `docs/reference/tuning.md`. `BEACH_LIVES=100..200` chooses the seeds of the generated lives, and
+//! Whole lives of a store stay within the bounds of "The cost of flushes and compactions" in
+//! `docs/reference/guarantees.md`. `BEACH_LIVES=100..200` chooses the seeds of the generated lives, and
 //! `--nocapture` shows how close each life comes to each bound.
 
 mod generator;
