@@ -1,8 +1,8 @@
 //! A whole LSM engine, to be read from top to bottom.
 //!
-//! It promises that **a write survives any crash once `put` or `delete` has returned**. A power loss
-//! keeps what was fsynced, and may keep or lose any other change. The fsync of a file saves its
-//! bytes, and the fsync of a directory saves the names in it. The promise rests on three rules:
+//! It promises that **a write survives any crash once `put` or `delete` has returned**. A power
+//! loss keeps what was fsynced, and may keep or lose any other change. The fsync of a file saves
+//! its bytes, and the fsync of a directory saves the names in it. The promise rests on three rules:
 //!
 //! 1. A file counts only while the manifest lists it.
 //! 2. A file and its name are fsynced before the manifest lists it.
