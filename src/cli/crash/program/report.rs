@@ -72,7 +72,7 @@ impl KillTest<'_> {
             out.sentence("", "the program never exited: if it is a job, its final result was not checked, so give it a smaller input")?;
         }
         if self.kind == ProgramKind::OneTimeJob {
-            out.sentence("", "the job runs only once, so there were no cycles: a second run fails even without a kill, and every restart finished the killed run")?;
+            out.sentence("", "the job runs only once, so there were no cycles: a second run fails even without a kill, and each killed run that was tried again was complete or could be finished")?;
         }
         out.line(match self.judge {
             Judge::Keys(_) => NOTHING_LOST,
@@ -102,7 +102,7 @@ impl KillTest<'_> {
         let suspects = self.history.suspects();
         // The repeated executions get consecutive seeds, and the last must get its own again.
         let last_seed = suspects.last().map_or(self.options.seed, |last| last.seed);
-        let seed = last_seed.wrapping_sub(suspects.len().saturating_sub(1) as u64);
+        let seed = last_seed.saturating_sub(suspects.len().saturating_sub(1) as u64);
         let before = kept.as_ref().map(|[before, _]| &**before);
         let needs_repair = keys.is_empty() && kept.is_none();
         let again = self.repeat_command(seed, before, needs_repair);
@@ -258,7 +258,7 @@ impl KillTest<'_> {
         )?;
         if kinds > 0 {
             out.line(format_args!(
-                "killed at {killed} of {} of step (a step is a pair of consecutive system calls)",
+                "killed at {killed} of {} of step in the cycles (a step is a pair of consecutive system calls)",
                 plural(kinds, "kind")
             ))?;
         }

@@ -26,18 +26,17 @@ pub(super) struct UndisturbedStarts {
     before_idle: Option<Activity>,
     /// The number of calls with which the second start changed a file.
     pub(super) second_change_count: u64,
-    /// Whether the check or the dump succeeded afterwards. It is `None` unless both starts exited.
-    is_accepted: Option<bool>,
 }
 
 impl KillTest<'_> {
     /// Judges a failure of the check or the dump. Directly after a kill, it is a violation. After an
-    /// exit, the earlier kills are to blame only if two runs without a kill leave acceptable data.
+    /// exit, the earlier kills are to blame only if as many runs without a kill leave acceptable data.
     pub(super) fn judge_rejection(&mut self, complaint: &str) -> TestResult<ProgramFailure> {
         let is_directly_after_kill =
             self.history.all.last().is_some_and(PastExecution::ends_with_kill);
         let needs_control = !is_directly_after_kill && self.history.has_kill();
-        let control = if needs_control { self.undisturbed_starts()?.is_accepted } else { None };
+        let run_count = self.history.since_start().len() as u64;
+        let control = if needs_control { self.check_without_kills(run_count)? } else { None };
 
         let (fails, complaint) = match &self.judge {
             Judge::Keys(_) => ("the database cannot be read", format!(" {complaint}")),
@@ -70,9 +69,9 @@ impl KillTest<'_> {
         self.history.suspects.start = self.history.restored;
         match control {
             Some(true) => Ok(ProgramFailure::damage(format!(
-                "{fails} after the restart, but not after two runs without a kill:{complaint}"
+                "{fails} after the restart, but not after {run_count} runs without a kill:{complaint}"
             ))),
-            Some(false) => undecided(" also after two runs without a kill"),
+            Some(false) => undecided(&format!(" also after {run_count} runs without a kill")),
             None if self.check_lacks_files() => Ok(ProgramFailure::damage(format!(
                 "{fails} after the kill, and still after the restart:{complaint}"
             ))),
@@ -80,6 +79,29 @@ impl KillTest<'_> {
                 "; earlier kills may be the cause, but a run without a kill did not finish within --wait",
             ),
         }
+    }
+
+    /// Runs the program this often from the starting contents, and returns whether the check or the
+    /// dump then succeeds. Returns `None` without `--dir`, or if a run does not exit.
+    fn check_without_kills(&mut self, run_count: u64) -> TestResult<Option<bool>> {
+        let Some(mut dir) = self.dir.take() else { return Ok(None) };
+        let mut finished = Vec::new();
+        let is_accepted = dir.with_start(&mut || {
+            for number in 0..run_count {
+                let run = self.run_undisturbed(number)?;
+                if run.site.is_some() {
+                    return Ok(false);
+                }
+                finished.push(run);
+            }
+            match &self.judge {
+                Judge::Keys(judge) => judge.can_read(&self.runner),
+                Judge::Command(judge) => judge.passes_after(&self.runner, &finished),
+            }
+        });
+
+        self.dir = Some(dir);
+        Ok((finished.len() as u64 == run_count).then_some(is_accepted?))
     }
 
     /// Judges an execution that exited with an error. A kill is to blame only if the program can
@@ -129,12 +151,6 @@ impl KillTest<'_> {
         }
 
         let second = self.run_undisturbed(1)?;
-        let is_accepted = match &self.judge {
-            _ if first.site.is_some() || second.site.is_some() => None,
-            Judge::Keys(judge) => Some(judge.can_read(&self.runner)?),
-            Judge::Command(judge) => Some(judge.passes_after(&self.runner, &[&first, &second])?),
-        };
-
         // A program that never changes a file may hang on the starting contents already.
         let becomes_idle = first.has_stalled && first.has_changed_file;
         Ok(UndisturbedStarts {
@@ -142,7 +158,6 @@ impl KillTest<'_> {
             runs_once: first.site.is_none() && second.has_failed(),
             before_idle: becomes_idle.then(|| first.activity.shared_with(&second.activity)),
             second_change_count: second.activity.change_count,
-            is_accepted,
         })
     }
 

@@ -128,17 +128,12 @@ impl KillTest<'_> {
         let runs_once = kind.is_job() && self.undisturbed_starts()?.runs_once;
         self.kind = if runs_once { ProgramKind::OneTimeJob } else { kind };
 
-        let mut deadline = self.half_time_from_now();
-        if kind.is_job() {
-            // The cycles would only restart a finished job, so they need no share of the time.
-            deadline = deadline.max(self.options.duration.and_then(|it| began.checked_add(it)));
-        }
         self.kill_restored_starts(Search {
             change_count: learned.change_count,
             settling_time: LONGEST_PAUSE.max(learned.longest_gap * 2),
             needs_ok,
             restart,
-            deadline,
+            deadline: self.half_time_from_now(),
             is_late: false,
             on_kill,
             undecided: None,
@@ -178,6 +173,11 @@ impl KillTest<'_> {
             && let Some(failure) = self.kill_each_step(&mut search, /* restarts */ false)?
         {
             return Ok(Some(failure));
+        }
+        if self.kind.is_job() {
+            // The cycles would only start a finished job, so the restarts get their half of the time.
+            search.deadline = self.half_time_from_now();
+            search.is_late = false;
         }
         if let Some(failure) = self.kill_each_step(&mut search, /* restarts */ true)? {
             return Ok(Some(failure));
@@ -257,7 +257,7 @@ impl KillTest<'_> {
         (search.on_kill)();
         search.is_late = has_passed(search.deadline);
 
-        // Even without time, a job must finish once, and the cycles need the files of the check.
+        // Even without time, a killed job must finish, and the cycles need the files of the check.
         let is_restart_due =
             if search.is_late { self.kind.is_job() || self.check_lacks_files() } else { restarts };
         let is_complete = self.kind == ProgramKind::OneTimeJob && changes_left == 0;

@@ -365,10 +365,10 @@ impl CommandJudge {
     pub(super) fn passes_after(
         &self,
         runner: &CommandRunner,
-        executions: &[&ProgramExecution],
+        executions: &[ProgramExecution],
     ) -> TestResult<bool> {
         let path = self.printed_path.with_extension("control");
-        let lines: Vec<&[u8]> = executions.iter().map(|it| whole_lines(it)).collect();
+        let lines: Vec<&[u8]> = executions.iter().map(whole_lines).collect();
         std::fs::write(&path, lines.concat()).map_err(TestError::file("write", &path))?;
         let variables = [("BEACH_PRINTED", path.as_os_str())];
         Ok(runner.complaint(&self.command, &variables)?.is_none())

@@ -30,7 +30,7 @@ fn damage_after_the_restart_names_the_kill_and_keeps_the_data() {
 fn a_check_that_rejects_two_undisturbed_runs_gets_no_verdict() {
     let options = format!("--dir d {NO_DUPLICATES}");
     let (_, err) = Trial::empty().test(&options, "echo row >> out; echo saved", 4);
-    assert!(err.contains("also after two runs without a kill"), "{err}");
+    assert!(err.contains("also after 2 runs without a kill"), "{err}");
 }
 
 #[test]
@@ -106,4 +106,25 @@ fn a_short_duration_gives_no_verdict_only_if_no_kill_reached_the_work() {
 
     let (_, err) = Trial::empty().test(options, work, 0);
     assert!(err.contains("raise --duration"), "{err}");
+}
+
+#[test]
+fn the_control_has_as_many_runs_as_the_failed_history() {
+    let options = "--dir d --setup ': > log' --check '[ $(wc -l < log) -lt 4 ]'";
+    let (_, err) = Trial::empty().test(
+        &format!("{options} --kill-at 0:write:1,1:any:1"),
+        "echo run >> log",
+        4,
+    );
+    assert!(err.contains("also after 8 runs without a kill"), "{err}");
+}
+
+/// The kills without a restart need more than their half of the time.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_job_gets_its_restarts_even_if_its_kills_use_up_their_time() {
+    let options = "--dir d --duration 12 --check '[ ! -e finished ] || [ -s a ]'";
+    let script =
+        "[ -e a ] || echo 1 > a; sleep 1; for f in g h i j k l; do echo 1 > $f; done; : > finished";
+    Trial::empty().test(options, script, 7);
 }
