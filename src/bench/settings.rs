@@ -46,7 +46,7 @@ pub(crate) struct Settings {
     /// Writes per batch
     #[arg(long, value_name = "N", default_value = "1")]
     pub batch: u64,
-    /// Fsync every batch, so that it survives a power failure as well as a process crash
+    /// Fsync every batch, so that it survives a power loss as well as a process crash
     #[arg(long)]
     pub sync: bool,
     /// Maximum size of the block cache, like 256MiB [default: the unused part of --memory]

@@ -273,7 +273,7 @@ codes! {
     ManifestOlder = "BM014", Damage, Repair, "the manifest is out of date";
 
     FooterDamaged = "BT001", Damage, Doctor, "an SSTable's footer is corrupt";
-    PropertiesDamaged = "BT002", Damage, Doctor, "an SSTable's properties are damaged";
+    PropertiesDamaged = "BT002", Damage, Doctor, "an SSTable's properties are corrupt";
     FilterDamaged = "BT003", Damage, Doctor, "an SSTable's Bloom filter is corrupt";
     IndexDamaged = "BT004", Damage, Doctor, "an SSTable's index is corrupt";
     BlockDamaged = "BT005", Damage, Doctor, "a data block is corrupt";

@@ -116,9 +116,9 @@ fn parse_dir(text: &str) -> Result<String, String> {
 pub(crate) enum ServeDurability {
     /// After fsync; no acknowledged write is lost
     Sync,
-    /// Immediately; a machine crash can lose about the last second of writes
+    /// Immediately; a power loss can undo about the last second of writes
     Second,
-    /// Immediately; a machine crash can lose the last 30 seconds of writes or more
+    /// Immediately; a power loss can undo the last 30 seconds of writes or more
     None,
 }
 
