@@ -22,8 +22,16 @@ pub(crate) const COMMANDS: &[Command] = &[
 const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
 fn offset(text: &[u8]) -> Result<usize, RequestError> {
-    let offset = parse_integer(text).and_then(|offset| usize::try_from(offset).ok());
-    offset.filter(|it| it / 8 < STRING_SIZE_MAX).ok_or(RequestError::Error(BAD_OFFSET.into()))
+    checked_offset(parse_integer(text).and_then(|offset| usize::try_from(offset).ok()))
+}
+
+/// An offset of more than 32 bits is invalid, as in Redis. A smaller one can still exceed the size limit.
+fn checked_offset(offset: Option<usize>) -> Result<usize, RequestError> {
+    match offset {
+        Some(offset) if offset / 8 < STRING_SIZE_MAX => Ok(offset),
+        Some(offset) if u32::try_from(offset).is_ok() => over_limit(BAD_OFFSET),
+        _ => refuse(BAD_OFFSET),
+    }
 }
 
 fn bit(bytes: &[u8], offset: usize) -> bool {
@@ -240,11 +248,8 @@ impl BitField {
             [b'#', digits @ ..] => (digits, width as usize),
             digits => (digits, 1),
         };
-        let offset = offset(digits)?.checked_mul(step);
-        match offset.filter(|it| it / 8 < STRING_SIZE_MAX) {
-            Some(offset) => Ok(BitField { is_signed, width, offset }),
-            None => refuse(BAD_OFFSET),
-        }
+        let offset = checked_offset(offset(digits)?.checked_mul(step))?;
+        Ok(BitField { is_signed, width, offset })
     }
 
     /// The minimum length in bytes of a string that contains this field.

@@ -37,6 +37,8 @@ fn size_limits(is_cluster: bool) -> Vec<Case> {
     let mut cases = vec![
         case("key is", &["SET", &"k".repeat(65_530), "v"]),
         case("maximum allowed size", &["SETRANGE", "k", "300000000", "x"]),
+        case("bit offset", &["SETBIT", "k", "3000000000", "1"]),
+        case("bit offset", &["BITFIELD", "k", "SET", "u8", "#300000000", "1"]),
         case("larger than 256 MiB", &[&["MGET"][..], &["large"; 260]].concat()),
         case("memory for LCS", &["LCS", "large", "large"]),
         case("limit of 4 MiB", &["EVAL", &" ".repeat(5 * MIB), "0"]),
@@ -147,6 +149,8 @@ fn only_a_limit_rolls_back_the_other_commands_of_a_transaction() {
     for (words, kept) in [
         (&["INCR", "text"][..], ":1\r\n"),
         (&["EVAL", "return redis.error_reply('OOM of my own')", "0"], ":1\r\n"),
+        (&["SETBIT", "k", "4294967296", "1"], ":1\r\n"),
+        (&["SETBIT", "k", "4294967295", "1"], ":0\r\n"),
         (&["SETRANGE", "k", "300000000", "x"], ":0\r\n"),
         (&["EVAL", "while true do end", "0"], ":0\r\n"),
     ] {
