@@ -71,34 +71,37 @@ impl UndoFile {
         UndoFile { dir: dir.to_owned(), name }
     }
 
-    /// Returns a complete file with a wanted name, in `undo_dir`. If the file is in the store's
-    /// directory, it is first moved, which makes room for the restored values.
+    /// Returns a complete file with a wanted name, from the first directory that has one.
     pub(crate) fn find(
-        store: &Path,
-        undo_dir: &Path,
+        dirs: &[&Path],
         is_wanted: impl Fn(&str) -> bool,
     ) -> CliResult<Option<UndoFile>> {
-        let find_in = |dir: &Path| -> CliResult<Option<UndoFile>> {
+        for dir in dirs {
             let mut names = OsVfs.list(dir)?.into_iter();
-            let name = names.find(|name| name.ends_with(SUFFIX) && is_wanted(name));
-            Ok(name.map(|name| UndoFile { dir: dir.to_owned(), name }))
-        };
-        if let Some(found) = find_in(undo_dir)? {
-            return Ok(Some(found));
+            if let Some(name) = names.find(|name| name.ends_with(SUFFIX) && is_wanted(name)) {
+                return Ok(Some(UndoFile { dir: dir.to_path_buf(), name }));
+            }
         }
-        let Some(old) = find_in(store)? else { return Ok(None) };
+        Ok(None)
+    }
+
+    /// Moves the complete file to `dir`, unless it is there. That makes room for the restored values.
+    pub(crate) fn move_to(self, dir: &Path) -> CliResult<UndoFile> {
+        if self.dir == dir {
+            return Ok(self);
+        }
 
         // A signal must leave neither a temporary file nor two complete ones.
         let shutdown = ShutdownGuard::begin();
-        let moved = UndoFile { dir: undo_dir.to_owned(), name: old.name.clone() };
+        let moved = UndoFile { dir: dir.to_owned(), name: self.name.clone() };
         let mut writer = moved.create()?;
         let copied =
-            File::open(old.path()).and_then(|mut file| io::copy(&mut file, &mut writer.file));
+            File::open(self.path()).and_then(|mut file| io::copy(&mut file, &mut writer.file));
         copied.and_then(|_| writer.persist()).map_err(|error| moved.save_error(error))?;
-        OsVfs.sync_dir(undo_dir)?;
-        old.remove()?;
+        OsVfs.sync_dir(dir)?;
+        self.remove()?;
         shutdown.check()?;
-        Ok(Some(moved))
+        Ok(moved)
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -247,7 +250,7 @@ pub(crate) fn warn_of_leftovers(store: &Path, out: &mut Output) {
 pub(crate) fn advice(store: &Path, file: &Path) -> String {
     let apply = ShellCommand::beach(store).words("apply --batch 0").path(file);
     format!(
-        "{} has the values of an interrupted undo; remove the file to discard them; to restore them first, which overwrites any later writes to their keys, run: {apply}",
+        "{} has the values of an interrupted undo; remove the file to discard them; to restore them, which overwrites any later writes to their keys, remove it only after you run: {apply}",
         file.display()
     )
 }

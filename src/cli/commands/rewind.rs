@@ -81,22 +81,25 @@ fn save_and_apply(
     let dir = args.store.dir()?;
     let undo_dir = options.undo_dir.as_deref().unwrap_or(dir);
     let id = id_of_undo(args, options, selection)?;
-    let saved = UndoFile::find(dir, undo_dir, |name| id.is_same_undo(name))?;
+    let saved = UndoFile::find(&[undo_dir, dir], |name| id.is_same_undo(name))?;
 
     // An age means a later moment in each run. If that is after the mistake, a second undo would
     // reverse the first one.
     if saved.is_none()
         && options.to.is_some()
-        && let Some(other) = UndoFile::find(dir, undo_dir, |name| id.has_same_keys(name))?
+        && let Some(other) = UndoFile::find(&[undo_dir, dir], |name| id.has_same_keys(name))?
     {
         return Err(CommandError::Usage(format!(
-            "nothing was changed, because an undo of these keys to another moment is unfinished: {}",
+            "nothing was changed, because an undo of these keys to another moment has left its file: {}",
             undo_file::advice(dir, &other.path())
         )));
     }
 
     let is_saved = saved.is_some();
-    let file = saved.unwrap_or_else(|| UndoFile::new(undo_dir, id));
+    let file = match saved {
+        Some(file) => file.move_to(undo_dir)?,
+        None => UndoFile::new(undo_dir, id),
+    };
     let path = file.path();
     let comparison = if is_saved {
         out.hint(format_args!("continuing the interrupted undo in {}", path.display()));
@@ -118,9 +121,10 @@ fn save_and_apply(
 
     let apply =
         ApplyArgs { file: path, batch: 0, require_commit: true, ack: false, no_sync: false };
-    // An undo that only brings keys back takes no undo point. A hundred of those would end the undo
-    // of the very delete that they restore.
-    if let Err(error) = apply_file(args, &apply, comparison.replaces_values, out) {
+    // An undo of one KEY, or one that only brings keys back, takes no undo point. In a loop, a hundred
+    // of those would end the undo of the very delete that they restore.
+    let needs_undo_point = comparison.replaces_values && options.key.is_none();
+    if let Err(error) = apply_file(args, &apply, needs_undo_point, out) {
         let path = apply.file.display();
         let moment = options.to.map(|ms| format!(" with --to-time {}", utc(ms)));
         out.warn(format_args!(

@@ -98,17 +98,17 @@ fn a_wrong_rewind_can_be_undone_after_later_compactions() {
 
 /// A store has only a hundred undo points, and a loop may restore more keys than that.
 #[test]
-fn only_a_rewind_that_replaces_a_value_takes_an_undo_point() {
+fn only_a_rewind_that_replaces_values_in_a_range_takes_an_undo_point() {
     let place = prepared(
-        "beach --in k put a 1; beach --in k --json put b 1 | tr -dc 0-9 > before
-        beach --in k del a; beach --in k put b 2",
+        "beach --in k put a 1; beach --in k put b 1; beach --in k --json put c 1 | tr -dc 0-9 > before
+        beach --in k del a; beach --in k put b 2; beach --in k put c 2",
     );
-    for (key, expected) in [("a", "1\n0\n"), ("b", "1\n1\n")] {
+    for (option, key, point_count) in [("--prefix", "a", 0), ("", "b", 0), ("--prefix", "c", 1)] {
         let script = format!(
-            "beach --in k rewind {key} --to-seq $(cat before) --apply; beach --in k get {key}
+            "beach --in k rewind {option} {key} --to-seq $(cat before) --apply; beach --in k get {key}
             beach-walDump --json --ops | grep -c del_range"
         );
-        shell(&place, &script).prints(expected);
+        shell(&place, &script).prints(&format!("1\n{point_count}\n"));
     }
 }
 
@@ -120,11 +120,12 @@ fn an_age_begins_no_second_undo_of_the_same_keys() {
     let warning = shell(&place, &format!("{undo} 1h --wait 0")).expect(4).err;
     drop(writer);
 
-    let refused = shell(&place, &format!("{undo} 1h")).expect(2);
+    let refused = shell(&place, &format!("mkdir other; {undo} 1h --undo-dir other")).expect(2);
     refused
         .stderr_has("s/UNDO-")
         .stderr_has("to discard")
         .stderr_has("overwrites any later writes");
+    shell(&place, &format!("rmdir other && {undo} 1h")).expect(2);
     shell(&place, "beach rewind b --to-time 1h --apply; beach scan").expect(0).prints("a\t1\n");
 
     let moment = warning.split(' ').find(|word| word.ends_with('Z')).expect("a moment");
