@@ -108,7 +108,7 @@ fn only_a_rewind_that_replaces_values_in_a_range_takes_an_undo_point() {
             "beach --in k rewind {option} {key} --to-seq $(cat before) --apply; beach --in k get {key}
             beach-walDump --json --ops | grep -c del_range"
         );
-        shell(&place, &script).prints(&format!("1\n{point_count}\n"));
+        shell(&place, &script).prints(format!("1\n{point_count}\n"));
     }
 }
 
