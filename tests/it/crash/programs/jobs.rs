@@ -79,7 +79,8 @@ fn the_summary_says_that_a_program_never_exited() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_long_job_that_finishes_in_a_late_cycle_gets_its_verdict() {
     let check = "[ ! -e finished ] || ! sort out | uniq -d | grep .";
-    let options = format!("--dir d --setup 'echo 0 > done' --check '{check}'");
+    // The control runs the whole job, which takes over half a minute on an overloaded machine.
+    let options = format!("--dir d --wait 200 --setup 'echo 0 > done' --check '{check}'");
     let script = import("", 80, "echo saved; sleep 0.05") + "; : > finished";
 
     let trial = Trial::empty();
