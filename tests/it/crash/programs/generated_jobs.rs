@@ -157,8 +157,9 @@ fn check_job(seed: u64) -> bool {
 fn every_generated_job_gets_its_computed_verdict() {
     let seeds = chosen_seeds("BEACH_JOBS", 0..by_tier(12, 60));
 
+    // With more at once, a busy machine can slow a job down until it looks like a service.
     let mut faulty_count = 0;
-    for group in seeds.chunks(6) {
+    for group in seeds.chunks(3) {
         std::thread::scope(|scope| {
             let tests: Vec<_> = group.iter().map(|seed| scope.spawn(|| check_job(*seed))).collect();
             for test in tests {
