@@ -121,8 +121,8 @@ fn save_and_apply(
 
     let apply =
         ApplyArgs { file: path, batch: 0, require_commit: true, ack: false, no_sync: false };
-    // An undo of one KEY, or one that only brings keys back, takes no undo point. In a loop, a hundred
-    // of those would end the undo of the very delete that they restore.
+    // A rewind takes no undo point if it names a single KEY, or only brings keys back. A loop of a
+    // hundred such rewinds would otherwise end the undo point of the delete that it is reversing.
     let needs_undo_point = comparison.replaces_values && options.key.is_none();
     if let Err(error) = apply_file(args, &apply, needs_undo_point, out) {
         let path = apply.file.display();
