@@ -225,7 +225,7 @@ RUNS = {
         "cargo test --test it generated_jobs:: -- --ignored --nocapture",
         r"(\d+) jobs, of which (\d+) are faulty",
         ("jobs", "faulty"),
-        {"BEACH_JOBS": f"{FIRST_SEED}..{FIRST_SEED + 300}"},
+        {"BEACH_JOBS": f"{FIRST_SEED}..{FIRST_SEED + 300}", "BEACH_JOB_PAUSE": "3"},
     ),
     "flips": script(
         "cargo test-full --test it inspect::check::campaign -- --nocapture",
@@ -328,7 +328,7 @@ SENTENCES = {
     "sameness": "{commands} commands with the same replies as Redis 7.0, from ten seeds",
     "mutants": "{caught} of {mutants} deliberate bugs caught",
     "syscalls": "{kills} kills at system calls",
-    "jobs": "{jobs} generated jobs that resume, {faulty} of them faulty, each with the right verdict of the kill test",
+    "jobs": "{jobs} generated jobs that pause and resume, {faulty} of them faulty, each with the right verdict of the kill test",
     "flips": "{flips} flipped bits, each located by `beach check`",
     "hostile": "20,000 mutated inputs for each fuzz target",
     "orderings": "{tests} `loom` models of the lock-free readers",

@@ -41,6 +41,16 @@ impl Output {
         ProgressBar::begin(label, ITEMS, total, !self.is_quiet())
     }
 
+    /// Shows at once what the command is waiting for, until the result is dropped.
+    pub(crate) fn waiting_notice(&self, text: String) -> ProgressBar {
+        let mut notice = ProgressBar::begin("", ["{msg}"; 2], None, !self.is_quiet());
+        if notice.is_delayed {
+            notice.bar.set_draw_target(ProgressDrawTarget::stderr());
+        }
+        notice.note(text);
+        notice
+    }
+
     /// Starts a bar that counts the bytes read from a file being dumped. The bar is hidden if
     /// standard output is a terminal.
     pub(crate) fn reading_bar(&self, label: &'static str, total: Option<u64>) -> ProgressBar {

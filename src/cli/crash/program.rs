@@ -57,7 +57,7 @@ pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
     let failure = run_rounds(&mut test, &args.kills, &mut view, out)?;
     view.end(out)?;
     match failure {
-        None => test.conclude(out),
+        None => test.conclude(own.require_complete, out),
         Some(failure) => test.report_failure(failure, out),
     }
 }
@@ -124,12 +124,20 @@ fn kill_first_start(
     view: &mut EvidenceView,
     out: &mut Output,
 ) -> CliResult<Option<ProgramFailure>> {
+    let seconds = test.options.wait.as_secs_f64();
+    let mut notice = test.awaits_exit().then(|| {
+        out.waiting_notice(format!(
+            "first run: waiting up to {seconds} s for the program to exit (--wait)"
+        ))
+    });
     let mut progress = out.count_bar("steps of the first start", None);
     let mut step_count = 0;
     let failure = test.kill_first_start(&mut || {
+        notice = None;
         step_count += 1;
         progress.set(step_count);
     })?;
+    drop(notice);
     drop(progress);
 
     let suspects = if failure.is_some() { test.history.suspects() } else { &[] };
@@ -155,6 +163,9 @@ fn kill_first_start(
         }
         FirstStartCoverage::OutOfTime => {
             "killed at all of its steps, because its share of the time was used; raise --duration"
+        }
+        FirstStartCoverage::Stalled => {
+            "killed at all of its steps, because one start did not reach them in time; see --wait"
         }
         FirstStartCoverage::LacksRestarts => {
             "restarted after each kill, because its share of the time was used; raise --duration"

@@ -19,6 +19,7 @@ mod place;
 mod planner;
 mod steps;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -121,6 +122,10 @@ pub(crate) struct KillTest<'a> {
     pub(crate) first_start: FirstStartCoverage,
     /// The steps of the first start.
     first_steps: StepCoverage,
+    /// The points of `--kill-at` at which no cycle has been killed.
+    pub(crate) unreached_points: Vec<KillPoint>,
+    /// The names of the system calls that the cycles have made.
+    pub(crate) call_names: BTreeSet<&'static str>,
     pub(crate) history: History,
     /// The executions since the data was last found acceptable.
     unchecked: Vec<ProgramExecution>,
@@ -150,6 +155,8 @@ impl<'a> KillTest<'a> {
         let needs_oks = matches!(judge, Judge::Keys(_));
         let may_repair = options.server.is_some() || !matches!(options.criterion, Criterion::Db(_));
         Ok(KillTest {
+            unreached_points: options.kill_at.to_vec(),
+            call_names: BTreeSet::new(),
             options,
             runner,
             judge,
@@ -171,6 +178,16 @@ impl<'a> KillTest<'a> {
     /// Whether the test chooses the system calls at which it kills.
     pub(crate) fn chooses_steps(&self) -> bool {
         self.runner.supervisor.is_tracing && self.options.kill_at.is_empty()
+    }
+
+    /// Whether the test has left out no kill that more time or more cycles would have made.
+    pub(crate) fn is_complete(&self) -> bool {
+        if !self.chooses_steps() {
+            return self.unreached_points.is_empty();
+        }
+        self.kind != ProgramKind::CutShort
+            && self.first_start == FirstStartCoverage::EveryKind
+            && !self.planner.has_untried_steps()
     }
 
     /// Whether the test can restore the starting contents.
@@ -265,6 +282,7 @@ impl<'a> KillTest<'a> {
                 self.counts.first_start_operations += execution.confirmed();
                 if let Some(step) = execution.killed_step {
                     self.first_steps.kinds[step].is_tried = true;
+                    self.first_steps.kinds[step].kills += 1;
                 }
             }
             Round::Cycle(_) => {
@@ -273,6 +291,10 @@ impl<'a> KillTest<'a> {
                 self.counts.kills_at_calls += kills_at_calls;
                 self.counts.oks += execution.oks;
                 self.counts.operations += execution.confirmed();
+                self.call_names.extend(&execution.call_names);
+                if execution.has_reached_point() {
+                    self.unreached_points.retain(|point| *point != execution.plan.point);
+                }
             }
             Round::LastStart => {}
         }

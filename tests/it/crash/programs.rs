@@ -183,7 +183,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         ("--cycles 3", "echo hello", 4, "no operation was acknowledged"),
         ("--cycles 0", HONEST, 4, "no operation was acknowledged"),
         ("--wait 0.1", "sleep 60", 4, "no `ok` within"),
-        ("--kill-at 2:0us", once, 4, "always ended before it was killed"),
+        ("--kill-at 2:0us", once, 4, "no cycle reached --kill-at 2:0us"),
         ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed no value"),
         (
             "",
@@ -344,6 +344,25 @@ fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
     );
 }
 
+/// The script calls fdatasync, and never fsync.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_kill_point_that_no_cycle_reaches_is_named_with_the_calls_that_were_seen() {
+    let options = "--check true --cycles 2 --kill-at";
+    let job = "echo 1 > new; sync -d new; echo saved";
+    let (_, err) = Trial::empty().test(&format!("{options} 0:fsync:1"), job, 4);
+    assert!(err.contains("--kill-at 0:fsync:1") && err.contains("fdatasync, openat"), "{err}");
+
+    let service = format!("{job}; sleep 600");
+    let (_, err) = Trial::empty().test(&format!("--wait 0.3 {options} 0:fsync:1"), &service, 4);
+    assert!(err.contains("no cycle reached"), "{err}");
+
+    let both = format!("{options} 0:fsync:1,0:fdatasync:1");
+    let (_, err) = Trial::empty().test(&both, job, 0);
+    assert!(err.contains("warning: no cycle reached --kill-at 0:fsync:1;"), "{err}");
+    Trial::empty().test(&format!("--require-complete {both}"), job, 4);
+}
+
 /// The program cannot run without the directory that the setup creates.
 #[cfg(target_os = "linux")]
 #[test]
@@ -498,11 +517,11 @@ fn a_slow_first_start_shows_its_progress_and_names_the_time_limit() {
     assert!(shown.contains("raise --duration"), "{shown}");
 }
 
-/// The script appends records of 20,000 bytes, each with one write.
+/// The script appends a record of 20,000 bytes with one write.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_large_write_is_ended_at_a_page_boundary_and_the_data_from_before_is_kept() {
-    let script = "while dd if=/dev/zero of=log bs=20000 count=1 oflag=append conv=notrunc; do echo saved; done";
+    let script = "dd if=/dev/zero of=log bs=20000 count=1 oflag=append conv=notrunc; echo saved";
     let options = "--dir scratch --setup ': > log' --check '[ $(($(wc -c < log) % 20000)) = 0 ]'";
     let yard = Trial::empty();
     let (_, err) = yard.test(options, script, 7);

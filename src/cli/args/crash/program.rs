@@ -49,8 +49,8 @@ pub(crate) struct ProgramArgs {
     pub check: Option<String>,
     #[command(flatten)]
     pub server: ServerArgs,
-    /// Always kill at this point, 10 times by default: 12:fsync:2 is the second fsync after the
-    /// 12th `ok`, and 12:350us is 350 microseconds after that `ok`. 12:write:2:half ends a large write
+    /// Always kill at this point, 10 times by default: 12:fdatasync:2 is the second fdatasync after
+    /// the 12th `ok`, and 12:350us is 350 microseconds after that `ok`. 12:write:2:half ends a large write
     /// halfway. With --check, every printed line counts as an `ok`. Several points, separated by
     /// commas, kill consecutive cycles, and the data is checked only after the last point
     #[arg(long, value_name = "POINT", value_delimiter = ',', requires = "program")]
@@ -58,10 +58,14 @@ pub(crate) struct ProgramArgs {
     /// Do not trace system calls with ptrace; kill only at random moments
     #[arg(long, requires = "program")]
     pub no_trace: bool,
-    /// How long to wait for the next `ok`, and for a command to finish. A program hangs if it does
+    /// How long to wait for the next `ok`, and for a command to finish. With --dir and --check, a
+    /// program is tested as a job if it exits within this time. A program hangs if it does
     /// nothing for this time after a kill. Give a number of seconds, or a duration such as 2m
     #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, requires = "program")]
     pub wait: Duration,
+    /// Exit with 4 instead of 0 if the time or the cycles ran out before the test was complete
+    #[arg(long, requires = "program")]
+    pub require_complete: bool,
     /// The program to kill, and its arguments
     #[arg(last = true, value_name = "PROGRAM")]
     pub program: Vec<OsString>,

@@ -15,7 +15,7 @@ use crate::lab::program::kill::execution::ProgramExecution;
 use crate::lab::program::kill::first_start::ProgramKind;
 use crate::lab::program::kill::history::{PastExecution, Round};
 use crate::lab::program::kill::judge::{HOW_TO_PRINT, ProgramFailure, Violation};
-use crate::lab::program::kill::kill_point::KillSite;
+use crate::lab::program::kill::kill_point::{KillPoint, KillSite};
 use crate::lab::program::kill::{Judge, KillOptions, KillTest, ProgramCounts};
 use crate::lab::program::transcript::WrongKey;
 use crate::shell_command::{ShellCommand, quote, with_suffix};
@@ -47,10 +47,14 @@ pub(super) fn cycle(known: impl Serialize, evidence: &Evidence, out: &mut Output
 }
 
 impl KillTest<'_> {
-    /// Ends a run that found no violation. Fails if the run could not have detected a lost write.
-    pub(super) fn conclude(&mut self, out: &mut Output) -> CliResult {
+    /// Ends a run that found no violation. Fails if the run could not have detected a lost write,
+    /// or if it had to be complete and is not.
+    pub(super) fn conclude(&mut self, must_be_complete: bool, out: &mut Output) -> CliResult {
         if let Some(why) = self.why_vacuous() {
             return Err(CommandError::Vacuous(format!("the run proves nothing: {why}")));
+        }
+        if !self.unreached_points.is_empty() {
+            out.warn(self.describe_unreached_points());
         }
         let (changed, unchanged) = self.key_changes();
         if unchanged > changed {
@@ -68,11 +72,21 @@ impl KillTest<'_> {
         }
 
         self.summarize(0, out)?;
-        if !self.history.has_exited() {
+        if !self.history.has_exited() && !self.is_tested_as_service() {
             out.sentence("", "the program never exited: if it is a job, its final result was not checked, so give it a smaller input")?;
         }
         if self.kind == ProgramKind::OneTimeJob {
             out.sentence("", "the job runs only once, so there were no cycles: a second run fails even without a kill, and each killed run that was tried again was complete or could be finished")?;
+        }
+        if must_be_complete && !self.is_complete() {
+            let advice = if self.planner.has_untried_steps() && self.chooses_steps() {
+                "; the cycles have left kinds of step untried, so raise --cycles or --duration"
+            } else {
+                ""
+            };
+            return Err(CommandError::Vacuous(format!(
+                "no verdict: the test is incomplete{advice}"
+            )));
         }
         out.line(match self.judge {
             Judge::Keys(_) => NOTHING_LOST,
@@ -159,6 +173,7 @@ impl KillTest<'_> {
             Judge::Keys(_) if self.counts.operations == 0 => {
                 format!("no operation was acknowledged; {HOW_TO_PRINT}")
             }
+            _ if !kill_at.is_empty() && self.unreached_points == kill_at => self.describe_unreached_points(),
             _ if self.counts.kills == 0 && !is_start_covered => {
                 "the program always ended before it was killed; let it write for longer, or test a job with --dir".to_owned()
             }
@@ -171,6 +186,26 @@ impl KillTest<'_> {
             _ if self.lacks_confirmations() => "the program acknowledged nothing in any cycle, although it did in a normal run".to_owned(),
             _ => return None,
         })
+    }
+
+    /// Names the points of `--kill-at` that no cycle reached, and says what the program did instead.
+    fn describe_unreached_points(&self) -> String {
+        let points: Vec<String> = self.unreached_points.iter().map(KillPoint::to_string).collect();
+        let unit = match self.judge {
+            Judge::Keys(_) => "`ok` line",
+            Judge::Command(_) => "line",
+        };
+        let mut text = format!(
+            "no cycle reached --kill-at {}; the program printed at most {}",
+            points.join(","),
+            plural(self.history.most_oks(), unit)
+        );
+
+        if !self.call_names.is_empty() {
+            let names: Vec<&str> = self.call_names.iter().copied().collect();
+            text += &format!(", and made these system calls: {}", names.join(", "));
+        }
+        text
     }
 
     /// Returns the command line that repeats the suspected kills. `before` holds the data from before
@@ -239,6 +274,8 @@ impl KillTest<'_> {
             traced,
             runs_once: (self.kind == ProgramKind::OneTimeJob).then_some(true),
             exited: self.history.has_exited(),
+            tested_as_service: self.is_tested_as_service(),
+            search_complete: violations == 0 && self.is_complete(),
             power_loss_tested: false,
             violations,
         ))?;
@@ -263,13 +300,39 @@ impl KillTest<'_> {
             ))?;
         }
         if self.first_start.has_every_kind() && violations == 0 {
-            out.line(if self.restores() {
-                "before the cycles, the first start was killed at each kind of step"
-            } else {
-                "before the cycles, the first start was killed too; only --dir can cover all its steps"
-            })?;
+            out.sentence("", &self.describe_first_start())?;
+        }
+        if self.is_tested_as_service() {
+            out.sentence("", &self.describe_service())?;
         }
         out.line("power loss was not tested: use `beach-crash power` to find a missing fsync")
+    }
+
+    fn describe_first_start(&self) -> String {
+        let extent = match self.skipped_first_steps() {
+            _ if !self.restores() => "too; only --dir can cover all its steps".to_owned(),
+            0 => "at each kind of step".to_owned(),
+            skipped => format!(
+                "too, except at {} of step that did not occur again",
+                plural(skipped, "kind")
+            ),
+        };
+        format!("before the cycles, the first start was killed {extent}")
+    }
+
+    /// Says why the program was tested as a service, and what a job loses by that.
+    fn describe_service(&self) -> String {
+        let why = if self.kind == ProgramKind::CutShort {
+            "--duration ended its first run before --wait did".to_owned()
+        } else if self.awaits_exit() {
+            let seconds = self.options.wait.as_secs_f64();
+            format!("its first run did not finish within --wait ({seconds} s)")
+        } else {
+            "its first run did not finish, and --wait applies to an exit only with --check and without --server".to_owned()
+        };
+        format!(
+            "the program was tested as a service, because {why}; if it is a job, its last steps were not tested"
+        )
     }
 }
 

@@ -82,6 +82,11 @@ impl Activity {
             && other.calls.iter().all(|(call, count)| self.calls.get(call) >= Some(count))
     }
 
+    /// Whether this execution has made each of the other one's calls on files at least once.
+    pub(super) fn has_each_call_of(&self, other: &Activity) -> bool {
+        other.calls.keys().all(|call| !call.is_on_file() || self.calls.contains_key(call))
+    }
+
     /// Returns the work on files that both executions have done, with each call counted once.
     pub(super) fn shared_with(&self, other: &Activity) -> Activity {
         let calls = self.calls.keys().filter(|it| it.is_on_file() && other.calls.contains_key(it));

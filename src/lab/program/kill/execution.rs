@@ -1,13 +1,14 @@
 //! One execution of the user's program: runs it up to the planned kill, and records where the kill
 //! happened.
 
+use std::collections::BTreeSet;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::activity::Activity;
-use super::kill_point::{KillPoint, KillSite};
+use super::kill_point::{KillPoint, KillSite, KillTrigger};
 use super::monitor::Monitor;
 use super::steps::{StepCoverage, StepId};
 use crate::lab::error::{TestError, TestResult};
@@ -82,8 +83,8 @@ pub(crate) struct WholeStart {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StartGoal {
     /// Learns the steps, at least up to the first confirmation. A program that has changed a file
-    /// runs no longer than the time limit.
-    Learn { time_limit: Duration },
+    /// runs no longer than the time limit. With `awaits_exit`, it gets the whole wait to exit.
+    Learn { time_limit: Duration, awaits_exit: bool },
     /// Kills the program at this occurrence of an untried kind of step.
     Kill { occurrence: u64 },
     /// Shows that a service works after a kill: it repeats its calls, or becomes idle as it did in
@@ -124,6 +125,8 @@ pub(crate) struct ProgramExecution {
     pub(crate) plan: KillPlan,
     pub(crate) pid: u32,
     pub(super) activity: Activity,
+    /// The names of the system calls that the tracer saw.
+    pub(super) call_names: BTreeSet<&'static str>,
     /// The time from the last change of a file, or else from the start, to the end.
     pub(super) idle_time: Duration,
     /// Whether the time limit of [`StartGoal::Learn`] ended the execution.
@@ -207,6 +210,15 @@ impl ProgramExecution {
             _ => self.plan.point.oks > 0,
         };
         self.site.is_some() && self.oks == 0 && has_waited
+    }
+
+    /// Whether the program was killed at the point of its plan, and not because a wait ran out.
+    pub(super) fn has_reached_point(&self) -> bool {
+        let Some(site) = &self.site else { return false };
+        match self.plan.point.trigger {
+            KillTrigger::Delay(_) => site.point.oks >= self.plan.point.oks,
+            KillTrigger::Call(..) | KillTrigger::Halfway(..) => site.is_at_call(),
+        }
     }
 
     /// Whether the program exited by itself with an error.

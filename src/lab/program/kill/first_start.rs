@@ -3,7 +3,8 @@
 //! With `--dir`, the program first runs undisturbed. Each kill then begins with the starting
 //! contents, and is followed by a restart:
 //!
-//! - A *job* has exited in its undisturbed run. Its restart runs to its exit.
+//! - A *job* has exited in its undisturbed run. Each killed start gets the whole wait to reach its
+//!   step, and its restart runs to its exit.
 //! - Any other program is a *service*. Its restart runs until it works again.
 //!
 //! Without `--dir`, nothing can be restored. Each start then continues with the data of the previous
@@ -12,7 +13,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use super::activity::OCCURRENCES_MAX;
+use super::activity::{Activity, OCCURRENCES_MAX};
 use super::execution::{Aim, ProgramExecution, StartGoal, WholeStart};
 use super::judge::ProgramFailure;
 use super::{Judge, KillTest, Round};
@@ -24,7 +25,7 @@ use crate::runtime::waiting;
 const STEPS_MAX: u64 = 200;
 /// The most further kills, at later occurrences of the kinds outside loops.
 const REPETITIONS_MAX: u64 = 50;
-/// The undisturbed start is over after this time without a new call.
+/// The start of a service is over after this time without a new call.
 const LONGEST_PAUSE: Duration = Duration::from_millis(2500);
 /// The undisturbed start gets at least this time, however short `--duration` is.
 const LEARNING_TIME_MIN: Duration = Duration::from_secs(4);
@@ -40,6 +41,8 @@ pub(crate) enum FirstStartCoverage {
     OutOfTime,
     /// Every kind of step was killed, but not every kill was followed by a restart.
     LacksRestarts,
+    /// A start was too slow to reach the remaining steps.
+    Stalled,
 }
 
 impl FirstStartCoverage {
@@ -72,8 +75,8 @@ impl ProgramKind {
 
 /// The search through the steps of a start that has been learned.
 struct Search<'s> {
-    /// The number of calls with which the undisturbed start changed a file.
-    change_count: u64,
+    /// The calls of the undisturbed start.
+    learned: Activity,
     /// A first start is over after this time without a new call.
     settling_time: Duration,
     needs_ok: bool,
@@ -81,12 +84,32 @@ struct Search<'s> {
     deadline: Option<Instant>,
     /// Whether the deadline had passed at the last kill.
     is_late: bool,
+    /// Whether a start has run out of time before it reached the remaining steps.
+    has_stalled: bool,
     on_kill: &'s mut dyn FnMut(),
     /// The first restart without a verdict, and its suspects. A later step may still show a violation.
     undecided: Option<(ProgramFailure, Range<usize>)>,
 }
 
 impl KillTest<'_> {
+    /// Whether the undisturbed start gets the whole wait to exit. A program that prints `ok`, or the
+    /// client of a server, shows earlier that it works.
+    pub(crate) fn awaits_exit(&self) -> bool {
+        let Self { options, judge, .. } = self;
+        options.dir.is_some() && matches!(judge, Judge::Command(_)) && options.server.is_none()
+    }
+
+    /// Whether the undisturbed start was still running when the test ended it.
+    pub(crate) fn is_tested_as_service(&self) -> bool {
+        self.history.all.first().is_some_and(|it| it.round == Round::Learning && it.was_killed())
+    }
+
+    /// Returns the number of kinds of step in the undisturbed start at which no kill happened.
+    pub(crate) fn skipped_first_steps(&self) -> u64 {
+        let kinds = self.first_steps.kinds.iter();
+        kinds.filter(|kind| kind.learned > 0 && kind.kills == 0).count() as u64
+    }
+
     /// Kills the first start at each kind of step, and calls `on_kill` after each kill.
     pub(crate) fn kill_first_start(&mut self, on_kill: &mut dyn FnMut()) -> Outcome {
         if self.dir.is_none() {
@@ -95,8 +118,9 @@ impl KillTest<'_> {
 
         let began = waiting::now();
         let quarter = self.options.duration.map_or(Duration::MAX, |duration| duration / 4);
-        let goal = StartGoal::Learn { time_limit: quarter.max(LEARNING_TIME_MIN) };
-        let needs_ok = matches!(self.judge, Judge::Keys(_)) || self.options.server.is_some();
+        let awaits_exit = self.awaits_exit();
+        let goal = StartGoal::Learn { time_limit: quarter.max(LEARNING_TIME_MIN), awaits_exit };
+        let needs_ok = !awaits_exit;
         let settling_time = LONGEST_PAUSE.min(self.options.wait);
         let aim = Aim::Whole(WholeStart { goal, settling_time, needs_ok });
         let execution = self.execute_start(Round::Learning, aim)?;
@@ -128,13 +152,19 @@ impl KillTest<'_> {
         let runs_once = kind.is_job() && self.undisturbed_starts()?.runs_once;
         self.kind = if runs_once { ProgramKind::OneTimeJob } else { kind };
 
+        let settling_time = if kind.is_job() {
+            self.options.wait
+        } else {
+            LONGEST_PAUSE.max(learned.longest_gap * 2)
+        };
         self.kill_restored_starts(Search {
-            change_count: learned.change_count,
-            settling_time: LONGEST_PAUSE.max(learned.longest_gap * 2),
+            learned,
+            settling_time,
             needs_ok,
             restart,
             deadline: self.half_time_from_now(),
             is_late: false,
+            has_stalled: false,
             on_kill,
             undecided: None,
         })
@@ -183,7 +213,9 @@ impl KillTest<'_> {
             return Ok(Some(failure));
         }
 
-        if self.first_start == FirstStartCoverage::Untested {
+        if search.has_stalled {
+            self.first_start = FirstStartCoverage::Stalled;
+        } else if self.first_start == FirstStartCoverage::Untested {
             self.first_start = if search.is_late {
                 FirstStartCoverage::OutOfTime
             } else {
@@ -246,9 +278,13 @@ impl KillTest<'_> {
         let killed = self.execute_start(Round::FirstStart, aim)?;
 
         let has_found_step = killed.killed_step.is_some();
-        let changes_left = search.change_count.saturating_sub(killed.activity.change_count);
+        let changes_left = search.learned.change_count.saturating_sub(killed.activity.change_count);
         if !has_found_step {
-            // The remaining kinds depend on chance, such as the order of threads.
+            // If the start has done its usual work, the remaining kinds depend on chance, such as
+            // the order of threads.
+            let has_worked_as_usual = killed.site.is_none()
+                || (!self.kind.is_job() && killed.activity.has_each_call_of(&search.learned));
+            search.has_stalled |= !has_worked_as_usual;
             for kind in &mut self.first_steps.kinds {
                 kind.is_tried = true;
             }

@@ -132,6 +132,11 @@ impl History {
         self.since_start().iter().any(PastExecution::ends_with_kill)
     }
 
+    /// Returns the most `ok` lines that one execution has printed.
+    pub(crate) fn most_oks(&self) -> u64 {
+        self.all.iter().map(|it| it.oks).max().unwrap_or(0)
+    }
+
     /// Whether the program has ever exited by itself.
     pub(crate) fn has_exited(&self) -> bool {
         self.any(|it| !it.was_killed())

@@ -34,6 +34,7 @@ pub(super) struct Monitor<'c> {
     pub(super) pid: u32,
     began: Instant,
     activity: Activity,
+    call_names: BTreeSet<&'static str>,
     is_tracing: bool,
     current_dir: Option<PathBuf>,
     output: ProgramOutput,
@@ -93,6 +94,7 @@ impl<'c> Monitor<'c> {
             pid: 0,
             began: now,
             activity: Activity::since(now),
+            call_names: BTreeSet::new(),
             is_tracing: runner.supervisor.is_tracing,
             current_dir: std::env::current_dir().ok(),
             output,
@@ -153,6 +155,7 @@ impl<'c> Monitor<'c> {
             idle_time: self.idle_time(),
             was_out_of_time: self.site.is_some() && self.is_out_of_time(),
             activity: self.activity,
+            call_names: self.call_names,
             output: self.output,
             oks: self.oks,
             site: self.site,
@@ -287,8 +290,9 @@ impl<'c> Monitor<'c> {
         let last_new_call = self.activity.last_new_call;
         let is_settled = last_new_call.elapsed() >= start.settling_time;
         match start.goal {
-            StartGoal::Learn { .. } => {
-                let has_waited = self.has_started || self.began.elapsed() >= self.wait.time;
+            StartGoal::Learn { awaits_exit, .. } => {
+                let has_waited =
+                    (self.has_started && !awaits_exit) || self.began.elapsed() >= self.wait.time;
                 (is_settled && has_waited) || self.is_out_of_time()
             }
             StartGoal::Kill { .. } => is_settled,
@@ -307,7 +311,8 @@ impl<'c> Monitor<'c> {
     }
 
     fn is_out_of_time(&self) -> bool {
-        let Aim::Whole(WholeStart { goal: StartGoal::Learn { time_limit }, .. }) = self.plan.aim
+        let Aim::Whole(WholeStart { goal: StartGoal::Learn { time_limit, .. }, .. }) =
+            self.plan.aim
         else {
             return false;
         };
@@ -421,9 +426,16 @@ impl<'c> Monitor<'c> {
             (call, event)
         };
         self.last_call = Some(call);
+        self.call_names.insert(name);
         *self.calls.entry(name).or_default() += 1;
 
         let number = self.calls[name];
+        if event.is_coordination() {
+            self.activity.record(event, waiting::now());
+            self.kills_at(KillTrigger::Call(Some(name), number), None);
+            return None;
+        }
+
         let previous = std::mem::replace(&mut self.last_event, event.clone());
         let step = self.count_step(previous, event.clone());
         if self.kills_at(KillTrigger::Call(Some(name), number), step) {

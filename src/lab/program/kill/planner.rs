@@ -187,6 +187,16 @@ impl KillPlanner {
         kind.last_oks > 0 || !self.needs_oks
     }
 
+    /// Whether the cycles have yet to kill at this kind of step, and may still meet it.
+    fn is_wanted(&self, kind: &StepKind) -> bool {
+        !kind.is_tried && kind.misses < MISSES_MAX && self.is_ordinary(kind)
+    }
+
+    /// Whether further cycles would kill the program at a kind of step that is still untried.
+    pub(crate) fn has_untried_steps(&self) -> bool {
+        self.coverage.kinds.iter().any(|kind| self.is_wanted(kind))
+    }
+
     fn at_point(&self, oks: u64, trigger: KillTrigger) -> KillPlan {
         let startup =
             if oks == 0 { self.gaps.before_first.min(STARTUP_ALLOWANCE) } else { Duration::ZERO };
@@ -256,9 +266,8 @@ impl KillPlanner {
             return None;
         }
 
-        let is_wanted =
-            |kind: &&StepKind| !kind.is_tried && kind.misses < MISSES_MAX && self.is_ordinary(kind);
-        let known = self.coverage.kinds.iter().filter(is_wanted).map(|kind| kind.first_seen_after);
+        let wanted = self.coverage.kinds.iter().filter(|kind| self.is_wanted(kind));
+        let known = wanted.map(|kind| kind.first_seen_after);
         let expected = known.max().max(self.frontier).map(|time| time * 2);
 
         let factor = 2_u64.saturating_pow(self.explorations);

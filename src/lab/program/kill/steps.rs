@@ -35,9 +35,16 @@ impl StepEvent {
         StepEvent::Call(call.name, call.file.as_deref().map(mask_name).unwrap_or_default())
     }
 
+    /// Whether this is a call on a pipe or a POSIX semaphore, which is no step. Such a call changes
+    /// no data, and the processes of a pool make these calls in ever new orders.
+    pub(super) fn is_coordination(&self) -> bool {
+        let StepEvent::Call(_, file) = self else { return false };
+        file == "a pipe" || file.starts_with("/dev/shm/sem.")
+    }
+
     /// Whether this is a call that cannot be a log line on standard output or standard error.
     pub(super) fn is_on_file(&self) -> bool {
-        matches!(self, StepEvent::Call(_, file) if file != "a pipe" && file != "a socket")
+        matches!(self, StepEvent::Call(_, file) if file != "a socket") && !self.is_coordination()
     }
 }
 

@@ -16,7 +16,7 @@ fn kills_during_the_creation_of_a_store_leave_it_intact_and_a_ttl_is_no_violatio
 #[test]
 fn the_initial_check_does_not_create_the_data_for_the_program() {
     let open = "[ -e db ] || echo header > db; grep -q header db";
-    let script = format!("{open} || exit 1; while echo row >> db; do echo saved; done");
+    let script = format!("{open} || exit 1; echo row >> db; echo saved");
     Trial::empty().test(&format!("--dir scratch --check '{open}'"), &script, 7);
 }
 

@@ -1,7 +1,8 @@
 //! With `--dir`, the kill test gives the right verdict on generated jobs that resume after a crash.
 //!
 //! The right verdict is computed without `beach-crash`: the job stops itself before each of its
-//! changes in turn, runs again to its end, and is checked. `BEACH_JOBS=100..200` selects other seeds.
+//! changes in turn, runs again to its end, and is checked. `BEACH_JOBS=100..200` selects other seeds,
+//! and `BEACH_JOB_PAUSE=3` lets each job pause once for that many seconds.
 
 use beachdb::lab::SeededRng;
 
@@ -82,6 +83,10 @@ fn generate(seed: u64) -> Job {
     let report = rng.one_of(&["", "echo saved $n"]);
     let pause = rng.one_of(&["", "[ $STOP -gt -1000 ] || sleep 0.02"]);
     let [finish, is_finished] = rng.one_of(&ENDINGS);
+    let long_pause = "[ $STOP -gt -1000 ] || sleep ${BEACH_JOB_PAUSE:-0}";
+    let pause_after_row = format!("[ $n != 1 ] || {long_pause}");
+    let [pause_at_start, pause_after_row, pause_at_end] =
+        rng.one_of(&[[long_pause, "", ""], ["", &pause_after_row, ""], ["", "", long_pause]]);
 
     // Only the kill test leaves `STOP` unset, so the job pauses only there.
     let script = format!(
@@ -89,6 +94,7 @@ fn generate(seed: u64) -> Job {
         : ${{STOP=-1000}}
         {greeting}
         {lock}
+        {pause_at_start}
         n=$(($({position}) + 0))
         {cut}
         while [ $n -lt {row_count} ]; do
@@ -99,7 +105,9 @@ fn generate(seed: u64) -> Job {
             {save_after}
             {report}
             {pause}
+            {pause_after_row}
         done
+        {pause_at_end}
         {unlock}
         {finish}"
     );
@@ -157,9 +165,10 @@ fn check_job(seed: u64) -> bool {
 fn every_generated_job_gets_its_computed_verdict() {
     let seeds = chosen_seeds("BEACH_JOBS", 0..by_tier(12, 60));
 
-    // With more at once, a busy machine can slow a job down until it looks like a service.
+    // Jobs with a long pause mostly sleep, so many of them run at once.
+    let group_size = if std::env::var_os("BEACH_JOB_PAUSE").is_some() { 25 } else { 3 };
     let mut faulty_count = 0;
-    for group in seeds.chunks(3) {
+    for group in seeds.chunks(group_size) {
         std::thread::scope(|scope| {
             let tests: Vec<_> = group.iter().map(|seed| scope.spawn(|| check_job(*seed))).collect();
             for test in tests {

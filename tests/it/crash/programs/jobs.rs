@@ -74,14 +74,101 @@ fn the_summary_says_that_a_program_never_exited() {
     assert!(out.contains("the program never exited"), "{out}");
 }
 
-/// The job is taken for a service, and its check looks only at the final result.
+/// The cycles finish this job piece by piece, so the program does exit during the test.
+#[test]
+fn the_summary_says_that_a_program_was_tested_as_a_service() {
+    let trial = Trial::empty();
+    trial.script("[ ! -e begun ] || exit 0; : > begun; sleep 600");
+    let (out, _) =
+        trial.run("beach-crash run --dir d --wait 1 --cycles 2 --check true -- sh w.sh", 0);
+    assert!(out.contains("tested as a service") && out.contains("--wait (1 s)"), "{out}");
+
+    trial.script(": > begun");
+    let (out, _) = trial.run("beach-crash run --dir d --cycles 2 --check true -- sh w.sh", 0);
+    assert!(!out.contains("service") && out.contains("at each kind of step"), "{out}");
+}
+
+/// Returns a job that runs `action` in the first start after the kill at its write.
+fn with_odd_start(action: &str) -> String {
+    format!("[ -e new -o -e total -o ! -e ../odd ] || {action}; echo 1 > new; mv new total")
+}
+
+/// The check marks the odd start, so that the job itself makes no call for that.
+const MARKS_ODD_START: &str =
+    "--dir d --check '[ ! -e new ] || : > ../odd; [ -e new -o -e total ] || rm -f ../odd'";
+
+#[test]
+fn the_summary_claims_no_step_that_was_skipped() {
+    let test =
+        format!("beach-crash run --cycles 30 --require-complete {MARKS_ODD_START} -- sh w.sh");
+    let trial = Trial::empty();
+    trial.script(&with_odd_start("exit 0"));
+    let (out, _) = trial.run(&test, 0);
+    assert!(out.contains("did not occur again") && !out.contains("each kind"), "{out}");
+}
+
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn a_long_job_that_finishes_in_a_late_cycle_gets_its_verdict() {
+fn a_start_that_outlasts_the_wait_makes_the_test_incomplete() {
+    let options = format!("--cycles 30 --wait 8 --require-complete {MARKS_ODD_START}");
+    let (objects, err) = Trial::empty().test(&options, &with_odd_start("sleep 600"), 4);
+    assert!(err.contains("did not reach them in time") && err.contains("incomplete"), "{err}");
+    assert_eq!(objects.last().expect("a summary")["search_complete"], false);
+}
+
+#[test]
+fn too_few_cycles_fail_only_a_test_that_must_be_complete() {
+    let job = "echo 1 > new; mv new total; echo saved";
+    let options = "--dir d --check true --cycles";
+    Trial::empty().test(&format!("{options} 2"), job, 0);
+    let (_, err) = Trial::empty().test(&format!("{options} 2 --require-complete"), job, 4);
+    assert!(err.contains("raise --cycles"), "{err}");
+
+    let (objects, _) = Trial::empty().test(&format!("{options} 30 --require-complete"), job, 0);
+    assert_eq!(objects.last().expect("a summary")["search_complete"], true);
+}
+
+/// The fault comes after a pause that is longer than the start of a service may have.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_pause_hides_no_later_step_of_a_job() {
+    let options = "--dir d --cycles 1 --setup 'echo 0 > report' --check 'test -s report'";
+    let (_, err) = Trial::empty().test(options, ": > log; echo begun; sleep 3; echo 1 > report", 7);
+    assert!(err.contains("the first start, killed at the system call write (d/report)"), "{err}");
+}
+
+#[test]
+fn pipes_between_a_jobs_processes_add_no_kills() {
+    let kill_count = |prologue: &str| {
+        let job = format!("{prologue}; echo 1 > new; {prologue}; mv new total");
+        let (objects, _) = Trial::empty().test("--dir d --cycles 1 --check true", &job, 0);
+        objects.last().expect("a summary")["first_start_kills"].as_u64()
+    };
+    assert_eq!(kill_count("x=$(echo a | cat | cat)"), kill_count(":"));
+}
+
+#[test]
+fn the_terminal_says_that_the_test_waits_for_an_exit() {
+    use crate::cli::terminal;
+
+    if !terminal::is_available() {
+        return;
+    }
+    let trial = Trial::empty();
+    let mut command =
+        trial.shell("beach-crash run --dir d --cycles 1 --check true -- touch a > out");
+    command.env("TERM", "xterm");
+    let (_, shown) = terminal::run(command);
+    assert!(shown.contains("waiting up to 30 s for the program to exit"), "{shown}");
+}
+
+/// The job's check looks only at the final result, which the planned kills reach piece by piece.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_job_that_finishes_in_a_late_cycle_gets_its_verdict() {
     let check = "[ ! -e finished ] || ! sort out | uniq -d | grep .";
-    // The control runs the whole job, which takes over half a minute on an overloaded machine.
-    let options = format!("--dir d --wait 200 --setup 'echo 0 > done' --check '{check}'");
-    let script = import("", 80, "echo saved; sleep 0.05") + "; : > finished";
+    let options = format!("--dir d --kill-at 2:openat:2 --setup 'echo 0 > done' --check '{check}'");
+    let script = import("", 10, "echo saved") + "; : > finished";
 
     let trial = Trial::empty();
     let (_, err) = trial.test(&options, &script, 7);
