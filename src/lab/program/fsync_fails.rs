@@ -67,7 +67,7 @@ pub(crate) fn try_fault(reruns: &mut Reruns<'_>, sync: &CallId) -> TestResult<Ou
 }
 
 /// Whether a run has made changes durable with calls that the test never fails: synchronous writes,
-/// or a sync of the whole file system.
+/// a sync of the whole file system, or the fsync of a file before it was moved into the directory.
 pub(crate) fn has_untested_syncs(record: &Record) -> bool {
     record.calls.iter().any(|call| {
         matches!(

@@ -6,7 +6,7 @@ use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::lab::power_loss::{Node, NodeKind};
@@ -42,9 +42,18 @@ impl Handle {
     /// Opens a path without following a final symbolic link. Returns `None` if the path does not
     /// exist, or is a socket, a FIFO or a device.
     pub(super) fn open(path: &Path) -> io::Result<Option<Handle>> {
-        let file = match open_inode(path) {
+        Handle::of(open_inode(path).map(File::from), path)
+    }
+
+    /// Opens the file behind a descriptor's link in `/proc`, even if that file has no name.
+    pub(super) fn open_descriptor(link: &Path) -> io::Result<Option<Handle>> {
+        Handle::of(File::options().read(true).custom_flags(libc::O_PATH).open(link), link)
+    }
+
+    fn of(opened: io::Result<File>, path: &Path) -> io::Result<Option<Handle>> {
+        let file = match opened {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            opened => File::from(opened?),
+            opened => opened?,
         };
         let metadata = file.metadata()?;
         let kind = match metadata.file_type() {

@@ -149,6 +149,7 @@ impl<'a> Recorder<'a> {
             mappings: &self.mappings,
             output: self.output.identity,
         };
+        planner.import_unnamed_file(operation)?;
         match planner.decide(name, operation) {
             None => self.pass_over(thread, operation),
             Some(Decision::Record(plan)) => self.start(thread, name, operation, plan),
@@ -305,7 +306,9 @@ impl<'a> Recorder<'a> {
         let builder = &mut self.builder;
         match plan {
             Plan::Write { target: Target::Node(node), offset, is_durable, .. } => {
-                if !is_durable && result > 0 {
+                if is_durable {
+                    self.replies.forget_writes();
+                } else if result > 0 {
                     self.replies.add_write(thread, node, builder.call_count());
                 }
                 builder.write("write", node, offset..offset.saturating_add(result), is_durable)?;

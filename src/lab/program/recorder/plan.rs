@@ -9,16 +9,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::builder::{RecordBuilder, shown};
-use super::handle::{Identity, PAGE_SIZE, identity};
+use super::handle::{Handle, Identity, PAGE_SIZE, identity};
 use super::mappings::Mappings;
 use super::names::NameCall;
 use super::tree::Place;
+use crate::lab::error::TestResult;
 use crate::lab::power_loss::{NodeId, ROOT, SyncScope};
 use crate::lab::tracer::calls::{Operation, PathArgument, WriteRequest, WriteSource};
 use crate::lab::tracer::tracee::{ResolvedPath, SYMLINK_COUNT_MAX, Tracee};
 
 /// The AIO commands `PWRITE`, `FSYNC`, `FDSYNC` and `PWRITEV`.
 const AIO_WRITE_COMMANDS: [u16; 4] = [1, 2, 3, 8];
+
+/// Reports use this name for a file that has none.
+const UNNAMED: &str = "(unnamed)";
 
 /// The recorder's decision about a system call that has not run yet.
 pub(super) enum Decision {
@@ -79,6 +83,28 @@ pub(super) struct Planner<'p, 'a> {
 }
 
 impl Planner<'_, '_> {
+    /// Adds the file of this call to the record, if the program has opened it with `O_TMPFILE` in a
+    /// recorded directory. Its writes and syncs can then fail like those of any other file.
+    pub(super) fn import_unnamed_file(&mut self, operation: Operation) -> TestResult {
+        let (Operation::Write(WriteRequest { descriptor, .. })
+        | Operation::Truncate(descriptor)
+        | Operation::Allocate { descriptor, .. }
+        | Operation::SyncFile(descriptor)
+        | Operation::MapShared(descriptor)) = operation
+        else {
+            return Ok(());
+        };
+
+        if let Some(directory) = self.directory_of_unnamed_file(descriptor)
+            && let Ok(Some(handle)) =
+                Handle::open_descriptor(&self.thread.descriptor_link(descriptor))
+        {
+            let path = self.builder.tree.path(directory).join(UNNAMED);
+            self.builder.import(handle, path)?;
+        }
+        Ok(())
+    }
+
     /// Returns `None` if the call does not concern the record.
     pub(super) fn decide(&mut self, name: &'static str, operation: Operation) -> Option<Decision> {
         let plan = match operation {
@@ -313,6 +339,18 @@ impl Planner<'_, '_> {
         self.builder.tree.find(identity(&self.file(descriptor)?))
     }
 
+    /// Returns the recorded directory of an `O_TMPFILE` file that is not in the record yet.
+    fn directory_of_unnamed_file(&self, descriptor: i32) -> Option<NodeId> {
+        let file = self.file(descriptor)?;
+        if file.nlink() > 0 || self.target(&file).is_some() {
+            return None;
+        }
+
+        // Linux names such a file after its inode, whereas a removed file keeps its last name.
+        let place = self.place_of(&fs::read_link(self.thread.descriptor_link(descriptor)).ok()?)?;
+        (place.name == *format!("#{} (deleted)", file.ino())).then_some(place.directory)
+    }
+
     fn target(&self, file: &Metadata) -> Option<Target> {
         match identity(file) {
             found if found == self.output => Some(Target::Output),
@@ -344,7 +382,7 @@ impl Planner<'_, '_> {
             return Some(shown(&self.builder.tree.place_path(&place)));
         }
         let spelled = self.thread.read_path(path)?;
-        Some(if spelled.as_os_str().is_empty() { "(unnamed)".to_owned() } else { shown(&spelled) })
+        Some(if spelled.as_os_str().is_empty() { UNNAMED.to_owned() } else { shown(&spelled) })
     }
 }
 

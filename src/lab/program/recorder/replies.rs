@@ -2,6 +2,9 @@
 //!
 //! The client prints its confirmation only a moment after the reply. The sync is then usually in the
 //! record already, so no state would show the loss.
+//!
+//! Only the first sync after a write counts. If that is a sync of another file, the other file may
+//! be a WAL that already protects the write.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -45,14 +48,17 @@ impl Replies {
             SyncScope::Node(it) | SyncScope::Data(it) | SyncScope::Range(it, _) => it == node,
             SyncScope::Everything => true,
         };
-        for writes in self.unanswered.values_mut() {
-            writes.retain(|node, _| !is_synced(node));
-        }
-
         let write = self.answered.extract_if(|node, _| is_synced(node)).map(|(_, call)| call).min();
         if self.first_early.is_none() {
             self.first_early = write.map(|write| (write, call));
         }
+        self.forget_writes();
+    }
+
+    /// Forgets the writes so far, because a sync or a synchronous write may have protected them.
+    pub(super) fn forget_writes(&mut self) {
+        self.unanswered.clear();
+        self.answered.clear();
     }
 
     /// Returns a warning about the first early reply, if there was one.

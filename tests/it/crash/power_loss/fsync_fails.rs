@@ -1,6 +1,6 @@
 //! `beach-crash fsync-fails` with programs that handle a failed fsync in each of the usual ways.
 
-use super::{SCRIPTS, Trial, can_trace};
+use super::{SCRIPTS, Trial, can_trace, can_trace_python, python};
 use crate::inspect::schema::assert_valid;
 use crate::support::skips::{Need, has};
 
@@ -53,6 +53,27 @@ fn a_program_passes_if_it_stops_writes_again_or_does_not_confirm() {
         format!("{WRITE}; if sync log; then echo saved; fi"),
     ] {
         Trial::new("", &program, CHECK).with_failing_fsync("--require-complete", 0);
+    }
+}
+
+#[test]
+fn the_fsync_of_a_file_without_a_name_fails_too() {
+    if !can_trace_python() {
+        return;
+    }
+    for (reaction, status) in [("pass", 7), ("raise", 0)] {
+        let program = python(&format!(
+            "import os
+file = os.open('.', os.O_TMPFILE | os.O_WRONLY, 0o644)
+os.write(file, b'record 1')
+try: os.fsync(file)
+except OSError: {reaction}
+os.link('/proc/self/fd/%d' % file, 'log', dst_dir_fd=os.open('.', os.O_RDONLY))
+print('saved')"
+        ));
+        let (out, err) = Trial::new("", &program, CHECK).with_failing_fsync("", status);
+        assert_eq!(out.contains("fsync (unnamed)    failed with EIO"), status == 7, "{out}");
+        assert!(!err.contains("warning"), "{err}");
     }
 }
 
