@@ -24,6 +24,12 @@ pub(crate) trait Checker {
     /// returns the complaint of the check.
     fn check(&mut self, disk: &DiskState, printed: &[u8]) -> Result<Option<String>, Self::Error>;
 
+    /// Whether the check passes at the end of a run against a server that has not been killed yet.
+    /// If so, a rejected last state is the fault of the server, and not of the check.
+    fn passes_before_last_kill(&mut self) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
+
     /// Called before each selected state. `checked` counts the states checked so far, and `left`
     /// the selected states that remain in this model.
     fn progress(&mut self, _checked: u64, _left: u64) {}
@@ -71,8 +77,11 @@ pub(crate) enum CauseKind {
     /// Only a part of the write `call` reached the disk. No sync prevents that.
     TornWrite { call: usize, is_append: bool },
     /// Every state after the call `after` and before the call `before` fails, even if nothing is
-    /// lost. A `kill -9` shows this too.
+    /// lost.
     Gap { after: usize, before: usize },
+    /// A gap that begins after the call `after`, and lasts until the server is killed at the end of
+    /// the run. The check passes against the running server.
+    FinalGap { after: usize },
     /// A state after the call `last` fails, but the time ran out before its cause was found. `lost`
     /// is the first change that the state lacks.
     Unexplained { lost: Option<usize>, last: usize },
@@ -144,6 +153,8 @@ struct Search<'s, C> {
     is_preparing: bool,
     /// The cuts at which even the intact state fails, so that losses there explain nothing more.
     gaps: Vec<Range<usize>>,
+    /// The last cut whose intact state passes. No search for the end of a gap goes beyond it.
+    last_passing_cut: usize,
     /// The signatures of the writes whose tearing has been reported.
     torn: BTreeSet<Signature>,
     /// The files whose unordered stores have been reported.
@@ -172,6 +183,7 @@ impl<'s, C: Checker> Search<'s, C> {
             unordered: BTreeSet::new(),
             advised: AdvisedSyncs::new(),
             gaps: Vec::new(),
+            last_passing_cut: record.calls.len(),
             torn: BTreeSet::new(),
             report: SearchReport::default(),
         }
@@ -182,7 +194,9 @@ impl<'s, C: Checker> Search<'s, C> {
         if let Some(complaint) = self.complaint(&CrashState::intact(0))? {
             return Err(Stop::NoVerdict(NoVerdict::RejectsFirstState(complaint)));
         }
-        if let Some(complaint) = self.complaint(&CrashState::intact(end))? {
+        if let Some(complaint) = self.complaint(&CrashState::intact(end))?
+            && !self.checker.passes_before_last_kill().map_err(Stop::Checker)?
+        {
             return Err(Stop::NoVerdict(NoVerdict::RejectsLastState(complaint)));
         }
 
@@ -192,6 +206,9 @@ impl<'s, C: Checker> Search<'s, C> {
         }
 
         self.is_preparing = false;
+        if self.fails(&CrashState::intact(end))? {
+            self.explain_final_gap()?;
+        }
         self.report.unchecked_ext4 = self.search_model(DiskModel::Ext4)?;
         let unchecked_posix = self.look_for_posix_failure()?;
         self.report.searched_calls_ext4 = self.search_further(DiskModel::Ext4)?;
@@ -408,6 +425,11 @@ impl<'s, C: Checker> Search<'s, C> {
             return self.add_cause(kind, self.count_like(lost), state);
         }
 
+        let is_reported = self.unordered.contains(&self.record.calls[lost].effect.sync_target());
+        if is_reported {
+            return Ok(());
+        }
+
         // The state passes if the whole group is lost. Find a kept store that makes it fail.
         let position = self.bisect(0, kept.len(), without)?;
         let kept = kept[position];
@@ -422,7 +444,7 @@ impl<'s, C: Checker> Search<'s, C> {
         }
 
         let first = self.gap_edge(cut, 0)?;
-        let last = self.gap_edge(cut, self.record.calls.len())?;
+        let last = self.gap_edge(cut, self.last_passing_cut)?;
         self.gaps.push(first..last + 1);
 
         let after = first - 1;
@@ -437,6 +459,19 @@ impl<'s, C: Checker> Search<'s, C> {
         let kind = CauseKind::Gap { after, before: last };
         let state = CrashState::intact(self.record.whole_cut(first));
         self.add_cause(kind, self.count_like(after), &state)
+    }
+
+    /// Reports the run of failing intact states at the end of the record.
+    fn explain_final_gap(&mut self) -> Step<(), C> {
+        let end = self.record.calls.len();
+        let first = match self.gap_edge(end, 0) {
+            Err(Stop::OutOfTime) => end,
+            found => found?,
+        };
+        self.gaps.push(first..end + 1);
+        self.last_passing_cut = first - 1;
+        self.report.has_begun = true;
+        self.add_cause(CauseKind::FinalGap { after: first - 1 }, 1, &CrashState::intact(end))
     }
 
     /// Goes from the failing cut `from` towards the passing cut `limit`, and returns the last failing

@@ -7,13 +7,14 @@
 mod diagnosis;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 
 use super::recorder::{Allocation, Disk, Fault, Recorded, RunLimits};
 use super::rerun::{self, Failure, Outcome, Reruns};
 use super::trial::Trial;
 use crate::lab::error::TestResult;
 use crate::lab::name_mask::mask_name;
-use crate::lab::power_loss::{Effect, Node, Record};
+use crate::lab::power_loss::{Effect, Node, NodeKind, PAGE_SIZE, Record};
 pub(crate) use diagnosis::Mistake;
 
 /// How the disk was full in one run.
@@ -80,24 +81,60 @@ pub(crate) fn further_faults(first: &Recorded, selected: &[Fault]) -> Vec<Fault>
     faults
 }
 
-/// Returns the files in which a store to mapped memory may have filled a hole. A real full disk ends
-/// such a store with SIGBUS, which the test cannot simulate.
-pub(crate) fn sparse_mapped_files(record: &Record) -> BTreeSet<&str> {
-    let had_holes = |node: &Node| node.size() > 0 && !node.is_allocated;
-    let mut may_have_holes: Vec<bool> = record.nodes.iter().map(had_holes).collect();
+/// Returns the files in which a store to mapped memory has filled a hole. A real full disk ends such
+/// a store with SIGBUS, which the test cannot simulate.
+pub(crate) fn sparse_mapped_files(first: &Recorded) -> BTreeSet<&str> {
+    let Record { nodes, calls, .. } = &first.record;
+    let stores = calls.iter().filter(|call| call.verb == "store");
+    let mut allocated = HashMap::new();
+    for node in stores.filter_map(|call| call.effect.sync_target()) {
+        allocated.entry(node).or_insert_with(|| starting_blocks(&nodes[node]));
+    }
+
     let mut paths = BTreeSet::new();
-    for call in &record.calls {
-        match call.effect {
-            Effect::Resize { node, size } if call.verb == "truncate" => {
-                may_have_holes[node] = size > 0
+    let mut allocations = first.allocations.iter().peekable();
+    for (index, call) in calls.iter().enumerate() {
+        // The record lacks a `fallocate` that leaves the size unchanged, but the allocations list it.
+        while let Some(allocation) = allocations.next_if(|it| it.index <= index) {
+            if let Some(blocks) = allocation.node.and_then(|node| allocated.get_mut(&node)) {
+                blocks.extend(touched_blocks(allocation.offset, allocation.size));
             }
-            Effect::Write { node, .. } if call.verb == "store" && may_have_holes[node] => {
-                paths.insert(call.path.as_str());
+        }
+
+        let node = call.effect.sync_target();
+        let Some(blocks) = node.and_then(|node| allocated.get_mut(&node)) else { continue };
+        match &call.effect {
+            Effect::Resize { size, .. } if call.verb == "truncate" => {
+                blocks.split_off(&size.div_ceil(PAGE_SIZE));
+            }
+            Effect::Write { offset, bytes, .. } => {
+                for block in touched_blocks(*offset, bytes.len() as u64) {
+                    let was_hole = blocks.insert(block);
+                    if was_hole && call.verb == "store" {
+                        paths.insert(call.path.as_str());
+                    }
+                }
             }
             _ => {}
         }
     }
     paths
+}
+
+/// Returns the numbers of the blocks that a file has at the start. In a sparse file, each block of
+/// zeros counts as a hole.
+fn starting_blocks(node: &Node) -> BTreeSet<u64> {
+    let NodeKind::File(content) = &node.kind else { return BTreeSet::new() };
+    let has_data = |block: u64| {
+        let mut bytes = [0; PAGE_SIZE as usize];
+        content.read_at(&mut bytes, block * PAGE_SIZE);
+        bytes != [0; PAGE_SIZE as usize]
+    };
+    touched_blocks(0, node.size()).filter(|block| node.is_allocated || has_data(*block)).collect()
+}
+
+fn touched_blocks(offset: u64, size: u64) -> Range<u64> {
+    offset / PAGE_SIZE..(offset + size).div_ceil(PAGE_SIZE)
 }
 
 /// Returns the files that grew, but never needed a new block. A full disk could not stop their

@@ -1,10 +1,13 @@
 //! Decides whether one state is acceptable, with `--check`, `--dump` or `--db`.
+#![allow(clippy::disallowed_methods, reason = "the program's output is not part of a store")]
 
 use std::collections::{HashMap, HashSet};
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use super::commands::UserCommand;
-use super::contents::{Reading, empty_contents};
+use super::contents::{ContentSource, Reading, empty_contents};
 use super::criterion::Method;
 use super::transcript::{StoreContents, Transcript};
 use super::tree;
@@ -12,6 +15,7 @@ use super::trial::Trial;
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{DiskState, Record};
 use crate::runtime::scratch::ScratchDir;
+use crate::shell_command::quote;
 use crate::text::units::plural;
 
 /// The cache of readings is emptied when it holds more keys than this.
@@ -34,6 +38,8 @@ pub(crate) struct Judge<'a> {
     /// The readings of the database, by the hash of the disk.
     readings: HashMap<u128, Reading>,
     cached_key_count: usize,
+    /// The hash of the state in which the check or the dump ran last. The server's log belongs to it.
+    last_examined: Option<u128>,
 }
 
 impl<'a> Judge<'a> {
@@ -47,6 +53,7 @@ impl<'a> Judge<'a> {
             before: None,
             readings: HashMap::new(),
             cached_key_count: 0,
+            last_examined: None,
         };
 
         if let Method::Compare(source) = &judge.trial.method {
@@ -83,12 +90,14 @@ impl<'a> Judge<'a> {
             Method::Compare(source) => source,
             Method::Check(command) => {
                 self.trial.workspace.build(disk)?;
+                self.last_examined = Some(disk.hash);
                 return self.run_check(command, printed, exit_code);
             }
         };
 
         if !self.readings.contains_key(&disk.hash) {
             self.trial.workspace.build(disk)?;
+            self.last_examined = Some(disk.hash);
             // A test begins with the first and the last state. Once the database could be read in
             // those, an error such as malformed output is caused by the state, not by the command line.
             let is_proven = self.judged.len() > 2;
@@ -104,6 +113,61 @@ impl<'a> Judge<'a> {
         self.compare(disk.hash, printed)
     }
 
+    /// Runs the program again on the starting contents, and judges its data before the server is
+    /// killed. Returns false without a server, and with `--db`, which does not ask the server.
+    pub(crate) fn passes_against_running_server(&mut self, record: &Record) -> TestResult<bool> {
+        if self.trial.runner.server.is_none() {
+            return Ok(false);
+        }
+        self.trial.workspace.build(&record.starting_state())?;
+        self.last_examined = None;
+
+        let Trial { runner, words, began_ms, .. } = &self.trial;
+        let path = self.write_printed(&[])?;
+        match &self.trial.method {
+            Method::Check(check) => {
+                let both = UserCommand::new("--check", &after_program(check, words, &path));
+                Ok(self.run_check(&both, &[], None)?.is_none())
+            }
+            Method::Compare(ContentSource::Command(dump, parser)) => {
+                let source = ContentSource::dump(&after_program(dump, words, &path), *parser);
+                let Reading::Contents(found) = source.read(runner)? else { return Ok(false) };
+                let printed = fs::read(&path).map_err(TestError::file("read", &path))?;
+                let empty = empty_contents();
+                let before = self.before.as_ref().unwrap_or(&empty);
+                Ok(parse(&printed, *began_ms)?.check(before, &found).wrong.is_empty())
+            }
+            Method::Compare(ContentSource::Store(_)) => Ok(false),
+        }
+    }
+
+    /// Saves the failing state of a cause, and returns the path to show to the user.
+    pub(crate) fn keep(
+        &mut self,
+        number: usize,
+        disk: &DiskState,
+        printed: &[u8],
+    ) -> TestResult<PathBuf> {
+        let shown = self.trial.kept.keep(number, disk, printed)?;
+        if self.last_examined == Some(disk.hash)
+            && let Some(server) = &self.trial.runner.server
+        {
+            self.trial.kept.keep_log(number, &server.log_path())?;
+        }
+        Ok(shown)
+    }
+
+    /// Replaces the file that `BEACH_PRINTED` names, and returns its absolute path.
+    fn write_printed(&self, printed: &[u8]) -> TestResult<PathBuf> {
+        // The path of the temporary directory may be relative.
+        let path = self.trial.start_dir.join(self.scratch.path()).join("printed");
+        if tree::find(&path)?.is_some() {
+            tree::remove(&path)?;
+        }
+        tree::create_file(&path, printed)?;
+        Ok(path)
+    }
+
     /// Runs `--check` on the present contents of the directory, and returns its complaint.
     fn run_check(
         &self,
@@ -111,13 +175,7 @@ impl<'a> Judge<'a> {
         printed: &[u8],
         exit_code: Option<i32>,
     ) -> TestResult<Option<String>> {
-        // The path of the temporary directory may be relative.
-        let path = self.trial.start_dir.join(self.scratch.path()).join("printed");
-        if tree::find(&path)?.is_some() {
-            tree::remove(&path)?;
-        }
-        tree::create_file(&path, printed)?;
-
+        let path = self.write_printed(printed)?;
         let status = exit_code.map(|code| code.to_string());
         let mut variables = vec![("BEACH_PRINTED", path.as_os_str())];
         if let Some(status) = &status {
@@ -170,6 +228,14 @@ impl<'a> Judge<'a> {
         }
         self.readings.insert(hash, reading);
     }
+}
+
+/// Returns a shell command that runs the program and then `command`, so that both use the same start
+/// of the server. The program's output is appended to the file `printed`.
+fn after_program(command: &UserCommand, words: &[OsString], printed: &Path) -> String {
+    let words: Vec<String> = words.iter().map(quote).collect();
+    let program = format!("export PYTHONUNBUFFERED=1 BEACH_SEED=1; exec {}", words.join(" "));
+    format!("({program}) >> {} || exit 1\n{}", quote(printed), command.text)
 }
 
 fn parse(printed: &[u8], began_ms: u64) -> TestResult<Transcript> {

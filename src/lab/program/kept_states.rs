@@ -1,11 +1,12 @@
-//! Keeps the failing state of each cause in `DIR.failed/N`, and its printed lines in `N.printed`.
+//! Keeps the failing state of each cause in `DIR.failed/N`, its printed lines in `N.printed`, and
+//! the server's log in `N.log`.
 //!
 //! An index file lists a fingerprint of each result. The next test removes the earlier results only
 //! if every one of them is listed, which proves that the user has added or changed nothing.
 #![allow(clippy::disallowed_methods, reason = "saves the files of another program")]
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -80,6 +81,22 @@ impl KeptStates {
         }
         self.index = Some(index);
         Ok(self.shown.join(number.to_string()))
+    }
+
+    /// Saves a copy of the server's log beside a state that has just been kept.
+    pub(super) fn keep_log(&mut self, number: usize, log: &Path) -> TestResult {
+        let path = self.path.join(format!("{number}.log"));
+        let mut source = File::open(log).map_err(TestError::file("open", log))?;
+        let mut copy = tree::create_file(&path, &[])?;
+        io::copy(&mut source, &mut copy).map_err(TestError::file("write", &path))?;
+
+        if let Some(index) = &mut self.index
+            && let Some(listed) = fingerprint(&path)
+        {
+            let index_path = self.path.join(KEPT_STATES_INDEX);
+            writeln!(index, "{listed}").map_err(TestError::file("write", &index_path))?;
+        }
+        Ok(())
     }
 }
 

@@ -78,6 +78,7 @@ impl<'a> Reruns<'a> {
         let run = self.judge.trial.record_on(disk, self.limits)?;
         let Some((cause, disk)) = examine(&run) else {
             self.judge.trial.expect_success(&run)?;
+            self.judge.trial.expect_change(&run.record)?;
             return Ok(Outcome::Missed);
         };
 

@@ -7,7 +7,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -28,6 +28,11 @@ const STARTING_NAME: &str = "starting";
 /// A message quotes at most this many lines and bytes from the end of the log.
 const LOG_LINES_MAX: usize = 8;
 const LOG_SIZE_MAX: u64 = 4000;
+
+/// A message also quotes the first line with one of these words. "panic" takes precedence, because
+/// PostgreSQL logs "FATAL" for each client that it turns away while it starts.
+const FATAL_WORDS: [&str; 2] = ["panic", "fatal"];
+const FATAL_LINE_LENGTH_MAX: usize = 500;
 
 /// The pause between two runs of `--ready`.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
@@ -75,19 +80,41 @@ impl TestServer {
         Ok(command)
     }
 
-    /// Returns a message with the end of the log, unless the server came up at its last start.
+    pub(super) fn log_path(&self) -> PathBuf {
+        self.dir.join(LOG_NAME)
+    }
+
+    /// Returns a message that quotes the log, unless the server came up at its last start.
     pub(super) fn failure(&self) -> Option<String> {
         if !self.dir.join(STARTING_NAME).exists() {
             return None;
         }
 
-        let log = read_end(&self.dir.join(LOG_NAME)).unwrap_or_default();
+        let log = read_end(&self.log_path()).unwrap_or_default();
         let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
-        Some(match &lines[lines.len().saturating_sub(LOG_LINES_MAX)..] {
-            [] => format!("{SERVER_DOWN} within --wait, and it printed nothing"),
-            last => format!("{SERVER_DOWN}; the end of its log:\n{}", last.join("\n")),
+        let last = &lines[lines.len().saturating_sub(LOG_LINES_MAX)..];
+        if last.is_empty() {
+            return Some(format!("{SERVER_DOWN} within --wait, and it printed nothing"));
+        }
+
+        // A long stack trace pushes the message of a panic out of the last lines.
+        let end = last.join("\n");
+        let fatal = FATAL_WORDS.iter().find_map(|word| first_line_with(&self.log_path(), word));
+        Some(match fatal {
+            Some(line) if !end.contains(&line) => {
+                format!("{SERVER_DOWN}; its log says: {line}\nthe end of its log:\n{end}")
+            }
+            _ => format!("{SERVER_DOWN}; the end of its log:\n{end}"),
         })
     }
+}
+
+/// Returns the start of the first line of a file that contains `word`, in upper or lower case.
+fn first_line_with(path: &Path, word: &str) -> Option<String> {
+    let lines = BufReader::new(File::open(path).ok()?).split(b'\n').map_while(Result::ok);
+    let mut lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
+    let line = lines.find(|line| line.to_ascii_lowercase().contains(word))?;
+    Some(line.trim().chars().take(FATAL_LINE_LENGTH_MAX).collect())
 }
 
 fn read_end(path: &Path) -> io::Result<String> {

@@ -15,7 +15,7 @@ use super::scripts::ScriptFinder;
 use super::server::ServerCommands;
 use super::workspace::Workspace;
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::lab::power_loss::DiskState;
+use crate::lab::power_loss::Record;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::text::glob;
@@ -114,10 +114,9 @@ impl<'a> Trial<'a> {
         )
     }
 
-    /// Fails with [`TestError::NoVerdict`] unless the last run, which met no fault, has succeeded and
-    /// has changed a file.
+    /// Fails with [`TestError::NoVerdict`] unless the last run, which met no fault, has succeeded.
     pub(crate) fn expect_success(&self, run: &Recorded) -> TestResult {
-        let Recorded { record, status, errors, .. } = run;
+        let Recorded { status, errors, .. } = run;
         let reason = if let Some(why) = self.runner.server_failure() {
             indented(&why)
         } else if run.has_hung {
@@ -127,30 +126,26 @@ impl<'a> Trial<'a> {
             )
         } else if !status.success() {
             format!("the program failed ({status}){errors}")
-        } else if record.calls.iter().all(|call| call.effect.sync_target().is_none()) {
-            let dir = self.options.dir.display();
-            format!(
-                "the program changed nothing in {dir}; it runs in that directory, and must write its files there"
-            )
         } else {
             return Ok(());
         };
         Err(self.no_verdict(reason))
     }
 
+    /// Fails with [`TestError::NoVerdict`] unless a run has changed a file.
+    pub(crate) fn expect_change(&self, record: &Record) -> TestResult {
+        if record.calls.iter().any(|call| call.effect.sync_target().is_some()) {
+            return Ok(());
+        }
+        let dir = self.options.dir.display();
+        Err(self.no_verdict(format!(
+            "the program changed nothing in {dir}; it runs in that directory, and must write its files there"
+        )))
+    }
+
     /// Returns the error for a check that did `what`, with this complaint, and so cannot be trusted.
     pub(crate) fn faulty_check(&self, what: &str, complaint: &str) -> TestError {
         self.no_verdict(format!("the check {what}: {}", indented(complaint)))
-    }
-
-    /// Saves the failing state of a cause, and returns the path to show to the user.
-    pub(crate) fn keep(
-        &mut self,
-        number: usize,
-        disk: &DiskState,
-        printed: &[u8],
-    ) -> TestResult<PathBuf> {
-        self.kept.keep(number, disk, printed)
     }
 
     fn no_verdict(&self, reason: String) -> TestError {

@@ -26,6 +26,7 @@ pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> 
     let started = waiting::now();
     let first = trial.record_allocations()?;
     args.accept(&trial, &first, out)?;
+    trial.expect_change(&first.record)?;
     if first.allocations.is_empty() {
         let why = "the program needed no new space; let it create a file, or write past the next multiple of 4,096 bytes";
         return Err(TestError::NoVerdict(why.to_owned()).into());
@@ -36,7 +37,7 @@ pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> 
     for path in disk_full::untested_files(&first) {
         out.warn(format_args!("{path} grew only within its last block, so a full disk could not stop those writes; let it grow past a multiple of 4,096 bytes"));
     }
-    for path in disk_full::sparse_mapped_files(&first.record) {
+    for path in disk_full::sparse_mapped_files(&first) {
         out.warn(format_args!("the stores to the mapped file {path} were not tested, and a real full disk ends a store into a hole with SIGBUS; reserve the file's blocks with fallocate"));
     }
 

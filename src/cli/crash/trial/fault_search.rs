@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use super::shared::{MORE_CAUSES, print_forgiven};
+use super::shared::{MORE_CAUSES, print_forgiven, where_kept};
 use super::time_limit::TimeLimit;
 use crate::cli::args::crash::TrialArgs;
 use crate::cli::crash::BLIND_CHECK;
@@ -150,8 +150,7 @@ impl<'a> FaultSearch<'a> {
         }
         self.counts.violations += 1;
         let number = self.counts.violations;
-        let kept =
-            self.reruns.judge.trial.keep(number, &failure.disk, &failure.run.record.printed)?;
+        let kept = self.reruns.judge.keep(number, &failure.disk, &failure.run.record.printed)?;
         T::print(self.args, number, failure, &kept, out)
     }
 
@@ -239,7 +238,7 @@ pub(super) fn print_ending<C>(
         _ => out.line("   Your program did not end in time (see --wait), and was killed.")?,
     }
     out.line(format_args!("   Fix: {fix}."))?;
-    out.line(format_args!("   The state is kept in {}.", kept.display()))?;
+    out.line(format_args!("   {}", where_kept(kept)))?;
     out.line("")?;
     Ok(status)
 }

@@ -21,6 +21,7 @@ pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> 
     let started = waiting::now();
     let first = trial.record()?;
     args.accept(&trial, &first, out)?;
+    trial.expect_change(&first.record)?;
 
     let FileSyncs { selected, further } = FileSyncs::of(&first.record);
     if selected.is_empty() {
@@ -29,7 +30,7 @@ pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> 
     }
     if fsync_fails::has_untested_syncs(&first.record) {
         out.warn(
-            "the program also uses synchronous writes, sync or syncfs, which this test never fails",
+            "the program also uses synchronous writes, sync, syncfs or an fsync outside --dir, which this test never fails",
         );
     }
 

@@ -18,6 +18,10 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
     let run = trial.record()?;
     args.trial.accept(&trial, &run, out)?;
     let record = &run.record;
+    // A server that changes no file may hold confirmed changes in memory, which the search reveals.
+    if args.trial.server.server.is_none() || record.printed.is_empty() {
+        trial.expect_change(record)?;
+    }
     if record.printed.is_empty() && args.trial.check.is_some() {
         out.hint(
             "the program printed no line to standard output, so BEACH_PRINTED is always empty",
@@ -41,13 +45,21 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
     let searched = search(record, &mut checking);
     checking.progress = None;
     shutdown.check()?;
-    let found = searched?.map_err(|reason| {
+    let searched = searched?;
+    if checking.violation_count == 0 {
+        checking.judge.trial.expect_change(record)?;
+    }
+    let found = searched.map_err(|reason| {
         let (what, complaint) = match reason {
             NoVerdict::RejectsFirstState(complaint) => {
                 ("rejects the starting contents, before the program has run", complaint)
             }
             NoVerdict::RejectsLastState(complaint) if args.trial.server.server.is_some() => {
-                ("rejects the final contents, perhaps because the final kill of the server lost data", complaint)
+                let what = match args.trial.db {
+                    Some(_) => "rejects the final contents, perhaps because the final kill of the server lost data",
+                    None => "rejects the final contents, and did not pass against the running server either",
+                };
+                (what, complaint)
             }
             NoVerdict::RejectsLastState(complaint) => {
                 ("rejects the final contents, so the data or the check is wrong without any crash", complaint)
@@ -85,6 +97,10 @@ impl Checker for Checking<'_> {
         Ok(self.judge.complaint(disk, printed, None)?)
     }
 
+    fn passes_before_last_kill(&mut self) -> CliResult<bool> {
+        Ok(self.judge.passes_against_running_server(self.report.record)?)
+    }
+
     fn progress(&mut self, checked: u64, left: u64) {
         let progress = self.progress.get_or_insert_with(|| self.out.count_bar("states", None));
         progress.reach(checked, Some(checked + left));
@@ -110,7 +126,7 @@ impl Checker for Checking<'_> {
             return self.report.print_object(cause, None, self.out);
         }
         self.violation_count += 1;
-        let kept_state = self.judge.trial.keep(self.violation_count, disk, printed)?;
+        let kept_state = self.judge.keep(self.violation_count, disk, printed)?;
         self.report.print_violation(self.violation_count, cause, &kept_state, self.out)
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::shared::{MORE_CAUSES, call_line, describe, print_forgiven};
+use super::shared::{MORE_CAUSES, call_line, describe, print_forgiven, where_kept};
 use crate::cli::args::crash::TrialArgs;
 use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
 use crate::lab::power_loss::{Cause, CauseKind, DiskModel, Effect, NodeKind, Record, SearchReport};
@@ -51,7 +51,7 @@ impl Report<'_> {
             (places, CauseKind::MissingSync { .. }) => format!("This happens {places} times. "),
             (places, _) => format!("The program makes {places} similar calls. "),
         };
-        out.line(format_args!("   {repeats}The state is kept in {}.", kept.display()))?;
+        out.line(format_args!("   {repeats}{}", where_kept(kept)))?;
         out.line("")?;
         self.print_object(cause, Some(kept), out)
     }
@@ -79,6 +79,7 @@ impl Report<'_> {
             }
             CauseKind::TornWrite { call, .. } => ("torn_write", vec![call + 1], None),
             CauseKind::Gap { after, before } => ("gap", vec![after + 1, before + 1], None),
+            CauseKind::FinalGap { after } => ("gap", vec![after + 1], None),
         };
 
         out.report(fields!(
@@ -195,6 +196,7 @@ impl Report<'_> {
             }
             CauseKind::TornWrite { .. } => "A write can be torn",
             CauseKind::Gap { .. } => "A crash between two calls leaves a bad state",
+            CauseKind::FinalGap { .. } => "The check passes only until the server is killed",
             CauseKind::Unexplained { .. } => "A state fails for a reason that is not known yet",
         }
     }
@@ -218,6 +220,9 @@ impl Report<'_> {
             CauseKind::TornWrite { call, .. } => vec![lacking(call), cut],
             CauseKind::Gap { after, before } => {
                 vec![line(after, ""), cut, line(before, "not yet made")]
+            }
+            CauseKind::FinalGap { after } => {
+                vec![line(after, "a crash fails the check from here to the end"), cut]
             }
             CauseKind::Unexplained { lost, last } => {
                 let mut lines = Vec::new();
@@ -279,7 +284,10 @@ impl Report<'_> {
                         "Make calls {first} to {last} one atomic step, such as a rename, or let recovery handle this state"
                     ),
                 };
-                format!("no sync helps, and kill -9 shows this too. {advice}")
+                format!("no sync helps. {advice}")
+            }
+            CauseKind::FinalGap { .. } => {
+                "a sync alone does not help. The server must write and sync each change before it replies, and must recover from the files that a kill leaves".to_owned()
             }
         }
     }
@@ -296,7 +304,9 @@ impl Report<'_> {
                 format!("recovery must handle an incomplete {}", call(torn))
             }
             CauseKind::Gap { after, before } => format!("{} and {}", call(after), call(before)),
-            CauseKind::Unexplained { last, .. } => format!("the power fails after {}", call(last)),
+            CauseKind::FinalGap { after: last } | CauseKind::Unexplained { last, .. } => {
+                format!("the power fails after {}", call(last))
+            }
         };
         format!("   {}: {detail}.", self.headline(kind))
     }
@@ -334,7 +344,7 @@ fn count_by_kind(causes: &[&Cause]) -> String {
         let index: usize = match cause.kind {
             CauseKind::MissingSync { .. } | CauseKind::UnorderedStores { .. } => 0,
             CauseKind::TornWrite { .. } => 1,
-            CauseKind::Gap { .. } => 2,
+            CauseKind::Gap { .. } | CauseKind::FinalGap { .. } => 2,
             CauseKind::Unexplained { .. } => 3,
         };
         counts[index].0 += 1;

@@ -1,5 +1,7 @@
 //! The parts of the command line and of the report that the tests which record a program share.
 
+use std::path::Path;
+
 use crate::cli::args::crash::TrialArgs;
 use crate::cli::crash::INTERRUPT;
 use crate::cli::crash::user_commands::parse_dump;
@@ -97,6 +99,15 @@ impl TrialArgs {
 
 /// The last line of an incomplete test that has found a failure.
 pub(super) const MORE_CAUSES: &str = "The search is incomplete, so there may be further causes.";
+
+/// Returns the sentence that names a kept state, and the server's log if that is kept beside it.
+pub(super) fn where_kept(state: &Path) -> String {
+    let log = state.with_extension("log");
+    if !log.exists() {
+        return format!("The state is kept in {}.", state.display());
+    }
+    format!("The state is kept in {}, and the server's log in {}.", state.display(), log.display())
+}
 
 /// Says how many states passed only because `--dump` cannot read a new database.
 pub(super) fn print_forgiven(count: u64, out: &mut Output) -> CliResult<()> {

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use super::builder::{file, record, repeated};
+use super::builder::{OLD, file, record, repeated};
 use crate::lab::power_loss::{
     Cause, CauseKind, Checker, DiskModel, DiskState, NoVerdict, Record, SearchReport, search,
 };
@@ -232,6 +232,18 @@ fn stores_that_were_found_together_have_no_order() {
     let record = record("data:12288", "store data 0 4; store data 8192 4; msync data 0 12288");
     let found = causes(&record, |data, _| data[0] != 1 || data[8192] == 2);
     assert_eq!(found, [(CauseKind::UnorderedStores { lost: 1, kept: 0 }, DiskModel::Ext4, 1)]);
+}
+
+/// Each record has its own page, and the first byte of the file holds the number of the last one.
+#[test]
+fn the_unordered_stores_of_a_file_are_one_cause() {
+    let append = |n: usize| format!("store data 0 1; store data {} 1; print saved", (n + 1) * 4096);
+    let found = causes(&record("data:32768", &repeated(6, append)), |data, saved| {
+        let count = if data[0] == OLD { 0 } else { usize::from(data[0]) / 3 + 1 };
+        count >= saved && (count == 0 || data[count * 4096] != OLD)
+    });
+    let unordered = found.iter().filter(|it| matches!(it.0, CauseKind::UnorderedStores { .. }));
+    assert_eq!(unordered.count(), 1, "{found:?}");
 }
 
 fn synced_appends(count: usize, size: usize) -> Record {

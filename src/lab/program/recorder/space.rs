@@ -34,6 +34,9 @@ pub(crate) struct Allocation {
     /// The index of the call in the record.
     pub(crate) index: usize,
     pub(crate) call: CallId,
+    /// The file of a write or `fallocate`, and the offset at which the call begins.
+    pub(crate) node: Option<NodeId>,
+    pub(crate) offset: u64,
     /// The number of bytes that a write or `fallocate` asked for. It is 0 for a new name.
     pub(crate) size: u64,
     /// Whether a part of the write would fit if the disk became full at this call.
@@ -46,6 +49,7 @@ pub(crate) struct Allocation {
 pub(super) struct Demand {
     pub(super) verb: &'static str,
     pub(super) path: String,
+    node: Option<NodeId>,
     /// The written bytes. The range is empty for a new name.
     range: Range<u64>,
     /// The offsets of the blocks in `range` that must be allocated.
@@ -94,7 +98,13 @@ impl Space {
         let for_blocks = |verb, node: NodeId, range: Range<u64>| {
             let new_blocks = self.new_blocks(builder.tree.handle(node), node, &range)?;
             let path = shown(&builder.tree.path(node));
-            (!new_blocks.is_empty()).then_some(Demand { verb, path, range, new_blocks })
+            (!new_blocks.is_empty()).then_some(Demand {
+                verb,
+                path,
+                node: Some(node),
+                range,
+                new_blocks,
+            })
         };
 
         let (verb, place) = match (plan, operation) {
@@ -128,7 +138,7 @@ impl Space {
             return None;
         }
         let path = shown(&builder.tree.place_path(place));
-        Some(Demand { verb, path, range: 0..0, new_blocks: Vec::new() })
+        Some(Demand { verb, path, node: None, range: 0..0, new_blocks: Vec::new() })
     }
 
     /// Decides how much of a demand fits. The call is going to have this index in the record.
@@ -154,7 +164,15 @@ impl Space {
         }
         let first_missing = demand.new_blocks.get(demand.new_blocks.len() / 2);
         let would_be_short = demand.verb == "write" && first_missing > Some(&start);
-        Allocation { index, call, size: end - start, would_be_short, fitted }
+        Allocation {
+            index,
+            call,
+            node: demand.node,
+            offset: start,
+            size: end - start,
+            would_be_short,
+            fitted,
+        }
     }
 
     /// Notes the blocks that a successful `fallocate` or truncation has reserved or freed.

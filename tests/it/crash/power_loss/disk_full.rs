@@ -206,19 +206,36 @@ fn stores_into_the_holes_of_a_mapped_file_get_a_warning() {
     if !can_trace_python() {
         return;
     }
-    for (resize, is_warned) in [("ftruncate(file,", true), ("posix_fallocate(file, 0,", false)] {
+    let sparse = "truncate -s 8192 table";
+    for (setup, steps, is_warned) in [
+        ("", "os.ftruncate(file, 8192)", true),
+        ("", "os.posix_fallocate(file, 0, 8192)", false),
+        ("", "os.ftruncate(file, 8192); os.posix_fallocate(file, 0, 8192)", false),
+        ("", "os.ftruncate(file, 8192); os.posix_fallocate(file, 0, 4096)", true),
+        (
+            "",
+            "os.ftruncate(file, 3); os.pwrite(file, b'a', 4095); os.pwrite(file, b'a', 8191)",
+            false,
+        ),
+        ("", "os.pwrite(file, b'a', 8191)", true),
+        ("seq 3000 > table", "os.ftruncate(file, 8192)", false),
+        ("seq 3000 > table", "os.ftruncate(file, 0); os.ftruncate(file, 8192)", true),
+        (sparse, "", true),
+        (sparse, "os.posix_fallocate(file, 0, 8192)", false),
+    ] {
         let program = python(&format!(
             "import mmap, os
+os.mkdir('other')
 file = os.open('table', os.O_RDWR | os.O_CREAT)
-os.{resize} 8192)
+{steps}
 mmap.mmap(file, 8192)[:] = b'x' * 8192"
         ));
         let (_, err) =
-            Trial::new("", &program, "true").run(&format!("beach-crash disk-full {SCRIPTS}"), 0);
+            Trial::new(setup, &program, "true").run(&format!("beach-crash disk-full {SCRIPTS}"), 0);
         assert_eq!(
             err.contains("the stores to the mapped file table were not tested"),
             is_warned,
-            "{err}"
+            "{setup}; {steps}: {err}"
         );
     }
 }

@@ -91,18 +91,24 @@ fn a_reply_between_a_write_and_its_sync_gets_a_warning() {
     if !can_trace_python() {
         return;
     }
-    for (steps, is_warned) in
-        [("server.send(b'+'); os.fsync(log)", true), ("os.fsync(log); server.send(b'+')", false)]
-    {
+    for (steps, is_warned) in [
+        ("server.send(b'+'); os.fsync(log)", true),
+        ("os.fsync(log); server.send(b'+')", false),
+        ("os.fsync(wal); server.send(b'+'); os.fsync(log)", false),
+        ("server.send(b'+'); os.fsync(wal); os.fsync(log)", false),
+        ("os.write(wal, b'tide'); server.send(b'+'); os.fsync(log)", false),
+    ] {
         let program = python(&format!(
             "import os, socket
 server, client = socket.socketpair()
 log = os.open('log', os.O_WRONLY)
+wal = os.open('wal', os.O_WRONLY | os.O_DSYNC)
 os.write(log, b'tide')
 {steps}"
         ));
-        let (_, err) = Trial::new(": > log", &program, "true").text("", 0);
+        let (_, err) = Trial::new(": > log; : > wal", &program, "true").text("", 0);
         let warning = "a reply was sent after call 1 (write log) and before call 2 (fsync log)";
+        assert_eq!(err.contains("a reply was sent"), is_warned, "{steps}: {err}");
         assert_eq!(err.contains(warning), is_warned, "{err}");
     }
 }
@@ -120,4 +126,21 @@ fn list_and_replay_explain_a_directory_of_kept_states() {
         let (_, err) = trial.run(&format!("beach-crash {command}"), status);
         assert!(err.contains("run your check in a copy of a state"), "{command}: {err}");
     }
+}
+
+/// `run` has no kill step at a store to mapped memory, so it cannot show this gap.
+#[test]
+fn a_gap_before_a_store_is_not_said_to_be_visible_to_kills() {
+    if !can_trace_python() {
+        return;
+    }
+    let program = python(
+        "import mmap, os
+memory = mmap.mmap(os.open('data', os.O_RDWR), 0)
+os.mkdir('marker')
+memory[:3] = b'new'",
+    );
+    let check = "[ ! -e marker ] || grep -q new data";
+    let (out, _) = Trial::new("echo old > data", &program, check).text("", 7);
+    assert!(out.contains("A crash between two calls") && !out.contains("kill -9"), "{out}");
 }

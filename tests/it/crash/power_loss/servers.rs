@@ -59,3 +59,82 @@ fn a_server_that_never_starts_or_is_already_running_is_not_blamed_on_a_crash() {
     let (_, err) = trial.text("--server 'sh server.sh' --ready true", 2);
     assert!(err.contains("although the server has not been started"), "{err}");
 }
+
+#[test]
+fn a_panic_above_a_long_stack_trace_is_quoted_and_the_whole_log_is_kept() {
+    if !can_trace() {
+        return;
+    }
+    let trial = server_trial("echo 1 > state; sync state");
+    let panics =
+        "[ -s state ] || { echo 'FATAL: not yet'; echo 'panic: no header'; seq 2000; exit 2; }";
+    trial.write("server.sh", &format!("{panics}\n{SERVER}"));
+
+    // The second test must accept the log as a result of the first.
+    for _ in 0..2 {
+        let (out, _) = trial.text(OPTIONS, 7);
+        assert!(
+            out.contains("the server did not come up; its log says: panic: no header\n"),
+            "{out}"
+        );
+        assert!(out.contains("the server's log in scratch.failed/1.log."), "{out}");
+        let log = trial.read("scratch.failed/1.log");
+        assert!(
+            log.starts_with("FATAL: not yet\npanic: no header\n1\n") && log.contains("\n2000\n")
+        );
+    }
+}
+
+/// The file `memory` lies outside `--dir`, and stands for the server's memory. Each start of the
+/// server loads it from `state`.
+fn caching_server_trial(program: &str) -> Trial {
+    let memory = r#"memory="$BEACH_START_DIR/memory""#;
+    let check = r#"! grep -qx ok "$BEACH_PRINTED" || grep -q low "$memory""#;
+    let trial = Trial::new("", &format!("{memory}\n{program}"), &format!("{memory}\n{check}"));
+    trial.write("setup.sh", r"printf 'moon\tfull\n' > state");
+    trial.write("server.sh", &format!("{memory}; cat state > \"$memory\"\n{SERVER}"));
+    trial.write("ready.sh", READY);
+    trial
+}
+
+const PUT_IN_MEMORY: &str =
+    r#"echo '{"op":"put","key":"tide","value":"low"}'; printf 'tide\tlow\n' >> "$memory"; echo ok"#;
+
+#[test]
+fn a_server_that_holds_a_confirmed_change_only_in_memory_fails_the_test() {
+    if !can_trace() {
+        return;
+    }
+    for (before, confirmation) in [("", 2), ("mkdir cache;", 3)] {
+        let trial = caching_server_trial(&format!("{before} {PUT_IN_MEMORY}; echo done"));
+        let report = trial.json(OPTIONS, 7);
+        assert_eq!(report.causes(), ["ext4 gap"]);
+        assert_eq!(report.of_kind("cause")[0]["calls"], serde_json::json!([confirmation]));
+
+        let dump = r#"--dump 'cat "$BEACH_START_DIR/memory"' -- sh run.sh"#;
+        let line =
+            format!("beach-crash power {OPTIONS} --dir scratch --setup 'sh setup.sh' {dump}");
+        let (out, _) = trial.run(&line, 7);
+        assert!(out.contains("The check passes only until the server is killed"), "{out}");
+    }
+}
+
+#[test]
+fn a_gap_before_a_loss_at_the_last_kill_is_reported_too() {
+    if !can_trace() {
+        return;
+    }
+    let trial = caching_server_trial(&format!("echo moon > state; sync state; {PUT_IN_MEMORY}"));
+    assert_eq!(trial.json(OPTIONS, 7).causes()[..2], ["ext4 gap", "ext4 gap"]);
+}
+
+#[test]
+fn a_check_that_also_fails_against_the_running_server_gives_no_verdict() {
+    if !can_trace() {
+        return;
+    }
+    let (_, err) = caching_server_trial("mkdir cache; echo ok").text(OPTIONS, 4);
+    assert!(err.contains("did not pass against the running server either"), "{err}");
+    let (_, err) = caching_server_trial("echo idle").text(OPTIONS, 4);
+    assert!(err.contains("the program changed nothing"), "{err}");
+}
