@@ -28,7 +28,7 @@ use serde::Serialize;
 
 use super::commands::CommandRunner;
 use super::criterion::{Criterion, Method};
-use super::server::ServerCommands;
+use super::server::{ServerCommands, TestServer};
 use super::transcript::Transcript;
 use crate::lab::SeededRng;
 use crate::lab::error::{Interrupt, TestError, TestResult};
@@ -430,7 +430,8 @@ impl<'a> KillTest<'a> {
 
     /// With `--dir`, keeps the data from before the suspected kills and the data after them.
     pub(crate) fn keep_data(&mut self) -> TestResult<Option<[PathBuf; 2]>> {
-        self.dir.as_mut().map(|dir| dir.keep()).transpose()
+        let log = self.runner.server.as_ref().map(TestServer::log_path);
+        self.dir.as_mut().map(|dir| dir.keep(log.as_deref())).transpose()
     }
 
     /// Returns how many keys the confirmed operations changed, and how many they left unchanged.

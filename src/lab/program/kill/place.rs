@@ -43,8 +43,9 @@ pub(super) trait OwnDir {
     /// Remembers the starting contents again.
     fn go_back_to_start(&mut self);
 
-    /// Keeps the remembered and the present contents, and returns their paths in that order.
-    fn keep(&mut self) -> TestResult<[PathBuf; 2]>;
+    /// Keeps the remembered and the present contents, and returns their paths in that order. The log of
+    /// the user's server is kept beside the present contents.
+    fn keep(&mut self, server_log: Option<&Path>) -> TestResult<[PathBuf; 2]>;
 }
 
 impl Place {
@@ -107,7 +108,7 @@ fn in_own_dir(options: &KillOptions<'_>, dir: &Path) -> TestResult<Place> {
 #[cfg(target_os = "linux")]
 mod linux {
     use std::os::unix::fs::{FileTypeExt, MetadataExt};
-    use std::path::PathBuf;
+    use std::path::{Path, PathBuf};
 
     use crate::lab::error::{TestError, TestResult};
     use crate::lab::power_loss::DiskState;
@@ -194,9 +195,14 @@ mod linux {
             self.remembered.clone_from(&self.starting);
         }
 
-        fn keep(&mut self) -> TestResult<[PathBuf; 2]> {
+        fn keep(&mut self, server_log: Option<&Path>) -> TestResult<[PathBuf; 2]> {
             let present = read_contents(self.workspace.path())?;
-            Ok([self.kept.keep(1, &self.remembered, &[])?, self.kept.keep(2, &present, &[])?])
+            let before = self.kept.keep(1, &self.remembered, &[])?;
+            let after = self.kept.keep(2, &present, &[])?;
+            if let Some(log) = server_log {
+                self.kept.keep_log(2, log)?;
+            }
+            Ok([before, after])
         }
     }
 }

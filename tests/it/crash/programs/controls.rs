@@ -124,7 +124,9 @@ fn the_kill_of_a_server_counts_after_its_client_has_exited() {
         for criterion in [check, super::FILE] {
             let server = format!("--server '{fault}; echo $$ > ../pid; exec sleep 1000'");
             let options = format!("--dir d {server} --ready 'kill -0 $(cat ../pid)' {criterion}");
-            let (_, err) = Trial::empty().test(&options, client, 7);
+            let trial = Trial::empty();
+            let (_, err) = trial.test(&options, client, 7);
+            trial.run("test -e d.failed/2.log", 0);
             assert!(err.contains("server was killed"), "{fault}, {criterion}: {err}");
         }
     }
