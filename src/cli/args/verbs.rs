@@ -244,7 +244,7 @@ pub(crate) enum Verb {
     /// Create a self-signed certificate for trying out TLS
     #[cfg(all(feature = "server", unix))]
     Cert(super::CertArgs),
-    /// Build a store from real data, break it, and explain what happens
+    /// Follow two keys through a store, break it, and explain what happens
     #[cfg_attr(target_family = "wasm", command(skip))]
     Tour {
         /// Build the store here and keep it [default: a temporary directory]

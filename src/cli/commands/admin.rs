@@ -21,7 +21,7 @@ use crate::vfs::os::OsVfs;
 use crate::{Db, Level, LevelStats, Stats};
 
 pub(super) use compact::compact;
-pub(super) use lsm::{lsm, print_levels, print_lsm};
+pub(super) use lsm::{lsm, report_tables};
 
 /// Flushes the data that is only in the WAL to an SSTable.
 pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {

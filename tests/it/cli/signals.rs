@@ -113,7 +113,7 @@ fn the_tour_cleans_up_after_a_signal() {
         // On a busy machine the tour may finish before the signal arrives; then it is repeated.
         let mut tours = (0..10).map(|_| interrupted_tour(&place, signal));
         let ran = tours.find(|ran| ran.code != 0).expect("a tour that was interrupted");
-        assert!(!ran.expect(code).text().contains("Look inside"));
+        assert!(!ran.expect(code).text().contains("Recap"));
         assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 0);
     }
 }

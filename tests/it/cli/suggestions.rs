@@ -371,11 +371,13 @@ fn the_commands_that_lead_to_help_work() {
 fn the_last_commands_of_the_tour_read_its_store() {
     let store = AwkwardStore(TestDir::new());
     let tour = store.run("beach", &["tour", "--dir", "a b"]).expect(0);
-    for ending in ["scan --prefix 1F3", " lsm"] {
-        let line = tour.text().lines().rfind(|line| line.ends_with(ending)).expect("a command");
-        assert!(!store.shell(line).expect(0).out.is_empty(), "{line}");
-    }
-    assert!(store.paste(&tour, "at a time, run:").expect(0).text().contains("WAL"));
+    let prompt =
+        tour.text().lines().rfind(|line| line.contains("$ beach --db")).expect("a command");
+    let prompt = prompt.trim_start_matches([' ', '$']);
+    store.shell(&format!("echo get tide | {prompt}")).expect(0).prints("high\n");
+
+    let export = between(&tour, "$ export", "\n");
+    store.shell(&format!("export {export}; beach get tide")).expect(0).prints("high\n");
 }
 
 /// The test only adds the option that keeps the user's browser closed.
@@ -384,7 +386,7 @@ fn the_last_commands_of_the_tour_read_its_store() {
 fn the_last_command_of_the_tour_serves_the_web_ui() {
     let store = AwkwardStore(TestDir::new());
     let tour = store.run("beach", &["tour"]).expect(0);
-    let play = format!("exec {} --no-browser", between(&tour, "in your browser, run:", "\n"));
+    let play = format!("exec {} --no-browser", between(&tour, "Try these next:\n\n  $", "#"));
 
     let mut shell = Command::new("sh");
     let mut server =

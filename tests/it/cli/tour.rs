@@ -20,33 +20,47 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
     }
 
     for text in [
-        "1. Load the Unicode character database",
-        "34924 pairs",
-        "get 1F3D6 → BEACH WITH UMBRELLA;",
-        "get nothing → none",
-        "scan 1F600 to 1F602: 1F601 → GRINNING FACE WITH SMILING EYES",
-        "snapshot get 1F3D7 → BUILDING CONSTRUCTION",
-        "the memtable becomes an SSTable, and its WAL",
-        "L0 ",
-        "get 0041 → latin capital letter a",
-        "get 2800 → none",
-        "2684 older versions and 256 tombstones are gone",
-        "it had acknowledged 100 writes as durable",
-        "every acknowledged write is there",
-        ".wal@0x",
-        ".sst@0x",
-        "each as it was written",
-        "$ beach-manifest DIR",
-        "time (UTC)",
-        "$ beach-walDump DIR",
-        "crash:00",
-        "$ beach-sstDump DIR",
-        "first key",
+        "─      2  ",
+        "--no-sync\n  -- simulated power loss --\n  $ beach get gull\n  not found: gull\n",
+        "hungry\n  -- simulated power loss --\n  $ beach get gull\n  hungry\n",
+        "4  del   crab",
+        "$ beach get tide\n  high\n  $ beach get crab\n  not found: crab\n",
+        "dropped: 2 older versions, 1 tombstone",
+        "compaction  L6 000007.sst",
+        "loaded 34924 records",
+        "$ beach get 1F3D6\n  BEACH WITH UMBRELLA\n",
+        "--count\n  100\n",
+        "broken/000007.sst@0x0 is corrupt",
+        "10. Recap",
     ] {
         assert!(ran.text().contains(text), "{text:?} is not in\n{}", ran.text());
     }
+    assert!(ran.text().lines().all(|line| line.chars().count() <= 80), "{}", ran.text());
 
     assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 0);
+}
+
+#[test]
+fn the_tour_defines_each_term_where_it_first_appears() {
+    let ran = RunResult::of(bare().args(["tour", "--json"])).expect(0);
+    let objects = ran.objects();
+    let notes = objects.iter().filter(|object| object["t"] == "note");
+    let notes: Vec<&str> = notes.filter_map(|note| note["text"].as_str()).collect();
+
+    for (term, definition) in [
+        ("WAL", "write-ahead log (WAL)"),
+        ("seqno", "sequence number (seqno)"),
+        ("fsync", "fsync forces"),
+        ("memtable", "memtable, a sorted table"),
+        ("SSTable", "SSTable (sorted string table)"),
+        ("tombstone", "tombstone (del), a marker"),
+        ("compaction", "compaction merges"),
+        ("manifest", "manifest is a log"),
+        ("checksum", "checksum, a number"),
+    ] {
+        let first = notes.iter().find(|note| note.contains(term)).expect(term);
+        assert!(first.contains(definition), "{term}: {first}");
+    }
 }
 
 /// Runs with `--dir` and JSON output. The store stays intact in that directory, and a second tour
@@ -67,11 +81,11 @@ fn the_tour_can_keep_its_store_and_refuses_a_non_empty_directory() {
     let objects = tour(true).expect(0).objects();
     let (summary, before) = objects.split_last().expect("a summary");
     assert_eq!(summary["verdict"], "kept");
-    assert_eq!(before.iter().filter(|object| object["t"] == "step").count(), 8);
-    // The Unicode database has 272 lines with this prefix, and the tour deletes one of them.
+    assert_eq!(before.iter().filter(|object| object["t"] == "step").count(), 10);
+    // The Unicode database has 272 lines with this prefix.
     let kept = place.run(["scan", "--count", "--prefix", "1F3"]).expect(0);
-    assert_eq!(kept.text(), "271\n");
-    place.run(["get", "1F3D6"]).expect(0).prints("my favourite\n");
+    assert_eq!(kept.text(), "272\n");
+    place.run(["get", "tide"]).expect(0).prints("high\n");
     place.run(["get", "crash:0099"]).expect(0).prints("99\n");
     tour(false).expect(2).prints("").stderr_has("is not empty");
     assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 1);
@@ -84,7 +98,7 @@ fn the_tour_pauses_between_its_steps() {
     let place = TestDir::new();
     let mut tour = place.start(&["tour", "--pause"]);
     tour.write("\n");
-    assert!((0..20).any(|_| tour.read_line().contains("1F602: 1F602")));
+    assert!((0..60).any(|_| tour.read_line().contains("before it reports success")));
     tour.signal(rustix::process::Signal::TERM);
     let _still_open = tour.child().stdin.take();
     assert_eq!(

@@ -129,25 +129,9 @@ fn tables_in_range(db: &Db, range: KeyRange) -> Result<RangeTables> {
     Ok(RangeTables { range, tables, bytes })
 }
 
-/// Prints the tree of an open store, for the tour.
-pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> CliResult<()> {
-    let tree = TreeReport::of(db);
-    print_level_rows(&tree.levels, &tree.tables, out)?;
-    out.line("")?;
-    print_tables(&tree.tables, out)?;
-    out.line("")?;
-    out.line(RAW_RATIO_LEGEND)?;
-    tree.print_amplification(out)
-}
-
-/// Prints only the levels in text mode, and only the SSTables in JSON mode.
-pub(in crate::cli::commands) fn print_levels(db: &Db, out: &mut Output) -> CliResult<()> {
-    let tree = TreeReport::of(db);
-    if out.is_json() {
-        print_tables(&tree.tables, out)
-    } else {
-        print_level_rows(&tree.levels, &tree.tables, out)
-    }
+/// Prints a JSON object for each SSTable of an open store.
+pub(in crate::cli::commands) fn report_tables(db: &Db, out: &mut Output) -> CliResult<()> {
+    print_tables(&db.tables(), out)
 }
 
 /// The data for a report about a store's tree.

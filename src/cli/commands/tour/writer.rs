@@ -9,7 +9,7 @@ use crate::runtime::processes::{ChildProcess, own_executable};
 
 /// Sends writes to a second process one at a time, and kills the process once it has acknowledged
 /// `count` writes.
-pub(super) fn write_and_kill(dir: &Path, count: u64, shutdown: &ShutdownGuard) -> CliResult<u64> {
+pub(super) fn write_and_kill(dir: &Path, count: u64, shutdown: &ShutdownGuard) -> CliResult<()> {
     let failed = CommandError::trying("write through a second process");
     let mut command = Command::new(own_executable().map_err(&failed)?);
     command.arg("--db").arg(dir).args(["--quiet", "apply", "--ack", "-"]);
@@ -25,7 +25,7 @@ pub(super) fn write_and_kill(dir: &Path, count: u64, shutdown: &ShutdownGuard) -
     // Send one more write, which is in flight when the process is killed.
     child.send(&put("crash:last", "maybe")).map_err(&failed)?;
     child.kill().map_err(&failed)?;
-    Ok(count)
+    Ok(())
 }
 
 /// Whether the other process's first `count` writes are there, in order and without gaps.
@@ -42,6 +42,6 @@ pub(super) fn has_first(db: &Db, count: u64) -> CliResult<bool> {
 }
 
 /// The key of the other process's write number `number`.
-pub(super) fn crash_key(number: u64) -> String {
+fn crash_key(number: u64) -> String {
     format!("crash:{number:04}")
 }
