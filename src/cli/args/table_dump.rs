@@ -16,7 +16,7 @@ use crate::inspect::table::PartName;
 ///
 /// The dump continues past corrupt blocks, and the exit status is 3 if anything is corrupt.
 /// SSTables of LevelDB, RocksDB and Pebble are also supported, whatever their file names. --layout,
-/// --block and `at` work only on BeachDB's SSTables.
+/// --hex, --block and `at` work only on BeachDB's SSTables.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-sstDump", subcommand_negates_reqs = true)]
 // Clap's own usage line puts the paths before the command, which would be read as one more path.
@@ -47,8 +47,9 @@ pub(crate) struct TableArgs {
     /// Show only one part: a data block's number, or one of filter, properties, index, footer
     #[arg(long, value_name = "N|PART", conflicts_with_all = ["entries", "layout"])]
     pub block: Option<PartName>,
-    /// With --block, show an annotated hex dump
-    #[arg(long, requires = "block")]
+    /// Show an annotated hex dump of the whole file. With --block, show only that part, and also
+    /// its decompressed content
+    #[arg(long, conflicts_with_all = ["entries", "layout", "op", "unverified"])]
     pub hex: bool,
     /// Print only the readable part of truncated and corrupt blocks (LevelDB, RocksDB and Pebble)
     #[arg(long, conflicts_with_all = ["entries", "layout", "block", "pretty", "physical"])]
@@ -122,7 +123,7 @@ mod tests {
         }
         for line in [
             "x --pretty --layout f",
-            "x --hex f",
+            "x --hex --entries f",
             "x --block x f",
             "x at f 0xg",
             "x --layout --entries f",

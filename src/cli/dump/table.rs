@@ -18,6 +18,7 @@ use crate::shell_command::ShellCommand;
 use std::path::{Path, PathBuf};
 
 use super::Dump;
+use super::hex_dump::HexLayout;
 use super::selection::Selection;
 use crate::cli::{CliResult, CommandError, Output, fields, plural};
 use crate::inspect::live_files;
@@ -32,8 +33,8 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     let mut dump = Dump::new(out);
     let Some(verb) = &args.verb else {
         let paths = args.store.paths(&args.paths)?;
-        if args.unverified || args.layout || args.block.is_some() {
-            args.select.refuse("--layout, --block or --unverified")?;
+        if args.unverified || args.layout || args.hex || args.block.is_some() {
+            args.select.refuse("--layout, --hex, --block or --unverified")?;
         }
         if args.op.contains(&OpKind::Ingest) {
             let message = "an ingest is not a kind of entry; `beach-walDump --old --op ingest` lists the ingests";
@@ -43,10 +44,14 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
 
         dump.out.select_view(args.view);
         let is_pretty = args.view.is_pretty(dump.out);
+        let hex = args.hex.then(|| HexLayout::of(args.view, dump.out));
         let status = match args.block {
             _ if args.unverified => super::unverified::tables(dump, &paths),
-            _ if args.layout => bytes::layout(dump, &paths),
-            Some(name) => bytes::block(dump, &paths, name, args.hex),
+            Some(name) => bytes::block(dump, &paths, name, hex),
+            None if args.hex && dump.out.is_json() => {
+                Err(CommandError::Usage("--hex with --json needs --block".to_owned()))
+            }
+            None if args.layout || args.hex => bytes::layout(dump, &paths, hex),
             None if !is_pretty => parts(dump, &paths, args, &selection),
             None if args.entries || selection.is_given => pretty::entries(dump, &paths, &selection),
             None => pretty::dump(dump, &paths),
@@ -58,7 +63,8 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     if !matches!(verb, TableVerb::Get { .. }) || args.select.has_more_than_keyspace() {
         args.select.refuse("a command")?;
     }
-    let has_view = args.entries || args.layout || args.view.pretty || args.view.physical;
+    let has_view =
+        args.entries || args.layout || args.hex || args.view.pretty || args.view.physical;
     let selects_parts = args.unverified || args.block.is_some() || !args.op.is_empty();
     if !args.paths.is_empty() || has_view || selects_parts {
         return Err(CommandError::Usage(

@@ -60,12 +60,13 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         return super::unverified::logs(Dump::new(out), &paths);
     }
 
+    out.select_view(args.view);
     if args.hex {
         args.select.refuse("--hex")?;
-        return bytes::hex(Dump::new(out), &paths);
+        let layout = super::hex_dump::HexLayout::of(args.view, out);
+        return bytes::hex(Dump::new(out), &paths, layout);
     }
 
-    out.select_view(args.view);
     let mut filter = args.filter(out)?;
     let counts = match args.last {
         Some(count) => last::keep_last(&mut filter, &paths, count),

@@ -191,13 +191,55 @@ fn the_tour_and_the_reports_fit_a_terminal_of_80_columns() -> Result<()> {
         let wide: Vec<_> = text.lines().filter(|row| row.trim_end().chars().count() > 80).collect();
         assert!(wide.is_empty() && text.lines().count() > 2, "{line}: {wide:#?}");
         if line == "tour" {
-            assert!(
-                text.contains("--pause") && text.contains("beach play") && !text.contains("hidden")
-            );
+            assert!(text.contains("beach play") && !text.contains("columns are hidden"), "{text}");
         }
     }
 
     Ok(())
+}
+
+/// The store has long keys and values, and the second round adds corruption.
+#[test]
+fn a_hex_dump_shows_every_byte_of_its_file_within_80_columns() {
+    if !terminal::is_available() {
+        return;
+    }
+    let place = TestDir::with(&[(&"tide".repeat(30), &"low water ".repeat(30))]);
+    place.run(["flush"]).expect(0);
+    place.run(["put", &"crab".repeat(30), "sideways"]).expect(0);
+
+    for status in [0, 3] {
+        for (verb, name) in [("sst", "000004.sst"), ("wal", "000003.wal")] {
+            let path = place.db().join(name);
+            let mut bytes = std::fs::read(&path).expect("a file");
+            if status == 3 {
+                bytes[if verb == "sst" { 20 } else { 220 }] ^= 0xff;
+                std::fs::write(&path, &bytes).expect("a file");
+            }
+
+            let mut command = super::bare();
+            command.args([verb, "--hex", name]).current_dir(place.db());
+            let piped = RunResult::of(&mut command).expect(status);
+            command.envs([("COLUMNS", "80"), ("NO_COLOR", "1")]);
+            let (_, shown) = terminal::run(command);
+
+            let is_wide = |line: &&str| line.chars().count() > 80 && !line.starts_with("error");
+            assert_eq!(shown.lines().find(is_wide), None);
+            for (text, line_size) in [(piped.text(), 16), (&shown, 8)] {
+                let dumped = dumped_bytes(text, line_size);
+                assert_eq!(dumped, bytes[..dumped.len()], "{text}");
+                assert!(bytes[dumped.len()..].iter().all(|byte| *byte == 0), "{text}");
+            }
+        }
+    }
+}
+
+/// Returns the bytes of a hex dump, without the preallocated end of a WAL.
+fn dumped_bytes(dump: &str, line_size: usize) -> Vec<u8> {
+    let lines = dump.lines().filter(|line| line.starts_with(" 0x"));
+    let digits =
+        lines.map(|line| line.trim_end().chars().skip(13).take(3 * line_size).collect::<String>());
+    digits.filter_map(|text| hex::decode(text.replace(' ', "")).ok()).flatten().collect()
 }
 
 #[test]

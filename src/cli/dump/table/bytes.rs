@@ -1,26 +1,31 @@
-//! Explains the bytes of SSTables: `--layout`, `--block`, `at`.
+//! Explains the bytes of SSTables: `--layout`, `--hex`, `--block`, `at`.
 
 use std::path::{Path, PathBuf};
 
 use super::print;
-use crate::cli::dump::hex_dump::{self, LINE_SIZE};
+use crate::cli::dump::hex_dump::HexLayout;
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
 use crate::inspect::region::{Purpose, Region};
-use crate::inspect::table::{self, BytePlace, PartBytes, PartName};
+use crate::inspect::table::{self, BytePlace, PartBytes, PartName, WindowReader};
 use crate::vfs::{Access, Vfs};
 
-/// Lists every field of every SSTable.
-pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
+/// Lists every field of every SSTable. With `hex`, the list shows the bytes as they are stored.
+pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf], hex: Option<HexLayout>) -> CliResult {
     let mut regions = 0;
     let mut unexplained = 0;
     dump.tables(paths, |dump, file, _level| {
-        super::foreign::reject_foreign(dump, file, "--layout")?;
+        super::foreign::reject_foreign(
+            dump,
+            file,
+            if hex.is_some() { "--hex" } else { "--layout" },
+        )?;
 
         let mut part = String::new();
         let mut is_intact = true;
         header(dump, file.path(), file.size()?)?;
-        table::layout(file, /* unpack */ true, &mut |region| {
+        let mut window = WindowReader::new(file, file.size()?);
+        table::layout(file, /* unpack */ hex.is_none(), &mut |region| {
             if !region.is_packed {
                 regions += 1;
                 if region.purpose == Purpose::Unexplained {
@@ -37,7 +42,10 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
                 part.clone_from(&region.part);
                 dump.out.line(&part)?;
             }
-            dump.out.line(region_line(&region))
+            match hex {
+                Some(hex) => hex.print_from_file(&mut window, &region, dump.out),
+                None => dump.out.line(region_line(&region)),
+            }
         })?;
 
         let totals = table::read_table(
@@ -68,7 +76,12 @@ fn region_line(region: &Region) -> String {
 }
 
 /// Runs `--block`: shows the named part, such as a data block or the footer, of each SSTable.
-pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: bool) -> CliResult {
+pub(super) fn block(
+    mut dump: Dump<'_>,
+    paths: &[PathBuf],
+    name: PartName,
+    hex: Option<HexLayout>,
+) -> CliResult {
     let mut missing = 0;
     dump.tables(paths, |dump, file, _level| {
         super::foreign::reject_foreign(dump, file, "--block")?;
@@ -80,7 +93,7 @@ pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: 
         if dump.out.is_json() {
             report_part(dump, &part)?;
         } else {
-            dump.out.line(format!("{}: {}", file.path().display(), heading(&part)))?;
+            dump.out.sentence("", &format!("{}: {}", file.path().display(), heading(&part)))?;
             text_part(dump, &part, hex)?;
         }
         Ok(part.finding.is_none())
@@ -114,10 +127,11 @@ fn report_part(dump: &mut Dump<'_>, part: &PartBytes) -> CliResult<()> {
     Ok(())
 }
 
-fn text_part(dump: &mut Dump<'_>, part: &PartBytes, hex: bool) -> CliResult<()> {
+fn text_part(dump: &mut Dump<'_>, part: &PartBytes, hex: Option<HexLayout>) -> CliResult<()> {
     if let Some((offset, bit)) = part.flipped {
         let note = "the fields are shown with the bit corrected, the bytes as stored";
-        dump.out.line(format!("  bit {bit} of the byte at {offset:#x} is flipped: {note}"))?;
+        dump.out
+            .sentence("  ", &format!("bit {bit} of the byte at {offset:#x} is flipped: {note}"))?;
     }
     for region in &part.regions {
         region_text(dump, part, region, hex)?;
@@ -130,17 +144,16 @@ fn text_part(dump: &mut Dump<'_>, part: &PartBytes, hex: bool) -> CliResult<()> 
     Ok(())
 }
 
-fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool) -> CliResult<()> {
-    if !hex {
-        return dump.out.line(region_line(region));
+fn region_text(
+    dump: &mut Dump<'_>,
+    part: &PartBytes,
+    region: &Region,
+    hex: Option<HexLayout>,
+) -> CliResult<()> {
+    match hex {
+        Some(hex) => hex.print(region, part.bytes_of(region), dump.out),
+        None => dump.out.line(region_line(region)),
     }
-    let mark = if region.is_packed { '+' } else { ' ' };
-    for (number, bytes) in part.bytes_of(region).chunks(LINE_SIZE).enumerate() {
-        let at = region.offset + (number * LINE_SIZE) as u64;
-        let label = if number == 0 { hex_dump::label(region) } else { String::new() };
-        dump.out.line(format_args!("{mark}{}", hex_dump::line(at, bytes, &label)))?;
-    }
-    Ok(())
 }
 
 /// Runs `beach-sstDump at`: shows the part and field that the byte at `offset` belongs to.
