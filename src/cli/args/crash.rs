@@ -40,7 +40,9 @@ pub(crate) enum CrashVerb {
     /// standard output, unbuffered, in the format of `beach apply`. It must print a line `ok` once
     /// the database has acknowledged all operations so far:
     ///
-    /// echo '{"op":"put","key":"a","value":"'$BEACH_SEED'"}'; beach put a $BEACH_SEED && echo ok
+    /// echo '{"op":"put","key":"a","value":"'$BEACH_SEED'"}'
+    ///
+    /// beach put a $BEACH_SEED && echo ok
     ///
     /// For a program that is not a key-value store, give --check instead. The program may then print
     /// anything.
@@ -49,7 +51,8 @@ pub(crate) enum CrashVerb {
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
     /// time. It also fails the test if it hangs after a kill. To test power loss, use `power`.
     #[command(override_usage = "beach-crash run [OPTIONS] [--db <DIR>]
-       beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>> -- <PROGRAM>...")]
+       beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>>
+           -- <PROGRAM>...")]
     Run(RunArgs),
     /// Simulate power losses to find missing fsyncs in your own program, or in BeachDB; exit 7 if a
     /// state fails its check
@@ -66,7 +69,8 @@ pub(crate) enum CrashVerb {
     /// Without a program, BeachDB itself is tested, with a power loss at every operation of a
     /// simulated disk and with every allowed outcome.
     #[command(
-        override_usage = "beach-crash power [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...
+        override_usage = "beach-crash power [OPTIONS] --dir <DIR>
+           <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...
        beach-crash power [OPTIONS]",
         mut_arg("profile", |it| it.hide_possible_values(true).help("The size of the test of BeachDB itself: ci takes about a minute, and full is the complete test")),
         mut_arg("duration", |it| it.help("Start no further check of a program's states after SECS seconds [default: 60]. Without a program, stop starting new histories"))
@@ -90,9 +94,8 @@ pub(crate) enum CrashVerb {
     ///
     /// The setup, the program and the check all run in --dir, as for `power`. No real disk is filled.
     /// The test needs Linux and ptrace, but not root.
-    #[command(
-        override_usage = "beach-crash disk-full [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>..."
-    )]
+    #[command(override_usage = "beach-crash disk-full [OPTIONS] --dir <DIR>
+           <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...")]
     DiskFull(FaultArgs),
     /// Make an fsync of your own program fail; exit 7 if it acknowledges or destroys the lost data
     ///
@@ -103,9 +106,8 @@ pub(crate) enum CrashVerb {
     ///
     /// The setup, the program and the check all run in --dir, as for `power`. The test needs Linux and
     /// ptrace, but neither root nor a device.
-    #[command(
-        override_usage = "beach-crash fsync-fails [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>..."
-    )]
+    #[command(override_usage = "beach-crash fsync-fails [OPTIONS] --dir <DIR>
+           <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...")]
     FsyncFails(FaultArgs),
     /// Make each call to a simulated file system fail, once or permanently; exit 7 if a result is
     /// wrong

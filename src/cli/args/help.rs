@@ -41,15 +41,13 @@ For all commands and options, run: beach --help
 
 /// The examples in each command's help, for all binaries, with one block per command name.
 ///
-/// Each block runs from top to bottom in an empty directory. A line's comment contains `exit N` if
-/// its exit status is not 0, and `Ctrl-C` or `Ctrl-D` if the command keeps running.
+/// Each block runs from top to bottom in an empty directory, and fits 80 columns. A command's comment
+/// stands beside it or above it. It contains `exit N` if the exit status is not 0, and `Ctrl-C` or
+/// `Ctrl-D` if the command keeps running.
 const EXAMPLES: &str = include_str!("../examples.txt");
 
 /// The most examples that `-h` shows.
 const SHORT_EXAMPLES_MAX: usize = 2;
-
-/// The widest example that `-h` shows, in columns.
-const SHORT_EXAMPLE_WIDTH_MAX: usize = 80;
 
 /// Adds the layout of `--help`, or of `-h`, to a program and all its commands.
 pub(super) fn with_layout(program: Command, is_long: bool) -> Command {
@@ -231,11 +229,18 @@ fn examples(path: &str) -> Option<&'static str> {
 
 /// Selects the first examples that consist of only this command and fit on one line.
 fn short_examples(examples: &str, name: &str) -> Option<String> {
-    let lines = examples.lines().take_while(|line| !line.is_empty()).filter(|line| {
-        line.len() <= SHORT_EXAMPLE_WIDTH_MAX
-            && !line.contains([';', '|', '$'])
-            && line.split(' ').any(|word| word == name)
-    });
-    let lines: Vec<_> = lines.take(SHORT_EXAMPLES_MAX).collect();
+    let mut lines = Vec::new();
+    let mut follows_start = false;
+    for line in examples.lines().take_while(|line| !line.is_empty()) {
+        // An example with a comment above it, or with a continuation, takes several lines.
+        let is_continued = line.starts_with("  # ") || line.ends_with(['\\', '|']);
+        let is_simple = !follows_start && !is_continued && !line.contains([';', '|', '$']);
+        if is_simple && line.split(' ').any(|word| word == name) {
+            lines.push(line);
+        }
+        follows_start = is_continued;
+    }
+
+    lines.truncate(SHORT_EXAMPLES_MAX);
     (!lines.is_empty()).then(|| lines.join("\n"))
 }

@@ -1,6 +1,6 @@
 //! Runs the examples of every `--help` in bash on a terminal, in an empty directory.
 //!
-//! The comment on an example line states what to expect. `exit N` means exit status N instead of 0.
+//! The comment beside or above an example states what to expect. `exit N` means exit status N instead of 0.
 //! `Ctrl-C` or `Ctrl-D` means that the command keeps running, and is stopped with that key once its
 //! output shows that it works. Ports in addresses are replaced with free ones.
 
@@ -47,8 +47,7 @@ const SHELLS: usize = 4;
 fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
     let long = help::output(&[words, &["--help"]].concat(), "60");
     let lines = long.lines().skip_while(|line| *line != "Examples:").skip(1);
-    let examples: Vec<String> =
-        lines.take_while(|line| !line.is_empty()).map(str::to_owned).collect();
+    let examples = commands(lines.take_while(|line| !line.is_empty()));
     assert!(!examples.is_empty(), "{words:?} has no examples");
     let mut found = vec![(words.join(" "), examples)];
     // These commands show the help of another command or program.
@@ -61,6 +60,23 @@ fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
         }
     }
     found
+}
+
+/// Joins the lines of each example, as they would be pasted. A comment above it moves to its end.
+fn commands<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut commands = Vec::new();
+    let mut command = String::new();
+    let mut comment = "";
+    for line in lines {
+        if line.starts_with("  # ") {
+            comment = line;
+        } else if line.ends_with(['\\', '|']) {
+            command += &format!("{line}\n");
+        } else {
+            commands.push(std::mem::take(&mut command) + line + std::mem::take(&mut comment));
+        }
+    }
+    commands
 }
 
 /// A bash process whose commands run on a terminal. Dropping it kills every process that it has

@@ -82,6 +82,32 @@ fn the_short_help_of_an_everyday_command_fits_one_screen() {
     }
 }
 
+/// Adds the help pages of a command and its subcommands, with their command lines.
+fn collect_pages(command: &str, pages: &mut Vec<(String, String)>) {
+    let long = help(&format!("{command} --help"));
+    for name in listed_commands(&long).into_iter().filter(|name| *name != "help") {
+        collect_pages(&format!("{command} {name}"), pages);
+    }
+    pages.push((format!("{command} -h"), help(&format!("{command} -h"))));
+    pages.push((format!("{command} --help"), long));
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn every_help_page_fits_80_columns() {
+    let mut pages = Vec::new();
+    for program in ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"] {
+        collect_pages(program, &mut pages);
+    }
+
+    let mut wide = Vec::new();
+    for (command, page) in &pages {
+        let lines = page.lines().filter(|line| line.chars().count() > 80);
+        wide.extend(lines.map(|line| format!("{command}: {line}")));
+    }
+    assert!(wide.is_empty() && pages.len() > 150, "{} pages: {wide:#?}", pages.len());
+}
+
 #[test]
 fn a_command_names_only_the_global_options_that_apply_but_accepts_all() {
     let (flush, get) = (help("beach flush --help"), help("beach get --help"));
