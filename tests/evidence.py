@@ -8,7 +8,7 @@ usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the
 `run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
 failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs
-cargo-fuzz, `syscalls` strace, and `cluster` and `wine` root.
+cargo-fuzz, `syscalls` strace, `examples` SQLite, Redis, PostgreSQL and Git, and `cluster` and `wine` root.
 
 Each call takes new seeds, unless FIRST_SEED is set. A run prints the command that repeats it.
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
@@ -227,6 +227,11 @@ RUNS = {
         ("jobs", "faulty"),
         {"BEACH_JOBS": f"{FIRST_SEED}..{FIRST_SEED + 300}", "BEACH_JOB_PAUSE": "3"},
     ),
+    "examples": script(
+        "cargo test --test it real_programs::the_example_scripts -- --ignored --nocapture",
+        r"(\d+) verdicts agree with the manual",
+        ("verdicts",),
+    ),
     "flips": script(
         "cargo test-full --test it inspect::check::campaign -- --nocapture",
         r"(\d+) flipped bits in (\d+) bytes of (\d+) files",
@@ -329,6 +334,8 @@ SENTENCES = {
     "mutants": "{caught} of {mutants} deliberate bugs caught",
     "syscalls": "{kills} kills at system calls",
     "jobs": "{jobs} generated jobs that pause and resume, {faulty} of them faulty, each with the right verdict of the kill test",
+    "examples": "{verdicts} crash tests of SQLite, Redis, PostgreSQL and Git, "
+    "each with [the verdict in the manual](../disk-faults.md#results-for-sqlite-redis-postgresql-and-git)",
     "flips": "{flips} flipped bits, each located by `beach check`",
     "hostile": "20,000 mutated inputs for each fuzz target",
     "orderings": "{tests} `loom` models of the lock-free readers",

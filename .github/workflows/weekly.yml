@@ -69,6 +69,8 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/prepare
       - run: apt-get update -q && apt-get install -y -q --no-install-recommends iproute2 redis-server strace
+      - if: matrix.name == 'examples'
+        run: apt-get install -y -q --no-install-recommends postgresql sqlite3
       - if: matrix.name == 'fuzz'
         run: cargo install --locked cargo-fuzz
       - run: mkdir "$CRASH_LAB_DIR" && tests/evidence.py run ${{ matrix.name }}

@@ -4,7 +4,6 @@ use serde_json::Value;
 
 use super::{SCRIPTS, Trial, can_trace, can_trace_python, python};
 use crate::inspect::schema::assert_valid;
-use crate::support::skips::{Need, has};
 
 const SETUP: &str = "seq 1000 > settings";
 
@@ -129,19 +128,6 @@ fn a_write_needs_no_space_inside_an_existing_block_and_the_report_says_so() {
     assert!(err.contains("the program needed no new space"), "{err}");
     let (_, err) = Trial::new("echo 1 > log", "echo 2 >> log; mkdir x", "true").run(&line, 0);
     assert!(err.contains("log grew only within its last block"), "{err}");
-}
-
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn sqlite_passes() {
-    if !can_trace() || !has(Need::Sqlite, "sqlite3 --version") {
-        return;
-    }
-    let program = "sqlite3 shop.db 'insert into orders values (randomblob(20000))'; echo saved";
-    let check = r#"set -- $(sqlite3 shop.db 'pragma integrity_check; select count(*) from orders')
-        [ "$1" = ok ] && [ "$2" -ge "$(wc -l < "$BEACH_PRINTED")" ]"#;
-    Trial::new("sqlite3 shop.db 'create table orders (n)'", program, check)
-        .on_full_disk("--require-complete", 0);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use super::{SCRIPTS, Trial, can_trace, can_trace_python, python};
 use crate::inspect::schema::assert_valid;
-use crate::support::skips::{Need, has};
 
 const CHECK: &str = r#"! grep -q saved "$BEACH_PRINTED" || grep -aq 'record 1' log || { echo 'record 1 is missing'; exit 1; }"#;
 
@@ -87,19 +86,6 @@ fn the_output_names_the_syncs_that_the_test_cannot_fail() {
     let program = format!("{WRITE}; sync log; echo 2 | dd of=other oflag=dsync");
     let (_, err) = Trial::new("", &program, CHECK).with_failing_fsync("", 0);
     assert!(err.contains("synchronous writes"), "{err}");
-}
-
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn sqlite_passes() {
-    if !can_trace() || !has(Need::Sqlite, "sqlite3 --version") {
-        return;
-    }
-    let program = "sqlite3 shop.db 'insert into orders values (randomblob(20000))'; echo saved";
-    let check = r#"set -- $(sqlite3 shop.db 'pragma integrity_check; select count(*) from orders')
-        [ "$1" = ok ] && [ "$2" -ge "$(wc -l < "$BEACH_PRINTED")" ]"#;
-    Trial::new("sqlite3 shop.db 'create table orders (n)'", program, check)
-        .with_failing_fsync("--require-complete", 0);
 }
 
 /// The script goes on after an error, so that later commands recover from the failed fsync. Each

@@ -1,7 +1,7 @@
-//! SQLite, gzip and BeachDB get the verdicts that their manuals imply.
+//! Real programs get the expected verdicts: gzip, BeachDB, and the four programs of
+//! `examples/crash_tests`.
 
 use super::{JsonReport, Trial, can_trace};
-use crate::support::skips::{Need, has};
 
 /// Creates a store that has one key in an SSTable and one in its WAL.
 const CREATE_STORE: &str =
@@ -17,26 +17,97 @@ fn test_store(setup: &str, program: &str, code: i32) -> JsonReport {
     JsonReport::parse(&Trial::new(setup, program, "").run(line, code).0)
 }
 
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn sqlite_passes_with_synchronous_extra_and_fails_with_synchronous_off() {
-    if !can_trace() || !has(Need::Sqlite, "sqlite3 --version") {
-        return;
+/// One cell of the manual's table of verdicts.
+struct Verdict {
+    /// The name of a script in `examples/crash_tests`, followed by its settings.
+    script: &'static str,
+    test: &'static str,
+    /// The word in the cell.
+    outcome: &'static str,
+}
+
+impl Verdict {
+    /// Reads the table in `docs/disk-faults.md`, without the cells that are not tested.
+    fn all() -> Vec<Verdict> {
+        let page = include_str!("../../../../docs/disk-faults.md");
+        let mut lines =
+            page.lines().skip_while(|line| !line.starts_with("| Script and settings |"));
+        let cells = |line: &'static str| {
+            line.trim_matches('|').split('|').map(|cell| cell.trim_matches([' ', '`', '*']))
+        };
+        let heading = lines.next().expect("the table of verdicts");
+
+        let mut verdicts = Vec::new();
+        for row in lines.skip(1).take_while(|line| line.starts_with('|')) {
+            let script = cells(row).next().expect("a script");
+            for (test, outcome) in cells(heading).zip(cells(row)).skip(1) {
+                if outcome != "-" {
+                    verdicts.push(Verdict { script, test, outcome });
+                }
+            }
+        }
+        verdicts
     }
-    let trial = |setting: &str| {
-        let program = format!(
-            "for n in 1 2; do
-               sqlite3 shop.db \"pragma synchronous = {setting}; insert into orders values ($n)\"
-               echo saved $n
-             done"
+
+    /// Runs the script, and returns its report if it gives another verdict.
+    fn disagreement(&self) -> Option<String> {
+        let Verdict { script, test, outcome } = *self;
+        // A failure must have the documented reason, because a broken script can give status 7 too.
+        let (code, reason) = match outcome {
+            "passes" => (0, ""),
+            "lost" => (7, "acknowledged but lost: "),
+            "corrupt" => (7, "corrupt: "),
+            "no start" => (7, "the server did not come up"),
+            _ => panic!("unknown verdict {outcome:?}"),
+        };
+        let options = if test == "run" {
+            "--cycles 10"
+        } else if script.starts_with("postgresql.sh") {
+            "--duration 60"
+        } else {
+            "--require-complete"
+        };
+
+        // PostgreSQL refuses to run as root. Another user may be unable to read the repository and
+        // the build, so the test runs copies.
+        let line = format!(
+            r#"set -e
+            cp "$EXAMPLES"/*.sh "$(command -v beach-crash)" .
+            as_user=
+            if [ "$(id -u)" = 0 ]; then
+              chown -R nobody .
+              as_user='setpriv --reuid nobody --regid nogroup --clear-groups'
+            fi
+            PATH=$PWD:$PATH HOME=$PWD $as_user bash {script} {test} {options} 2>&1"#
         );
-        let check = r#"set -- $(sqlite3 shop.db 'pragma integrity_check; select count(*) from orders')
-            [ "$1" = ok ] && [ "$2" -ge "$(wc -l < "$BEACH_PRINTED")" ]"#;
-        Trial::new("sqlite3 shop.db 'create table orders (n integer unique)'", &program, check)
-    };
-    trial("extra").json("", 0).assert_passes();
-    let causes = trial("off").json("", 7).causes();
-    assert!(causes.iter().any(|cause| cause == "ext4 missing_sync shop.db"), "{causes:?}");
+        let trial = Trial::empty();
+        let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/crash_tests");
+        let output = trial.shell(&line).env("EXAMPLES", examples).output().expect("a shell");
+        let report = String::from_utf8_lossy(&output.stdout);
+        if output.status.code() == Some(code) && report.contains(reason) {
+            return None;
+        }
+        let errors = String::from_utf8_lossy(&output.stderr);
+        Some(format!("{}\n{report}{errors}", output.status))
+    }
+}
+
+/// This test needs SQLite, Redis, PostgreSQL and Git, and fails without them.
+#[test]
+#[ignore = "a long run: tests/evidence.py run examples"]
+fn the_example_scripts_give_the_verdicts_in_the_manual() {
+    let verdicts = Verdict::all();
+    assert!(!verdicts.is_empty());
+    let mut wrong = 0;
+    for verdict in &verdicts {
+        println!("{} {}: expecting {:?}", verdict.script, verdict.test, verdict.outcome);
+        if let Some(report) = verdict.disagreement() {
+            println!("the verdict differs, with {report}");
+            wrong += 1;
+        }
+    }
+    assert_eq!(wrong, 0, "some verdicts differ from docs/disk-faults.md");
+    println!("{} verdicts agree with the manual", verdicts.len());
 }
 
 #[test]
