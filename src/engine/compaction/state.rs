@@ -33,21 +33,60 @@ pub(crate) struct CompactionState {
     pub(crate) up_to_date: bool,
     /// The number of consecutive failed jobs.
     pub(crate) failures: u32,
-    /// After a failed job, no job starts before this time on the monotonic clock.
-    pub(crate) retry_at_us: u64,
     /// Set when a job finds corruption. No job runs until the store is reopened.
     pub(crate) stopped: bool,
+    pub(crate) facts: KnownFacts,
+    pub(crate) schedule: Schedule,
+}
+
+/// Everything that the scheduler remembers from one decision to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Schedule {
+    /// After a failed job, no job starts before this time on the monotonic clock.
+    pub(crate) retry_at_us: u64,
     /// This is set when the handle begins to close.
-    pub(crate) closing_work: Option<ClosingWork>,
-    /// Whether the disk was full, and the worker has yet to free what it can.
-    pub(crate) must_free_space: bool,
-    /// The deletes that the current attempt to free space applies. Later deletes wait for the next
-    /// attempt, because they would make its estimates out of date again and again.
-    pub(crate) freeing_upto: Option<SeqNo>,
+    pub(crate) closing: Option<ClosingWork>,
+    pub(crate) freeing: Freeing,
     /// The worker does not try to free space again before this time.
     pub(crate) free_space_from_us: u64,
-    pub(crate) facts: KnownFacts,
     pub(crate) garbage: GarbageState,
+}
+
+impl Schedule {
+    /// Returns the microseconds until the worker must free space, if it must.
+    pub(crate) fn until_freeing(&self, now_us: u64) -> Option<u64> {
+        self.freeing.is_needed().then(|| self.free_space_from_us.saturating_sub(now_us))
+    }
+}
+
+/// How far the worker has come with freeing space on a full disk.
+#[derive(Debug, Default)]
+pub(crate) enum Freeing {
+    #[default]
+    NotNeeded,
+    /// The disk was full, and the next attempt has yet to begin.
+    Due,
+    Running {
+        /// The deletes that this attempt applies. Later deletes wait for the next attempt, because
+        /// they would make its estimates out of date again and again.
+        upto: SeqNo,
+        /// The SSTables that are still to be rewritten, or `None` until a survey has found them.
+        plan: Option<Vec<TableSample>>,
+    },
+}
+
+impl Freeing {
+    pub(crate) fn is_needed(&self) -> bool {
+        !matches!(self, Freeing::NotNeeded)
+    }
+
+    /// Returns the last delete that the running attempt applies.
+    pub(crate) fn applied_upto(&self) -> Option<SeqNo> {
+        match self {
+            Freeing::Running { upto, .. } => Some(*upto),
+            Freeing::NotNeeded | Freeing::Due => None,
+        }
+    }
 }
 
 /// The result of the last check for garbage, and the conditions for the next one.
@@ -55,8 +94,6 @@ pub(crate) struct CompactionState {
 pub(crate) struct GarbageState {
     /// The SSTables that are still to be rewritten, from the last to the first.
     pub(crate) plan: Vec<TableSample>,
-    /// The plan of the current attempt to free a full disk.
-    pub(crate) full_disk_plan: Option<Vec<TableSample>>,
     /// Whether the memtable must be flushed, so that the data that it hides can be freed.
     pub(crate) needs_flush: bool,
     /// The time of the next check, on the monotonic clock.
@@ -148,9 +185,9 @@ impl Compactions {
     pub(crate) fn tree_changed(&self) {
         let mut state = self.state.lock();
         state.up_to_date = false;
-        if state.garbage.needs_flush {
+        if state.schedule.garbage.needs_flush {
             // This may be the flush that the last check has asked for.
-            state.garbage.check_at_us = 0;
+            state.schedule.garbage.check_at_us = 0;
         }
     }
 
@@ -170,7 +207,7 @@ impl Compactions {
     pub(crate) fn begin_closing(&self) {
         let mut state = self.state.lock();
         let has_merged = state.running.is_some();
-        state.closing_work = Some(ClosingWork { has_merged, reclaimed_bytes: 0 });
+        state.schedule.closing = Some(ClosingWork { has_merged, reclaimed_bytes: 0 });
     }
 
     /// Marks the running job as ended.

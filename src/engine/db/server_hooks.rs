@@ -107,7 +107,8 @@ impl Db {
         let tables = superversion.version.tables();
         let in_tables = tables.flat_map(|file| file.meta.expiry.milestones_ms());
         let in_memtables = superversion.memtables().map(|memtable| memtable.last_expiry_ms());
-        let surveyed = writer.compactions.state.try_lock().map(|it| it.garbage.next_expiry_ms);
+        let surveyed =
+            writer.compactions.state.try_lock().map(|it| it.schedule.garbage.next_expiry_ms);
 
         let now_ms = self.now_ms();
         let mut expiry_times = in_tables.chain(in_memtables).chain(surveyed);

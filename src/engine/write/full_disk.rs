@@ -18,6 +18,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
+use crate::engine::compaction::state::Freeing;
 use crate::engine::memtable::Memtable;
 use crate::engine::read::horizon::ReaderHorizon;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
@@ -200,7 +201,11 @@ impl StoreWriter {
         self.reader.end_undo();
         // The FIFO strategy never rewrites an SSTable.
         if !self.reader.options.strategy.is_fifo() {
-            self.compactions.state.lock().must_free_space = true;
+            let mut state = self.compactions.state.lock();
+            if !state.schedule.freeing.is_needed() {
+                state.schedule.freeing = Freeing::Due;
+            }
+            drop(state);
             self.wake_compactor();
         }
     }
@@ -230,8 +235,8 @@ impl StoreWriter {
             let has_ended = must_give_up() || self.compactions.is_cancelled();
             let mut state = self.compactions.state.lock();
             // The pause between two attempts would only delay this caller.
-            state.free_space_from_us = 0;
-            has_ended || state.stopped || !state.must_free_space
+            state.schedule.free_space_from_us = 0;
+            has_ended || state.stopped || !state.schedule.freeing.is_needed()
         });
 
         // Give a pending flush one attempt with the space that is free now.
@@ -241,12 +246,6 @@ impl StoreWriter {
                 || self.failed_flushes.load(Ordering::Relaxed) > failures
                 || must_give_up()
         });
-    }
-
-    /// Returns the microseconds until the compaction worker must free space, if it must.
-    pub(super) fn until_freeing(&self, now_us: u64) -> Option<u64> {
-        let state = self.compactions.state.lock();
-        state.must_free_space.then(|| state.free_space_from_us.saturating_sub(now_us))
     }
 
     /// Forgets the error of a job that lacked space, so that the next write need not fail. A failed
@@ -268,7 +267,8 @@ impl StoreWriter {
         let mut plan =
             surveyor.survey(|table| table.data_size() / SAMPLE_BLOCKS)?.into_candidates();
         plan.sort_by_key(|table| std::cmp::Reverse(table.output_size()));
-        self.compactions.state.lock().garbage.full_disk_plan = Some(plan);
+        self.compactions.state.lock().schedule.freeing =
+            Freeing::Running { upto: unflushed.upto, plan: Some(plan) };
 
         let survey_us = self.reader.files.runtime.monotonic_us() - began_us;
         self.full_disk.survey_us.store(survey_us, Ordering::Relaxed);
@@ -292,13 +292,14 @@ impl StoreWriter {
         let durable_upto = filter.deletes.upto;
         let now_us = self.reader.files.runtime.monotonic_us();
         let mut state = self.compactions.state.lock();
-        let applied_upto = state.freeing_upto.take();
+        let applied_upto = state.schedule.freeing.applied_upto();
         let has_later_deletes = applied_upto.is_some_and(|applied| applied < durable_upto)
             || self.full_disk.awaits_sync();
-        state.garbage.full_disk_plan = None;
-        state.must_free_space = has_later_deletes && self.full_disk.was_full();
+        let must_repeat = has_later_deletes && self.full_disk.was_full();
+        state.schedule.freeing = if must_repeat { Freeing::Due } else { Freeing::NotNeeded };
         let spent_us = now_us - began_us + self.full_disk.survey_us.load(Ordering::Relaxed);
-        state.free_space_from_us = now_us + FREEING_PAUSE_US + FREEING_TIME_SHARE * spent_us;
+        state.schedule.free_space_from_us =
+            now_us + FREEING_PAUSE_US + FREEING_TIME_SHARE * spent_us;
         drop(state);
         self.notify_waiting();
         Step::Worked

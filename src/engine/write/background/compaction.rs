@@ -57,7 +57,7 @@ impl StoreWriter {
         let Work { pick, version, unflushed } = match self.next_work() {
             NextWork::Run(work) => work,
             NextWork::EndFreeing => return self.end_freeing(),
-            NextWork::Wait(step) if self.compactions.state.lock().closing_work.is_some() => {
+            NextWork::Wait(step) if self.compactions.state.lock().schedule.closing.is_some() => {
                 return step;
             }
             // New SSTables are loaded into the cache only while there is no other work.
@@ -128,7 +128,7 @@ impl StoreWriter {
         let damaged = matches!(&failure, WriteFailure::Refused(Error::Corruption(_)));
         state.failures = state.failures.saturating_add(1);
         let wait = retry_us(state.failures);
-        state.retry_at_us = self.reader.files.runtime.monotonic_us().saturating_add(wait);
+        state.schedule.retry_at_us = self.reader.files.runtime.monotonic_us().saturating_add(wait);
         drop(state);
 
         self.background_failed(failure);
@@ -372,7 +372,7 @@ impl StoreWriter {
         {
             let mut state = self.compactions.state.lock();
             state.up_to_date = false;
-            state.retry_at_us = 0;
+            state.schedule.retry_at_us = 0;
             state.manual.push_back(Arc::clone(&manual));
         }
 
@@ -395,7 +395,7 @@ impl StoreWriter {
     pub(crate) fn run_due_jobs(&self, on_poll: &dyn Fn()) -> Result<()> {
         let upto = self.reader.visible_seqno();
         self.run_jobs_upto(upto, on_poll)?;
-        let needs_flush = self.compactions.state.lock().garbage.needs_flush;
+        let needs_flush = self.compactions.state.lock().schedule.garbage.needs_flush;
         if needs_flush && self.has_room_for_flush() {
             self.flush()?;
             self.run_jobs_upto(upto, on_poll)?;
@@ -408,8 +408,8 @@ impl StoreWriter {
         let wait = Arc::new(CompactionWait { upto, done: AtomicBool::new(false) });
         {
             let mut state = self.compactions.state.lock();
-            state.retry_at_us = 0;
-            state.garbage.check_at_us = 0;
+            state.schedule.retry_at_us = 0;
+            state.schedule.garbage.check_at_us = 0;
             state.waits.push_back(Arc::clone(&wait));
         }
 

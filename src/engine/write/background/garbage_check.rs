@@ -48,10 +48,10 @@ impl StoreWriter {
         let generation = superversion.version.generation;
 
         let mut state = self.compactions.state.lock();
-        let is_quiet = state.garbage.checked_upto.replace(seqno) == Some(seqno);
-        let is_exact = state.closing_work.is_none() && (is_quiet || !state.waits.is_empty());
-        let last = state.garbage.headroom.take();
-        let has_much_expired = state.garbage.next_expiry_ms <= self.reader.now_ms();
+        let is_quiet = state.schedule.garbage.checked_upto.replace(seqno) == Some(seqno);
+        let is_exact = state.schedule.closing.is_none() && (is_quiet || !state.waits.is_empty());
+        let last = state.schedule.garbage.headroom.take();
+        let has_much_expired = state.schedule.garbage.next_expiry_ms <= self.reader.now_ms();
         drop(state);
 
         // Step 1: keep the result of the last survey, unless too much has changed since.
@@ -66,7 +66,7 @@ impl StoreWriter {
             let hidden = hidden_at_most(&superversion, last.seqno, 1, last.bytes)?;
             if hidden < last.bytes {
                 let headroom = Headroom { bytes: last.bytes - hidden, seqno, ..last };
-                self.compactions.state.lock().garbage.headroom = Some(headroom);
+                self.compactions.state.lock().schedule.garbage.headroom = Some(headroom);
                 return Ok(());
             }
         }
@@ -110,11 +110,11 @@ impl StoreWriter {
         let needs_no_rewrite =
             survey.headroom(limit) >= 0.0 || (is_exact && !survey.has_candidates());
         let is_settled = needs_no_rewrite && dense.tables.is_empty() && !needs_flush;
-        state.garbage.headroom = (is_settled && !is_held).then_some(headroom);
-        state.garbage.next_expiry_ms = next_expiry_ms;
-        state.garbage.needs_flush = needs_flush;
+        state.schedule.garbage.headroom = (is_settled && !is_held).then_some(headroom);
+        state.schedule.garbage.next_expiry_ms = next_expiry_ms;
+        state.schedule.garbage.needs_flush = needs_flush;
         // A waiting caller flushes the memtable itself.
-        let is_awaited = !state.waits.is_empty() || state.closing_work.is_some();
+        let is_awaited = !state.waits.is_empty() || state.schedule.closing.is_some();
         drop(state);
 
         // A flush changes which SSTables are the worst, so the plan is made after it.
@@ -130,7 +130,7 @@ impl StoreWriter {
             Probe::FoundDenseGarbage.hit();
             plan = dense.tables;
         }
-        self.compactions.state.lock().garbage.plan = plan;
+        self.compactions.state.lock().schedule.garbage.plan = plan;
         Ok(())
     }
 

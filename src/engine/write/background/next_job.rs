@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use super::compaction::job_range;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::compaction::picker::{self, Pick, delete_only, reclaim};
-use crate::engine::compaction::state::CompactionState;
+use crate::engine::compaction::state::{CompactionState, Freeing};
 use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
@@ -53,7 +53,7 @@ impl StoreWriter {
     /// tree is missed.
     pub(super) fn next_work(&self) -> NextWork {
         let now_us = self.reader.files.runtime.monotonic_us();
-        let until_freeing = self.until_freeing(now_us);
+        let until_freeing = self.compactions.state.lock().schedule.until_freeing(now_us);
         // This may take the write lock, so it comes before the lock on the state.
         let mut unflushed = (until_freeing == Some(0)).then(|| self.unflushed_deletes());
 
@@ -62,9 +62,14 @@ impl StoreWriter {
             return NextWork::Wait(Step::Idle);
         }
         if let Some(unflushed) = &mut unflushed {
-            unflushed.upto = *state.freeing_upto.get_or_insert(unflushed.upto);
+            match state.schedule.freeing.applied_upto() {
+                Some(upto) => unflushed.upto = upto,
+                None => {
+                    state.schedule.freeing = Freeing::Running { upto: unflushed.upto, plan: None }
+                }
+            }
         }
-        let until_retry = state.retry_at_us.saturating_sub(now_us);
+        let until_retry = state.schedule.retry_at_us.saturating_sub(now_us);
         if until_retry > 0 && unflushed.is_none() {
             return NextWork::Wait(Step::After(until_retry.min(until_freeing.unwrap_or(u64::MAX))));
         }
@@ -90,7 +95,7 @@ impl StoreWriter {
             wait.done.store(true, Ordering::Release);
         }
         if !state.waits.is_empty() {
-            state.garbage.check_at_us = 0;
+            state.schedule.garbage.check_at_us = 0;
         }
         if wait.is_some() || !state.up_to_date {
             // A wait does not cover later writes, so pick once more.
@@ -100,7 +105,7 @@ impl StoreWriter {
             return NextWork::Wait(Step::Worked);
         }
 
-        let may_check = state.closing_work.is_none() && self.may_have_garbage();
+        let may_check = state.schedule.closing.is_none() && self.may_have_garbage();
         let until_check = may_check.then(|| self.until_check_us(&state, now_us));
         let waits = [until_freeing, until_check];
         NextWork::Wait(waits.into_iter().flatten().min().map_or(Step::Idle, Step::After))
@@ -108,15 +113,16 @@ impl StoreWriter {
 
     /// Returns the time until the next check for garbage, which comes early if many values expire.
     fn until_check_us(&self, state: &CompactionState, now_us: u64) -> u64 {
-        let periodic = state.garbage.check_at_us.saturating_sub(now_us);
-        if state.garbage.headroom.is_none() {
+        let periodic = state.schedule.garbage.check_at_us.saturating_sub(now_us);
+        if state.schedule.garbage.headroom.is_none() {
             return periodic;
         }
         let horizon = self.reader.horizon();
-        if horizon.expired_by(SeqNo::ZERO) >= state.garbage.next_expiry_ms {
+        if horizon.expired_by(SeqNo::ZERO) >= state.schedule.garbage.next_expiry_ms {
             return 0;
         }
-        let until_expiry_ms = state.garbage.next_expiry_ms.saturating_sub(horizon.now_ms());
+        let until_expiry_ms =
+            state.schedule.garbage.next_expiry_ms.saturating_sub(horizon.now_ms());
         periodic.min(until_expiry_ms.saturating_mul(1000).max(POLL_US))
     }
 
@@ -141,24 +147,29 @@ impl StoreWriter {
         }
 
         // A waiting caller's jobs leave out the later writes, which could keep it waiting for ever.
-        let is_closing = state.closing_work.is_some();
+        let is_closing = state.schedule.closing.is_some();
         if let Some(upto) = state.waits.front().map(|wait| wait.upto) {
             let later = shape.levels[0].iter().take_while(|table| table.min_seqno > upto).count();
             shape.levels[0].drain(..later);
             let earlier = || shape.levels.iter().flatten().filter(|table| table.min_seqno <= upto);
-            state.garbage.plan.retain(|planned| earlier().any(|it| it.number == planned.number));
+            state
+                .schedule
+                .garbage
+                .plan
+                .retain(|planned| earlier().any(|it| it.number == planned.number));
             limits.is_awaited = !is_closing;
         } else if is_closing {
             return None;
         }
 
-        if let Some(job) = reclaim::next_job(&mut state.garbage.plan, &shape, limits.table_size)
+        if let Some(job) =
+            reclaim::next_job(&mut state.schedule.garbage.plan, &shape, limits.table_size)
             && self.admit(state, &shape, &job)
         {
             // The tombstones that hid this garbage become garbage themselves. A rough survey
             // finds them if they matter.
-            state.garbage.check_at_us = 0;
-            state.garbage.checked_upto = None;
+            state.schedule.garbage.check_at_us = 0;
+            state.schedule.garbage.checked_upto = None;
             return Some(Pick::Job(job));
         }
 
@@ -172,7 +183,8 @@ impl StoreWriter {
             !(middle_ms..half_ms).contains(&now_ms)
         };
         let strategy = self.reader.options.strategy;
-        let has_doubled = std::mem::take(&mut state.garbage.has_doubled) && state.waits.is_empty();
+        let has_doubled =
+            std::mem::take(&mut state.schedule.garbage.has_doubled) && state.waits.is_empty();
         if !has_doubled {
             if let Some(job) = picker::pick(strategy, &shape, &limits)
                 && self.admit(state, &shape, &job)
@@ -186,17 +198,17 @@ impl StoreWriter {
             }
         }
 
-        let may_have_garbage = self.may_have_garbage() || state.garbage.needs_flush;
-        let is_periodic = now_us >= state.garbage.check_at_us;
+        let may_have_garbage = self.may_have_garbage() || state.schedule.garbage.needs_flush;
+        let is_periodic = now_us >= state.schedule.garbage.check_at_us;
         let is_due =
             is_periodic || (state.waits.is_empty() && self.until_check_us(state, now_us) == 0);
         if has_doubled || (is_due && may_have_garbage) {
             if !is_periodic {
                 // Only a whole interval without writes counts as a pause.
-                state.garbage.checked_upto = None;
+                state.schedule.garbage.checked_upto = None;
             }
-            state.garbage.check_at_us = now_us + CHECK_INTERVAL_US;
-            state.garbage.smallest_size = Some(version.size());
+            state.schedule.garbage.check_at_us = now_us + CHECK_INTERVAL_US;
+            state.schedule.garbage.smallest_size = Some(version.size());
             return Some(Pick::CheckGarbage);
         }
         if is_closing || !self.reader.options.reclaims_space() || !strategy.moves_tables() {
@@ -207,7 +219,7 @@ impl StoreWriter {
 
     /// Returns whether a job may run. Only a closing handle has limits, and counts the job against them.
     fn admit(&self, state: &mut CompactionState, shape: &TreeShape<'_>, job: &Job) -> bool {
-        let Some(work) = &mut state.closing_work else { return true };
+        let Some(work) = &mut state.schedule.closing else { return true };
         let size = picker::merged_bytes(shape, job);
         // A merge that runs out of space would delete the retained WALs.
         let fits_on_disk = || size < self.free_space();
@@ -234,7 +246,7 @@ impl StoreWriter {
     /// cannot fill the disk between two checks.
     pub(super) fn note_size_after_job(&self) {
         let size = self.reader.superversion.load().version.size();
-        let garbage = &mut self.compactions.state.lock().garbage;
+        let garbage = &mut self.compactions.state.lock().schedule.garbage;
         let smallest = garbage.smallest_size.map_or(size, |smallest| smallest.min(size));
         garbage.smallest_size = Some(smallest);
         garbage.has_doubled = size / 2 > smallest;
@@ -270,7 +282,10 @@ impl StoreWriter {
         if let Some(job) = delete_only::pick(shape, &self.reader.picker_inputs()) {
             return Some(Pick::Job(job));
         }
-        let Some(plan) = &mut state.garbage.full_disk_plan else { return Some(Pick::CheckGarbage) };
+        let Freeing::Running { plan: saved_plan, .. } = &mut state.schedule.freeing else {
+            return None;
+        };
+        let Some(plan) = saved_plan else { return Some(Pick::CheckGarbage) };
         if plan.last()?.output_size() > self.free_space() {
             return None;
         }
@@ -278,7 +293,7 @@ impl StoreWriter {
         let job = reclaim::next_job(plan, shape, /* table_size */ 0)?;
         if plan.is_empty() {
             // The tombstones that hid this garbage become garbage themselves.
-            state.garbage.full_disk_plan = None;
+            *saved_plan = None;
         }
         Some(Pick::Job(job))
     }
