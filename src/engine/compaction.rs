@@ -1,7 +1,7 @@
 //! Compaction: merges SSTables, so that reads search fewer of them and space is reclaimed.
 //!
 //! The picker is a pure function: it takes the SSTable metadata of each level and returns one job.
-//! It also uses the surveys of `garbage`. The merge itself (`run`, `merge`,
+//! The `scheduler` decides which picker is asked, and uses the surveys of `garbage`. The merge itself (`run`, `merge`,
 //! `retention`) reads and writes SSTables without depending on a store. The compaction worker runs
 //! one job of an open store and installs its result with a single manifest edit.
 //!
@@ -19,6 +19,7 @@ pub(crate) mod neighbours;
 pub(crate) mod output_splitter;
 pub(crate) mod picker;
 pub mod run;
+pub(crate) mod scheduler;
 pub(crate) mod series;
 pub(crate) mod state;
 

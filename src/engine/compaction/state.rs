@@ -39,6 +39,27 @@ pub(crate) struct CompactionState {
     pub(crate) schedule: Schedule,
 }
 
+impl CompactionState {
+    /// Ends the oldest manual compaction.
+    pub(crate) fn end_manual(&mut self) {
+        if let Some(manual) = self.manual.pop_front() {
+            manual.done.store(true, Ordering::Release);
+        }
+    }
+
+    /// Ends the wait of the oldest caller.
+    pub(crate) fn end_wait(&mut self) {
+        if let Some(wait) = self.waits.pop_front() {
+            wait.done.store(true, Ordering::Release);
+        }
+        // The wait did not cover later writes, so jobs may still be due. The next caller needs its own check.
+        self.up_to_date = false;
+        if !self.waits.is_empty() {
+            self.schedule.garbage.check_at_us = 0;
+        }
+    }
+}
+
 /// Everything that the scheduler remembers from one decision to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {

@@ -4,7 +4,7 @@ pub(super) mod clock_sync;
 pub(super) mod compaction;
 pub(super) mod flush;
 mod garbage_check;
-pub(super) mod next_job;
+mod next_job;
 mod own_records;
 mod table_facts;
 pub(super) mod warm_up;

@@ -1,10 +1,10 @@
 //! Closes a store: flushes and compacts if that saves the next open much work, syncs, and writes
 //! the WAL's close frames.
 
-use super::background::next_job::CLOSING_RUNS_MAX;
 use super::full_disk::SPARE_SPACE;
 use super::writer::StoreWriter;
 use crate::engine::compaction::picker;
+use crate::engine::compaction::scheduler::CLOSING_RUNS_MAX;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::error::{Error, Result};
 use crate::runtime::probe::Probe;
