@@ -54,7 +54,7 @@ pub use node::{CommitFailure, Replica};
 pub use record::ShownEntry;
 pub use shared::{ClusterEvent, ClusterEventSink};
 pub use state_machine::{StateMachine, StoreSnapshot, last_proposal};
-pub(crate) use status::{CUT_OFF, DetailedStatus, MemberHealth};
+pub(crate) use status::{CUT_OFF, DetailedStatus, MemberHealth, RaftRole};
 pub use status::{ClusterStatus, MemberStatus};
 pub(crate) use timing::{ELECTION_TIMEOUT, check_election_timeout};
 pub(crate) use transport::server_name;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::atomic::Ordering;
 
+use openraft::ServerState;
 use serde::{Deserialize, Serialize};
 
 use super::fitness::Impairment;
@@ -70,6 +71,9 @@ pub(crate) struct DetailedStatus {
     pub(crate) applied: u64,
     pub(crate) members: Vec<DetailedMember>,
     pub(crate) free_number: u64,
+    /// The server's own role. Older servers do not report it.
+    #[serde(default)]
+    pub(crate) role: RaftRole,
     /// Whether the server has had no leader for longer than a failover takes.
     #[serde(default)]
     pub(crate) is_cut_off: bool,
@@ -88,6 +92,20 @@ pub(crate) struct DetailedStatus {
     /// The server's options that every member needs, with their values.
     #[serde(default)]
     pub(crate) shared_options: Vec<(String, String)>,
+}
+
+/// A server's role in its current term.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RaftRole {
+    /// The server won the election of its term. It keeps this role even without a quorum.
+    Leader,
+    Follower,
+    Candidate,
+    Learner,
+    #[default]
+    #[serde(other)]
+    Unknown,
 }
 
 /// A [`MemberStatus`] with the member's version and health.
@@ -231,6 +249,13 @@ impl NodeShared {
 
         let numbers = members.iter().map(|it| it.node).chain(applied.former.iter().copied());
         let free_number = numbers.fold(self.me.node, u64::max).saturating_add(1);
+        let role = match metrics.state {
+            ServerState::Leader => RaftRole::Leader,
+            ServerState::Follower => RaftRole::Follower,
+            ServerState::Candidate => RaftRole::Candidate,
+            ServerState::Learner => RaftRole::Learner,
+            ServerState::Shutdown => RaftRole::Unknown,
+        };
         Some(DetailedStatus {
             cluster: self.me.cluster.clone(),
             node: self.me.node,
@@ -241,6 +266,7 @@ impl NodeShared {
             applied: index(metrics.last_applied.as_ref()),
             members,
             free_number,
+            role,
             is_cut_off: observations.is_cut_off(),
             leader_changes: observations.leader_changes,
             proposals_failed: self.proposals_failed.load(Ordering::Relaxed),

@@ -88,6 +88,26 @@ fn the_demo_cluster_survives_the_loss_of_its_leader() {
     demo.demo.stop(home.path());
 }
 
+/// A paused server keeps its last status, which the web UI must not compare with the newer ones.
+#[test]
+fn the_demo_reports_roles_and_marks_an_outdated_status() {
+    let home = tempfile::tempdir().expect("a directory");
+    let mut demo = WatchedDemo::start(home.path());
+    demo.until("a leader and two followers", |state| {
+        let fresh = || servers(state).filter(|it| it["is_fresh"] == true);
+        let count = |role: &str| fresh().filter(|it| it["status"]["role"] == role).count();
+        (count("leader") == 1 && count("follower") == 2).then_some(())
+    });
+
+    demo.send_action(2, "pause");
+    let paused = demo.until("an outdated status", |state| {
+        let server = &state["servers"][1];
+        (server["is_fresh"] == false).then(|| server.clone())
+    });
+    assert_eq!(paused["status"]["node"], 2);
+    demo.demo.stop(home.path());
+}
+
 /// Even a paused server ends when the demo is killed.
 #[test]
 fn killing_the_demo_ends_all_its_servers() {
@@ -114,7 +134,7 @@ fn killing_the_demo_ends_all_its_servers() {
 }
 
 /// Checks in a browser that the web UI shows a write in slow motion and the leader, and explains
-/// what happens when the leader is killed.
+/// what happens when the leader is killed or partitioned.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_web_ui_shows_and_explains_a_cluster() {

@@ -1,8 +1,9 @@
 //! `cluster demo`: runs three servers and some writing clients, with a web UI that shows the
-//! servers and can kill, pause and disconnect them.
+//! servers and can kill, pause and partition them.
 
 mod load;
 mod status;
+mod trace;
 
 use std::io;
 use std::net::TcpListener;
@@ -29,7 +30,8 @@ use crate::runtime::processes::ProcessSignal;
 use crate::server::{RespClient, RespValue};
 use crate::web_ui::page::PageMode;
 use load::Load;
-use status::ServerMonitor;
+use status::ClusterMonitor;
+use trace::ServerTracer;
 
 const SERVERS: u64 = 3;
 
@@ -47,8 +49,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 struct ClusterDemo {
     cluster: LocalCluster,
     began: Instant,
-    /// The last known state of each server.
-    monitors: Vec<ServerMonitor>,
+    monitor: ClusterMonitor,
+    tracers: Vec<ServerTracer>,
     load: Load,
     is_over: AtomicBool,
     /// The directory of the stores; declared last, so that it is removed after the servers have stopped.
@@ -99,15 +101,17 @@ impl RunningDemo {
         let demo = Arc::new(ClusterDemo {
             cluster,
             began: waiting::now(),
-            monitors: (0..SERVERS).map(|_| ServerMonitor::default()).collect(),
+            monitor: ClusterMonitor::default(),
+            tracers: (0..SERVERS).map(|_| ServerTracer::default()).collect(),
             load: Load::new(),
             is_over: AtomicBool::new(false),
             _home: home,
         });
         let mut running =
             RunningDemo { web_server: None, demo: Arc::clone(&demo), threads: Vec::new() };
+        running.spawn(ClusterDemo::poll_servers)?;
         for number in 0..SERVERS {
-            running.spawn(move |demo| demo.poll_server(number))?;
+            running.spawn(move |demo| demo.trace_server(number))?;
         }
         for client in 0..load::CLIENTS {
             running.spawn(move |demo| demo.write(client))?;
@@ -189,7 +193,7 @@ impl ClusterDemo {
         match action {
             "kill" => self.cluster.kill(number),
             "start" => {
-                self.monitors[number as usize].set_isolated(false);
+                self.monitor.set_isolated(number, false);
                 self.cluster.restart(number)?;
             }
             "pause" => self.cluster.send_signal(number, ProcessSignal::Pause),
@@ -202,7 +206,7 @@ impl ClusterDemo {
                 if answer != RespValue::Word("OK".to_owned()) {
                     return Err(io::Error::other(format!("unexpected reply: {answer:?}")));
                 }
-                self.monitors[number as usize].set_isolated(is_isolated);
+                self.monitor.set_isolated(number, is_isolated);
             }
             _ => return Err(io::Error::other("unknown action")),
         }
@@ -211,10 +215,7 @@ impl ClusterDemo {
 
     /// The current state of servers and clients.
     fn state(&self) -> impl serde::Serialize + use<> {
-        let monitor = |(number, monitor): (u64, &ServerMonitor)| {
-            monitor.state(number + 1, self.cluster.condition(number))
-        };
-        let servers: Vec<_> = (0..).zip(&self.monitors).map(monitor).collect();
+        let servers = self.monitor.state(&self.cluster);
         let ms = self.began.elapsed().as_millis() as u64;
         fields!("cluster", ms, servers, load: self.load.state())
     }

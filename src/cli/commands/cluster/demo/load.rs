@@ -73,6 +73,8 @@ struct TracedWrite {
 #[derive(Debug)]
 struct PendingTrace {
     sent: Instant,
+    /// The positions of the followers that had acknowledged the entry when the leader replied.
+    followers: Vec<usize>,
     write: TracedWrite,
 }
 
@@ -154,8 +156,8 @@ impl ClusterDemo {
     fn trace_write(&self, caller: &mut RespClient) -> Option<PendingTrace> {
         let _alone = self.load.trace_lock.try_write_for(QUIET_MAX)?;
         let before = query_status(caller).filter(|it| it.leader == Some(it.node))?;
-        for monitor in &self.monitors {
-            monitor.start_fast_polling(TRACE_DURATION);
+        for tracer in &self.tracers {
+            tracer.start_fast_polling(TRACE_DURATION);
         }
         waiting::pause(TRACE_LEAD_TIME);
 
@@ -173,16 +175,21 @@ impl ClusterDemo {
             servers: Vec::new(),
         };
         let is_alone = (after.term, after.last) == (before.term, before.last + 1);
-        is_alone.then_some(PendingTrace { sent, write })
+        let followers =
+            after.members.iter().filter(|it| it.node != after.node && it.last >= Some(after.last));
+        let followers = followers.map(|it| it.node as usize - 1).collect();
+        is_alone.then_some(PendingTrace { sent, followers, write })
     }
 
     /// Collects the trace of a write. Call this after the leader's next message has told the
     /// followers that the write is committed.
-    fn finish_trace(&self, PendingTrace { sent, mut write }: PendingTrace) {
+    fn finish_trace(&self, PendingTrace { sent, followers, mut write }: PendingTrace) {
         let us = |at: Instant| at.saturating_duration_since(sent).as_micros() as u64;
-        let arrivals = self.monitors.iter().map(|it| it.arrivals(write.index).map(|at| at.map(us)));
+        let arrivals = self.tracers.iter().map(|it| it.arrivals(write.index).map(|at| at.map(us)));
         write.servers = arrivals.collect();
-        correct_leader_times(&mut write.servers, write.leader as usize - 1, write.answered_us);
+        let leader = write.leader as usize - 1;
+        correct_leader_times(&mut write.servers, leader, write.answered_us);
+        correct_quorum_time(&mut write.servers, leader, &followers);
         let writes = &mut self.load.stats.lock().writes;
         writes.truncate(SHOWN - 1);
         writes.push_front(write);
@@ -201,6 +208,16 @@ fn correct_leader_times(servers: &mut [[Option<u64>; 3]], leader: usize, answere
     servers[leader] = [Some(had), Some(committed), Some(applied)];
 }
 
+/// Corrects the time of the first follower's append, which polling may have observed late or missed.
+/// The leader of three servers commits an entry only after one follower has appended it.
+fn correct_quorum_time(servers: &mut [[Option<u64>; 3]], leader: usize, followers: &[usize]) {
+    let [_, Some(committed), _] = servers[leader] else { return };
+    let appended = followers.iter().map(|&it| (servers[it][0].unwrap_or(u64::MAX), it));
+    if let Some((at, first)) = appended.min() {
+        servers[first][0] = Some(at.min(committed));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -214,5 +231,13 @@ mod tests {
         correct_leader_times(&mut servers, 0, 1000);
         assert_eq!(servers[0], [Some(400), Some(950), Some(1000)]);
         assert_eq!(servers[1..], [[Some(400), Some(2500), Some(2600)], [None; 3]]);
+    }
+
+    /// Polling observed both followers' appends after the commit, so the earlier one is corrected.
+    #[test]
+    fn a_quorum_has_an_entry_before_it_is_committed() {
+        let mut servers = [[Some(500); 3], [Some(900); 3], [Some(700); 3]];
+        correct_quorum_time(&mut servers, 0, &[1, 2]);
+        assert_eq!(servers.map(|[appended, ..]| appended), [Some(500), Some(900), Some(500)]);
     }
 }
