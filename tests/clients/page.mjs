@@ -1,6 +1,7 @@
 // A visit to the page in a headless browser: `node page.mjs VISIT ADDRESS DIRECTORY`, with one of `visits`. Fails with what did
 // not happen, or with anything the browser complains of; leaves screenshots in the directory.
 
+import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import path from 'node:path';
 import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
@@ -63,6 +64,10 @@ const visits = {
     await until('a store', () => document.querySelectorAll('#scene .v').length > 15);
     if (address.startsWith('http')) await checkPicture();
     await click('#demo'); // nothing but what is asked here
+    for (const isShown of [false, true]) {
+      assert.equal(await page.$eval('#gauges', (e) => e.checkVisibility()), isShown);
+      await click('#show-gauges');
+    }
     await page.select('#speed', '4');
     await type('fig', '10');
     await click('#put');
@@ -123,6 +128,7 @@ const visits = {
   async watch() {
     await until('tables', () => document.querySelector('#scene .depth, #scene .bar.many'));
     if (await page.$eval('#put', (e) => e.checkVisibility())) throw new Error('a store in use can be changed');
+    assert(await page.$eval('#gauges', (e) => e.checkVisibility()), 'the gauges of a server are hidden');
     await until('gauges', () => /\d/.test(document.querySelector('[data-gauge=writes] b')?.textContent));
     report.draw_ms = await page.evaluate(async () => { // the whole picture, in each of a hundred frames
       const times = [];
@@ -174,19 +180,37 @@ const visits = {
 
   async cluster() {
     const happened = (words) => until(words, (it) => [...document.querySelectorAll('#news li')].some((e) => new RegExp(it).test(e.textContent)), words);
-    const leader = await until('a leader', () => document.querySelector('.server:has(.leads) [data-node]')?.dataset.node);
+    const leader = await until('a leader', () => document.querySelector('.server:has(.leader) [data-node]')?.dataset.node);
     await until('a write that all have', () => [...document.querySelectorAll('.server')].every((e) => e.querySelector('.entry.applied')));
     await until('a write in slow motion', () => document.getElementById('places').textContent.includes('slow motion'));
     await showAll('cluster');
-    const order = (words) => click(`[data-node="${leader}"] [data-order=${words}]:enabled`);
+    assert.match(await text('#store'), /Raft/);
+    assert.match(await text('.reach'), /^last index [\d,]+commit index [\d,]+/);
+    const order = (words, node = leader) => click(`[data-node="${node}"] [data-order=${words}]:enabled`);
     await order('kill');
-    await happened(`^${leader} is down. It was the leader`);
-    await happened('got a majority: it leads term');
+    await happened(`^Server ${leader} is down. It was the leader`);
+    await happened('became a candidate, .* leader for term');
     await happened('none is lost');
     await show('cluster-killed');
     await until('a button', (it) => document.querySelector(`[data-node="${it}"] [data-order=start]`), leader);
     await order('start');
-    await happened(`^${leader} has caught up`);
+    await happened(`^Server ${leader} has caught up`);
+
+    // A partitioned leader becomes stale, and its row keeps its font and wraps its text.
+    const next = await until('a leader', () => document.querySelector('.server:has(.leader) [data-node]')?.dataset.node);
+    const row = `.server:nth-child(${next})`;
+    const shows = (words) => until(words, (it, pattern) => new RegExp(pattern).test(document.querySelector(it).textContent), row, words);
+    const style = () => page.$eval(row, (e) => [getComputedStyle(e).fontFamily, getComputedStyle(e).whiteSpace]);
+    const before = await style();
+    await order('pull', next);
+    await shows('stale leader of term \\d+term \\d+; partitioned; no quorum.*Heal');
+    await happened(`^Server ${next} is a stale leader`);
+    assert.deepEqual(await style(), before);
+    await showAll('cluster-partitioned');
+    await order('plug', next);
+    await shows('follower of server \\dterm \\d+; in contact with the leader');
+    await order('pause', next);
+    await shows('is paused.*its last report.*Resume');
   },
 
   async film() {

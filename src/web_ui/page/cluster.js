@@ -1,7 +1,7 @@
 // Several servers and their logs, and what people do to them. Everything here was reported by the servers and by a client; only the
 // write in slow motion is shown slower than it was.
 
-import {News, isThere, leader, seconds} from './news.js';
+import {News, isCurrent, isThere, leader, seconds} from './news.js';
 import {count, fill, html, time} from './words.js';
 
 const $ = (id) => document.getElementById(id);
@@ -24,11 +24,11 @@ function stepsOf(w) {
   const steps = [], others = w.servers.flatMap(([has, , applied], i) => (i + 1 === w.leader ? [] : {node: i + 1, has, applied}));
   const [has, committed, applied] = w.servers[w.leader - 1], majority = Math.floor(w.servers.length / 2) + 1;
   const add = (us, node, reach, say) => us !== null && steps.push({us, node, reach, say});
-  add(has, w.leader, HAS, `${w.leader} leads. It writes ${w.text} into its log`);
-  for (const o of others) add(o.has, o.node, HAS, `${o.node} has it, too`);
-  add(committed, w.leader, COMMITTED, `${majority} of ${w.servers.length} have it on disk. That is a majority: it is committed, and no crash can undo it`);
-  add(Math.max(applied, committed), w.leader, APPLIED, `${w.leader} applies it to its store, and answers the client`);
-  for (const o of others) add(o.applied, o.node, APPLIED, `${o.node} learns that it is committed, and applies it to its own store`);
+  add(has, w.leader, HAS, `The leader, server ${w.leader}, appends the entry ${w.text} to its log`);
+  for (const o of others) add(o.has, o.node, HAS, `Follower ${o.node} has appended the entry`);
+  add(committed, w.leader, COMMITTED, `${majority} of ${w.servers.length} form a quorum (a majority), so the entry is committed, and no crash can undo it`);
+  add(Math.max(applied, committed), w.leader, APPLIED, 'The leader applies the entry to its store, and answers the client');
+  for (const o of others) add(o.applied, o.node, APPLIED, `Follower ${o.node} receives the new commit index, and applies the entry to its store`);
   return steps.sort((a, b) => a.us - b.us);
 }
 
@@ -65,40 +65,57 @@ function reachOf({node, status}, w) {
 
 // ── Drawing ──────────────────────────────────────────────────────────────────────────────────────
 
+/** Whether a member has replied to its leader within the last second. */
+const isInContact = (member) => (member.silent_ms ?? Infinity) <= 1000;
+
 /** A server's role, and which servers it is in contact with. */
-function who(s, lead) {
-  const {status, process} = s, isLeader = status?.leader === s.node;
-  if (process === 'down') return ['is down', ''];
-  if (process === 'starting') return ['is starting', ''];
-  if (process === 'paused') return ['is paused', ''];
-  if (!status) return ['', ''];
-  const silent = (m) => m.silent_ms === null || m.silent_ms === undefined || m.silent_ms > 1000;
-  const isLed = lead && isThere(lead) && !s.is_cut && status.leader === lead.node;
-  const role = isLeader ? (lead === s ? 'leads' : 'believes it leads') : isLed ? `follows ${lead.node}` : status.leader ? `misses ${status.leader}` : 'has no leader';
-  if (isLeader) {
-    const hears = status.members.filter((m) => m.node !== s.node && !silent(m)).map((m) => m.node);
-    return [role, hears.length ? `hears ${hears.join(' and ')}` : 'hears nobody'];
+function describe(s, lead) {
+  const {status, process} = s;
+  if (!isCurrent(s)) return {role: process === 'up' ? 'has not replied yet' : `is ${process}`, contact: 'showing its last report'};
+
+  if (status.role === 'leader') {
+    const role = s === lead ? 'leader' : `stale leader of term ${status.term}`;
+    const followers = status.members.filter((m) => m.node !== s.node && isInContact(m));
+    if (s.is_cut) return {role, contact: 'partitioned; no quorum'};
+    if (!followers.length) return {role, contact: 'no quorum'};
+    return {role, contact: `in contact with ${followers.length > 1 ? 'both followers' : `follower ${followers[0].node}`}`};
   }
-  const known = lead?.status.members.find((m) => m.node === s.node);
-  return [role, !known ? '' : silent(known) ? `${lead.node} has not heard it${known.silent_ms ? ` for ${seconds(known.silent_ms)}` : ''}` : `${lead.node} hears it`];
+
+  if (s.is_cut) return {role: status.role, contact: 'partitioned; leader unreachable'};
+  if (status.role === 'candidate') return {role: 'candidate', contact: 'asking for votes'};
+  if (!status.leader) return {role: status.role, contact: 'no known leader'};
+  if (status.leader !== lead?.node || !isThere(lead)) return {role: status.role, contact: 'leader unreachable'};
+
+  const role = `follower of server ${lead.node}`;
+  const member = lead.status.members.find((m) => m.node === s.node);
+  if (isInContact(member)) return {role, contact: 'in contact with the leader'};
+  return {role, contact: `no reply to the leader ${member.silent_ms ? `for ${seconds(member.silent_ms)}` : 'yet'}`};
 }
 
-function reachWords({status, process}, lead) {
+/** A server's last index and commit index, and a note if it lags. */
+function reachWords(s, lead) {
+  const {status} = s;
   if (!status) return html``;
-  const behind = lead ? lead.status.committed - status.committed : 0, open = status.last - status.committed;
-  const isStuck = process === 'up' && open > 0 && past.length > 8 && past.at(-8).committed[status.node] === status.committed;
-  const note = isStuck ? `${count(open, 'entry', 'entries')} not committed` : behind > 100 ? `${behind.toLocaleString('en')} behind` : status.applied < status.committed - 100 ? 'being applied' : 'all applied';
-  return html`<b>${status.last.toLocaleString('en')}</b>entries in its log,<br>${note}`;
+  return html`last index <b>${status.last.toLocaleString('en')}</b><br>commit index <b>${status.committed.toLocaleString('en')}</b><p>${lagWords(s, lead)}</p>`;
 }
 
-const ORDERS = [['kill', 'Kill', 'start', 'Start'], ['pause', 'Pause', 'continue', 'Go on'], ['pull', 'Pull cable', 'plug', 'Plug in']];
+function lagWords(s, lead) {
+  const {node, role, last, committed, applied} = s.status;
+  const isStuck = isCurrent(s) && role === 'leader' && last > committed && past.at(-8)?.committed[node] === committed;
+  if (isStuck) return `${count(last - committed, 'entry', 'entries')} uncommitted`;
+  const behind = lead ? lead.status.committed - committed : 0;
+  if (behind > 100) return `${count(behind, 'entry', 'entries')} behind`;
+  return isCurrent(s) && applied < committed - 100 ? 'applying entries' : '';
+}
+
+const ORDERS = [['kill', 'Kill', 'start', 'Start'], ['pause', 'Pause', 'continue', 'Resume'], ['pull', 'Partition', 'plug', 'Heal']];
 
 function drawServer(s, i, columns, lead) {
-  const row = $('rows').children[i], [name, , orders] = row.firstChild.children, [role, hears] = who(s, lead);
-  const kind = `server ${s.process} ${s.is_cut ? 'cut' : ''}`;
+  const row = $('rows').children[i], [name, , orders] = row.firstChild.children, {role, contact} = describe(s, lead);
+  const kind = `server ${s.process} ${s.is_cut ? 'partitioned' : ''}`;
   if (row.className !== kind) row.className = kind;
-  fill(name, html`Server ${s.node} <span class="${role === 'leads' ? role : ''}">${role}</span>`);
-  fill(name.nextSibling, html`${s.status && `term ${s.status.term}`}${hears && `, ${hears}`}`);
+  fill(name, html`Server ${s.node} <span class="${role === 'leader' ? role : ''}">${role}</span>`);
+  fill(name.nextSibling, html`${s.status && `term ${s.status.term}; ${contact}`}`);
   const isDown = s.process === 'down', isPaused = s.process === 'paused';
   [isDown, isPaused, s.is_cut].forEach((isDone, j) => {
     const button = orders.children[j], [order, words, back, backWords] = ORDERS[j], text = isDone ? backWords : words;
@@ -135,7 +152,7 @@ function drawStrip(strip, s, i, columns) {
 }
 
 function drawPlaces(columns) {
-  fill($('places'), html`${columns.map((w, i) => html`<span data-at="${i * COLUMN}">${isSlow() && w.index === film.write.index ? html`<b>${time(film.steps[film.shown - 1].us)}</b>slow motion` : html`<b>${w.index.toLocaleString('en')}</b>${columns[i - 1]?.term !== w.term && `term ${w.term}`}`}</span>`)}`);
+  fill($('places'), html`${columns.map((w, i) => html`<span data-at="${i * COLUMN}">${isSlow() && w.index === film.write.index ? html`slow motion<b>${time(film.steps[film.shown - 1].us)}</b>` : html`log index<b>${w.index.toLocaleString('en')}</b>${columns[i - 1]?.term !== w.term && `term ${w.term}`}`}</span>`)}`);
   for (const place of $('places').children) place.style.transform = `translateX(${place.dataset.at}px)`;
 }
 

@@ -433,6 +433,7 @@ $('calls').onclick = (event) => {
   goOn();
   player.take(store.again(player.current.slowest));
 };
+$('show-gauges').onclick = ({target}) => target.setAttribute('aria-expanded', target.getAttribute('aria-expanded') === 'false');
 $('gauges').onclick = (event) => {
   const gauge = event.target.closest('[data-gauge]');
   if (gauge) choose({gauge: gauge.dataset.gauge});

@@ -7,9 +7,16 @@ export const seconds = (ms) => `${(ms / 1000).toFixed(1)} s`;
 /** Whether the others can reach a server. */
 export const isThere = (s) => s.process === 'up' && !s.is_cut;
 
-/** The leader: of the servers that claim to lead, the one with the highest term. */
-export const leader = ({servers}) =>
-  servers.filter((s) => s.process === 'up' && s.status?.leader === s.node).reduce((best, s) => (best?.status.term > s.status.term ? best : s), null);
+/** Whether a server's status is current. A server that does not reply keeps its last status. */
+export const isCurrent = (s) => s.process === 'up' && s.is_fresh;
+
+const isLeader = (s) => isCurrent(s) && s.status.role === 'leader';
+
+/** The leader of the newest term that any server has reported, if that leader is running. */
+export function leader({servers}) {
+  const term = Math.max(...servers.map((s) => s.status?.term ?? 0));
+  return servers.findLast((s) => isLeader(s) && s.status.term === term);
+}
 
 export class News {
   #before = null;
@@ -17,7 +24,7 @@ export class News {
   #lead = {node: 0, term: 0};
   /** When the others lost a server, and how long its log was then. */
   #lost = new Map();
-  #mistaken = 0;
+  #staleTerm = 0;
 
   /** What has happened since the last call. */
   tell(now) {
@@ -33,17 +40,17 @@ export class News {
     if (isThere(was) && !isThere(s)) this.#lost.set(s.node, {ms: now.ms, last: was.status?.last ?? 0});
     const n = s.node, isUp = s.process === 'up', end = this.#consequence(s, now), told = [];
     if (was.process !== s.process) {
-      if (s.process === 'down') told.push(`${n} is down. ${end}`);
-      else if (s.process === 'paused') told.push(`${n} is paused, and does not know it. ${end}`);
-      else if (isUp && was.process === 'paused') told.push(`${n} continues as if nothing had happened.`);
-      else if (isUp) told.push(`${n} is up again, with everything that is on its disk.`);
+      if (s.process === 'down') told.push(`Server ${n} is down. ${end}`);
+      else if (s.process === 'paused') told.push(`Server ${n} is paused: its process is frozen. ${end}`);
+      else if (isUp && was.process === 'paused') told.push(`Server ${n} has resumed where it was paused.`);
+      else if (isUp) told.push(`Server ${n} is up again, with everything that is on its disk.`);
     }
-    if (isUp && was.is_cut !== s.is_cut) told.push(s.is_cut ? `${n} is unplugged: it runs, but no other server can reach it. ${end}` : `${n} is plugged in again.`);
+    if (isUp && was.is_cut !== s.is_cut) told.push(s.is_cut ? `Server ${n} is partitioned: it runs, but no other server can reach it. ${end}` : `The partition of server ${n} has healed.`);
     const lead = leader(now), lost = this.#lost.get(n);
-    if (lost && isThere(s) && lead && isThere(lead) && s.status.term === lead.status.term && s.status.applied >= lead.status.applied - 50) {
+    if (lost && isThere(s) && isCurrent(s) && lead && isThere(lead) && s.status.term === lead.status.term && s.status.applied >= lead.status.applied - 50) {
       this.#lost.delete(n);
       const missed = s.status.last - lost.last;
-      if (missed > 0 && s !== lead) told.push(`${n} has caught up: ${lead.node} has sent it ${count(missed, 'entry', 'entries')} that it had missed.`);
+      if (missed > 0 && s !== lead) told.push(`Server ${n} has caught up: the leader has sent it ${count(missed, 'entry', 'entries')} that it had missed.`);
     }
     return told;
   }
@@ -51,8 +58,8 @@ export class News {
   /** What it means that the others cannot reach a server. */
   #consequence(s, {servers}) {
     const there = servers.filter(isThere).length;
-    if (there * 2 <= servers.length) return `${there || 'None'} of ${servers.length} can be reached: that is not a majority, so nothing is written until another one is back.`;
-    return s.node === this.#lead.node ? 'It was the leader: the others will notice, and elect another one.' : `${there} of ${servers.length} are a majority, so writes continue.`;
+    if (there * 2 <= servers.length) return `${there || 'None'} of ${servers.length} can be reached: that is not a quorum (a majority), so nothing can be committed.`;
+    return s.node === this.#lead.node ? 'It was the leader, so the followers will time out and hold an election.' : `${there} of ${servers.length} form a quorum (a majority), so writes continue.`;
   }
 
   #leads(now) {
@@ -61,15 +68,16 @@ export class News {
     const {node, status: {term}} = lead;
     if (term > old.term) {
       const lost = this.#lost.get(old.node);
+      const elected = `became a candidate, and a quorum's votes elected it leader for term ${term}.`;
       this.#lead = {node, term};
-      if (!old.term) told.push(`${node} leads: it tells the others what to write into their logs.`);
-      else if (lost && old.node !== node) told.push(`${old.node} was gone for ${seconds(now.ms - lost.ms)}, so ${node} asked for votes and got a majority: it leads term ${term}.`);
-      else told.push(`${node} asked for votes and got a majority: it leads term ${term}.`);
+      if (!old.term) told.push(`Server ${node} is the leader: it replicates its log to the followers.`);
+      else if (lost && old.node !== node) told.push(`After ${seconds(now.ms - lost.ms)} without server ${old.node}, server ${node} ${elected}`);
+      else told.push(`Server ${node} ${elected}`);
     }
-    const mistaken = now.servers.find((s) => s.process === 'up' && s.status?.leader === s.node && s.status.term < term);
-    if (mistaken && this.#mistaken < mistaken.status.term) {
-      this.#mistaken = mistaken.status.term;
-      told.push(`${mistaken.node} believes that it still leads. But it cannot reach a majority, so it can commit nothing.`);
+    const stale = now.servers.find((s) => isLeader(s) && s.status.term < term);
+    if (stale && this.#staleTerm < stale.status.term) {
+      this.#staleTerm = stale.status.term;
+      told.push(`Server ${stale.node} is a stale leader: it has missed the start of term ${term}. Without a quorum, it can commit nothing.`);
     }
     return told;
   }
