@@ -12,7 +12,7 @@ pub(crate) struct ClusterArgs {
 /// The subcommands of `cluster`. `--db` names the store of any running server in the cluster.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum ClusterVerb {
-    /// Run three servers with a web UI where you can kill, pause and disconnect them
+    /// Run three servers with a web UI where you can kill, pause and partition them
     Demo(DemoServerArgs),
     /// Show the members, the leader and each member's health; exit with 1 if there is no leader
     Status {
