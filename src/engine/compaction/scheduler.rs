@@ -319,3 +319,6 @@ fn begin_check(garbage: &mut GarbageState, seen: &Observed<'_>) -> Decision {
 fn earliest(first: Option<u64>, second: Option<u64>) -> Option<u64> {
     first.into_iter().chain(second).min()
 }
+
+#[cfg(test)]
+mod tests;
