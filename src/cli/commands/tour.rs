@@ -82,9 +82,10 @@ pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> CliRes
 fn wal(guide: &mut Guide<'_>) -> CliResult<()> {
     guide.title("A write goes to a log first")?;
     guide.say(
-        "BeachDB stores keys and their values in a directory, called a store. This tour follows two \
-         keys, tide and crab, through the store's files. The store first appends each write to the \
-         end of one file, the write-ahead log (WAL). An append is quick, and cannot harm older data.",
+        "BeachDB stores keys and their values in a directory, called a store. The variable \
+         BEACH_DB names it. This tour follows two keys, tide and crab, through the store's files. \
+         The store first appends each write to the end of one file, the write-ahead log (WAL). An \
+         append is quick, and cannot harm older data.",
     )?;
     guide.show(&format!("export BEACH_DB={}", quote(guide.store)), "")?;
     guide.run("beach put tide low")?;
@@ -100,8 +101,9 @@ fn power_loss(guide: &mut Guide<'_>) -> CliResult {
     guide.title("fsync makes a write survive a power loss")?;
     guide.say(
         "Bytes that a program writes to a file first wait in the operating system's memory. The \
-         system call fsync forces them to the disk. The tour now makes the same write twice on a \
-         simulated disk, and simulates a power loss after it. The first put skips the fsync:",
+         system call fsync forces them to the disk. The tour now makes the same write twice, in a \
+         separate store on a simulated disk, and simulates a power loss after it. The first put \
+         skips the fsync:",
     )?;
     show_power_loss(guide, "beach put gull hungry --no-sync", Durability::Buffered)?;
     guide.say("The put had succeeded, but its bytes never reached the disk. Now with fsync:")?;
@@ -137,16 +139,17 @@ fn flush(guide: &mut Guide<'_>) -> CliResult<()> {
     guide.title("The memtable becomes an SSTable")?;
     guide.say(
         "A log is slow to search, so the store also keeps its recent writes in the memtable, a \
-         sorted table in memory. Whenever a program opens the store, it rebuilds the memtable from \
-         the WAL. When the memtable is full, a flush saves it as an SSTable (sorted string table), \
+         sorted table in memory. Each beach command rebuilds the memtable from the WAL when it \
+         starts. When the memtable is full, a flush saves it as an SSTable (sorted string table), \
          a sorted file that never changes. You can also ask for a flush:",
     )?;
     guide.run("beach flush")?;
     guide.run("beach-sstDump --entries")?;
     guide.say(
         "crab now comes before tide, so a read can find a key without reading the whole file. The \
-         old WAL is no longer needed. SSTables are grouped into levels, and a new one usually \
-         begins in level 0 (L0).",
+         store has begun a new WAL, and no longer needs the old one. SSTables lie in levels from \
+         L0 to L6. A read searches L0 first, so the newest version of a key must lie above its \
+         older ones.",
     )
 }
 
@@ -175,7 +178,8 @@ fn compaction(guide: &mut Guide<'_>) -> CliResult<()> {
         "Each flush adds an SSTable that reads must check, and hidden values waste space. A \
          compaction merges SSTables into new ones in a deeper level, and leaves out the entries \
          that no read can see. The store does that by itself in the background, but you can ask \
-         for it too. The option keeps the list of old files for the next step.",
+         for it too. With --keep-history, the store still remembers the old files in the next \
+         step.",
     )?;
     guide.run("beach compact --keep-history")?;
     guide.run("beach-sstDump --entries")?;
@@ -189,8 +193,9 @@ fn manifest(guide: &mut Guide<'_>) -> CliResult<()> {
     guide.title("The manifest lists the files")?;
     guide.say(
         "The manifest is a log of the files that have joined or left the store. After a crash, it \
-         says which files count, so a half-written SSTable does no harm. \"rotate\" means that the \
-         store began a new WAL.",
+         says which files count, so a half-written SSTable does no harm. Each row is one change, \
+         and \"rotate\" means that the store began a new WAL. The \"tree\" is the set of SSTables \
+         in their levels.",
     )?;
     guide.run("beach-manifest --quiet")
 }
@@ -208,7 +213,7 @@ fn load(guide: &mut Guide<'_>) -> CliResult<()> {
     guide.run("beach flush")?;
     guide.run("beach get 1F3D6")?;
     guide.run("beach-sstDump --quiet")?;
-    guide.say("No older SSTable has keys in this range, so the new one went straight to L6.")?;
+    guide.say("The new SSTable has no older versions to hide, so it went straight to L6.")?;
 
     if guide.out.is_json() {
         let db = Db::open(guide.work_dir.join(guide.store))?;
@@ -230,16 +235,17 @@ fn character_names() -> String {
 }
 
 fn kill(guide: &mut Guide<'_>) -> CliResult {
-    guide.title("A killed process loses nothing")?;
+    guide.title("Acknowledged writes survive a kill")?;
     guide.say(&format!(
-        "The tour now sends puts to a second process, which acknowledges each one after its fsync. \
-         After {ACKED} acknowledgments, the tour ends that process with a real kill -9. Its \
-         memtable is lost, but the next command rebuilds it from the WAL. That is called recovery."
+        "The tour now starts a second process, and sends it puts of the keys crash:0000, \
+         crash:0001 and so on. After it has acknowledged {ACKED} of them, the tour ends it with a \
+         real kill -9. Its memtable is lost, but the next command rebuilds it from the WAL, and \
+         counts the keys. That is called recovery."
     ))?;
 
     let store = guide.work_dir.join(guide.store);
     writer::write_and_kill(&store, ACKED, &guide.shutdown)?;
-    let event = format!("-- killed after {ACKED} acknowledged puts, from crash:0000 on --");
+    let event = format!("-- killed after {ACKED} acknowledged puts --");
     guide.show("beach apply --ack", &event)?;
     guide.run("beach scan --prefix crash:00 --count")?;
 
@@ -250,7 +256,11 @@ fn kill(guide: &mut Guide<'_>) -> CliResult {
         guide.say("ACKNOWLEDGED WRITES ARE MISSING")?;
         return Ok(Status::Damage);
     }
-    guide.say("Every acknowledged write is there.")?;
+    guide.say(
+        "Every acknowledged write is there. A kill would have spared them even without fsync, \
+         because the operating system keeps running and still writes its memory to the disk. Only \
+         a power loss needs the fsync.",
+    )?;
     Ok(Status::Done)
 }
 
@@ -268,7 +278,10 @@ fn flipped_bit(guide: &mut Guide<'_>) -> CliResult {
         guide.say("A FLIPPED BIT WENT UNNOTICED")?;
         return Ok(Status::Damage);
     }
-    guide.say("The store reports the file and the place, instead of giving a wrong answer.")?;
+    guide.say(
+        "The stored checksum no longer matches, so the store names the file and the position in \
+         it, instead of giving a wrong answer.",
+    )?;
     Ok(Status::Done)
 }
 
