@@ -89,7 +89,8 @@ enum Mode<'s> {
     Awaited { upto: SeqNo },
     /// The handle closes. It runs jobs only while `close` waits for them, and only a limited amount.
     Closing { upto: Option<SeqNo>, work: &'s mut ClosingWork },
-    /// The disk was full, so only work that frees space runs.
+    /// An attempt to free a full disk is in progress, so only work that frees space runs. Its `plan`
+    /// is `None` until a survey has made one. `write::full_disk` requests and ends the attempts.
     Freeing { plan: &'s mut Option<Vec<TableSample>> },
 }
 
@@ -182,10 +183,12 @@ impl<'s> Mode<'s> {
 }
 
 impl ClosingWork {
-    /// Counts a job against the limits of a closing handle, and returns whether it may run.
+    /// Counts a job against the limits of a closing handle, and returns whether it may run. A refused
+    /// job counts too, and is left to the next handle.
     fn admit(&mut self, job: &Job, seen: &Observed<'_>) -> bool {
         let size = picker::merged_bytes(&seen.shape, job);
-        // A merge that runs out of space would delete the retained WALs.
+        // A job that runs out of space makes the store delete its retained WALs to get more. Only a
+        // reclaiming job is worth that risk, because it frees space.
         let fits_on_disk = size < seen.free_space;
 
         if job.is_reclaiming() || job.cause == Cause::SmallTables {
@@ -207,17 +210,20 @@ impl ClosingWork {
     }
 }
 
-/// Picks the work that frees space on a full disk. The jobs that need no space come first.
+/// Picks the work that frees space on a full disk, or returns `None` if the attempt is over. The jobs
+/// that need no space come first.
 fn pick_on_full_disk(plan: &mut Option<Vec<TableSample>>, seen: &Observed<'_>) -> Option<Pick> {
     if let Some(job) = delete_only::pick(&seen.shape, &seen.limits) {
         return Some(Pick::Job(job));
     }
     let Some(tables) = plan else { return Some(Pick::CheckGarbage) };
     // The last SSTable of the plan needs the least space.
-    if tables.last()?.output_size() > seen.free_space {
+    let has_room = tables.last().is_some_and(|next| next.output_size() <= seen.free_space);
+    if !has_room {
         return None;
     }
 
+    // Without a size for its output, the job takes no neighbours, which would need more space.
     let job = reclaim::next_job(tables, &seen.shape, /* table_size */ 0)?;
     if tables.is_empty() {
         // The tombstones that hid this garbage become garbage themselves.
