@@ -100,7 +100,7 @@ impl Options {
             table_size: default_table_size(memory_size),
             bloom_bits: WriterOptions::default().filter_bits_per_key,
             filters: true,
-            manifest_size: 1 << 20,
+            manifest_size: 64 << 10,
             log_size: 64 << 10,
             default_old_logs_size: MEMORY_SIZE / 4,
             level_unit: None,
@@ -268,7 +268,7 @@ impl Options {
     }
 
     /// The manifest size, in bytes, at which a new manifest is started. This happens only if half
-    /// of the current manifest is obsolete. Default 1 MiB.
+    /// of the current manifest is obsolete. Default 64 KiB.
     ///
     /// With a smaller size, opening the store reads less, but the manifest is rewritten more often.
     #[must_use]

@@ -1,9 +1,11 @@
 //! Manifests that cannot be written, and manifests that are too long.
 
+use std::sync::Arc;
+
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::fault::{FaultError, FaultVfs, OpKind};
 use beachdb::vfs::sim::SimVfs;
-use beachdb::{Durability, Strategy};
+use beachdb::{Durability, Options, Strategy};
 
 use super::{always, count_files, put};
 use crate::engine::history::{DIR, tiny};
@@ -44,4 +46,23 @@ fn a_tree_larger_than_the_limit_is_not_written_with_each_edit() {
     assert_eq!(db.tables().len(), 200);
     let manifests = count_files(&sim, "MANIFEST");
     assert!((3..40).contains(&manifests), "{manifests} manifests");
+}
+
+/// Every open replays the live manifest, so its size must not grow with the store's age.
+#[test]
+fn the_manifest_of_a_small_old_store_stays_small() {
+    let sim = SimVfs::new();
+    let runtime = InlineRuntime::new(1);
+    let options = Options::new().vfs(Arc::new(sim.clone())).runtime(Arc::new(runtime.clone()));
+    let db = options.old_logs_size(0).open(DIR).expect("a store");
+    for n in 0..500 {
+        put(&db, &format!("key{}", n % 30), 10, Durability::Buffered).expect("put");
+        db.flush().expect("flush");
+        runtime.run_until_idle();
+    }
+
+    let files = sim.dump();
+    let manifests = files.iter().filter(|(path, _)| path.to_string_lossy().contains("MANIFEST"));
+    let sizes: Vec<usize> = manifests.map(|(_, bytes)| bytes.len()).collect();
+    assert!(sizes.len() > 1 && sizes.iter().all(|size| *size < 66 << 10), "{sizes:?}");
 }
