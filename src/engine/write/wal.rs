@@ -188,10 +188,13 @@ impl Wal {
         }
 
         let needed = self.writer.end() + size + TAIL_ROOM;
-        let fill = self.fill();
-        let step = match fill {
-            Fill::Zeros => self.files.within_free_space(self.meta.size.min(ZEROS_STEP_MAX)),
-            Fill::Reserve => self.files.log_growth(self.meta.size),
+        let (fill, step) = match self.fill() {
+            // A large write would overwrite the zeros at once. The next small write adds its own.
+            Fill::Zeros if size >= BYTES_PER_SYNC => (Fill::Reserve, 0),
+            Fill::Zeros => {
+                (Fill::Zeros, self.files.within_free_space(self.meta.size.min(ZEROS_STEP_MAX)))
+            }
+            Fill::Reserve => (Fill::Reserve, self.files.log_growth(self.meta.size)),
         };
         let target_size = needed.max(self.meta.size + step).next_multiple_of(4096);
 
@@ -483,5 +486,35 @@ impl Wal {
         // Rule 2: each copy makes corruption of the other copy detectable.
         self.writer.push(FrameKind::Close, self.synced_upto, &[&close.encode()]);
         self.write_if_there_is_space()
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use crate::Db;
+
+    /// Returns the bytes that this thread has passed to `write` and its relatives.
+    #[expect(clippy::disallowed_methods, reason = "this file is not part of a store")]
+    fn bytes_written() -> Option<u64> {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").ok()?;
+        counters.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok())
+    }
+
+    /// The small durable writes make the WAL fill its new space with zeros.
+    #[test]
+    fn a_large_put_after_small_ones_is_written_once() -> crate::Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path())?;
+        for size in [100_000, 3_000_000] {
+            for _ in 0..5 {
+                db.put("status", "building")?;
+            }
+
+            let before = bytes_written();
+            db.put("artifact", vec![7; size as usize])?;
+            let written = bytes_written().zip(before).map(|(after, before)| after - before);
+            assert!(written.is_none_or(|written| written <= size + size / 10), "{written:?}");
+        }
+        Ok(())
     }
 }
