@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::ops::Bound;
 
 use crate::cli::args::{KeyFilterArgs, RangeArgs};
-use crate::cli::{Args, CliResult, Common, Decoder, Output};
+use crate::cli::{Args, CliResult, CommandError, Common, Decoder, Output};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
 use crate::text::glob;
@@ -128,7 +128,20 @@ pub(crate) fn listing(range: &KeyRange, count: usize, is_reverse: bool) -> Listi
 
 /// Whether the range can contain no key.
 pub(crate) fn is_empty(range: &KeyRange) -> bool {
-    matches!((&range.from, &range.to), (Some(from), Some(to)) if from >= to)
+    let from = range.from.as_deref().unwrap_or_default();
+    range.to.as_deref().is_some_and(|to| from >= to)
+}
+
+/// Fails if one of these options is empty. A command that changes data calls this, because an empty
+/// option usually comes from an unset variable, and would select every key or none.
+pub(crate) fn refuse_empty(options: [(&str, &Option<OsString>); 3]) -> CliResult<()> {
+    for (name, argument) in options {
+        if argument.as_ref().is_some_and(|it| it.is_empty()) {
+            let what = format!("{name} is empty, which would select every key or none");
+            return Err(CommandError::Usage(what));
+        }
+    }
+    Ok(())
 }
 
 /// Whether an SSTable may hold a key in the range.
@@ -174,6 +187,7 @@ mod tests {
 
         assert!(is_empty(&range(&["--from", "b", "--to", "a"])));
         assert!(is_empty(&range(&["--from", "a", "--to", "a"])));
+        assert!(is_empty(&range(&["--to", ""])));
         assert!(is_empty(&range(&["--prefix", "a", "--to", "a"])));
 
         assert_eq!(

@@ -15,6 +15,11 @@ pub(super) fn changes(
     follow: bool,
     out: &mut Output,
 ) -> CliResult {
+    // The feed's present is its last durable write, which must include all acknowledged ones.
+    if since == Some("now") {
+        request_sync(args)?;
+    }
+
     // Drop the store handle immediately. Otherwise its open SSTables would keep using disk space
     // after they are deleted.
     let mut feed = store::read(args, out, |db| ChangeLines::since(&db, since))?;

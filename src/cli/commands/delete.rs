@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 
 use super::kv::{self, end_conditional, key_to_write};
-use crate::cli::args::DelArgs;
+use crate::cli::args::{DelArgs, RangeArgs};
 use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
@@ -99,11 +99,8 @@ impl Selection {
             return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
         }
 
-        let ends = [&options.prefix, &options.range.from, &options.range.to];
-        if ends.into_iter().flatten().any(|end| end.is_empty()) {
-            let what = "--prefix, --from or --to is empty, which would select every key or none";
-            return Err(CommandError::Usage(what.to_owned()));
-        }
+        let RangeArgs { from, to } = &options.range;
+        range::refuse_empty([("--prefix", &options.prefix), ("--from", from), ("--to", to)])?;
         let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
         let range = Some(range).filter(|range| *range != KeyRange::default());
         Ok(Selection { keys, old, range, pattern: None })

@@ -210,6 +210,9 @@ fn keys(args: &Args, options: &RewindArgs, pattern: Option<&[u8]>) -> CliResult<
     if let Some(key) = &options.key {
         return Ok(KeyRange::key(&args.common.decode("KEY", key)?));
     }
+    let RewindArgs { prefix, from, to_key, .. } = options;
+    range::refuse_empty([("--prefix", prefix), ("--from", from), ("--to-key", to_key)])?;
+
     let to = options.to_key.as_ref().map(|to| args.common.decode("--to-key", to)).transpose()?;
     let start = RangeArgs { from: options.from.clone(), to: None };
     let keys = range::of(&args.common, &start, options.prefix.as_ref())?;

@@ -25,6 +25,18 @@ struct Scope {
     keeps_history: bool,
 }
 
+impl Scope {
+    /// Whether no key is selected, so that the command must change nothing.
+    fn is_empty(&self) -> bool {
+        self.range.as_ref().is_some_and(range::is_empty)
+    }
+
+    /// Whether the compaction ends an undo that is still possible.
+    fn ends_undo(&self) -> bool {
+        !self.keeps_history && !self.is_empty()
+    }
+}
+
 /// The side effect of a compaction that the command must mention.
 struct Compacted {
     has_ended_undo: bool,
@@ -112,14 +124,13 @@ fn compact_scope(
         Some(range) => range::in_keyspace(store::existing_keyspace(args, &db)?, range.clone()),
         None => KeyRange::default(),
     };
-    let has_ended_undo =
-        !scope.keeps_history && !range::is_empty(&range) && db.undo_room().is_some();
+    let has_ended_undo = scope.ends_undo() && db.undo_room().is_some();
 
     // From here on, a signal cancels the running compaction and closes the store cleanly.
     let shutdown = ShutdownGuard::begin();
     let before = lsm::total(&db.tables());
     let flushed = db.stats().memtable_entries;
-    if !range::is_empty(&range) {
+    if !scope.is_empty() {
         let db: &Db = &db;
         let work = || {
             if scope.keeps_history {
@@ -149,9 +160,14 @@ fn compact_via_server(args: &Args, scope: &Scope, out: &mut Output) -> CliResult
     let read_totals =
         |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
     let (before, flushed) = store::read(args, out, read_totals)?;
+    if scope.is_empty() {
+        // The server would take an empty end for a missing one.
+        print(&before, &before, flushed, [0; 6], out)?;
+        return Ok(Compacted { has_ended_undo: false });
+    }
 
     let has_open_undo = RemoteStore::has_open_undo(args)?;
-    let has_ended_undo = has_open_undo && !scope.keeps_history;
+    let has_ended_undo = scope.ends_undo() && has_open_undo;
 
     let mut words = Vec::new();
     if let Some(KeyRange { from, to }) = &scope.range {
