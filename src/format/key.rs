@@ -94,6 +94,11 @@ pub(crate) fn key_successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
+/// Whether `from` is the only key before `to`, which is then its successor.
+pub(crate) fn is_one_key(from: &[u8], to: &[u8]) -> bool {
+    to.strip_suffix(&[0]) == Some(from)
+}
+
 /// Returns the shortest user key that is greater than `last` and less than `next`. Returns `None`
 /// if no such key is shorter than `last`.
 #[must_use]

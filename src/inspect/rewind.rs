@@ -32,6 +32,7 @@ use super::versions::{KeyRange, Progress, Versions};
 use super::view::StoreView;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
+use crate::format::key::is_one_key;
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
 use copies::OwnFiles;
@@ -165,11 +166,15 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     let tree_history = TreeHistory::read(&history, store.edits)?;
     let logs = TrustedLogs::read(vfs, view, log_history, &tree_history, &query.range)?;
 
-    let (early, late) = query.upto;
-    let late = late.min(logs.last).max(early);
+    let (mut early, late) = query.upto;
+    let mut late = late.min(logs.last).max(early);
     if early > logs.last {
         let what = format!("seqno {early} does not exist yet; the last seqno is {}", logs.last);
         return Err(Error::InvalidArgument(what).into());
+    }
+    if early == late && is_undo_marker(early, &store, &logs, &tree_history) {
+        early = SeqNo(early.0 - 1);
+        late = early;
     }
 
     let own = OwnFiles {
@@ -213,11 +218,21 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     Ok(Rewound { totals, replaces_values: rewinder.replaces_values })
 }
 
+/// Whether an operation is the range delete of one key with which a batch gets its undo point. The
+/// batch's first real write has the next seqno, so the state before that write is the state before
+/// the marker.
+fn is_undo_marker(seqno: SeqNo, store: &TableSet, logs: &TrustedLogs, trees: &TreeHistory) -> bool {
+    let is_committed_state = logs.final_range_deletes.contains(&seqno)
+        || trees.ingests.iter().any(|(ingested_at, _)| *ingested_at == seqno);
+    let mut tombstones = logs.tombstones.iter().chain(store.tombstones());
+    !is_committed_state && tombstones.any(|it| it.seqno == seqno && is_one_key(&it.from, &it.to))
+}
+
 /// Returns the key of a range that can hold only one key.
 fn only_key(range: &KeyRange) -> Option<&[u8]> {
     let from = range.from.as_deref()?;
     let to = range.to.as_deref()?;
-    (to.strip_suffix(b"\0") == Some(from)).then_some(from)
+    is_one_key(from, to).then_some(from)
 }
 
 /// The corruption in the store's live WALs.

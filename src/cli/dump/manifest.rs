@@ -228,6 +228,11 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     if let Some(view) = &edits.view {
         view.end(dump.out)?;
     }
+    let range = &args.select.keys.range;
+    if edits.filter.selected == 0 && (range.from.is_some() || range.to.is_some()) {
+        dump.out.flush_stdout()?;
+        dump.out.hint("--from and --to select keys; for times, use --since and --until");
+    }
     selection.warn_if_keyspace_is_unknown(dump.out)?;
     dump.end(fields!(..counts: edits.counts, shown: edits.filter.shown()))
 }

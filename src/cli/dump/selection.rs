@@ -8,6 +8,7 @@ use crate::Keyspace;
 use crate::cli::args::{OpKind, SelectArgs};
 use crate::cli::range::{self, KeyFilter};
 use crate::cli::{CliResult, CommandError, Common, Output, view};
+use crate::format::key::is_one_key;
 use crate::inspect::foreign::journal::{ForeignKind, ForeignState};
 use crate::inspect::foreign::keyspace_of_family;
 use crate::inspect::selection::KeySelection;
@@ -131,8 +132,12 @@ impl Selection {
         self.filter.range.contains(key) && self.filter.matches(key)
     }
 
-    /// Whether the selection overlaps the user keys from `first` to just before `end`.
+    /// Whether the selection overlaps the user keys from `first` to just before `end`. A pattern
+    /// is applied only to a range of one key.
     pub(super) fn overlaps(&self, first: &[u8], end: Option<&[u8]>) -> bool {
+        if end.is_some_and(|end| is_one_key(first, end)) {
+            return self.has_key(first);
+        }
         KeySelection { keyspace: None, range: &self.filter.range }.overlaps(first, end)
     }
 

@@ -6,7 +6,7 @@
 //!
 //! The retained SSTables of an ingest count as its WAL, if the manifests record that ingest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::gaps::TreeHistory;
@@ -32,6 +32,8 @@ pub(super) struct TrustedLogs {
     pub(super) ingested: Vec<StoreTable>,
     /// The WALs' range tombstones that overlap the queried keys.
     pub(super) tombstones: Vec<RangeTombstone>,
+    /// The sequence numbers of the range deletes that end their batches.
+    pub(super) final_range_deletes: BTreeSet<SeqNo>,
     /// The store's last operation. Operations that a writer adds later are ignored.
     pub(super) last: SeqNo,
     /// The corruption in live WALs. Corruption in a retained WAL is not listed. Such a WAL is
@@ -145,11 +147,13 @@ impl TrustedLogs {
                 is_broken |= log.is_live && payload.first > self.last.plus(1);
             }
 
+            let mut final_range_delete = None;
             for (seqno, op) in frame.content.ops().filter(|(seqno, _)| !is_broken && *seqno <= upto)
             {
                 run = Some((run.map_or(seqno, |(first, _)| first), seqno));
                 end = frame.offset + frame.size;
                 self.last = self.last.max(seqno);
+                final_range_delete = matches!(op, Op::DeleteRange { .. }).then_some(seqno);
                 if let Op::DeleteRange { from, to } = op {
                     let found = RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno };
                     if touches(range, &found) {
@@ -157,6 +161,7 @@ impl TrustedLogs {
                     }
                 }
             }
+            self.final_range_deletes.extend(final_range_delete);
             Ok(())
         });
 

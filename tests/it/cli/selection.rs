@@ -314,3 +314,12 @@ fn following_ends_at_the_limit() {
     let ops = objects(place.0.path(), "beach-walDump --follow --limit 2 db", "op");
     assert_eq!(seqnos(&ops), [1, 2]);
 }
+
+#[test]
+fn dates_in_the_key_range_of_a_manifest_dump_get_a_hint() {
+    let place = TestDir::with(&[("job", "done")]);
+    place.run(["flush"]).expect(0);
+    let dump = |from: &str, to: &str| place.run(["manifest", "--from", from, "--to", to]).expect(0);
+    dump("2020-01-01", "2099-01-01").stderr_has("--since");
+    dump("a", "z").quietly();
+}

@@ -96,6 +96,67 @@ fn a_wrong_rewind_can_be_undone_after_later_compactions() {
     }
 }
 
+/// The guide says to rewind to the seqno before the one that `find` shows for the mistake. For the
+/// first key, that seqno is the range delete that marks the undo point.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn the_guides_method_undoes_every_command_that_marks_an_undo_point() {
+    let mistakes = [
+        "del --match 'cart:*'",
+        "rewind --prefix cart: --to-seq 0 --apply",
+        "rewind --prefix cart: --to-seq 3 --apply",
+    ];
+    for is_served in [false, cfg!(feature = "server")] {
+        for mistake in mistakes {
+            for later in ["", "beach put cart:1 again", "beach flush; rm -f s/*.wal.old"] {
+                let place = prepared(
+                    r"for value in old new; do printf 'cart:%s\t%s\n' 1 $value 2 $value 3 $value | beach load; done
+                    beach scan > before",
+                );
+                let _server =
+                    is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
+                let found = shell(&place, &format!("beach -q {mistake}; beach --json find cart:1"));
+                let objects = found.expect(0).objects();
+                let newest = objects.iter().find(|it| it["t"] == "found").expect("a version");
+                let target = newest["seqno"].as_u64().expect("a seqno") - 1;
+
+                let undo = format!("beach rewind --prefix cart: --to-seq {target} --apply");
+                let ran = shell(&place, &format!("{later}\n{undo}; beach scan | diff before -"));
+                assert_eq!(ran.code, 0, "{mistake}, {later}, served: {is_served}: {ran:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_real_range_delete_of_one_key_is_no_marker() {
+    let place =
+        prepared(r"beach put a 1; beach --enc escape del --from a --to 'a\x00'; beach put a 2");
+    shell(&place, "beach rewind a --to-seq 2").expect(0).prints("{\"op\":\"del\",\"key\":\"a\"}\n");
+}
+
+#[test]
+fn a_rewind_refuses_an_empty_option_as_a_delete_does() {
+    let place = prepared("beach put a 1; beach put b 1");
+    for option in ["--prefix", "--from", "--to-key"] {
+        for command in ["del", "rewind --in default --to-seq 1 --apply"] {
+            shell(&place, &format!("beach {command} {option} ''")).expect(2).stderr_has("is empty");
+        }
+    }
+    shell(&place, "beach scan --count").prints("2\n");
+}
+
+#[test]
+fn a_dump_lists_the_marker_only_for_a_pattern_that_matches_its_key() {
+    let place = prepared("beach put cart:ann 1; beach put cart:bob 1; beach del --match '*:ann'");
+    for dump in ["beach-walDump --ops", "beach flush; beach-sstDump"] {
+        for (pattern, is_listed) in [("*:ann", true), ("*:bob", false)] {
+            let ran = shell(&place, &format!("{dump} --json --match '{pattern}'")).expect(0);
+            assert_eq!(ran.text().contains("del_range"), is_listed, "{dump} {pattern}");
+        }
+    }
+}
+
 /// A store has only a hundred undo points, and a loop may restore more keys than that.
 #[test]
 fn only_a_rewind_that_replaces_values_in_a_range_takes_an_undo_point() {

@@ -89,6 +89,22 @@ impl ModelledStore {
         });
     }
 
+    /// Writes a key after the range delete that marks an undo point, as `del --match` and
+    /// `rewind --apply` do. Returns the marker's seqno, to which the guide's method rewinds.
+    fn write_after_marker(&mut self, number: u64, is_put: bool) -> SeqNo {
+        self.write(|batch, values| {
+            batch.delete_range(key(number)..=key(number));
+            if is_put {
+                batch.put(key(number), "marked");
+                values.insert(key(number), (b"marked".to_vec(), Attributes::default()));
+            } else {
+                batch.delete(key(number));
+                values.remove(&key(number));
+            }
+        });
+        SeqNo(self.last().0.0 - 1)
+    }
+
     fn ingest(&mut self, from: u64) {
         let mut values = self.last().1;
         let mut writer = self.db().ingest_writer().expect("an ingest");
@@ -262,6 +278,30 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
     println!("{percent:?}");
     assert!(percent[0][0] >= 25 && percent[1][0] >= 35 && percent[2][0] >= 50, "{percent:?}");
     assert!(percent[0][1] > percent[0][0], "{percent:?}");
+}
+
+/// Random operations follow each marked write, and may flush or compact it, or drop its WAL.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_rewind_to_a_marker_gives_the_state_before_its_batch() {
+    let mut recovered_count = 0;
+    for seed in 0..by_tier(6, 60) {
+        let mut store = ModelledStore::new(seed, STRATEGIES[seed as usize % 3], (seed % 2) << 20);
+        for round in 0..10 {
+            let number = store.rng.below(KEYS);
+            store.put(number, Attributes::default());
+            let marker = store.write_after_marker(number, round % 2 == 0);
+            store.db().sync().expect("sync");
+            for _ in 0..store.rng.below(40) {
+                store.step(&mut false);
+            }
+
+            let first_key = KeyRange::key(&key(number));
+            recovered_count += store.check(&first_key, (marker, marker), &[])[1];
+            store.check(&all_keys(), (marker, marker), &store.copies);
+        }
+    }
+    assert!(recovered_count >= 40, "{recovered_count}");
 }
 
 /// The retained WALs have every operation, so compactions lose no history.

@@ -62,10 +62,16 @@ impl<'s> EntryFilter<'s> {
                         _ => OpKind::Put,
                     };
                     let has_key = match kind {
-                        OpKind::DelRange => keys.is_covered_by(entry.key, entry.value),
-                        _ => keys.has_keyspace(keyspace) && selection.has_key(key),
+                        OpKind::DelRange => {
+                            selection.overlaps(key, Keyspace::split_end(entry.key, entry.value))
+                        }
+                        _ => selection.has_key(key),
                     };
-                    if !has_key || !selection.has_kind(kind) || is_done() {
+                    if !keys.has_keyspace(keyspace)
+                        || !has_key
+                        || !selection.has_kind(kind)
+                        || is_done()
+                    {
                         return Ok(());
                     }
                     shown_count.set(shown_count.get() + 1);
