@@ -21,7 +21,7 @@ pub(crate) use batch::{BatchEnd, Conditions, OperationResult, PendingBatch, stor
 #[cfg(all(feature = "server", unix))]
 pub(crate) use execute::{ANY, DEL_MATCH, EXPIRE, RENAME};
 pub(crate) use execute::{BatchTransaction, Executed, Keys, execute};
-pub(crate) use local::commit;
+pub(crate) use local::{can_allocate, commit};
 pub(crate) use lookup::{Lookup, look_up};
 pub(crate) use parse::{parse_operation, record, whole_number};
 

@@ -10,8 +10,8 @@ use crate::{
     Transaction, Value,
 };
 
-/// A batch above this size, in bytes, is written only if enough memory is available.
-const LARGE_BATCH_SIZE: usize = 16 << 20;
+/// A smaller allocation than this, in bytes, is assumed to succeed.
+const LARGE_ALLOCATION_SIZE: usize = 32 << 20;
 
 /// Commits a batch. Also returns the store's last sequence number.
 pub(crate) fn commit(
@@ -51,9 +51,13 @@ fn fits_into_memory(batch: &PendingBatch) -> bool {
     /// The engine's batch grows by doubling, and the WAL frame and the memtable hold a copy each.
     const COPIES: usize = 3;
 
-    let size = batch.size_bytes();
+    can_allocate(COPIES * batch.size_bytes())
+}
+
+/// Whether the process could allocate this many bytes now.
+pub(crate) fn can_allocate(size: usize) -> bool {
     let mut trial = Vec::<u8>::new();
-    let fits = size < LARGE_BATCH_SIZE || trial.try_reserve_exact(COPIES * size).is_ok();
+    let fits = size < LARGE_ALLOCATION_SIZE || trial.try_reserve_exact(size).is_ok();
     // The compiler would remove an allocation that is never used.
     std::hint::black_box(trial);
     fits

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, Cursor, Read};
 
 use super::InputError;
 use crate::inspect::recognise;
+use crate::operation::can_allocate;
 use crate::text::charset::{self, Charset};
 
 /// The maximum size of a line or row, in bytes. The largest value fits even in Base64.
@@ -14,10 +15,21 @@ pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
 /// of its bytes is written as `\u0000`.
 const ESCAPED_SIZE_MAX: usize = 2_000_000_000;
 
+const DOES_NOT_FIT: &str = "does not fit into memory";
+
 const UTF_32: &str = "the input looks like UTF-32 text; convert it with: iconv -f UTF-32 -t UTF-8";
 
 const UTF_16_WITHOUT_BOM: &str =
     "UTF-16 text without a byte order mark; `load` reads it with --charset utf-16le or utf-16be";
+
+/// Refuses a text whose copies do not fit into memory, because a parser would abort the process.
+fn if_parser_has_memory(found: Result<bool, String>, text: &[u8]) -> Result<bool, String> {
+    /// A parser holds a cell or a string, and the value that it makes of that.
+    const COPIES: usize = 2;
+
+    let found = found?;
+    if can_allocate(COPIES * text.len()) { Ok(found) } else { Err(DOES_NOT_FIT.to_owned()) }
+}
 
 /// Reads lines and counts them; skips blank ones.
 pub(crate) struct Lines {
@@ -184,6 +196,7 @@ impl Lines {
         let start = text.len();
         let first = self.number;
         let found = self.read_until(text, |bytes| bytes.iter().position(|byte| is_last(*byte)));
+        let found = found.map(|found| if_parser_has_memory(found, text));
         self.number += text[start..].iter().filter(|byte| **byte == b'\n').count() as u64;
         match found.map_err(InputError::Io)? {
             Ok(is_found) => Ok(is_found),
@@ -260,6 +273,7 @@ impl Lines {
 
         self.is_unterminated = found == Ok(false);
         self.is_in_overlong_line = found.is_err();
+        let found = if_parser_has_memory(found, &self.line);
         let has_line = self.position > start || found.is_err();
         self.number += u64::from(has_line);
         found.map(|_| has_line).map_err(|why| self.error(format!("the line {why}")))
@@ -293,7 +307,7 @@ impl Lines {
                 return Ok(Err(format!("is longer than {} MiB", LINE_SIZE_MAX >> 20)));
             }
             if text.try_reserve(size).is_err() {
-                return Ok(Err("does not fit into memory".to_owned()));
+                return Ok(Err(DOES_NOT_FIT.to_owned()));
             }
 
             text.extend_from_slice(&bytes[..size]);

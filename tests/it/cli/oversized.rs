@@ -30,6 +30,38 @@ fn an_endless_line_is_refused() {
     refused("printf '[{\"id\":\"'; repeat 2200000000 a", "load --key id -").stderr_has("384 MiB");
 }
 
+/// Under one of these limits, the line fits once but not twice.
+#[cfg(target_os = "linux")]
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_long_line_under_a_memory_limit_is_refused_in_every_format() {
+    let place = TestDir::new();
+    let value = "x".repeat(40_000_000);
+    for (text, options) in [
+        (format!("key\t{value}\n"), ""),
+        (format!("id,name\nkey,{value}\n"), "--key id"),
+        (format!(r#"{{"key":"key","value":"{value}"}}"#), ""),
+        (format!(r#"[{{"id":"key","name":"{value}"}}]"#), "--key id"),
+    ] {
+        let input = place.file("input", text);
+        for limit_mib in [80, 100, 130] {
+            let script =
+                format!(r#"ulimit -c 0; ulimit -d {}; exec "$@" {options}"#, limit_mib << 10);
+            let mut command = Command::new("sh");
+            command
+                .args(["-c", &script, "sh", BEACH, "--db"])
+                .arg(place.db())
+                .arg("load")
+                .arg(&input);
+            let ran = RunResult::of(&mut command);
+            assert!(
+                matches!(ran.code, 2 | 5) && ran.err.contains("fit into memory"),
+                "{limit_mib} MiB: {ran:?}"
+            );
+        }
+    }
+}
+
 #[test]
 fn a_row_with_too_many_columns_is_refused() {
     refused("echo id,name; repeat 5000000 ,; echo x", "load --key id -")
