@@ -227,6 +227,12 @@ RUNS = {
         ("jobs", "faulty"),
         {"BEACH_JOBS": f"{FIRST_SEED}..{FIRST_SEED + 300}", "BEACH_JOB_PAUSE": "3"},
     ),
+    "routes": script(
+        "cargo test --test it cluster::routes -- --ignored --nocapture",
+        r"(\d+) commands, of which (\d+) succeeded",
+        ("commands", "succeeded"),
+        {"BEACH_ROUTES": f"{FIRST_SEED}..{FIRST_SEED + 80}"},
+    ),
     "examples": script(
         "cargo test --test it real_programs::the_example_scripts -- --ignored --nocapture",
         r"(\d+) verdicts agree with the manual",
@@ -334,6 +340,8 @@ SENTENCES = {
     "mutants": "{caught} of {mutants} deliberate bugs caught",
     "syscalls": "{kills} kills at system calls",
     "jobs": "{jobs} generated jobs that pause and resume, {faulty} of them faulty, each with the right verdict of the kill test",
+    "routes": "{commands} generated command lines, {succeeded} of them successful, "
+    "with the same results without a server, beside one and in a cluster",
     "examples": "{verdicts} crash tests of SQLite, Redis, PostgreSQL and Git, "
     "each with [the verdict in the manual](../disk-faults.md#results-for-sqlite-redis-postgresql-and-git)",
     "flips": "{flips} flipped bits, each located by `beach check`",

@@ -63,3 +63,10 @@ fn test_name() -> String {
     let thread = std::thread::current();
     thread.name().expect("this is the thread of a test, not one that it started").to_owned()
 }
+
+/// Returns the seeds that a variable names, as in `100..200`, or else the usual ones.
+pub(crate) fn chosen_seeds(variable: &str, usual: std::ops::Range<u64>) -> Vec<u64> {
+    let Ok(text) = std::env::var(variable) else { return usual.collect() };
+    let (start, end) = text.split_once("..").expect("a range of seeds");
+    (start.parse().expect("a seed")..end.parse().expect("a seed")).collect()
+}

@@ -4,7 +4,7 @@ use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
 
 /// Returns the output of a command line, which starts with the program's name, at this width.
-pub(super) fn output(words: &[&str], columns: &str) -> String {
+pub(crate) fn output(words: &[&str], columns: &str) -> String {
     let ran = RunResult::of(Command::new(words[0]).args(&words[1..]).env("COLUMNS", columns));
     ran.expect(0).quietly().text().to_owned()
 }

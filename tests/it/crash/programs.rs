@@ -68,14 +68,6 @@ fn repeat_command(err: &str) -> &str {
     line
 }
 
-/// Returns the seeds that a variable names, as in `100..200`, or else the usual ones.
-#[cfg(target_os = "linux")]
-fn chosen_seeds(variable: &str, usual: std::ops::Range<u64>) -> Vec<u64> {
-    let Ok(text) = std::env::var(variable) else { return usual.collect() };
-    let (start, end) = text.split_once("..").expect("a range of seeds");
-    (start.parse().expect("a seed")..end.parse().expect("a seed")).collect()
-}
-
 /// Each command block in `docs/crash-testing.md` and `docs/disk-faults.md` has the documented result.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]

@@ -11,6 +11,7 @@ mod history;
 mod machine_faults;
 mod mistakes;
 mod procedures;
+mod routes;
 mod scripts;
 mod slow_disks;
 mod suggestions;
@@ -38,9 +39,10 @@ const PATIENT: [&str; 2] = ["--election-timeout", "5s"];
 
 /// A cluster whose stores are `n1`, `n2` and so on, in one temporary directory.
 pub(super) struct TestCluster {
-    home: tempfile::TempDir,
-    peer_ports: Vec<u16>,
     running: Vec<Option<ServerProcess>>,
+    peer_ports: Vec<u16>,
+    /// This comes last, so that the servers end before their directories are removed.
+    home: tempfile::TempDir,
 }
 
 impl TestCluster {

@@ -6,8 +6,8 @@
 
 use beachdb::lab::SeededRng;
 
-use super::{Trial, chosen_seeds, repeat_command};
-use crate::support::by_tier;
+use super::{Trial, repeat_command};
+use crate::support::{by_tier, chosen_seeds};
 
 /// In the scripts, `@` precedes each change. The job exits with 9 at the change that `STOP` numbers.
 const STOP: &str = "[ $((STOP -= 1)) != 0 ] || exit 9;";

@@ -6,8 +6,8 @@
 
 use beachdb::lab::SeededRng;
 
-use super::{Trial, chosen_seeds};
-use crate::support::by_tier;
+use super::Trial;
+use crate::support::{by_tier, chosen_seeds};
 
 /// In the scripts, `@` stands for a place where a variant may add noise.
 struct Job {

@@ -5,14 +5,13 @@
 mod generator;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use beachdb::runtime::Runtime;
 use beachdb::{Db, Durability, Options, Strategy};
 
 use super::machine::{Machine, size};
 use crate::engine::history::DIR;
-use crate::support::by_tier;
+use crate::support::{by_tier, chosen_seeds};
 use generator::{Handles, Life, Work, Writer};
 
 /// The bounds that depend on the strategy.
@@ -190,16 +189,10 @@ fn bytes_written(db: &Db) -> u64 {
     lifetime.flushed_bytes + lifetime.compacted_bytes_out
 }
 
-fn seeds() -> Range<u64> {
-    let Ok(range) = std::env::var("BEACH_LIVES") else { return 1..by_tier(4, 100) };
-    let (start, end) = range.split_once("..").expect("a range such as 100..200");
-    start.parse().expect("a seed")..end.parse().expect("a seed")
-}
-
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn generated_lives_stay_within_the_bounds() {
-    for seed in seeds() {
+    for seed in chosen_seeds("BEACH_LIVES", 1..by_tier(4, 100)) {
         assert_stays_within_bounds(&Life::generate(seed));
     }
 }

@@ -1,0 +1,181 @@
+//! A command line means the same on a store without a server, beside a server, and in a cluster.
+//!
+//! The commands and their flags come from the help, so a new one is tested unless a list below
+//! leaves it out. `BEACH_ROUTES=100..200` selects other seeds.
+
+mod generator;
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::TestCluster;
+use crate::server::ServerProcess;
+use crate::support::process::Command;
+use crate::support::{by_tier, chosen_seeds};
+use generator::{CommandLine, Generator, MARK};
+
+/// The commands that show or copy a store's own files, administer a server, or use no store.
+const OTHER_COMMANDS: &str = "stats lsm du find diff explain wal sst manifest backup restore \
+    checkpoint check repair config serve cluster user cert tour play bench help man completions";
+
+/// The options that name another path, only set a wait, or never let the command end.
+const OTHER_OPTIONS: &str = "--db --out --with --undo-dir --wait --follow --help";
+
+/// The documented differences: see "Using the command line while the server runs" in the manual.
+/// Besides these, keys between the server's size limit and the engine's are not generated.
+const DIFFERENT_OPTIONS: &str = "--sorted --set-name --compression --old-logs";
+
+/// The JSON fields that depend on the clock, or on the records that a cluster writes for itself.
+const VARYING_FIELDS: &str = "seq seq_max tables position expires_ms ttl_ms crc32";
+
+/// These commands work on a member's own files, so they always go to the same member.
+const LOCAL_COMMANDS: [&[u8]; 4] = [b"flush", b"compact", b"rewind", b"changes"];
+
+const COMMANDS_PER_SEED: usize = 250;
+
+/// One of the three stores.
+struct Route {
+    name: &'static str,
+    /// The directories through which the store is used in turn.
+    dirs: Vec<PathBuf>,
+    /// The store's last seqno at each moment to which a rewind may go.
+    marks: Vec<String>,
+}
+
+/// The comparable part of a command's result.
+#[derive(PartialEq, Eq)]
+struct Outcome {
+    status: Option<i32>,
+    output: String,
+}
+
+impl Route {
+    fn run(&self, line: &CommandLine, turn: usize) -> std::process::Output {
+        let word = |word: &Vec<u8>| match word.strip_prefix(MARK.as_bytes()) {
+            Some(&[age]) => OsString::from(&self.marks[self.marks.len() - 1 - usize::from(age)]),
+            _ => OsString::from_vec(word.clone()),
+        };
+        let turn = if LOCAL_COMMANDS.contains(&&line.words[0][..]) { 0 } else { turn };
+        let mut command = Command::new("beach");
+        command.arg("--db").arg(&self.dirs[turn % self.dirs.len()]);
+        command.args(line.words.iter().map(word)).write_stdin(line.input.clone());
+        command.output().expect("the program")
+    }
+
+    /// Writes a key, and remembers its seqno.
+    fn add_mark(&mut self) {
+        let ran = self.run(&CommandLine::of("--json --in marks incr count"), 0);
+        let text = String::from_utf8_lossy(&ran.stdout);
+        let summary: Value =
+            serde_json::from_str(text.lines().last().expect("a line")).expect("JSON");
+        self.marks.push(summary["seq"].as_u64().expect("a seqno").to_string());
+    }
+}
+
+fn outcome(line: &CommandLine, ran: &std::process::Output) -> Outcome {
+    let text = ran.stdout.escape_ascii().to_string();
+    let output = if line.has_word("compact") {
+        // The figures describe the store's own files, but the hints say what the command has ended.
+        let hints = String::from_utf8_lossy(&ran.stderr);
+        format!("ended the undo: {}", hints.contains("ended the undo"))
+    } else if line.has_word("ttl") || (line.has_word("--ttl") && !line.has_word("--json")) {
+        without_digits(&text)
+    } else {
+        VARYING_FIELDS.split(' ').fold(text, |text, name| without_field(&text, name))
+    };
+    Outcome { status: ran.status.code(), output }
+}
+
+/// Replaces each number with `#`.
+fn without_digits(text: &str) -> String {
+    let parts: Vec<&str> =
+        text.split(|c: char| c.is_ascii_digit()).filter(|it| !it.is_empty()).collect();
+    parts.join("#")
+}
+
+/// Removes the values of a field from escaped JSON, or from the words `name=value` of a TSV dump.
+fn without_field(text: &str, name: &str) -> String {
+    let mut text = text.to_owned();
+    for label in [format!("\\\"{name}\\\":"), format!("{name}=")] {
+        let mut parts = text.split(&label);
+        let mut kept = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let value = part.strip_prefix("\\\"").unwrap_or(part);
+            kept += &label;
+            kept +=
+                value.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "-.:".contains(c));
+        }
+        text = kept;
+    }
+    text
+}
+
+/// Runs a line on all routes, and returns its status. Panics if they disagree.
+fn compare(routes: &[Route], line: &CommandLine, turn: usize, seed: u64) -> Option<i32> {
+    let results: Vec<_> = routes.iter().map(|route| route.run(line, turn)).collect();
+    let expected = outcome(line, &results[0]);
+    if results.iter().all(|ran| outcome(line, ran) == expected) {
+        return expected.status;
+    }
+
+    let short = |text: &str| text.chars().take(600).collect::<String>();
+    let mut report = format!("seed {seed}, command {turn}: {line}\n");
+    for (route, ran) in routes.iter().zip(&results) {
+        let Outcome { status, output } = outcome(line, ran);
+        let errors = short(&String::from_utf8_lossy(&ran.stderr));
+        report += &format!("{}: status {status:?}\n  {}\n  {errors}\n", route.name, short(&output));
+    }
+    panic!("{report}");
+}
+
+/// Compares the commands of one seed, and returns how many of them succeeded.
+fn compare_seed(seed: u64, home: &Path) -> usize {
+    let cluster = TestCluster::stable(3);
+    let route = |name, dirs| Route { name, dirs, marks: Vec::new() };
+    let mut routes = [
+        route("without a server", vec![home.join("alone")]),
+        route("with a server", vec![home.join("served")]),
+        route("in a cluster", vec![cluster.dir(1), cluster.dir(2)]),
+    ];
+    let _server = ServerProcess::start(&routes[1].dirs[0], &[]);
+    let mut generator = Generator::new(seed, OTHER_COMMANDS, &[OTHER_OPTIONS, DIFFERENT_OPTIONS]);
+
+    let mut success_count = 0;
+    for turn in 0..COMMANDS_PER_SEED {
+        if turn % 10 == 0 {
+            // New keys replace those that the deletes have removed.
+            compare(&routes, &generator.refill(), turn, seed);
+            for route in &mut routes {
+                route.add_mark();
+            }
+        }
+        let line = generator.next(routes[0].marks.len());
+        success_count += usize::from(compare(&routes, &line, turn, seed) == Some(0));
+
+        // A server syncs even such a write, and the change feed shows only synced writes.
+        if line.has_word("--no-sync") {
+            compare(&routes, &CommandLine::of("--in marks incr syncs"), turn, seed);
+        }
+    }
+
+    assert_eq!(compare(&routes, &CommandLine::of("dump"), 0, seed), Some(0));
+    success_count
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn generated_commands_have_the_same_results_on_every_route() {
+    let seeds = chosen_seeds("BEACH_ROUTES", 0..by_tier(2, 8));
+    let mut success_count = 0;
+    for seed in &seeds {
+        let home = tempfile::tempdir().expect("a directory");
+        success_count += compare_seed(*seed, home.path());
+    }
+
+    let count = seeds.len() * COMMANDS_PER_SEED;
+    println!("{count} commands, of which {success_count} succeeded");
+    assert!(success_count > count / 3, "most commands are refused");
+}
