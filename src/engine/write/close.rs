@@ -20,8 +20,8 @@ const REPLAYED_BYTES_MAX: u64 = 128 << 10;
 const REPLAYED_ENTRIES_MAX: u64 = 500;
 
 impl StoreWriter {
-    /// Flushes if the next open would have much to replay or would lose an undo point, syncs, and
-    /// closes. Calls `on_poll` while it waits for compactions.
+    /// Flushes if the next open would have much to replay, syncs, and closes. Calls `on_poll` while it
+    /// waits for compactions.
     pub(crate) fn close(&self, on_poll: &dyn Fn()) -> Result<()> {
         // Other handles may be writing. Commit the writes that are already queued, and reject later
         // writes.

@@ -81,7 +81,7 @@ impl TlsConfig {
 
 #[allow(
     deprecated,
-    reason = "the other provider needs a C toolchain; ring lacks only post-quantum keys"
+    reason = "the server already needs ring for Lua, and ring lacks only post-quantum keys"
 )]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

@@ -5,7 +5,7 @@ use std::fs;
 
 use crate::support::process::Command;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands.md");
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs");
 
 const INTRODUCTION: &str = "# All commands
 
@@ -13,8 +13,25 @@ const INTRODUCTION: &str = "# All commands
 
 This page has what each command prints for `--help`, without the lines about `--help` itself and the global options.
 [`beach`](#beach) lists those options, and the help of a command names the ones that it accepts.
-The [tutorial](../tutorial.md) is a better place to begin.
+The [tutorial](../tutorial.md) is a better place to begin. The campaigns with which `beach-crash` tests BeachDB's own engine have
+[their own page](../internals/campaigns.md).
 ";
+
+const CAMPAIGNS_INTRODUCTION: &str = "# Commands of the campaigns
+
+<!-- `UPDATE_GOLDEN=1 cargo test --test it repo::commands` writes this page. -->
+
+These commands of `beach-crash` test BeachDB's own engine, server and cluster. [Testing](testing.md#test-methods) says what each
+one checks, and [All commands](../reference/commands.md#beach-crash) has the tests for your own program.
+";
+
+/// The commands of `beach-crash` that are no campaigns.
+const USER_TESTS: [&str; 4] = ["run", "power", "disk-full", "fsync-fails"];
+
+struct Pages {
+    commands: String,
+    campaigns: String,
+}
 
 /// The dump programs already have the help of these commands.
 const ALIASES: [&str; 3] = ["beach wal", "beach sst", "beach manifest"];
@@ -42,7 +59,7 @@ fn without_repeated_lines(help: &str) -> String {
 }
 
 /// Appends the sections of a command and of its subcommands.
-fn describe(page: &mut String, words: &[&str]) {
+fn describe(pages: &mut Pages, words: &[&str]) {
     let name = words.join(" ");
     if ALIASES.contains(&name.as_str()) {
         return;
@@ -54,7 +71,9 @@ fn describe(page: &mut String, words: &[&str]) {
     assert!(output.status.success(), "{name}");
     let help = String::from_utf8(output.stdout).expect("text");
 
-    let level = if words.len() == 1 { "##" } else { "###" };
+    let is_campaign = matches!(words, ["beach-crash", name] if !USER_TESTS.contains(name));
+    let page = if is_campaign { &mut pages.campaigns } else { &mut pages.commands };
+    let level = if words.len() == 1 || is_campaign { "##" } else { "###" };
     let own_help = without_repeated_lines(&help);
     let lines: Vec<&str> = own_help.lines().map(str::trim_end).collect();
     page.push_str(&format!("\n{level} {name}\n\n```text\n{}\n```\n", lines.join("\n")));
@@ -62,20 +81,27 @@ fn describe(page: &mut String, words: &[&str]) {
     let usage = help.split("\n\n").find(|part| part.starts_with("Usage:")).expect("a usage");
     if usage.lines().any(|line| line.ends_with("[COMMAND]") || line.ends_with("<COMMAND>")) {
         for subcommand in subcommands(&help) {
-            describe(page, &[words, &[subcommand]].concat());
+            describe(pages, &[words, &[subcommand]].concat());
         }
     }
 }
 
 #[test]
 fn the_reference_has_the_help_of_every_command() {
-    let mut page = INTRODUCTION.to_owned();
+    let mut pages =
+        Pages { commands: INTRODUCTION.to_owned(), campaigns: CAMPAIGNS_INTRODUCTION.to_owned() };
     for program in ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"] {
-        describe(&mut page, &[program]);
+        describe(&mut pages, &[program]);
     }
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(PAGE, &page).expect("the page");
+
+    for (name, page) in
+        [("reference/commands.md", pages.commands), ("internals/campaigns.md", pages.campaigns)]
+    {
+        let path = format!("{DOCS}/{name}");
+        if std::env::var_os("UPDATE_GOLDEN").is_some() {
+            fs::write(&path, &page).expect("the page");
+        }
+        let is_current = fs::read_to_string(&path).is_ok_and(|text| text == page);
+        assert!(is_current, "{path} is out of date; UPDATE_GOLDEN=1 rewrites it");
     }
-    let is_current = fs::read_to_string(PAGE).is_ok_and(|text| text == page);
-    assert!(is_current, "{PAGE} is out of date; UPDATE_GOLDEN=1 rewrites it");
 }
