@@ -434,7 +434,8 @@ impl EventLoop {
             }
             Err(error) => Some(self.handle_commit_error(error)),
         };
-        if self.state.node.get().is_none() {
+        let is_cluster = self.state.node.get().is_some();
+        if !is_cluster {
             // The disk is idle now, so start the next commit before sending replies.
             self.commit();
         }
@@ -442,17 +443,22 @@ impl EventLoop {
         count(&self.state.stats.commits, 1);
         let mut group = std::mem::take(&mut *group.lock());
         self.writers = group.len() + self.waiting.len();
-        // Some clients did not run because the commit was full. Move them to the front, so that
-        // they run first in the next commit.
-        group.sort_by_key(|member| {
-            member.reason != BlockReason::Yield || !member.client.unconfirmed.is_empty()
-        });
+        for GroupMember { client, .. } in &mut group {
+            client.waits.add(Wait::Stall, stall_us);
+            client.waits.add(if is_synced { Wait::Sync } else { Wait::Log }, log_us);
+        }
+
+        // The clients that a full commit has skipped must run before any later arrival.
+        if is_cluster && why.is_none() && self.state.is_leader() {
+            self.waiting.splice(..0, group.extract_if(.., |member| member.was_skipped()));
+        } else {
+            // A single server has begun its next commit, so they are first for the one after it.
+            group.sort_by_key(|member| !member.was_skipped());
+        }
 
         let mut commands = 0;
         for GroupMember { index, mut client, mut reason } in group {
             commands += client.unconfirmed.len() as u64;
-            client.waits.add(Wait::Stall, stall_us);
-            client.waits.add(if is_synced { Wait::Sync } else { Wait::Log }, log_us);
             let needs_commit =
                 reason == BlockReason::Transaction || client.session.awaited_ms.is_some();
             match &why {

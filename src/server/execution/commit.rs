@@ -27,6 +27,13 @@ pub(crate) struct GroupMember {
     pub(crate) reason: BlockReason,
 }
 
+impl GroupMember {
+    /// Whether the commit was full before this client's turn, so that no reply depends on it.
+    pub(crate) fn was_skipped(&self) -> bool {
+        self.reason == BlockReason::Yield && self.client.unconfirmed.is_empty()
+    }
+}
+
 /// The clients that commit together.
 pub(crate) type CommitGroup = Vec<GroupMember>;
 

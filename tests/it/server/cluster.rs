@@ -4,6 +4,7 @@
 
 mod commands;
 mod expiry;
+mod fairness;
 mod fitness;
 mod handover;
 mod health;
