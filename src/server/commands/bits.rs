@@ -25,13 +25,17 @@ fn offset(text: &[u8]) -> Result<usize, RequestError> {
     checked_offset(parse_integer(text).and_then(|offset| usize::try_from(offset).ok()))
 }
 
-/// An offset of more than 32 bits is invalid, as in Redis. A smaller one can still exceed the size limit.
+/// An offset of more than 32 bits is invalid, as in Redis.
 fn checked_offset(offset: Option<usize>) -> Result<usize, RequestError> {
     match offset {
-        Some(offset) if offset / 8 < STRING_SIZE_MAX => Ok(offset),
-        Some(offset) if u32::try_from(offset).is_ok() => over_limit(BAD_OFFSET),
+        Some(offset) if u32::try_from(offset).is_ok() => Ok(offset),
         _ => refuse(BAD_OFFSET),
     }
+}
+
+/// Refuses a write at an offset beyond the size limit of a value. A read there returns zeros.
+fn check_writable(offset: usize) -> Result<(), RequestError> {
+    if offset / 8 < STRING_SIZE_MAX { Ok(()) } else { over_limit(BAD_OFFSET) }
 }
 
 fn bit(bytes: &[u8], offset: usize) -> bool {
@@ -49,6 +53,7 @@ fn put_bit(bytes: &mut [u8], offset: usize, is_one: bool) {
 
 fn set_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let offset = offset(call.arg(2))?;
+    check_writable(offset)?;
     let is_one = match call.arg(3) {
         b"0" => false,
         b"1" => true,
@@ -259,8 +264,8 @@ impl BitField {
 
     fn get(self, bytes: &[u8]) -> i64 {
         let mut number = 0;
-        for at in self.offset..self.offset + self.width as usize {
-            number = number << 1 | i128::from(bit(bytes, at));
+        for at in 0..self.width as usize {
+            number = number << 1 | i128::from(bit(bytes, self.offset.saturating_add(at)));
         }
         self.wrap(number)
     }
@@ -395,6 +400,9 @@ fn parse_field_operations(
         } else {
             FieldChange::Add(call.integer(index + 3)?)
         };
+        if !matches!(change, FieldChange::Get) {
+            check_writable(field.offset)?;
+        }
         operations.push(FieldOperation { field, change, overflow });
         index += words;
     }

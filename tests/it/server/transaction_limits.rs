@@ -161,3 +161,21 @@ fn only_a_limit_rolls_back_the_other_commands_of_a_transaction() {
         assert_eq!(client.call(&["DEL", "text"]), kept, "{words:?}: {reply}");
     }
 }
+
+#[test]
+fn a_read_of_bits_beyond_the_size_limit_returns_zero() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    client.call(&["SETBIT", "k", "7", "1"]);
+
+    for offset in ["3000000000", "4294967295"] {
+        assert_eq!(client.call(&["GETBIT", "k", offset]), ":0\r\n");
+        for command in ["BITFIELD", "BITFIELD_RO"] {
+            assert_eq!(client.call(&[command, "k", "GET", "i64", offset]), "*1\r\n:0\r\n");
+        }
+        assert!(
+            client.call(&["BITFIELD", "k", "INCRBY", "u8", offset, "1"]).contains("bit offset")
+        );
+    }
+    assert!(client.call(&["GETBIT", "k", "4294967296"]).contains("bit offset"));
+}
