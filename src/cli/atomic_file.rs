@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempPath;
 
 use crate::vfs::Vfs as _;
-use crate::vfs::os::OsVfs;
+use crate::vfs::os::{OsVfs, sync_file};
 
 /// The permissions of a file that does not exist yet. An existing file keeps its own.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +75,7 @@ impl AtomicFile {
     /// Makes the content durable under the target's name.
     pub(crate) fn commit(mut self) -> io::Result<()> {
         let Some(temporary) = &mut self.temporary else { return Ok(()) };
-        self.file.sync_all()?;
+        sync_file(&self.file)?;
         OsVfs.rename(temporary, &self.target).map_err(io::Error::other)?;
         temporary.disable_cleanup(true);
         OsVfs.sync_dir(self.target.parent().unwrap_or(&self.target)).map_err(io::Error::other)

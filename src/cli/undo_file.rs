@@ -20,7 +20,7 @@ use crate::inspect::rewind::{RewindTotals, UNDO_PREFIX};
 use crate::shell_command::ShellCommand;
 use crate::text::json;
 use crate::vfs::Vfs as _;
-use crate::vfs::os::OsVfs;
+use crate::vfs::os::{OsVfs, sync_file};
 
 /// A batch has at most this many operations.
 const BATCH_COUNT: usize = 1000;
@@ -214,7 +214,7 @@ impl UndoWriter<'_> {
 
     fn persist(self) -> io::Result<()> {
         let file = self.file.into_inner()?;
-        file.as_file().sync_all()?;
+        sync_file(file.as_file())?;
         file.persist_noclobber(self.target.path())?;
         Ok(())
     }

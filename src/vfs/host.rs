@@ -177,3 +177,9 @@ impl Vfs for HostVfs {
         refused(path)
     }
 }
+
+/// Fails, because the page cannot write files.
+#[allow(dead_code, reason = "only the programs open files of their own")]
+pub(crate) fn sync_file(_: &impl io::Write) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}

@@ -414,7 +414,7 @@ fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -
 
 /// Syncs a file. On macOS, `sync_data` requests a flush of the drive's cache. SMB and some other
 /// file systems do not support that, so this falls back to `fsync`.
-fn sync_file(file: &fs::File) -> io::Result<()> {
+pub(crate) fn sync_file(file: &fs::File) -> io::Result<()> {
     let is_unknown = |error: &io::Error| {
         matches!(Errno::from_io_error(error), Some(Errno::NOTSUP | Errno::NOTTY | Errno::INVAL))
     };

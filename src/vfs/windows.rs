@@ -249,5 +249,11 @@ fn is_unsupported(error: &io::Error) -> bool {
     has_code(error, &[ERROR_INVALID_FUNCTION, ERROR_INVALID_PARAMETER, ERROR_NOT_SUPPORTED])
 }
 
+/// Syncs a file that is open for writing.
+#[allow(dead_code, reason = "only the programs open files of their own")]
+pub(crate) fn sync_file(file: &fs::File) -> io::Result<()> {
+    file.sync_data()
+}
+
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,14 @@
 //! `SAVE` and `BGSAVE`: a checkpoint next to the store, which replaces the previous one.
 #![allow(clippy::disallowed_methods, reason = "a checkpoint that is replaced is no open store")]
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use crate::backup::{check_removable, remove};
 use crate::server::state::ServerState;
+use crate::vfs::Vfs as _;
+use crate::vfs::os::OsVfs;
 use crate::{Error, Result};
 
 /// Returns the path of a store's checkpoint: `shop.checkpoint` next to `shop`.
@@ -46,7 +48,6 @@ fn replace(server: &ServerState, target: &Path) -> Result<()> {
         fs::rename(target, &old).map_err(failed)?;
     }
     fs::rename(&new, target).map_err(failed)?;
-    let dir = target.parent().unwrap_or(target);
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)?;
+    OsVfs.sync_dir(target.parent().unwrap_or(target))?;
     remove(&old)
 }

@@ -148,7 +148,7 @@ fn check_disk_is_writable(dir: &Path) -> Result<()> {
     let file = options.write(true).custom_flags(libc::O_TMPFILE).open(dir);
     let written = file.and_then(|mut file| {
         file.write_all(&vec![0; OPENING_SIZE])?;
-        file.sync_data()
+        crate::vfs::os::sync_file(&file)
     });
     match written.as_ref().map_err(std::io::Error::kind) {
         Err(ErrorKind::Unsupported | ErrorKind::IsADirectory | ErrorKind::NotFound) => Ok(()),

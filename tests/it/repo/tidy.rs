@@ -107,6 +107,11 @@ fn tests_start_their_children_through_the_shared_command() {
 }
 
 #[test]
+fn only_the_vfs_syncs_files() {
+    assert_none(&layers::direct_syncs(&Tree::repository()));
+}
+
+#[test]
 fn no_comment_names_a_missing_page() {
     let tree = Tree::repository();
     assert_none(&docs::dead_paths(&tree));

@@ -11,9 +11,9 @@ use std::time::Duration;
 use beachdb::server::{RespClient, RespValue};
 
 use super::service::beach;
-use super::{beach_as_nobody, chown_to_nobody, served};
+use super::{ServerProcess, beach_as_nobody, chown_to_nobody, served};
 use crate::support::process::Command;
-use crate::support::skips::{Need, skip};
+use crate::support::skips::{Need, probe, skip};
 
 /// Creates a store in a temporary directory, with one SSTable and one pair that is only in the WAL.
 pub(super) fn store() -> (tempfile::TempDir, PathBuf) {
@@ -385,4 +385,24 @@ fn a_store_that_is_named_like_an_unfinished_backup_is_not_removed() {
         assert!(code == 2 && error.contains("it holds unfinished"), "{code} {error}");
     }
     assert_eq!(beach(&own, &["get", "draft"]).1, "1\n");
+}
+
+/// Files are synced with `fdatasync`, so the failing `fsync` affects only directories.
+#[test]
+fn save_works_where_directories_cannot_be_synced() {
+    // With `-D`, the server is the test's own child.
+    let strace = "-D -f -qq -o /dev/null -e trace=fsync -e inject=fsync:error=EINVAL".split(' ');
+    if !probe(Need::Strace, Command::new("strace").args(strace.clone()).arg("true")) {
+        return;
+    }
+    let home = tempfile::tempdir().expect("a directory");
+    let mut command = Command::new("strace");
+    command.args(strace).args([env!("CARGO_BIN_EXE_beach"), "--db"]).arg(home.path().join("shop"));
+    command.args(["serve", "--listen", "127.0.0.1:0", "-q"]);
+    let server = ServerProcess::run(command, /* has_http */ false);
+
+    for _ in 0..2 {
+        assert_eq!(server.connect().call(&["SAVE"]), "+OK\r\n");
+    }
+    assert!(!home.path().join("shop.checkpoint.old").exists());
 }

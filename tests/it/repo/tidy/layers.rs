@@ -354,6 +354,19 @@ fn children(file: &str, modules: &[String]) -> Vec<String> {
     modules.iter().flat_map(both).collect()
 }
 
+/// Finds the syncs that lack the fallbacks of `vfs` for unusual file systems. Clippy cannot do that,
+/// because a module that opens its own files allows all disallowed methods.
+pub(super) fn direct_syncs(tree: &Tree) -> Vec<String> {
+    let mut findings = Vec::new();
+    for (file, text) in tree.under("src/") {
+        let is_exempt = file.starts_with("src/vfs") || file.contains("/tests");
+        if !is_exempt && (text.contains("sync_all(") || text.contains("sync_data(")) {
+            findings.push(format!("{file}: use vfs::os::sync_file or Vfs::sync_dir"));
+        }
+    }
+    findings
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -474,5 +487,12 @@ mod tests {
         ]);
         let expected = ["src/b/e.rs: no mod line leads here", "src/d.rs: no mod line leads here"];
         assert_eq!(unreachable_files(&tree), expected);
+    }
+
+    #[test]
+    fn a_direct_sync_is_found() {
+        let tree =
+            Tree::of(&[("src/cli/a.rs", "file.sync_all()"), ("src/vfs/os.rs", "file.sync_data()")]);
+        assert_eq!(direct_syncs(&tree), ["src/cli/a.rs: use vfs::os::sync_file or Vfs::sync_dir"]);
     }
 }
