@@ -23,6 +23,7 @@ mod members;
 mod messages;
 mod node;
 mod purge;
+mod raft_error;
 pub(crate) mod record;
 mod rpc_client;
 mod rpc_server;

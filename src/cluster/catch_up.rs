@@ -55,7 +55,9 @@ impl NodeShared {
     /// Confirms with a majority that this member is the leader, and returns its commit index.
     pub(super) async fn read_index(&self) -> io::Result<u64> {
         let confirmed = self.raft()?.get_read_linearizer(ReadPolicy::ReadIndex).await;
-        Ok(confirmed.map_err(io_error)?.read_log_id().index())
+        let unconfirmed =
+            |_| io_error("a majority does not confirm that this server is the leader");
+        Ok(confirmed.map_err(unconfirmed)?.read_log_id().index())
     }
 
     /// Asks the leader for its commit index until it answers, or until this member is cut off.

@@ -11,6 +11,7 @@ use openraft::{ChangeMembers, Instant, RaftMetrics};
 use tokio::time::{sleep, timeout};
 
 use super::entry::{ClusterNode, Members, RaftTypes};
+use super::raft_error::{change_error_text, unknown_outcome};
 use super::shared::{ClusterEvent, NodeShared};
 use super::state_machine::StoreSnapshot;
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
@@ -144,7 +145,7 @@ impl NodeShared {
             raft.change_membership(change, retain).await
         });
         let late = "the membership change timed out and may still take effect: a majority of the servers does not respond";
-        changed.await.map_err(|_| late)?.map(drop).map_err(error_text)
+        changed.await.map_err(|_| unknown_outcome(late))?.map(drop).map_err(change_error_text)
     }
 
     /// Changes the membership, if this server is the leader.

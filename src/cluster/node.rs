@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::ClientWriteError;
+use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::network::NetSnapshot;
 use openraft::raft::ReadPolicy;
@@ -25,6 +25,7 @@ use super::fitness::Impairment;
 use super::forward::Handback;
 use super::health::Prober;
 use super::members::MemberChange;
+use super::raft_error::{LEADER_CHANGED, fatal_text};
 use super::rpc_client::{PeerClient, Peers};
 use super::rpc_server::accept_peers;
 use super::shared::{ClusterEvent, ClusterEventSink, NodeParts, NodeShared, RaftHandle};
@@ -88,10 +89,13 @@ impl NodeShared {
         let machine = StateMachine::recover(Arc::clone(&self.db), &self.log)?;
         let log = self.log.without_streamed_batches();
         let raft = Raft::new(self.me.node, config, network, log, machine).await;
-        let raft = raft.map_err(io_error)?;
+        let raft = raft.map_err(|error| match error {
+            RaftError::Fatal(error) => io_error(fatal_text(error)),
+            RaftError::APIError(error) => io_error(error),
+        })?;
         if raft.voter_ids().eq([self.me.node]) {
             // This server is the only voter, so start an election at once: it needs no other votes.
-            raft.trigger().elect(false).await.map_err(io_error)?;
+            raft.trigger().elect(false).await.map_err(fatal_text).map_err(io_error)?;
         }
         let _ = self.raft.set(raft);
 
@@ -181,7 +185,7 @@ impl NodeShared {
         self.leader.send_replace(None);
         let running_state = raft.metrics().borrow_watched().running_state.clone();
         let why = match running_state {
-            Err(error) => error.to_string(),
+            Err(error) => fatal_text(error),
             Ok(()) => "Raft stopped unexpectedly".to_owned(),
         };
         (self.on_event)(ClusterEvent::Ended(why));
@@ -474,14 +478,15 @@ async fn propose(
     let leader = <RaftTypes as RaftTypeConfig>::LeaderId::new_committed(term, node);
     let (responder, receiver) = ProgressResponder::complete_only();
     let proposed = raft.write(proposal).with_leader(leader).responder(responder).await;
-    proposed.map_err(|error| unknown(error.to_string()))?;
+    proposed.map_err(|error| unknown(fatal_text(error)))?;
     match receiver.await {
         Ok(Ok(end)) if end.data == ProposalEnd::Applied => Ok(end.log_id.index),
         Ok(Ok(_)) => Err(not_written("another server has been the leader in the meantime")),
         Ok(Err(ClientWriteError::ForwardToLeader(_))) => {
             Err(not_written("this server is no longer the leader"))
         }
-        Ok(Err(other)) => Err(unknown(other.to_string())),
+        // The only other error of a write is that the next leader has replaced its entry here.
+        Ok(Err(_)) => Err(unknown(LEADER_CHANGED.to_owned())),
         Err(_) => Err(unknown("this server has stopped".to_owned())),
     }
 }

@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 use super::entry::RaftTypes;
 use super::io_error;
 use super::messages::PeerRequest;
+use super::raft_error::fatal_text;
 use super::shared::NodeShared;
 use super::state_machine::StoreSnapshot;
 use super::transport::PeerConnection;
@@ -76,7 +77,11 @@ impl SnapshotReceiver {
             Ok((db, connection)) => {
                 let snapshot = StoreSnapshot(db.snapshot());
                 let snapshot = SnapshotOf::<RaftTypes, _> { meta, snapshot };
-                let answer = raft.install_full_snapshot(vote, snapshot).await.map_err(io_error);
+                let answer = raft
+                    .install_full_snapshot(vote, snapshot)
+                    .await
+                    .map_err(fatal_text)
+                    .map_err(io_error);
                 (Some(db), Ok((connection, answer)))
             }
             Err(error) => (None, Err(error)),

@@ -7,6 +7,7 @@ use tokio::time::{sleep, timeout};
 use super::entry::ClusterNode;
 use super::health::Observations;
 use super::members::{Metrics, error_text, matched_index, since_last_contact};
+use super::raft_error::{fatal_text, unknown_outcome};
 use super::shared::NodeShared;
 use super::timing::Timing;
 use super::transport::ConnectionPurpose;
@@ -107,15 +108,15 @@ impl NodeShared {
         let raft = self.raft().map_err(error_text)?;
         let term = self.metrics().map_or(0, |metrics| metrics.current_term);
         let mut leaders = self.leader.subscribe();
-        raft.trigger().transfer_leader(target).await.map_err(error_text)?;
+        raft.trigger().transfer_leader(target).await.map_err(fatal_text)?;
 
         let elected = leaders.wait_for(|now| {
             now.as_ref().is_some_and(|(leader, _)| *leader != self.me.node || self.term() > term)
         });
         let Ok(Ok(elected)) = timeout(limit, elected).await else {
-            return Err(format!(
+            return Err(unknown_outcome(&format!(
                 "the leadership transfer timed out, and node {target} may still become the leader"
-            ));
+            )));
         };
         match &*elected {
             Some((leader, _)) if *leader != target => {

@@ -184,7 +184,8 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
     let mut connection = RespClient::connect(address).map_err(|error| error.to_string())?;
     let mut get = |key: &str| match connection.call(&["GET", key]) {
         Ok(RespValue::Bytes(value)) => Ok(value),
-        other => Err(format!("unexpected reply to GET {key}: {other:?}")),
+        Ok(other) => Err(format!("unexpected reply to GET {key}: {}", other.describe())),
+        Err(error) => Err(format!("no reply to GET {key}: {error}")),
     };
 
     for (client, records) in (0..).zip(&mut *records) {

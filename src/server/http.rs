@@ -409,7 +409,10 @@ impl From<RespValue> for HttpError {
     fn from(answer: RespValue) -> HttpError {
         match answer {
             RespValue::Refusal(why) => HttpError::Command(why),
-            other => HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("{other:?}")),
+            other => {
+                let what = format!("unexpected reply: {}", other.describe());
+                HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, what)
+            }
         }
     }
 }

@@ -40,7 +40,8 @@ fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
     let mut client = connection::connect(args)?.ok_or_else(no_server)?;
     match connection::call_while_alive(args, &mut client, words)? {
         RespValue::Refusal(why) => {
-            Err(CommandError::Usage(why.split_once(' ').map_or(&*why, |(_, why)| why).to_owned()))
+            let text = why.split_once(' ').map_or(&*why, |(_, text)| text);
+            Err(connection::unknown_outcome(&why).unwrap_or(CommandError::Usage(text.to_owned())))
         }
         answer => Ok(answer),
     }

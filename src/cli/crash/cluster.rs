@@ -15,7 +15,7 @@ use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, counted
 use crate::cluster::{NodeOptions, NodeStart};
 use crate::lab::cluster::servers::TestMember;
 use crate::lab::cluster::{self, ClusterReport, ClusterTest, InjectedFaults};
-use crate::lab::model::linearizability::{ClientAction, is_linearizable};
+use crate::lab::model::linearizability::{ClientAction, KeyAction, is_linearizable};
 
 /// Runs clients while injecting faults into the servers.
 pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
@@ -81,6 +81,20 @@ fn print_faults(faults: &InjectedFaults, seed: u64, out: &mut Output) -> CliResu
     ))
 }
 
+fn describe(action: KeyAction) -> String {
+    match action {
+        KeyAction::Read(Some(value)) => format!("read {value}"),
+        KeyAction::Read(None) => "read no value".to_owned(),
+        KeyAction::Write(Some(value)) => format!("write {value}"),
+        KeyAction::Write(None) => "delete".to_owned(),
+        KeyAction::WriteNew(value, Some(true)) => format!("write {value} if absent: written"),
+        KeyAction::WriteNew(value, Some(false)) => format!("write {value} if absent: refused"),
+        KeyAction::WriteNew(value, None) => format!("write {value} if absent: no reply"),
+        KeyAction::Increment(Some(value)) => format!("increment to {value}"),
+        KeyAction::Increment(None) => "increment: no reply".to_owned(),
+    }
+}
+
 fn recheck_history(file: &Path, out: &mut Output) -> CliResult {
     let text = std::fs::read(file).map_err(CommandError::file("read", file))?;
     let history: Vec<ClientAction> = serde_json::from_slice(&text)
@@ -88,7 +102,7 @@ fn recheck_history(file: &Path, out: &mut Output) -> CliResult {
     let is_sound = is_linearizable(&history);
     for ClientAction { client, began, ended, action } in &history {
         let ended = ended.map_or_else(|| "?".to_owned(), |ended| ended.to_string());
-        out.line(format_args!("{began:>14} {ended:>14}  client {client}: {action:?}"))?;
+        out.line(format_args!("{began:>14} {ended:>14}  client {client}: {}", describe(*action)))?;
     }
     let verdict = if is_sound { "this is linearizable" } else { "this is not linearizable" };
     out.line(verdict)?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::cli::{Args, CliResult, CommandError, Output};
 use crate::cluster::is_member_store;
-use crate::server::{RespClient, RespValue, is_timeout};
+use crate::server::{OUTCOME_UNKNOWN, RespClient, RespValue, is_timeout};
 
 /// Even a healthy server needs some time to answer, so it gets this long despite a shorter `--wait`.
 const FIRST_ANSWER_MIN: Duration = Duration::from_secs(1);
@@ -86,6 +86,12 @@ pub(crate) fn call_while_alive<W: AsRef<[u8]>>(
         }
     }
     client.answer().map_err(request_error)
+}
+
+/// Converts an error reply, if it says that the request may have taken effect.
+pub(crate) fn unknown_outcome(reply: &str) -> Option<CommandError> {
+    let why = reply.strip_prefix(OUTCOME_UNKNOWN)?.trim_start_matches(": ");
+    Some(CommandError::Stream("the outcome is unknown".to_owned(), io::Error::other(why)))
 }
 
 /// Converts an error of a connection on which a request has been sent.

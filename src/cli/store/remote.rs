@@ -11,8 +11,8 @@ use super::connection::{self, request_error};
 use crate::cli::{Args, CliResult, CommandError, Output, store};
 use crate::operation::{BatchEnd, Lookup, PendingBatch};
 use crate::server::{
-    Dialect, FOUND_CORRUPTION, Failure, FailureKind, NAME_SIZE_MAX, QueuedBatch, RespClient,
-    RespValue,
+    Dialect, FOUND_CORRUPTION, Failure, FailureKind, NAME_SIZE_MAX, OUTCOME_UNKNOWN, QueuedBatch,
+    RespClient, RespValue,
 };
 use crate::{Attributes, Error};
 
@@ -273,23 +273,28 @@ fn check_reply(answer: RespValue) -> CliResult<RespValue> {
     }
 }
 
-/// Maps the error reply to a request that the server has not run, according to its code.
+/// Maps an error reply according to its code.
 fn reply_error(why: &str) -> CommandError {
     if let Some(why) = why.strip_prefix(FOUND_CORRUPTION) {
         return CommandError::Damaged(why.to_owned());
     }
     match why.strip_prefix("ERR ") {
-        Some(why) => CommandError::Usage(format!("invalid argument: {why}")),
-        None => rejection(why),
+        Some(text) if !why.starts_with(OUTCOME_UNKNOWN) => {
+            CommandError::Usage(format!("invalid argument: {text}"))
+        }
+        _ => rejection(why),
     }
 }
 
 fn rejection(why: &str) -> CommandError {
+    if let Some(error) = super::connection::unknown_outcome(why) {
+        return error;
+    }
     let what = "the server rejected the command".to_owned();
     CommandError::Stream(what, io::Error::other(why.to_owned()))
 }
 
 fn unexpected_reply(answer: &RespValue) -> CommandError {
-    let what = io::Error::other(format!("{answer:?}"));
+    let what = io::Error::other(answer.describe());
     CommandError::Stream("unexpected reply from the server".to_owned(), what)
 }

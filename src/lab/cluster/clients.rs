@@ -285,7 +285,11 @@ impl ClientWorkload {
         if let Replied(reply) = &outcome
             && !is_possible_reply(action, reply)
         {
-            self.report_violation(format!("the server answered {words:?} with {reply:?}"));
+            let request = words.join(" ");
+            self.report_violation(format!(
+                "the server answered {request} with {}",
+                reply.describe()
+            ));
         }
 
         let ended = matches!(outcome, Replied(_)).then_some(ended);
@@ -360,7 +364,8 @@ impl ClientWorkload {
                 other => matches!(other, Some(RespValue::Word(_))),
             }
         });
-        Ok(removed.map_err(|why| format!("{why}; the last reply was {reply:?}"))?)
+        let reply = reply.map_or("lost".to_owned(), |reply| reply.describe());
+        Ok(removed.map_err(|why| format!("{why}; the last reply was {reply}"))?)
     }
 
     /// Sends a command to one server, if it is up.

@@ -156,8 +156,18 @@ impl LocalCluster {
             }
 
             if began.elapsed() > timeout {
+                let progress = |it: &DetailedStatus| {
+                    format!(
+                        "; server {} knows {} voters and has applied {} of {} entries",
+                        it.node,
+                        votes(it),
+                        it.applied,
+                        it.last
+                    )
+                };
+                let details: String = all.iter().map(progress).collect();
                 let what =
-                    format!("the servers are not all ready after {} s: {all:?}", timeout.as_secs());
+                    format!("the servers are not all ready after {} s{details}", timeout.as_secs());
                 return Err(io::Error::new(io::ErrorKind::TimedOut, what));
             }
             waiting::pause(Duration::from_millis(20));

@@ -24,6 +24,22 @@ pub enum RespValue {
     List(Option<Vec<RespValue>>),
 }
 
+impl RespValue {
+    /// Formats the reply for a message, on one line.
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            RespValue::Word(text) | RespValue::Refusal(text) => text.clone(),
+            RespValue::Number(number) => number.to_string(),
+            RespValue::Bytes(Some(bytes)) => format!("\"{}\"", bytes.escape_ascii()),
+            RespValue::List(Some(items)) => {
+                let items: Vec<String> = items.iter().map(RespValue::describe).collect();
+                format!("[{}]", items.join(", "))
+            }
+            RespValue::Bytes(None) | RespValue::List(None) => "null".to_owned(),
+        }
+    }
+}
+
 /// A connection to a Redis-compatible server.
 pub struct RespClient {
     reader: BufReader<Box<dyn ReadWrite>>,

@@ -204,7 +204,10 @@ impl ClusterDemo {
                 let answer =
                     server.call(&["RAFT", "ISOLATE", if is_isolated { "ON" } else { "OFF" }])?;
                 if answer != RespValue::Word("OK".to_owned()) {
-                    return Err(io::Error::other(format!("unexpected reply: {answer:?}")));
+                    return Err(io::Error::other(format!(
+                        "unexpected reply: {}",
+                        answer.describe()
+                    )));
                 }
                 self.monitor.set_isolated(number, is_isolated);
             }
