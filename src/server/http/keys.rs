@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::lookup::FoundValue;
-use super::response::{HttpError, HttpResponse, empty, object, text};
+use super::response::{HttpError, HttpResponse, empty, object, status_of, text};
 use super::{
     AsyncRespClient, HttpClient, Query, RespValue, check_reply, duration_in, find, keyspace_in,
     query_of,
@@ -249,7 +249,8 @@ impl HttpClient<'_> {
                 Ok(object(StatusCode::PRECONDITION_FAILED, &end))
             }
             BatchEnd::Refused(line, why) => {
-                Err(HttpError::bad_request(format!("line {line}: {why}")))
+                let status = status_of(&format!("ERR {why}"));
+                Err(HttpError::Status(status, format!("line {line}: {why}")))
             }
         }
     }

@@ -10,7 +10,9 @@ use hyper::{Response, StatusCode};
 use serde::Serialize;
 
 use crate::server::commands::UNDONE;
-use crate::server::request_error::{OUTCOME_UNKNOWN, TOO_MANY_CLIENTS, error_code};
+use crate::server::request_error::{
+    OUTCOME_UNKNOWN, TOO_MANY_CLIENTS, TRANSACTION_TOO_LARGE, error_code,
+};
 use crate::text::{fields, json};
 
 /// A response whose body is complete, or streamed.
@@ -78,7 +80,7 @@ impl HttpError {
 }
 
 /// The HTTP status for an error. A transaction that was rolled back gets the status of its cause.
-fn status_of(why: &str) -> StatusCode {
+pub(super) fn status_of(why: &str) -> StatusCode {
     if let Some((_, cause)) = why.strip_prefix(UNDONE).and_then(|rest| rest.split_once(": ")) {
         return status_of(cause);
     }
@@ -89,6 +91,7 @@ fn status_of(why: &str) -> StatusCode {
         // Nothing was written, and a retry may succeed.
         "MISCONF" | "OOM" | "TRYAGAIN" | "CLUSTERDOWN" => StatusCode::SERVICE_UNAVAILABLE,
         _ if why == TOO_MANY_CLIENTS => StatusCode::SERVICE_UNAVAILABLE,
+        _ if why == TRANSACTION_TOO_LARGE => StatusCode::PAYLOAD_TOO_LARGE,
         _ if why.starts_with(OUTCOME_UNKNOWN) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::BAD_REQUEST,
     }

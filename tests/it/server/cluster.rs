@@ -690,7 +690,7 @@ fn conditional_batches_and_append_logs_survive_a_failover() {
         let follower = scope.spawn(|| follow(server, 2));
         // This batch is too large for one Raft proposal, so none of it may be written.
         let large = format!(r#"{{"op":"put","key":"done","value":"{}"}}"#, "v".repeat(11 << 20));
-        assert_eq!(http_call(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 400);
+        assert_eq!(http_call(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 413);
         assert_eq!(apply().1, format!("{}\n{}\n", entry(1), entry(2)));
 
         drop(doomed);

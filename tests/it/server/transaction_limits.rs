@@ -46,7 +46,7 @@ fn size_limits(is_cluster: bool) -> Vec<Case> {
         Case { repeats: 330, ..case("write size limit", &["COPY", "large", "k", "REPLACE"]) },
     ];
     if is_cluster {
-        cases.push(megabytes("write size limit", 23));
+        cases.push(Case { status: 413, ..megabytes("write size limit", 23) });
     }
     cases
 }

@@ -266,3 +266,44 @@ fn a_join_that_times_out_is_an_io_error() {
     let (status, _, why) = TestCluster::empty().beach(2, &words);
     assert!(status == 5 && why.contains("could not join the cluster"), "{status}: {why}");
 }
+
+#[test]
+fn a_body_that_exceeds_the_write_size_limit_gets_413() {
+    let servers = TestCluster::stable(1);
+    assert_eq!(servers.call(1, &["SET", "first", "1"]), "+OK\r\n");
+    let server = servers.running[0].as_ref().expect("it runs");
+    let value = "x".repeat(24 << 20);
+    let batch = format!(r#"{{"op":"put","key":"large","value":"{value}"}}"#);
+
+    for (head, body) in [
+        ("PUT /v1/keys/large", &value),
+        ("PUT /v1/keys/large\nIf-None-Match: *", &value),
+        ("POST /v1/keys/log", &value),
+        ("POST /v1/batch", &batch),
+    ] {
+        let response = http_call(server, head, body);
+        assert_eq!(response.status, 413, "{head}: {}", response.body);
+    }
+}
+
+/// The partition makes the removal either time out or meet the next leader. Both leave it open
+/// whether the change will be committed.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_removal_with_an_unknown_outcome_exits_with_5() {
+    let servers = TestCluster::stable(3);
+    assert_eq!(servers.call(1, &["SET", "tide", "low"]), "+OK\r\n");
+    assert_eq!(servers.call(1, &["RAFT", "ISOLATE", "ON"]), "+OK\r\n");
+
+    let (status, _, error) = std::thread::scope(|scope| {
+        let dir = servers.dir(1);
+        let removal = scope.spawn(move || beach(&dir, &["cluster", "remove", "3"]));
+        until("another server leads", || {
+            servers.status(2)["leader"].as_u64().filter(|leader| *leader != 1)
+        });
+        assert_eq!(servers.call(1, &["RAFT", "ISOLATE", "OFF"]), "+OK\r\n");
+        removal.join().expect("the command ends")
+    });
+    assert_eq!(status, 5, "{error}");
+    assert!(error.contains("the outcome is unknown") && !error.contains("Some("), "{error}");
+}
