@@ -434,7 +434,7 @@ fn verdict(found: &Finding) -> String {
 }
 
 /// Formats a value's expiry time and tag, as in ` until 2026-12-17T20:00:00Z tag 7`.
-fn attributes_text(attributes: Attributes) -> String {
+pub(super) fn attributes_text(attributes: Attributes) -> String {
     let Attributes { expires_ms, tag } = attributes;
     let expires = expires_ms.map_or(String::new(), |at| format!(" until {}", utc(at)));
     if tag == 0 { expires } else { format!("{expires} tag {tag}") }

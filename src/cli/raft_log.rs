@@ -1,14 +1,22 @@
 //! Prints the entries of a Raft log as text and as JSON, for all tools.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use crate::Attributes;
+use crate::cli::dump::attributes_text;
+use crate::cli::waiting::retry_while_moved;
 use crate::cli::{CliResult, Output, fields};
 use crate::cluster::record::{EntryContent, RaftEntry};
 use crate::inspect::Op;
+use crate::{Attributes, Db, Keyspace};
 
 /// The maximum number of operations shown for one Raft log entry.
 const SHOWN_MAX: usize = 16;
+
+/// Whether the store in `dir` opens and is a Raft log.
+pub(crate) fn is_in(dir: &Path) -> bool {
+    retry_while_moved(|| Db::open_read_only(dir)).is_ok_and(|db| crate::cluster::is_raft_log(&db))
+}
 
 /// Prints a key-value pair from a Raft log as a decoded entry. Returns false if the caller must
 /// still print the raw pair.
@@ -39,11 +47,18 @@ pub(crate) fn line(entry: &RaftEntry, out: &Output) -> String {
 pub(crate) fn describe_ops<'a>(mut ops: impl Iterator<Item = Op<'a>>, out: &Output) -> Vec<String> {
     let describe = |op: Op<'_>| {
         let key = out.data.key(op.key());
-        let (_, value) = Attributes::of(op.kind(), op.value());
+        let (attributes, value) = Attributes::of(op.kind(), op.value());
         match op {
             Op::Delete { .. } => format!("del {key}"),
-            Op::DeleteRange { .. } => format!("del {key} and more"),
-            _ => format!("put {key} = {}", out.data.value(value)),
+            Op::DeleteRange { from, to } => {
+                let start = if Keyspace::split(from).1.is_empty() { "from the start" } else { "" };
+                match Keyspace::split_end(from, to) {
+                    Some(end) => format!("del {key}{start} up to {}", out.data.user_key(end)),
+                    None => format!("del {key}{start} to the end"),
+                }
+            }
+            // The value comes last, because a terminal cuts off the end of a long row.
+            _ => format!("put {key}{} = {}", attributes_text(attributes), out.data.value(value)),
         }
     };
 

@@ -77,11 +77,10 @@ impl KeyspaceNames {
     /// store's identity decides.
     #[cfg(all(feature = "server", unix))]
     pub(super) fn is_of_raft_log(&mut self, op: Op<'_>) -> bool {
-        use crate::cluster::{is_raft_log, record::RaftRecord};
+        use crate::cluster::record::RaftRecord;
 
         if self.is_raft_log.is_none() && RaftRecord::of(op).is_some() {
-            let opened = crate::cli::waiting::retry_while_moved(|| Db::open_read_only(&self.dir));
-            self.is_raft_log = Some(opened.is_ok_and(|db| is_raft_log(&db)));
+            self.is_raft_log = Some(crate::cli::raft_log::is_in(&self.dir));
         }
         self.is_raft_log == Some(true)
     }

@@ -72,7 +72,7 @@ impl LogWindow {
             |window: &LogWindow| window.last_missing(&history.timeline, &known, in_tables);
         let gap = missing_in(self).map(|upto| {
             let overall = missing_in(&LogWindow::default()).unwrap_or(upto);
-            HistoryGap { upto, warning: gap_warning(&history.timeline, overall) }
+            HistoryGap { upto, warning: gap_warning(dir, &history.timeline, overall) }
         });
         if needs_oldest && let Some(gap) = &gap {
             dump.out.warn(&gap.warning);
@@ -150,11 +150,24 @@ impl LogWindow {
 }
 
 /// Returns the warning that the operation `last` is in no WAL file.
-fn gap_warning(timeline: &Timeline, last: SeqNo) -> String {
+fn gap_warning(dir: &Path, timeline: &Timeline, last: SeqNo) -> String {
     let time = timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
     format!(
         "the WAL files cover only the writes after seqno {last}{}; `beach find` shows the earlier writes \
-         that remain in SSTables. To retain more WAL files, use `beach config old-logs=SIZE`; `beach compact` removes them",
-        time.unwrap_or_default()
+         that remain in SSTables. {}",
+        time.unwrap_or_default(),
+        retention_advice(dir)
     )
+}
+
+#[cfg_attr(
+    not(all(feature = "server", unix)),
+    allow(unused_variables, reason = "this build has no Raft log")
+)]
+fn retention_advice(dir: &Path) -> &'static str {
+    #[cfg(all(feature = "server", unix))]
+    if crate::cli::raft_log::is_in(dir) {
+        return "A Raft log retains no WAL file after a flush";
+    }
+    "To retain more WAL files, use `beach config old-logs=SIZE`; `beach compact` removes them"
 }

@@ -63,3 +63,40 @@ fn a_users_key_that_looks_like_a_vote_stays_text() {
     assert!(dump(home.path(), &["--pretty"]).contains(r#"{"term":3,"#));
     assert!(!dump(home.path(), &["--json", "--ops"]).contains(r#""raft""#));
 }
+
+#[test]
+fn the_dump_of_a_raft_log_shows_range_ends_and_expiry_times() {
+    let servers = TestCluster::stable(1);
+    for command in [
+        "SET lease me EXAT 4102444800",
+        "SET apple 1",
+        "DELRANGE apple melon",
+        "SET pear 1",
+        "FLUSHDB",
+    ] {
+        assert_eq!(servers.call(1, &command.split(' ').collect::<Vec<_>>()), "+OK\r\n");
+    }
+
+    let dir = servers.dir(1).join("raft");
+    for shown in [dump(&dir, &["--pretty"]), dump(&dir, &[]), beach(&dir, &["scan"]).1] {
+        for part in
+            ["put lease until 2100-01-01", "del apple up to melon", "del from the start to the end"]
+        {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+    }
+}
+
+/// A server ignores the saved setting `old-logs` of its Raft log.
+#[test]
+fn the_dump_of_a_flushed_raft_log_recommends_no_setting() -> beachdb::Result<()> {
+    let mut servers = TestCluster::stable(1);
+    servers.kill(1);
+    let dir = servers.dir(1).join("raft");
+    beachdb::Options::new().old_logs_size(0).open(&dir)?.flush()?;
+
+    let output = Command::new("beach-walDump").arg("--old").arg(&dir).output().expect("a dump");
+    let warning = String::from_utf8_lossy(&output.stderr);
+    assert!(warning.contains("cover only") && !warning.contains("old-logs"), "{warning}");
+    Ok(())
+}
