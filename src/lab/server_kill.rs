@@ -86,6 +86,18 @@ enum Sent {
     },
 }
 
+impl Sent {
+    fn command(self) -> &'static str {
+        match self {
+            Sent::Set { .. } => "SET",
+            Sent::Pair { .. } => "EXEC",
+            Sent::Begun => "a command before EXEC",
+            Sent::Add => "INCR",
+            Sent::Race { .. } => "SET NX",
+        }
+    }
+}
+
 fn key(client: u64, key: u64) -> String {
     format!("client{client}:key{key:03}")
 }
@@ -173,7 +185,13 @@ fn write(
                 (Sent::Race { number }, RespValue::Bytes(None) | RespValue::Word(_)) => {
                     records.race = number;
                 }
-                _ => return Err(format!("unexpected reply to {sent:?}: {reply:?}")),
+                _ => {
+                    return Err(format!(
+                        "unexpected reply to {}: {}",
+                        sent.command(),
+                        reply.describe()
+                    ));
+                }
             }
         }
     }

@@ -22,7 +22,8 @@ use crate::server::RespValue;
 /// How long the leader's disk stays slow. The change feed of several servers is read in this time.
 const SLOW_LEADER_TIME: Duration = Duration::from_secs(6);
 
-#[derive(Clone, Copy, Debug, VariantArray)]
+#[derive(Clone, Copy, Debug, VariantArray, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 enum MinorityFault {
     StalledDisk,
     SkewedClock,
@@ -91,7 +92,8 @@ pub(super) fn fail_minority(
         }
     };
     Ok(checked.map_err(|why| {
-        format!("{why}, during the fault {fault:?} of server {}", cluster.node(victim))
+        let name: &str = fault.into();
+        format!("{why}, during the fault {name} of server {}", cluster.node(victim))
     })?)
 }
 

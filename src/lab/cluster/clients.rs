@@ -326,7 +326,8 @@ impl ClientWorkload {
         let Ok(RespValue::List(Some(held))) = connection.call(&words) else { return false };
         let sum: i64 = held.iter().filter_map(number).sum();
         if sum != MONEY {
-            self.report_violation(format!("the accounts hold {sum} instead of {MONEY}: {held:?}"));
+            let held = RespValue::List(Some(held)).describe();
+            self.report_violation(format!("the accounts hold {sum} instead of {MONEY}: {held}"));
         }
         true
     }

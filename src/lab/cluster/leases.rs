@@ -50,6 +50,15 @@ impl Write {
         }
     }
 
+    fn name(self) -> String {
+        match self {
+            Write::Set(count) => format!("SET {count}"),
+            Write::Count => "SET NX and INCR".to_owned(),
+            Write::Renew => "PEXPIRE".to_owned(),
+            Write::Persist => "PERSIST".to_owned(),
+        }
+    }
+
     fn commands(self, key: &str, ttl_ms: u64) -> Vec<String> {
         match self {
             Write::Set(count) => vec![format!("SET {key} {count} PX {ttl_ms}")],
@@ -80,6 +89,21 @@ struct Request {
 impl Request {
     fn found_nothing(&self) -> bool {
         matches!(self.outcome, Outcome::Read(None) | Outcome::Wrote(_, None))
+    }
+
+    /// Formats the request as a line of a saved history.
+    fn line(&self) -> String {
+        let what = match self.outcome {
+            Outcome::Read(Some(count)) => format!("read {count}"),
+            Outcome::Read(None) => "read no value".to_owned(),
+            Outcome::Wrote(write, Some(Lease { count, has_ttl })) => {
+                let ttl = if has_ttl { "with" } else { "without" };
+                format!("{} left {count} {ttl} a TTL", write.name())
+            }
+            Outcome::Wrote(write, None) => format!("{} left no value", write.name()),
+            Outcome::Unknown(write) => format!("{} got no reply", write.name()),
+        };
+        format!("{:>14} {:>14}  {what}\n", self.began, self.ended)
     }
 }
 
@@ -128,7 +152,7 @@ pub(super) fn run(workload: &ClientWorkload, dir: &Path, seed: u64) -> u64 {
         let mut history = histories.concat();
         if !has_valid_order(&history) {
             history.sort_by_key(|request| request.began);
-            let lines: String = history.iter().map(|request| format!("{request:?}\n")).collect();
+            let lines: String = history.iter().map(|request| request.line()).collect();
             let file = dir.join("lease.txt");
             let place = match std::fs::write(&file, lines) {
                 Ok(()) => format!("it is in {}", file.display()),
@@ -189,7 +213,7 @@ impl Client<'_> {
         let Some(replies) = transact(connection, &commands) else { return Outcome::Unknown(write) };
 
         let by_key: Vec<_> = replies.chunks(lines.len() / self.keys.len()).collect();
-        self.expect_equal(&by_key);
+        self.expect_equal(&by_key, &replies);
         let Some([.., value, ttl]) = by_key.first() else { return Outcome::Unknown(write) };
         let has_ttl = number(ttl) != Some(-1);
         Outcome::Wrote(write, number(value).map(|count| Lease { count, has_ttl }))
@@ -209,14 +233,15 @@ impl Client<'_> {
         // The values are the only numbers in each of these replies.
         let mut counts: Vec<_> = reply.iter().map(number).filter(Option::is_some).collect();
         counts.resize(keys.len(), None);
-        self.expect_equal(&counts);
+        self.expect_equal(&counts, &reply);
         Some(Outcome::Read(counts[0]))
     }
 
-    fn expect_equal<T: PartialEq + std::fmt::Debug>(&self, by_key: &[T]) {
+    fn expect_equal<T: PartialEq>(&self, by_key: &[T], replies: &[RespValue]) {
         if by_key.first() != by_key.last() {
             let keys = self.keys.join(" and ");
-            let what = format!("one request saw {keys} at different times: {by_key:?}");
+            let replies = RespValue::List(Some(replies.to_vec())).describe();
+            let what = format!("one request saw {keys} at different times: {replies}");
             self.workload.report_violation(what);
         }
     }

@@ -236,10 +236,12 @@ pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
     for number in 1..cluster.count() {
         let found = read(number)?;
         if found != first {
-            let differs = first.iter().zip(&found).find(|(a, b)| a != b);
+            let equal = first.iter().zip(&found).take_while(|(a, b)| a == b).count();
+            let differs = first.get(equal).or(found.get(equal));
+            let key = differs.map(|(key, _)| key.escape_ascii().to_string()).unwrap_or_default();
             let sizes = format!("{} pairs and the first server has {}", found.len(), first.len());
             let dir = cluster.dir(number).display();
-            return Err(format!("{dir} has {sizes}; they differ at {differs:?}").into());
+            return Err(format!("{dir} has {sizes}; they differ at the key {key}").into());
         }
     }
     Ok(())

@@ -600,14 +600,16 @@ impl RecoveryCheck<'_> {
         let written = expect_ok("a write", db.put("~~", "again"))?.0;
         expect_ok("closing the store", db.close())?;
         let db = open()?;
-        let found = (db.stats().last_seqno.0, expect_ok("a get", db.get("~~"))?.is_some());
+        let reopened = db.stats().last_seqno.0;
+        let is_present = expect_ok("a get", db.get("~~"))?.is_some();
+        let presence = if is_present { "with" } else { "without" };
         let expected = format_args!("the last write at sequence number {}", last + 1);
-        let is_last = (written, found) == (last + 1, (last + 1, true));
+        let is_last = written == last + 1 && reopened == last + 1 && is_present;
         ensure(
             is_last,
             expected,
             format_args!(
-                "a write at {written}, and after reopening (last sequence number, key present) = {found:?}"
+                "a write at {written}, and a reopened store at {reopened}, {presence} its key"
             ),
         )?;
         expect_ok("closing the store", db.close())

@@ -377,7 +377,8 @@ impl StreamRunner {
             db.get(op.origin.key(counter_key(stream)))?.and_then(|value| parse_counter(&value));
         let expected =
             format_args!("operation {n} of writer {stream} right after it was acknowledged");
-        ensure(read == Some(n), expected, format_args!("{read:?}"))?;
+        let found = read.map_or("no operation".to_owned(), |read| format!("operation {read}"));
+        ensure(read == Some(n), expected, found)?;
 
         if let Task::Write { check_snapshot, .. } = op.task {
             op.apply(&mut self.written);

@@ -399,7 +399,8 @@ fn compare(expected: &'static str, copy: &Db, store: &Db) -> Result<(), StepErro
     if found == original {
         Ok(())
     } else {
-        Err(StepError::Violation(expected, format!("{found:?} instead of {original:?}")))
+        let what = format!("{} instead of {}", found.join(", "), original.join(", "));
+        Err(StepError::Violation(expected, what))
     }
 }
 

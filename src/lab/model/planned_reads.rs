@@ -66,7 +66,10 @@ fn check_keyspace(
         expect_ok("a planned listing", listed)?;
         let is_same =
             found.iter().map(|(key, value)| (&key[..], &value[..])).eq(due.into_iter().take(count));
-        ensure(is_same, format_args!("{listing:?} to agree with the model"), "other pairs")?;
+        let side = if listing.is_reverse { "before" } else { "from" };
+        let key = middle.escape_ascii();
+        let expected = format_args!("the model's {count} pairs {side} {key} in a planned listing");
+        ensure(is_same, expected, "other pairs")?;
     }
     Ok(())
 }

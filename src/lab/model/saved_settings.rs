@@ -28,7 +28,7 @@ impl ExpectedSettings {
         // The options of each open choose the compression.
         found.bottom_compression = None;
         let expected = self.saved.unwrap_or_default();
-        ensure(found == expected, format!("{expected:?}"), format!("{found:?}"))?;
+        ensure(found == expected, "the settings that were saved last", "other settings")?;
 
         let bloom_bits = self.rng.one_of(&[None, Some(0), Some(1), Some(32)]);
         let change = |settings: &mut Settings| {

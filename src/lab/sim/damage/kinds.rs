@@ -54,7 +54,21 @@ pub(crate) struct DamagedFile {
 impl fmt::Display for DamagedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-        write!(f, "{name}: {:?}", self.kind)
+        match self.kind {
+            DamageKind::Missing => write!(f, "{name} is missing"),
+            DamageKind::Cut(size) => write!(f, "{name} is cut to {size} bytes"),
+            DamageKind::Flip { at, bit } => write!(f, "{name} has bit {bit} of byte {at} flipped"),
+            DamageKind::Fill { at, size, byte } => {
+                write!(f, "{name} has {size} bytes of {byte:#04x} at offset {at}")
+            }
+            DamageKind::Twin { at, size } => {
+                write!(f, "{name} has {size} bytes of another store at offset {at}")
+            }
+            DamageKind::Moved { from, to, size } => {
+                write!(f, "{name} has {size} bytes of offset {from} at offset {to}")
+            }
+            DamageKind::Older(step) => write!(f, "{name} has its content of step {step}"),
+        }
     }
 }
 
