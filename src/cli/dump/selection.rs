@@ -8,9 +8,9 @@ use crate::Keyspace;
 use crate::cli::args::{OpKind, SelectArgs};
 use crate::cli::range::{self, KeyFilter};
 use crate::cli::{CliResult, CommandError, Common, Output, view};
-use crate::format::key::is_one_key;
 use crate::inspect::foreign::journal::{ForeignKind, ForeignState};
 use crate::inspect::foreign::keyspace_of_family;
+use crate::inspect::is_one_key;
 use crate::inspect::selection::KeySelection;
 use crate::inspect::versions::KeyRange;
 

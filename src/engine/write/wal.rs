@@ -494,7 +494,6 @@ mod tests {
     use crate::Db;
 
     /// Returns the bytes that this thread has passed to `write` and its relatives.
-    #[expect(clippy::disallowed_methods, reason = "this file is not part of a store")]
     fn bytes_written() -> Option<u64> {
         let counters = std::fs::read_to_string("/proc/thread-self/io").ok()?;
         counters.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok())
