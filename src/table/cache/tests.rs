@@ -173,9 +173,31 @@ fn totals_stay_correct_with_many_threads() {
     check(&cache, &[&shared]);
 }
 
+/// A store into a lock-free slot costs more with each thread that has read from the cache. Misses,
+/// insertions and evictions make no such store, because they do not even allocate these slots.
+#[test]
+fn only_a_block_that_is_read_often_uses_a_lock_free_slot() {
+    let cache = cache_of(100);
+    let table = TableBlocks::new(Arc::clone(&cache), 1000);
+
+    read_all(&table, 0..1000);
+    assert_eq!(cache.counts().evicted, 900);
+    for _ in 1..HOT_READS {
+        assert!(read(&table, 999));
+    }
+    assert!(table.slots.hot.get().is_none());
+
+    assert!(read(&table, 999));
+    read_all(&table, 0..50);
+    let hot = table.slots.hot.get().expect("lock-free slots");
+    assert_eq!(hot.iter().filter(|slot| slot.load().is_some()).count(), 1);
+    check(&cache, &[&table]);
+}
+
 /// Four hundred idle threads that have read from the cache must not slow down insertion and
 /// eviction.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 #[allow(clippy::disallowed_methods, reason = "it measures")]
 fn a_miss_costs_the_same_however_many_threads_have_read() {
     const ROUND: usize = 100;

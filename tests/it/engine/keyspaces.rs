@@ -149,8 +149,33 @@ fn a_name_gets_one_number() -> Result<()> {
     Ok(())
 }
 
+/// The existing names lie in SSTables, so reading them all would show in the count of blocks.
+#[test]
+fn a_new_name_does_not_read_the_existing_names() -> Result<()> {
+    let (_, db) = simulated();
+    db.write(names_as_pairs(2..4002), Durability::Buffered)?;
+    db.keyspace("first")?;
+    db.flush()?;
+    db.wait_for_compactions()?;
+    let block_count = || {
+        let reads = db.stats().reads;
+        reads.cache_hits + reads.blocks_read
+    };
+
+    let at_start = block_count();
+    db.keyspace("second")?;
+    let for_new_name = block_count() - at_start;
+    db.snapshot().keyspace_names()?;
+    let for_all_names = block_count() - at_start - for_new_name;
+
+    assert!(for_new_name <= 4, "{for_new_name} blocks");
+    assert!(for_all_names >= 16, "{for_all_names} blocks");
+    Ok(())
+}
+
 /// Creating a keyspace takes about as long with 32,000 existing keyspaces as with 100.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 #[allow(clippy::disallowed_methods, reason = "it measures")]
 fn a_new_name_costs_the_same_however_many_there_are() -> Result<()> {
     let time = |names: u32| -> Result<_> {
