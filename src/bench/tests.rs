@@ -1,8 +1,12 @@
-//! Whole benchmark runs in one thread, on a simulated disk.
+//! Whole benchmark runs on a simulated disk and clock.
+
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::*;
 use crate::Options;
 use crate::runtime::inline::InlineRuntime;
+use crate::runtime::threads::ThreadRuntime;
+use crate::runtime::{Priority, StepFn, Worker};
 use crate::vfs::Vfs;
 use crate::vfs::sim::SimVfs;
 
@@ -23,7 +27,10 @@ impl WorkloadObserver for Silent {
 }
 
 fn bench(settings: Settings) -> Bench {
-    let runtime: Arc<dyn Runtime> = Arc::new(InlineRuntime::new(1));
+    bench_on(Arc::new(InlineRuntime::new(1)), settings)
+}
+
+fn bench_on(runtime: Arc<dyn Runtime>, settings: Settings) -> Bench {
     let of_store = Arc::clone(&runtime);
     let mut stores = 0;
     let opener = move |fresh: bool| {
@@ -245,4 +252,72 @@ fn an_existing_store_is_not_emptied() {
     let read = bench.run(Workload::ReadRandom, None, &mut Silent::default()).expect("a run");
     assert_eq!(read.found, Some(0));
     assert_eq!(bench.verify().expect("a scan"), Verification::Readable { keys: 1 });
+}
+
+/// Real threads with a clock that only the test advances. A workload with a duration needs its own thread, because
+/// the calling thread has to stop it.
+#[derive(Debug, Default)]
+struct ThreadsWithClock {
+    threads: ThreadRuntime,
+    now_us: AtomicU64,
+}
+
+impl Runtime for ThreadsWithClock {
+    fn now_ms(&self) -> u64 {
+        self.threads.now_ms()
+    }
+    fn monotonic_us(&self) -> u64 {
+        self.now_us.load(Ordering::Relaxed)
+    }
+    fn random_u64(&self) -> u64 {
+        self.threads.random_u64()
+    }
+    fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
+        self.threads.spawn(name, priority, step)
+    }
+    fn sleep_us(&self, us: u64) {
+        self.threads.sleep_us(us);
+    }
+}
+
+/// An observer that advances the clock by one step at each tick, and then leaves it alone.
+struct ClockDriver {
+    clock: Arc<ThreadsWithClock>,
+    steps_us: std::vec::IntoIter<u64>,
+    /// The test fails when this reaches zero. It only ends a hang.
+    ticks_left: u64,
+    seconds: Vec<Second>,
+}
+
+impl WorkloadObserver for ClockDriver {
+    fn tick(&mut self, _: u64, _: Option<u64>) -> bool {
+        if let Some(step_us) = self.steps_us.next() {
+            self.clock.now_us.fetch_add(step_us, Ordering::Relaxed);
+        }
+        self.ticks_left = self.ticks_left.saturating_sub(1);
+        self.ticks_left > 0
+    }
+
+    fn second(&mut self, second: &Second) {
+        self.seconds.push(second.clone());
+    }
+}
+
+/// The clock stops at 1.3 seconds, so a workload that needed more time would never end.
+#[test]
+fn a_workload_ends_when_its_duration_has_passed() -> Result<()> {
+    let clock = Arc::new(ThreadsWithClock::default());
+    let settings = Settings { duration: Some(Duration::from_millis(1300)), ..small(100) };
+    let mut bench = bench_on(Arc::<ThreadsWithClock>::clone(&clock), settings);
+    run(&mut bench, Workload::FillSeq);
+
+    let steps_us = vec![1_000_000, 100_000, 100_000, 100_000].into_iter();
+    let mut driver = ClockDriver { clock, steps_us, ticks_left: 1000, seconds: Vec::new() };
+    let report = bench.run(Workload::ReadRandom, None, &mut driver)?;
+
+    assert!(driver.ticks_left > 0, "the workload did not end");
+    let ends: Vec<f64> = driver.seconds.iter().map(|second| second.at).collect();
+    assert_eq!(ends, [1.0, 1.3]);
+    assert_eq!(driver.seconds.iter().map(|second| second.ops).sum::<u64>(), report.ops);
+    Ok(())
 }

@@ -173,8 +173,8 @@ fn a_run_is_compared_with_an_earlier_one() {
     bench(&place, &["fillseq", "--compare", "/no/such/file"]).expect(5).prints("");
 }
 
-/// Runs a workload for slightly more than a second. It ends in time, and the trace has one line for
-/// the whole second and one for the rest. Their operations add up to the total.
+/// Runs a workload for slightly more than a second. The trace has one line for the whole second and
+/// one for the rest. Their operations add up to the total.
 #[test]
 fn the_trace_has_a_line_for_each_second() {
     let place = TestDir::new();
@@ -184,14 +184,29 @@ fn the_trace_has_a_line_for_each_second() {
     let objects = bench(&place, &words).expect(0).objects();
     let overwrite = (*workloads(&objects).last().expect("a workload")).clone();
     let seconds = overwrite["seconds"].as_f64().expect("seconds");
-    assert!((1.2..10.0).contains(&seconds), "{seconds}");
+    assert!(seconds >= 1.2, "{seconds}");
+    // The quick tier checks the end of a run on a simulated clock, in `bench::tests`.
+    if cfg!(feature = "full-tests") {
+        assert!(seconds < 10.0, "{seconds}");
+    }
+
     let text = std::fs::read_to_string(csv).expect("a trace");
     let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split(',').collect()).collect();
     assert_eq!(lines[0][..4], ["workload", "second", "ops", "ops_per_second"]);
     assert!(lines.iter().all(|line| line.len() == lines[0].len()));
     let of_it: Vec<_> = lines.iter().filter(|line| line[0] == "overwrite").collect();
     let ops: u64 = of_it.iter().map(|line| line[2].parse::<u64>().expect("a number")).sum();
-    assert!(of_it.len() >= 2 && Some(ops) == overwrite["ops"].as_u64(), "{text}");
+    let total = overwrite["ops"].as_u64().expect("a count");
+
+    // The trace omits a last interval of up to 0.1 seconds. That occurs only if a stall has delayed
+    // the previous line, which the times in the trace show.
+    let ends: Vec<f64> = of_it.iter().map(|line| line[1].parse().expect("a time")).collect();
+    let was_stalled = ends[0] > 1.19 || ends[ends.len() - 1] >= 2.0;
+    if was_stalled {
+        assert!(ops <= total, "{text}");
+    } else {
+        assert_eq!((of_it.len(), ops), (2, total), "{text}");
+    }
     assert!(lines.iter().any(|line| line[0] == "load"));
 }
 
