@@ -12,6 +12,7 @@ mod jobs;
 mod variants;
 
 use std::fs;
+use std::panic::{RefUnwindSafe, catch_unwind};
 
 use serde_json::Value;
 
@@ -59,6 +60,21 @@ const ENDLESS: &str = r#"while n=$((n+1)); v=$n.$BEACH_SEED; say k $v; do before
 /// writes may run out, and a script that then sleeps counts as hanging.
 fn endless(before: &str, after: &str) -> String {
     format!("before() {{ {before}; }}; after() {{ {after}; }}; {ENDLESS}")
+}
+
+/// Runs a test in which `--wait` has to run out, and passes it the seconds for that option.
+///
+/// The same limit applies to the steps that have to finish, and a busy machine can exceed a short
+/// one. A failed test therefore runs again with a longer limit, and the last attempt decides.
+fn with_growing_wait(first_wait: f64, test: impl Fn(f64) + RefUnwindSafe) {
+    let mut wait = first_wait;
+    while wait < 15.0 {
+        if catch_unwind(|| test(wait)).is_ok() {
+            return;
+        }
+        wait *= 4.0;
+    }
+    test(wait);
 }
 
 /// Returns the command on the last line of an error message.
@@ -171,11 +187,19 @@ fn without_ptrace_kills_come_at_random_moments() {
 fn a_run_that_could_not_find_anything_does_not_pass() {
     let once = r#"say a 1; printf 'a\t1\n' >> db; echo ok"#;
     let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
+    let check = |options: &str, script: &str, code: i32, why: &str| {
+        let yard = Trial::empty();
+        yard.run(r"printf 'a\t0\n' > db", 0);
+        let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
+        assert!(
+            err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"),
+            "{script}: {err}"
+        );
+    };
 
     for (options, script, code, why) in [
         ("--cycles 3", "echo hello", 4, "no operation was acknowledged"),
         ("--cycles 0", HONEST, 4, "no operation was acknowledged"),
-        ("--wait 0.1", "sleep 60", 4, "no `ok` within"),
         ("--kill-at 2:0us", once, 4, "no cycle reached --kill-at 2:0us"),
         ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed no value"),
         (
@@ -184,17 +208,13 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
             4,
             "(exit status: 3); the end of its standard error:\n  no such thing",
         ),
-        ("--wait 0.3", buffered, 4, "flush each line"),
         ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),
         ("--cycles 2", "echo nonsense >> db", 2, "the output of --dump"),
     ] {
-        let yard = Trial::empty();
-        yard.run(r"printf 'a\t0\n' > db", 0);
-        let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
-        assert!(
-            err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"),
-            "{script}: {err}"
-        );
+        check(options, script, code, why);
+    }
+    for (script, why) in [("sleep 60", "no `ok` within"), (buffered, "flush each line")] {
+        with_growing_wait(0.3, |wait| check(&format!("--wait {wait}"), script, 4, why));
     }
 
     let yard = Trial::empty();
@@ -347,8 +367,11 @@ fn a_kill_point_that_no_cycle_reaches_is_named_with_the_calls_that_were_seen() {
     assert!(err.contains("--kill-at 0:fsync:1") && err.contains("fdatasync, openat"), "{err}");
 
     let service = format!("{job}; sleep 600");
-    let (_, err) = Trial::empty().test(&format!("--wait 0.3 {options} 0:fsync:1"), &service, 4);
-    assert!(err.contains("no cycle reached"), "{err}");
+    with_growing_wait(0.3, |wait| {
+        let (_, err) =
+            Trial::empty().test(&format!("--wait {wait} {options} 0:fsync:1"), &service, 4);
+        assert!(err.contains("no cycle reached"), "{err}");
+    });
 
     let both = format!("{options} 0:fsync:1,0:fdatasync:1");
     let (_, err) = Trial::empty().test(&both, job, 0);
@@ -477,8 +500,11 @@ fn a_slow_start_gets_the_whole_wait() {
 #[test]
 fn a_program_that_changes_no_file_gets_no_verdict() {
     let script = "echo starting >&2; sleep 60";
-    let (_, err) = Trial::empty().test("--check true --cycles 2 --wait 0.3", script, 4);
-    assert!(err.contains("the program changed no file"), "{err}");
+    with_growing_wait(0.3, |wait| {
+        let (_, err) =
+            Trial::empty().test(&format!("--check true --cycles 2 --wait {wait}"), script, 4);
+        assert!(err.contains("the program changed no file"), "{err}");
+    });
 }
 
 /// A kill between the creation of the file and its header leaves a file that no later start repairs.

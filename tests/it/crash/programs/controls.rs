@@ -1,6 +1,6 @@
 //! Tests of programs and checks with which a pass, or a failure, could mean nothing.
 
-use super::Trial;
+use super::{Trial, with_growing_wait};
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
@@ -69,8 +69,11 @@ fn every_test_warns_of_a_check_that_cannot_notice_a_loss() {
 fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
     let script = "if [ -s log ]; then while sleep 0.02; do echo row >> log; done; fi
         echo row >> log; echo saved; sleep 60";
-    let (_, err) = Trial::empty().test("--dir d --wait 1 --cycles 3 --check true", script, 4);
-    assert!(err.contains("acknowledged nothing in any cycle"), "{err}");
+    with_growing_wait(1.0, |wait| {
+        let options = format!("--dir d --wait {wait} --cycles 3 --check true");
+        let (_, err) = Trial::empty().test(&options, script, 4);
+        assert!(err.contains("acknowledged nothing in any cycle"), "{err}");
+    });
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! What the kill test claims about a job, and about a run that had too little time.
 
-use super::{Trial, repeat_command};
+use super::{Trial, repeat_command, with_growing_wait};
 
 const NO_DUPLICATES: &str =
     "--setup 'echo 0 > done; : > out' --check '! sort out | uniq -d | grep .'";
@@ -77,12 +77,17 @@ fn the_summary_says_that_a_program_never_exited() {
 /// The cycles finish this job piece by piece, so the program does exit during the test.
 #[test]
 fn the_summary_says_that_a_program_was_tested_as_a_service() {
-    let trial = Trial::empty();
-    trial.script("[ ! -e begun ] || exit 0; : > begun; sleep 600");
-    let (out, _) =
-        trial.run("beach-crash run --dir d --wait 1 --cycles 2 --check true -- sh w.sh", 0);
-    assert!(out.contains("tested as a service") && out.contains("--wait (1 s)"), "{out}");
+    with_growing_wait(1.0, |wait| {
+        let trial = Trial::empty();
+        trial.script("[ ! -e begun ] || exit 0; : > begun; sleep 600");
+        let test =
+            format!("beach-crash run --dir d --wait {wait} --cycles 2 --check true -- sh w.sh");
+        let (out, _) = trial.run(&test, 0);
+        let limit = format!("--wait ({wait} s)");
+        assert!(out.contains("tested as a service") && out.contains(&limit), "{out}");
+    });
 
+    let trial = Trial::empty();
     trial.script(": > begun");
     let (out, _) = trial.run("beach-crash run --dir d --cycles 2 --check true -- sh w.sh", 0);
     assert!(!out.contains("service") && out.contains("at each kind of step"), "{out}");
