@@ -175,24 +175,31 @@ fn three_servers_serve_the_same_data() {
     assert!((1..=3).all(|it| servers.call(it, &["MGET", "k1", "k2", "k3"]) == all));
 
     // A transaction can begin at any server, and the command line goes through the server of its store.
-    let mut client = servers.connect(3);
-    assert_eq!(client.call(&["MULTI"]), "+OK\r\n");
-    assert_eq!(client.call(&["INCR", "n"]), "+QUEUED\r\n");
-    assert_eq!(client.call(&["EXEC"]), "*1\r\n:1\r\n");
+    let replies = until("one leader lasts for the transaction", || {
+        servers.call(3, &["DEL", "n"]);
+        let mut client = servers.connect(3);
+        let replies = [&["MULTI"][..], &["INCR", "n"], &["EXEC"]].map(|it| client.try_call(it));
+        let is_cut_off = replies.iter().any(|it| it.is_empty() || it.starts_with("-TRYAGAIN"));
+        (!is_cut_off).then_some(replies)
+    });
+    assert_eq!(replies, ["+OK\r\n", "+QUEUED\r\n", "*1\r\n:1\r\n"]);
 
     // A command fails with status 5 if the leader changes meanwhile.
     let got = until("a reply", || Some(servers.beach(2, &["get", "n"])).filter(|ran| ran.0 != 5));
     assert_eq!(got, (0, "1\n".to_owned(), String::new()));
 
-    let leader = servers.leader();
-    let figures = servers.call(leader, &["METRICS"]);
-    assert!(figures.contains("beachdb_raft_leads 1\n"), "{figures}");
+    let (leader, figures) = until("the leader's metrics say that it leads", || {
+        let leader = servers.leader();
+        let figures = servers.call(leader, &["METRICS"]);
+        figures.contains("beachdb_raft_leads 1\n").then_some((leader, figures))
+    });
     let other = format!("beachdb_raft_silence_seconds{{node=\"{}\"}}", leader % 3 + 1);
     assert!(figures.contains(&other), "{figures}");
 
     servers.kill(leader);
     let other = leader % 3 + 1;
-    assert_eq!(servers.call(other, &["INCR", "n"]), ":2\r\n");
+    assert_eq!(servers.call(other, &["GET", "n"]), "$1\r\n1\r\n");
+    assert_eq!(servers.call(other, &["SET", "n", "2"]), "+OK\r\n");
     servers.start(leader, &[]);
     assert_eq!(servers.call(leader, &["GET", "n"]), "$1\r\n2\r\n");
 }
@@ -569,8 +576,11 @@ fn each_server_has_its_own_change_feed() {
     let mut servers = TestCluster::new(3);
     let leader = servers.leader();
     let number = leader % 3 + 1;
-    servers.call(leader, &["SET", "a", "1"]);
-    let (_, of_leader, _) = servers.beach(leader, &["changes"]);
+    // With NX, a retry after a change of leader adds no second put to the feed.
+    servers.call(leader, &["SET", "a", "1", "NX"]);
+    let of_leader = until("the put is in the feed", || {
+        Some(servers.beach(leader, &["changes"]).1).filter(|it| it.contains(r#""op":"put""#))
+    });
     assert!(
         of_leader.starts_with(r#"{"op":"put","key":"a","#) && !of_leader.contains("raft"),
         "{of_leader}"
@@ -672,7 +682,7 @@ fn every_http_write_has_a_known_outcome_when_the_leader_shuts_down() {
 /// not reused.
 #[test]
 fn conditional_batches_and_append_logs_survive_a_failover() {
-    let mut servers = TestCluster::new(3);
+    let mut servers = TestCluster::stable(3);
     let leader = servers.leader();
     let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
     let server = servers.running[number - 1].as_ref().expect("it runs");

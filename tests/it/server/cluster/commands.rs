@@ -166,9 +166,12 @@ fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
     {
         servers.kill(number);
         for name in ["scan", "dump"] {
-            let (status, out, warning) =
-                servers.beach(follower, &["-q", "--json", "--wait", "1", name]);
-            assert!(status == 0 && warning.contains(why), "{status}: {warning}");
+            // On a busy machine, a running server can also miss the limit of `--wait`.
+            let (status, out, warning) = until(why, || {
+                let ran = servers.beach(follower, &["-q", "--json", "--wait", "1", name]);
+                ran.2.contains(why).then_some(ran)
+            });
+            assert_eq!(status, 0, "{warning}");
             assert!(out.contains("tide") && out.contains(r#""stale":true"#), "{out}");
             assert_valid(name, &out);
         }

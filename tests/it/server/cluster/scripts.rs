@@ -8,7 +8,7 @@ use crate::server::request;
 /// heartbeats, and can be killed through any server.
 #[test]
 fn scripts_are_replicated_by_their_effects() {
-    let mut servers = TestCluster::new(3);
+    let mut servers = TestCluster::stable(3);
     let script =
         "redis.call('append', 'drawn', math.random(1e9)) return redis.call('get', 'drawn')";
     let (name, drawn) = until("one leader has run it", || {
