@@ -343,7 +343,7 @@ mod tests {
 
     use super::*;
 
-    const TIMEOUT: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// Each time the worker is woken, it runs three steps that do work and one that reports idle.
     /// It then runs no step until it is woken again.

@@ -46,7 +46,7 @@ fn a_removed_file_is_freed_piece_by_piece() -> Result<()> {
     assert_eq!(read_all(&*reader, 20_000)?, [7; 10_000]);
     drop(reader);
     // A child that another test is starting may hold a copy of the reader's descriptor for a moment.
-    let left = (0..1000).find_map(|_| {
+    let left = (0..6000).find_map(|_| {
         std::thread::sleep(std::time::Duration::from_millis(10));
         file.shrink_removed(4000).ok()
     });
@@ -363,11 +363,11 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
     // copies of all descriptors until it calls `exec`.
     let soon = |is_free: &mut dyn FnMut() -> bool| {
         let mut tries = 0;
-        while !is_free() && tries < 2_000 {
+        while !is_free() && tries < 12_000 {
             std::thread::sleep(std::time::Duration::from_millis(5));
             tries += 1;
         }
-        tries < 2_000
+        tries < 12_000
     };
     let mut held = None;
     assert!(soon(&mut || {

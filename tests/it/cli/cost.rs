@@ -113,11 +113,13 @@ fn an_import_leaves_nothing_to_replay_and_the_wal_dump_says_where_it_went() {
     assert!(place.run(["wal", "--ops", "--old"]).expect(0).text().contains("key009"));
 }
 
-/// `--no-sync` leaves a long WAL behind, as a crash does.
+/// `--no-sync` leaves a long WAL behind, as a crash does. The rows come from a file, because `load`
+/// closes and flushes the store when a pipe pauses.
 #[test]
 fn a_slow_replay_changes_nothing_and_suggests_a_flush() {
     let place = TestDir::new();
-    place.feed(&["load", "--no-sync", "--format", "tsv", "-"], large_rows(90)).expect(0);
+    let rows = place.file("rows", large_rows(90));
+    place.run(["load", "--no-sync", "--format", "tsv", rows.to_str().expect("UTF-8")]).expect(0);
     let before = place.file_states();
     for words in [&["exists", "key042"][..], &["scan", "--from", "key042", "--limit", "1"]] {
         let ran = place.run(words).expect(0);

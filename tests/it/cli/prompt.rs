@@ -5,9 +5,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver};
 
+use rustix::fs::{Mode, OFlags};
+
 use super::{MINUTE, RunningProcess, TestDir};
 use crate::support::process::Command;
 use crate::support::skips::{Need, has};
+use crate::support::until;
 
 /// The script has quotes, a comment, a value that spans two lines, and a `get` of an absent key.
 /// That `get` does not stop the script, but makes the exit status 1.
@@ -40,7 +43,7 @@ fn a_script_stops_at_its_first_error() {
     TestDir::new().feed(&[], "").expect(2).stderr_has("no command");
 }
 
-/// A pseudo-terminal, created by `script`, in which `beach` runs.
+/// A pseudo-terminal, created by `script`, in which `beach` runs. The file `tty` holds its path.
 struct Terminal {
     running: RunningProcess,
     output: Receiver<u8>,
@@ -50,7 +53,7 @@ impl Terminal {
     fn open(place: &TestDir, state: Option<&Path>) -> Terminal {
         let mut command = Command::new("script");
         command
-            .args(["-qfec", "beach --db db", "/dev/null"])
+            .args(["-qfec", "tty > tty; exec beach --db db", "/dev/null"])
             .env("HOME", place.0.path())
             .envs(state.map(|dir| ("XDG_STATE_HOME", dir)));
         command.env("TERM", "xterm").current_dir(place.0.path());
@@ -79,6 +82,21 @@ impl Terminal {
     fn send_keys(&mut self, keys: &str) {
         self.running.write(keys);
     }
+
+    /// Types a line, and waits until a program has read it from the terminal.
+    fn send_line_to_reader(&mut self, place: &TestDir, line: &str) {
+        self.send_keys(&format!("{line}\r"));
+        // The terminal echoes a line when it adds the line to its input queue.
+        self.wait_for(&format!("{line}\r\n"));
+
+        let path = std::fs::read_to_string(place.path("tty")).expect("the terminal's path");
+        let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let device = rustix::fs::open(path.trim(), flags, Mode::empty()).expect("the terminal");
+        until("the line is read", || {
+            let unread_size = rustix::io::ioctl_fionread(&device).expect("the queue's size");
+            (unread_size == 0).then_some(())
+        });
+    }
 }
 
 /// Tab completes commands and keys. Ctrl-C ends a command but not the session. The next session has
@@ -96,9 +114,8 @@ fn a_prompt_completes_remembers_and_survives_an_interrupt() {
     terminal.wait_for("db> ");
     terminal.send_keys("put blob -\r");
     terminal.wait_for("\r\n");
-    // Wait until the command reads from the terminal. Before that, Ctrl-C would only clear the
-    // line.
-    std::thread::sleep(MINUTE / 120);
+    // Ctrl-C would miss a command that has not started yet.
+    terminal.send_line_to_reader(&place, "unfinished");
     terminal.send_keys("\x03");
     terminal.wait_for("db> ");
     terminal.send_keys("exit\r");

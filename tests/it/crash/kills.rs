@@ -134,8 +134,14 @@ fn a_violation_is_detected_and_can_be_replayed() {
     let (code, _, err) = run_beach_crash(&moved, &["minimize", "artifact.json"]);
     assert!(code == 2 && err.contains("beach-crash replay"), "{err}");
 
-    let late = r#"(sleep 0.4; echo '{"t":"ack","stream":4,"n":1,"seqno":0}') &"#;
-    let silent = format!("{late} exec WORKER > /dev/null");
+    // The kill follows the first acknowledgement, which comes only after twenty hidden ones.
+    let pipe = format!("'{}'", home.path().join("pipe").display());
+    let hide = r#"hidden=$(grep -m 20 '"stream":[0-3],')"#;
+    let late = r#"echo '{"t":"ack","stream":4,"n":1,"seqno":0}'"#;
+    let silent = format!(
+        "rm -f {pipe}; mkfifo {pipe}
+        ({hide} && {late}; cat > /dev/null) < {pipe} & exec WORKER > {pipe}"
+    );
     let (what, _) = violation_with(&home.path().join("silent"), &silent);
     assert!(what.contains("at most one in flight"), "{what}");
     let (what, _) = violation_with(&home.path().join("ends"), "exit 5");

@@ -536,7 +536,7 @@ fn a_flush_during_a_transaction_reaches_consumers_in_other_processes() -> Result
             Ok(())
         })
     })?;
-    assert!(changes.wait(Duration::from_secs(20))?.is_some());
+    assert!(changes.wait(LONG)?.is_some());
     Ok(())
 }
 

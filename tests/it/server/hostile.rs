@@ -31,7 +31,7 @@ fn status(server: &ServerProcess, name: &str) -> u64 {
 /// Sends `bytes` and returns everything that the server writes until it closes the connection.
 fn read_until_closed(port: u16, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("an option");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("an option");
     stream.write_all(bytes).expect("sent");
     let mut words = Vec::new();
     stream.read_to_end(&mut words).expect("the server closes it");

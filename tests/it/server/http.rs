@@ -555,11 +555,7 @@ fn tls_works_and_its_certificate_is_reloaded_on_sighup() {
     std::fs::rename(&new_key, &key).expect("replaced");
     std::fs::copy(&new, &certificate).expect("replaced");
     server.process.signal(Signal::HUP);
-    let is_new = |_: &i32| connect_tls(server.port, &new).is_ok();
-    assert!((0..100).any(|tries| is_new(&tries) || {
-        std::thread::sleep(std::time::Duration::from_millis(50));
-        false
-    }));
+    until("the new certificate is served", || connect_tls(server.port, &new).ok());
 
     before.write_all(&request(&["STRLEN", "k"])).expect("sent");
     assert_eq!(read_reply(&mut std::io::BufReader::new(&mut before)), b":3000000\r\n");
@@ -667,7 +663,7 @@ fn if_match_compares_the_value_at_the_commit() {
 fn a_get_does_not_wait_for_a_script() {
     let (_home, server) = super::served(&["--http", "127.0.0.1:0"]);
     let mut writer = server.connect();
-    writer.call(&["CONFIG", "SET", "lua-time-limit", "20000"]);
+    writer.call(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
     writer.call(&["SET", "page", "1", "PXAT", "9000000000000"]);
     writer.call(&["APPLY", "PUT", "tagged", "1", "TAG", "7"]);
     writer.send(&super::request(&["EVAL", "while true do end", "0"]));

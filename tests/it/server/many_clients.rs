@@ -134,7 +134,8 @@ fn the_listen_backlog_holds_hundreds_of_connections() {
     let count = cap.and_then(|it| it.trim().parse().ok()).unwrap_or(128).min(600);
     server.process.signal(Signal::STOP);
     let address = SocketAddr::from(([127, 0, 0, 1], server.port));
-    let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(900));
+    // The server stays suspended, so no retry of a connection beyond the backlog can succeed.
+    let connect = || TcpStream::connect_timeout(&address, Duration::from_secs(60));
     let mut first = connect().expect("it is queued");
     // A connection stays in the backlog after its client has closed it, so few descriptors suffice.
     for _ in 1..count {

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use beachdb::runtime::inline::SplitMix64;
 
 use super::http::http_call;
-use super::{Connection, ServerProcess, request};
+use super::{Connection, ServerProcess, request, until};
 use crate::support::by_tier;
 use crate::support::process::Command;
 
@@ -192,10 +192,7 @@ fn permissions_apply_over_http_and_a_removed_user_is_disconnected() {
     let mut alice = log_in(&server, "alice", &password);
     user(&users, &["alice", "--remove"]);
     server.process.signal(Signal::HUP);
-    assert!((0..200).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(20));
-        alice.try_call(&["GET", "shop:1"]).is_empty()
-    }));
+    until("alice is disconnected", || alice.try_call(&["GET", "shop:1"]).is_empty().then_some(()));
     assert!(server.connect().call(&["AUTH", "alice", &password]).starts_with("-WRONGPASS"));
 }
 

@@ -325,9 +325,9 @@ fn point_operations_are_the_same_beside_a_server() {
         assert_eq!(beach(&there, words), beach(&here, words), "{words:?}");
     }
 
-    let (_, left, _) = beach(&there, &["put", "--ttl", "90s", "t", "v"]);
+    let (_, left, _) = beach(&there, &["put", "--ttl", "9000s", "t", "v"]);
     assert_eq!(left, "");
-    assert!(beach(&there, &["ttl", "t"]).1.starts_with('8'));
+    assert!(beach(&there, &["ttl", "t"]).1.starts_with("89"));
     assert_eq!(server.connect().call(&["GET", "c"]), "$1\r\n1\r\n");
 
     // The command line uses the default keyspace, whatever number clients have assigned to it.

@@ -17,6 +17,10 @@ use beachdb::{Options, Result};
 
 use super::{ingest, value};
 use crate::engine::history::DIR;
+use crate::support::until;
+
+/// A thread counts as hanging after this time.
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Called when a thread that waits for a worker offers to help.
 type Hook = Arc<dyn Fn() + Send + Sync>;
@@ -91,14 +95,18 @@ fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result
         let is_edit = call == OpKind::Sync && path.to_string_lossy().contains("MANIFEST");
         if is_edit && arm.load(Ordering::Acquire) {
             let _ = publish.send(());
+            until("the waiter continues", || (!arm.load(Ordering::Acquire)).then_some(()));
+            // This pause lets the waiter run into a deadlock, if there is one. A correct store passes
+            // with a pause of any length.
             thread::park_timeout(Duration::from_millis(200));
         }
         Ok(())
     });
 
     let hook = move || {
-        if disarm.load(Ordering::Acquire) && begin.send(()).is_ok() {
-            let _ = published.lock().recv_timeout(Duration::from_secs(5));
+        let is_waiter = thread::current().name() == Some("waiter");
+        if is_waiter && disarm.load(Ordering::Acquire) && begin.send(()).is_ok() {
+            published.lock().recv_timeout(HANG_TIMEOUT).expect("the ingest edits the manifest");
             // The work that the caller waited for is done. The ingest stays blocked a little
             // longer.
             disarm.store(false, Ordering::Release);
@@ -115,16 +123,18 @@ fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result
     let (done, ended) = mpsc::channel();
     armed.store(true, Ordering::Release);
     let (waiter, told) = (Arc::clone(&db), done.clone());
-    let waits = thread::Builder::new().spawn(move || told.send(waiter.wait_for_compactions()));
+    let waits = thread::Builder::new()
+        .name("waiter".to_owned())
+        .spawn(move || told.send(waiter.wait_for_compactions()));
     let ingester = Arc::clone(&db);
     let ingests = thread::Builder::new().spawn(move || {
-        begun.recv_timeout(Duration::from_secs(5)).expect("somebody waits");
+        begun.recv_timeout(HANG_TIMEOUT).expect("somebody waits");
         done.send(ingest(&ingester, &["m"], "taken in").map(drop))
     });
     assert!(waits.is_ok() && ingests.is_ok());
 
     for _ in 0..2 {
-        ended.recv_timeout(Duration::from_secs(10)).expect("they wait for each other")?;
+        ended.recv_timeout(HANG_TIMEOUT).expect("they wait for each other")?;
     }
     assert!(!armed.load(Ordering::Acquire), "they met");
     assert_eq!(value(&db, "m").as_deref(), Some("taken in"));

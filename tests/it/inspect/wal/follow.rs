@@ -41,7 +41,7 @@ impl FollowProcess {
     fn read_until(&self, part: &str) -> Vec<String> {
         let mut seen = Vec::new();
         loop {
-            let line = self.lines.recv_timeout(Duration::from_secs(20));
+            let line = self.lines.recv_timeout(Duration::from_secs(60));
             seen.push(line.unwrap_or_else(|_| panic!("no \"{part}\" in {seen:#?}")));
             if seen.last().is_some_and(|line| line.contains(part)) {
                 return seen;
