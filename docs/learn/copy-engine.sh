@@ -1,6 +1,8 @@
 #!/bin/sh
 # Copies the tiny engine into a new Cargo project named `tiny`, in the current directory.
+# An earlier copy stays as it is, with the changes that the learner has made.
 set -e
+[ ! -e tiny/src/engine.rs ] || exit 0
 repo=$(cd "$(dirname "$0")/../.." && pwd)
 mkdir tiny
 cp -R "$repo/examples/tiny_lsm" tiny/src
