@@ -47,6 +47,7 @@ start_members() {
         : > "n$n.out"
         beach --db "n$n" serve "${options[@]}" > "n$n.out" 2> "n$n.log" &
         echo $! > "n$n.pid"
+        disown # Otherwise, Bash would report the member's kill.
         retry test -s "n$n.out"
     done
 
