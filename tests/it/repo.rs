@@ -3,5 +3,6 @@
 mod children;
 #[cfg(all(feature = "server", target_os = "linux"))]
 mod commands;
+mod course;
 mod readme;
 pub(crate) mod tidy;
