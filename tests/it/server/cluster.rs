@@ -681,6 +681,7 @@ fn every_http_write_has_a_known_outcome_when_the_leader_shuts_down() {
 /// waiting throughout, a repeated conditional batch is refused, and the key of a deleted entry is
 /// not reused.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn conditional_batches_and_append_logs_survive_a_failover() {
     let mut servers = TestCluster::stable(3);
     let leader = servers.leader();

@@ -25,7 +25,7 @@ const OTHER_COMMANDS: &str = "stats lsm du find diff explain wal sst manifest ba
 const OTHER_OPTIONS: &str = "--db --out --with --undo-dir --wait --follow --help";
 
 /// The documented differences: see "Using the command line while the server runs" in the manual.
-/// Besides these, keys between the server's size limit and the engine's are not generated.
+/// Besides these, a server has a lower size limit for keys, and applies it to a range delete's bounds too.
 const DIFFERENT_OPTIONS: &str = "--sorted --set-name --compression --old-logs";
 
 /// The JSON fields that depend on the clock, or on the records that a cluster writes for itself.

@@ -7,6 +7,7 @@ use crate::server::request;
 /// is the same after a failover. A script that hangs blocks neither readers nor the leader's
 /// heartbeats, and can be killed through any server.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn scripts_are_replicated_by_their_effects() {
     let mut servers = TestCluster::stable(3);
     let script =

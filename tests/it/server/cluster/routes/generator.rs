@@ -18,6 +18,11 @@ const LARGEST: &str = "18446744073709551615";
 /// The largest key that a server accepts, and a key that no store accepts.
 const LONG_KEY_SIZES: [usize; 2] = [65_519, 70_000];
 
+/// Shortens the bound of a range delete to the server's size limit, which only a server applies to it.
+fn bound(text: &[u8]) -> &[u8] {
+    &text[..text.len().min(LONG_KEY_SIZES[0])]
+}
+
 pub(super) struct CommandLine {
     pub(super) words: Vec<Vec<u8>>,
     pub(super) input: Vec<u8>,
@@ -175,6 +180,10 @@ impl Generator {
             }
         }
 
+        if name == "del" {
+            words = words.iter().map(|word| bound(word).to_vec()).collect();
+        }
+
         words.push("--".into());
         words.extend(positionals);
         let input = self.input(&name);
@@ -239,10 +248,12 @@ impl Generator {
                 continue;
             }
 
+            let from = String::from_utf8_lossy(bound(key.as_bytes()));
+            let to = String::from_utf8_lossy(bound(other.as_bytes()));
             let mut operation = match self.rng.below(9) {
                 0 => json!({"op": "del", "key": key}),
-                1 => json!({"op": "del_range", "from": key, "to": other}),
-                2 => json!({"op": "del_range", "from": key}),
+                1 => json!({"op": "del_range", "from": from, "to": to}),
+                2 => json!({"op": "del_range", "from": from}),
                 3 => json!({"op": "incr", "key": key, "by": self.rng.one_of(&[1, 0, i64::MAX])}),
                 4 => json!({"op": "expect", "key": key, "value": other}),
                 5 => json!({"op": "commit"}),
