@@ -66,6 +66,7 @@ pub(crate) use crate::format::filename::CLUSTER_LOG;
 pub use crate::format::foreign::recognise;
 pub use crate::format::frame::{ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload};
 pub use crate::format::header::{FileKind, Header};
+#[cfg(feature = "cli")]
 pub(crate) use crate::format::key::is_one_key;
 pub use crate::format::key::{InternalKey, Trailer};
 pub use crate::format::state::State;

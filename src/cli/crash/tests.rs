@@ -73,5 +73,5 @@ fn the_command_of_a_failed_cluster_test_shows_its_history() {
 
     let (status, shown) = paste(&crate::lab::cluster::save_history(home.path(), &lost_write));
     assert_eq!(status, Status::Violated);
-    assert!(shown.ends_with("client 1: Read(None)\nthis is not linearizable\n"), "{shown}");
+    assert!(shown.ends_with("client 1: read no value\nthis is not linearizable\n"), "{shown}");
 }

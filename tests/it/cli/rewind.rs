@@ -52,7 +52,7 @@ fn a_value_dropped_by_compaction_is_unknown_and_its_key_is_not_deleted() {
     // A full compaction would also remove the manifest's history, since that names `c`.
     place.run(["compact", "--from", "a", "--old-logs", "0"]).expect(0);
     let rewind =
-        |more: &[&str]| place.run([&["rewind", "--prefix", "", "--to-seq", "4"], more].concat());
+        |more: &[&str]| place.run([&["rewind", "--in", "default", "--to-seq", "4"], more].concat());
 
     rewind(&[])
         .expect(6)
