@@ -8,6 +8,7 @@ mod generator;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use serde_json::Value;
 
@@ -76,7 +77,13 @@ impl Route {
 }
 
 fn outcome(line: &CommandLine, ran: &std::process::Output) -> Outcome {
-    let text = ran.stdout.escape_ascii().to_string();
+    let mut lines: Vec<&[u8]> = ran.stdout.split_inclusive(|byte| *byte == b'\n').collect();
+    if line.has_word("changes") {
+        // The feed has an expired value until a flush or a compaction drops it.
+        lines.retain(|line| !is_expired(line));
+    }
+
+    let text = lines.concat().escape_ascii().to_string();
     let output = if line.has_word("compact") {
         // The figures describe the store's own files, but the hints say what the command has ended.
         let hints = String::from_utf8_lossy(&ran.stderr);
@@ -87,6 +94,13 @@ fn outcome(line: &CommandLine, ran: &std::process::Output) -> Outcome {
         VARYING_FIELDS.split(' ').fold(text, |text, name| without_field(&text, name))
     };
     Outcome { status: ran.status.code(), output }
+}
+
+#[allow(clippy::disallowed_methods, reason = "the programs use the system's clock")]
+fn is_expired(line: &[u8]) -> bool {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("a time");
+    let change: Value = serde_json::from_slice(line).unwrap_or_default();
+    change["expires_ms"].as_u64().is_some_and(|at| u128::from(at) <= now.as_millis())
 }
 
 /// Replaces each number with `#`.
