@@ -169,6 +169,13 @@ fn compare_seed(seed: u64, home: &Path) -> usize {
         let line = generator.next(routes[0].marks.len());
         success_count += usize::from(compare(&routes, &line, turn, seed) == Some(0));
 
+        // Without a server, the end of an undo is saved only if the compaction has rewritten something.
+        let is_partial = ["--from", "--to", "--keyspace"].iter().any(|it| line.has_word(it));
+        if line.has_word("compact") && is_partial && !line.has_word("--keep-history") {
+            for route in &routes {
+                assert!(route.run(&CommandLine::of("compact"), turn).status.success());
+            }
+        }
         // A server syncs even such a write, and the change feed shows only synced writes.
         if line.has_word("--no-sync") {
             compare(&routes, &CommandLine::of("--in marks incr syncs"), turn, seed);
