@@ -66,6 +66,14 @@ impl Route {
         command.output().expect("the program")
     }
 
+    /// Erases the history, and replaces the marks. What a compaction leaves of the history depends
+    /// on the store's own files, so no rewind may go back beyond it.
+    fn forget_history(&mut self) {
+        assert!(self.run(&CommandLine::of("compact"), 0).status.success());
+        self.marks.clear();
+        self.add_mark();
+    }
+
     /// Writes a key, and remembers its seqno.
     fn add_mark(&mut self) {
         let ran = self.run(&CommandLine::of("--json --in marks incr count"), 0);
@@ -169,11 +177,9 @@ fn compare_seed(seed: u64, home: &Path) -> usize {
         let line = generator.next(routes[0].marks.len());
         success_count += usize::from(compare(&routes, &line, turn, seed) == Some(0));
 
-        // Without a server, the end of an undo is saved only if the compaction has rewritten something.
-        let is_partial = ["--from", "--to", "--keyspace"].iter().any(|it| line.has_word(it));
-        if line.has_word("compact") && is_partial && !line.has_word("--keep-history") {
-            for route in &routes {
-                assert!(route.run(&CommandLine::of("compact"), turn).status.success());
+        if line.has_word("compact") && !line.has_word("--keep-history") {
+            for route in &mut routes {
+                route.forget_history();
             }
         }
         // A server syncs even such a write, and the change feed shows only synced writes.
