@@ -29,7 +29,7 @@ fn each_kill_gets_a_row_and_the_last_commands_dump_the_killed_store() {
 
 #[test]
 fn the_row_of_a_programs_fatal_kill_names_its_call() {
-    let test = "beach-crash run --pretty --setup 'echo 0 > total' --check 'test -s total'";
+    let test = "beach-crash run --seed 1 --pretty --setup 'echo 0 > total' --check 'test -s total'";
     let shown = printed(&TestDir::new(), &format!("{test} -- sh -c 'echo 1 > total'"), 7);
     assert!(
         shown.lines().any(|row| row.contains("at write total") && row.ends_with("FAILED")),
@@ -41,7 +41,7 @@ fn the_row_of_a_programs_fatal_kill_names_its_call() {
 fn the_passing_kills_of_a_first_start_share_a_line_and_a_long_name_keeps_its_end() {
     let name = format!("{}.wal", "0".repeat(60));
     let job = format!("sh -c 'echo 1 > a; echo 1 > {name}'");
-    let test = r"beach-crash run --pretty --dir d --check '! find . -name \*.wal -empty | grep .'";
+    let test = r"beach-crash run --seed 1 --pretty --dir d --check '! find . -name \*.wal -empty | grep .'";
     let shown = printed(&TestDir::new(), &format!("{test} -- {job}"), 7);
 
     let lines: Vec<&str> = shown.lines().collect();

@@ -12,7 +12,8 @@ mod jobs;
 mod variants;
 
 use std::fs;
-use std::panic::{RefUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::Output;
 
 use serde_json::Value;
 
@@ -39,6 +40,13 @@ impl Trial {
         (out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect(), err)
     }
 
+    /// Like [`Trial::test`], but leaves the status and the output to the caller.
+    fn attempt(&self, options: &str, script: &str) -> Output {
+        self.script(script);
+        let test = format!("beach-crash run --seed 1 {options} -- sh w.sh");
+        self.shell(&test).output().expect("a shell")
+    }
+
     /// Asserts that none of the processes listed in the file `pids` is still running.
     fn assert_no_process_left(&self) {
         self.run("test -s pids && for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
@@ -62,19 +70,52 @@ fn endless(before: &str, after: &str) -> String {
     format!("before() {{ {before}; }}; after() {{ {after}; }}; {ENDLESS}")
 }
 
-/// Runs a test in which `--wait` has to run out, and passes it the seconds for that option.
+/// The words with which an error says that `--wait` has expired.
+const EXPIRED_WAIT: [&str; 4] = ["see --wait", "within --wait", "raise --wait", "finish within"];
+
+/// Runs a test in which `--wait` has to run out, and passes it the seconds for that option. Asserts
+/// that it exits with `status` and prints `text`, and returns its standard output.
 ///
 /// The same limit applies to the steps that have to finish, and a busy machine can exceed a short
-/// one. A failed test therefore runs again with a longer limit, and the last attempt decides.
-fn with_growing_wait(first_wait: f64, test: impl Fn(f64) + RefUnwindSafe) {
+/// one. The test therefore runs again with a longer limit, but only if it has blamed that limit.
+#[track_caller]
+fn with_growing_wait(
+    first_wait: f64,
+    status: i32,
+    text: &str,
+    mut test: impl FnMut(f64) -> Output,
+) -> String {
     let mut wait = first_wait;
-    while wait < 15.0 {
-        if catch_unwind(|| test(wait)).is_ok() {
-            return;
+    loop {
+        let ran = test(wait);
+        let out = String::from_utf8_lossy(&ran.stdout);
+        let err = String::from_utf8_lossy(&ran.stderr);
+        if ran.status.code() == Some(status) && (out.contains(text) || err.contains(text)) {
+            return out.into_owned();
         }
+
+        let has_expired = EXPIRED_WAIT.iter().any(|words| err.contains(words));
+        let may_repeat = has_expired && !ran.status.success() && wait < 15.0;
+        assert!(may_repeat, "expected {status} and {text:?}, found {}:\n{out}{err}", ran.status);
         wait *= 4.0;
     }
-    test(wait);
+}
+
+#[test]
+fn only_an_expired_wait_repeats_a_test() {
+    for (script, expected_count) in [
+        ("echo 'no `ok` within --wait' >&2; exit 4", 3),
+        ("echo 'no `ok` within --wait' >&2; exit 0", 1),
+        ("echo 'the check fails' >&2; exit 7", 1),
+    ] {
+        let mut count = 0;
+        let attempt = |_| {
+            count += 1;
+            Trial::empty().shell(script).output().expect("a shell")
+        };
+        let result = catch_unwind(AssertUnwindSafe(|| with_growing_wait(1.0, 4, "other", attempt)));
+        assert!(result.is_err() && count == expected_count, "{script}: {count} attempts");
+    }
 }
 
 /// Returns the command on the last line of an error message.
@@ -172,7 +213,7 @@ fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
 fn without_ptrace_kills_come_at_random_moments() {
     let yard = Trial::empty();
     yard.script(&endless(":", ":"));
-    let inner = format!("beach-crash run {FILE} --cycles 6 -- sh w.sh > out 2>&1");
+    let inner = format!("beach-crash run --seed 1 {FILE} --cycles 6 -- sh w.sh > out 2>&1");
     fs::write(yard.path("inner.sh"), inner).expect("a file");
     yard.run("beach-crash run --dump true --cycles 1 --kill-at 1:0us --wait 60 -- sh inner.sh", 4);
     let (out, _) = yard.run("cat out", 0);
@@ -214,7 +255,12 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         check(options, script, code, why);
     }
     for (script, why) in [("sleep 60", "no `ok` within"), (buffered, "flush each line")] {
-        with_growing_wait(0.3, |wait| check(&format!("--wait {wait}"), script, 4, why));
+        let out = with_growing_wait(0.3, 4, why, |wait| {
+            let yard = Trial::empty();
+            yard.run(r"printf 'a\t0\n' > db", 0);
+            yard.attempt(&format!("--json {FILE} --wait {wait}"), script)
+        });
+        assert!(out.lines().all(|line| line.starts_with(r#"{"t":"cycle""#)), "{out}");
     }
 
     let yard = Trial::empty();
@@ -347,7 +393,7 @@ fn a_timed_kill_is_repeated_at_a_system_call() {
 fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
     let yard = Trial::empty();
     yard.script(&endless(":", ":"));
-    let (out, err) = yard.run("beach-crash run --dump 'cat db' --cycles 2 -- sh w.sh", 0);
+    let (out, err) = yard.run("beach-crash run --seed 1 --dump 'cat db' --cycles 2 -- sh w.sh", 0);
     let last = "nothing was lost: after each kill, every acknowledged write was there";
     assert!(out.lines().last() == Some(last) && !err.contains("--dump"), "{out}{err}");
     let (objects, err) = yard.test("--dump no-such-command", HONEST, 2);
@@ -367,10 +413,8 @@ fn a_kill_point_that_no_cycle_reaches_is_named_with_the_calls_that_were_seen() {
     assert!(err.contains("--kill-at 0:fsync:1") && err.contains("fdatasync, openat"), "{err}");
 
     let service = format!("{job}; sleep 600");
-    with_growing_wait(0.3, |wait| {
-        let (_, err) =
-            Trial::empty().test(&format!("--wait {wait} {options} 0:fsync:1"), &service, 4);
-        assert!(err.contains("no cycle reached"), "{err}");
+    with_growing_wait(0.3, 4, "no cycle reached", |wait| {
+        Trial::empty().attempt(&format!("--wait {wait} {options} 0:fsync:1"), &service)
     });
 
     let both = format!("{options} 0:fsync:1,0:fdatasync:1");
@@ -398,7 +442,8 @@ fn the_command_that_repeats_a_kill_repeats_the_setup() {
 fn the_summary_counts_the_operations_of_the_first_start() {
     let yard = Trial::empty();
     yard.script("say tide low; echo ok; echo low > elsewhere");
-    let (out, _) = yard.run("beach -q --db db put crab 1; beach-crash run --db db -- sh w.sh", 7);
+    let (out, _) =
+        yard.run("beach -q --db db put crab 1; beach-crash run --seed 1 --db db -- sh w.sh", 7);
     assert!(out.contains("\n0 cycles, ") && out.contains(" acknowledged operation"), "{out}");
     assert!(!out.contains(" 0 acknowledged"), "{out}");
 }
@@ -500,10 +545,8 @@ fn a_slow_start_gets_the_whole_wait() {
 #[test]
 fn a_program_that_changes_no_file_gets_no_verdict() {
     let script = "echo starting >&2; sleep 60";
-    with_growing_wait(0.3, |wait| {
-        let (_, err) =
-            Trial::empty().test(&format!("--check true --cycles 2 --wait {wait}"), script, 4);
-        assert!(err.contains("the program changed no file"), "{err}");
+    with_growing_wait(0.3, 4, "the program changed no file", |wait| {
+        Trial::empty().attempt(&format!("--check true --cycles 2 --wait {wait}"), script)
     });
 }
 

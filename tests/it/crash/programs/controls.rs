@@ -55,7 +55,7 @@ fn a_start_that_outlasts_the_duration_still_reaches_its_first_confirmation() {
 fn every_test_warns_of_a_check_that_cannot_notice_a_loss() {
     let yard = Trial::empty();
     yard.script("echo row >> log && sync log . && echo saved");
-    for test in ["run --cycles 6", "power", "disk-full", "fsync-fails"] {
+    for test in ["run --seed 1 --cycles 6", "power", "disk-full", "fsync-fails"] {
         for (word, is_blind) in [("Saved", true), ("saved", false)] {
             let check = format!("! grep -q {word} $BEACH_PRINTED || grep -q row log");
             let (_, err) =
@@ -69,10 +69,8 @@ fn every_test_warns_of_a_check_that_cannot_notice_a_loss() {
 fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
     let script = "if [ -s log ]; then while sleep 0.02; do echo row >> log; done; fi
         echo row >> log; echo saved; sleep 60";
-    with_growing_wait(1.0, |wait| {
-        let options = format!("--dir d --wait {wait} --cycles 3 --check true");
-        let (_, err) = Trial::empty().test(&options, script, 4);
-        assert!(err.contains("acknowledged nothing in any cycle"), "{err}");
+    with_growing_wait(1.0, 4, "acknowledged nothing in any cycle", |wait| {
+        Trial::empty().attempt(&format!("--dir d --wait {wait} --cycles 3 --check true"), script)
     });
 }
 
@@ -157,7 +155,7 @@ fn a_store_with_keys_is_named_and_a_lost_delete_is_called_a_resurrection() {
     let yard = Trial::empty();
     yard.script(r#"echo '{"op":"del","key":"a"}'; echo 1 > other; echo ok"#);
     let (out, err) =
-        yard.run("export BEACH_DB=shop; beach -q put a 1; beach-crash run -- sh w.sh", 7);
+        yard.run("export BEACH_DB=shop; beach -q put a 1; beach-crash run --seed 1 -- sh w.sh", 7);
     assert!(
         out.starts_with("resurrected \"a\"") && err.contains("the store shop itself"),
         "{out}{err}"

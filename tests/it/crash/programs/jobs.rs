@@ -70,26 +70,25 @@ fn a_finished_job_passes_and_only_a_stale_lock_gets_the_warning() {
 fn the_summary_says_that_a_program_never_exited() {
     let trial = Trial::empty();
     trial.script("while echo row >> log; do echo saved; done");
-    let (out, _) = trial.run("beach-crash run --cycles 2 --check true -- sh w.sh", 0);
+    let (out, _) = trial.run("beach-crash run --seed 1 --cycles 2 --check true -- sh w.sh", 0);
     assert!(out.contains("the program never exited"), "{out}");
 }
 
 /// The cycles finish this job piece by piece, so the program does exit during the test.
 #[test]
 fn the_summary_says_that_a_program_was_tested_as_a_service() {
-    with_growing_wait(1.0, |wait| {
-        let trial = Trial::empty();
-        trial.script("[ ! -e begun ] || exit 0; : > begun; sleep 600");
-        let test =
-            format!("beach-crash run --dir d --wait {wait} --cycles 2 --check true -- sh w.sh");
-        let (out, _) = trial.run(&test, 0);
-        let limit = format!("--wait ({wait} s)");
-        assert!(out.contains("tested as a service") && out.contains(&limit), "{out}");
+    let mut limit = String::new();
+    let out = with_growing_wait(1.0, 0, "tested as a service", |wait| {
+        limit = format!("--wait ({wait} s)");
+        let options = format!("--dir d --wait {wait} --cycles 2 --check true");
+        Trial::empty().attempt(&options, "[ ! -e begun ] || exit 0; : > begun; sleep 600")
     });
+    assert!(out.contains(&limit), "{out}");
 
     let trial = Trial::empty();
     trial.script(": > begun");
-    let (out, _) = trial.run("beach-crash run --dir d --cycles 2 --check true -- sh w.sh", 0);
+    let (out, _) =
+        trial.run("beach-crash run --seed 1 --dir d --cycles 2 --check true -- sh w.sh", 0);
     assert!(!out.contains("service") && out.contains("at each kind of step"), "{out}");
 }
 
@@ -102,12 +101,14 @@ fn with_odd_start(action: &str) -> String {
 const MARKS_ODD_START: &str =
     "--dir d --check '[ ! -e new ] || : > ../odd; [ -e new -o -e total ] || rm -f ../odd'";
 
+/// The cycles get the seeds 1 and 2, and the job does nothing in them. They therefore leave no step
+/// untried, wherever their kills land.
 #[test]
 fn the_summary_claims_no_step_that_was_skipped() {
-    let test =
-        format!("beach-crash run --cycles 30 --require-complete {MARKS_ODD_START} -- sh w.sh");
+    let options = format!("--seed 1 --cycles 2 --require-complete {MARKS_ODD_START}");
+    let test = format!("beach-crash run {options} -- sh w.sh");
     let trial = Trial::empty();
-    trial.script(&with_odd_start("exit 0"));
+    trial.script(&format!("[ $BEACH_SEED -gt 2 ] || exit 0; {}", with_odd_start("exit 0")));
     let (out, _) = trial.run(&test, 0);
     assert!(out.contains("did not occur again") && !out.contains("each kind"), "{out}");
 }
@@ -129,7 +130,8 @@ fn too_few_cycles_fail_only_a_test_that_must_be_complete() {
     let (_, err) = Trial::empty().test(&format!("{options} 2 --require-complete"), job, 4);
     assert!(err.contains("raise --cycles"), "{err}");
 
-    let (objects, _) = Trial::empty().test(&format!("{options} 30 --require-complete"), job, 0);
+    // Half of the cycles aim at an untried step, and the job has fewer than ten kinds.
+    let (objects, _) = Trial::empty().test(&format!("{options} 120 --require-complete"), job, 0);
     assert_eq!(objects.last().expect("a summary")["search_complete"], true);
 }
 
