@@ -10,7 +10,10 @@ const BULK_WRITERS: usize = 4;
 const COMMITS_MAX: u64 = 20;
 
 fn commit_count(observer: &mut Connection) -> u64 {
-    let info = observer.call(&["INFO", "everything"]);
+    commit_count_in(&observer.call(&["INFO", "everything"]))
+}
+
+fn commit_count_in(info: &str) -> u64 {
     let count = info.lines().find_map(|line| line.strip_prefix("commits:"));
     count.expect("a count of commits").parse().expect("a number")
 }
@@ -72,20 +75,36 @@ fn bulk_writers_do_not_starve_a_small_http_put() {
     assert!(commits <= COMMITS_MAX, "{commits}");
 }
 
+/// Sends a write, disconnects, and waits until the server has released the client. Returns whether
+/// a commit skipped that client.
+fn write_and_disconnect(server: &ServerProcess) -> bool {
+    let mut observer = server.connect();
+    let mut leaver = server.connect();
+    let id = leaver.call(&["CLIENT", "ID"]);
+    let row = format!("id={} ", id.trim_start_matches(':').trim_end());
+    let mut is_listed = || observer.call(&["CLIENT", "LIST"]).contains(&row);
+    assert!(is_listed());
+
+    // The first request runs when the pipeline arrives, and the second in the client's commit.
+    let info = request(&["INFO", "everything"]);
+    let script = "redis.call('SET', 'small', redis.call('INFO', 'everything'))";
+    leaver.send(&[info, request(&["EVAL", script, "0"])].concat());
+    let at_arrival = commit_count_in(&String::from_utf8_lossy(&leaver.read_reply()));
+    drop(leaver);
+    until("the client is released", || (!is_listed()).then_some(()));
+
+    // Without a skip, only the commit that was already running ends in between.
+    let at_turn = commit_count_in(&observer.call(&["GET", "small"]));
+    at_turn > at_arrival + 1
+}
+
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_skipped_client_that_disconnects_is_released() {
-    let commits = commits_during(|server| {
-        let mut observer = server.connect();
-        let mut leaver = server.connect();
-        let id = leaver.call(&["CLIENT", "ID"]);
-        let row = format!("id={} ", id.trim_start_matches(':').trim_end());
-        let mut is_listed = || observer.call(&["CLIENT", "LIST"]).contains(&row);
-        assert!(is_listed());
-
-        leaver.send(&request(&["SET", "small", "1"]));
-        drop(leaver);
-        until("the client is released", || (!is_listed()).then_some(()));
+    until("a commit skips the client", || {
+        let mut was_skipped = false;
+        let commits = commits_during(|server| was_skipped = write_and_disconnect(server));
+        assert!(commits <= COMMITS_MAX, "{commits}");
+        was_skipped.then_some(())
     });
-    assert!(commits <= COMMITS_MAX, "{commits}");
 }

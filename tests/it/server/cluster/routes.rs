@@ -3,6 +3,7 @@
 //! The commands and their flags come from the help, so a new one is tested unless a list below
 //! leaves it out. `BEACH_ROUTES=100..200` selects other seeds.
 
+mod expiry_times;
 mod generator;
 
 use std::ffi::OsString;
@@ -29,8 +30,9 @@ const OTHER_OPTIONS: &str = "--db --out --with --undo-dir --wait --follow --help
 /// Besides these, a server has a lower size limit for keys, and applies it to a range delete's bounds too.
 const DIFFERENT_OPTIONS: &str = "--sorted --set-name --compression --old-logs";
 
-/// The JSON fields that depend on the clock, or on the records that a cluster writes for itself.
-const VARYING_FIELDS: &str = "seq seq_max tables position expires_ms ttl_ms crc32";
+/// The JSON fields that depend on the clock, or on the records that a cluster writes for itself. The
+/// expiry times are not among them, because [`expiry_times`] compares those.
+const VARYING_FIELDS: &str = "seq seq_max tables position crc32";
 
 /// These commands work on a member's own files, so they always go to the same member.
 const LOCAL_COMMANDS: [&[u8]; 4] = [b"flush", b"compact", b"rewind", b"changes"];
@@ -47,10 +49,19 @@ struct Route {
 }
 
 /// The comparable part of a command's result.
-#[derive(PartialEq, Eq)]
 struct Outcome {
     status: Option<i32>,
+    /// The output without its expiry times and TTLs.
     output: String,
+    times_ms: Vec<f64>,
+}
+
+impl Outcome {
+    fn agrees_with(&self, other: &Outcome) -> bool {
+        self.status == other.status
+            && self.output == other.output
+            && expiry_times::agree(&self.times_ms, &other.times_ms)
+    }
 }
 
 impl Route {
@@ -91,17 +102,31 @@ fn outcome(line: &CommandLine, ran: &std::process::Output) -> Outcome {
         lines.retain(|line| !is_expired(line));
     }
 
-    let text = lines.concat().escape_ascii().to_string();
-    let output = if line.has_word("compact") {
+    let status = ran.status.code();
+    if line.has_word("compact") {
         // The figures describe the store's own files, but the hints say what the command has ended.
-        let hints = String::from_utf8_lossy(&ran.stderr);
-        format!("ended the undo: {}", hints.contains("ended the undo"))
-    } else if line.has_word("ttl") || (line.has_word("--ttl") && !line.has_word("--json")) {
-        without_digits(&text)
-    } else {
-        VARYING_FIELDS.split(' ').fold(text, |text, name| without_field(&text, name))
-    };
-    Outcome { status: ran.status.code(), output }
+        let output = format!("ended the undo: {}", has_ended_undo(ran));
+        return Outcome { status, output, times_ms: Vec::new() };
+    }
+
+    let text = lines.concat().escape_ascii().to_string();
+    let (text, times_ms) = expiry_times::take(&text);
+    let output = VARYING_FIELDS.split(' ').fold(text, |text, name| without_field(&text, name));
+    Outcome { status, output, times_ms }
+}
+
+fn has_ended_undo(ran: &std::process::Output) -> bool {
+    String::from_utf8_lossy(&ran.stderr).contains("ended the undo")
+}
+
+/// Whether the output of `compact` shows that the command changed no SSTable.
+fn is_idle_compaction(ran: &std::process::Output) -> bool {
+    let text = String::from_utf8_lossy(&ran.stdout);
+    if let Ok(summary) = serde_json::from_str::<Value>(&text) {
+        return ["entries_flushed", "compactions", "moves"].iter().all(|name| summary[name] == 0);
+    }
+    let figures = |label| text.lines().find_map(|line| Some(line.strip_prefix(label)?.trim()));
+    figures("flushed:").is_none() && figures("before:") == figures("after:")
 }
 
 #[allow(clippy::disallowed_methods, reason = "the programs use the system's clock")]
@@ -109,13 +134,6 @@ fn is_expired(line: &[u8]) -> bool {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("a time");
     let change: Value = serde_json::from_slice(line).unwrap_or_default();
     change["expires_ms"].as_u64().is_some_and(|at| u128::from(at) <= now.as_millis())
-}
-
-/// Replaces each number with `#`.
-fn without_digits(text: &str) -> String {
-    let parts: Vec<&str> =
-        text.split(|c: char| c.is_ascii_digit()).filter(|it| !it.is_empty()).collect();
-    parts.join("#")
 }
 
 /// Removes the values of a field from escaped JSON, or from the words `name=value` of a TSV dump.
@@ -138,17 +156,24 @@ fn without_field(text: &str, name: &str) -> String {
 /// Runs a line on all routes, and returns its status. Panics if they disagree.
 fn compare(routes: &[Route], line: &CommandLine, turn: usize, seed: u64) -> Option<i32> {
     let results: Vec<_> = routes.iter().map(|route| route.run(line, turn)).collect();
-    let expected = outcome(line, &results[0]);
-    if results.iter().all(|ran| outcome(line, ran) == expected) {
-        return expected.status;
+    let outcomes: Vec<_> = results.iter().map(|ran| outcome(line, ran)).collect();
+    // Without a server, an idle compaction leaves an undo open. See "Undo points" in the manual.
+    let keeps_undo =
+        line.has_word("compact") && is_idle_compaction(&results[0]) && !has_ended_undo(&results[0]);
+    let [alone, served, clustered] = &outcomes[..] else { panic!("three routes") };
+    let is_same_alone =
+        if keeps_undo { alone.status == served.status } else { alone.agrees_with(served) };
+    if is_same_alone && served.agrees_with(clustered) {
+        return alone.status;
     }
 
     let short = |text: &str| text.chars().take(600).collect::<String>();
     let mut report = format!("seed {seed}, command {turn}: {line}\n");
     for (route, ran) in routes.iter().zip(&results) {
-        let Outcome { status, output } = outcome(line, ran);
+        let Outcome { status, output, times_ms } = outcome(line, ran);
         let errors = short(&String::from_utf8_lossy(&ran.stderr));
-        report += &format!("{}: status {status:?}\n  {}\n  {errors}\n", route.name, short(&output));
+        report += &format!("{}: status {status:?}\n  {}\n", route.name, short(&output));
+        report += &format!("  times: {times_ms:?}\n  {errors}\n");
     }
     panic!("{report}");
 }
