@@ -188,14 +188,13 @@ impl Wal {
         }
 
         let needed = self.writer.end() + size + TAIL_ROOM;
-        let (fill, step) = match self.fill() {
-            // A large write would overwrite the zeros at once. The next small write adds its own.
-            Fill::Zeros if size >= BYTES_PER_SYNC => (Fill::Reserve, 0),
-            Fill::Zeros => {
-                (Fill::Zeros, self.files.within_free_space(self.meta.size.min(ZEROS_STEP_MAX)))
-            }
-            Fill::Reserve => (Fill::Reserve, self.files.log_growth(self.meta.size)),
+        let usual_fill = self.fill();
+        let step = match usual_fill {
+            Fill::Zeros => self.files.within_free_space(self.meta.size.min(ZEROS_STEP_MAX)),
+            Fill::Reserve => self.files.log_growth(self.meta.size),
         };
+        // A write that takes all of the new space would overwrite the zeros at once.
+        let fill = if needed >= self.meta.size + step { Fill::Reserve } else { usual_fill };
         let target_size = needed.max(self.meta.size + step).next_multiple_of(4096);
 
         let grown = match self.file.allocate(target_size, fill) {
@@ -489,30 +488,60 @@ impl Wal {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
-    use crate::Db;
+    use std::path::Path;
+
+    use crate::format::edit::Reason;
+    use crate::inspect::manifest::history::{HistoryEvent, ManifestHistory};
+    use crate::support::skips::{Need, skip};
+    use crate::vfs::os::OsVfs;
+    use crate::{Db, Error, Result};
 
     /// Returns the bytes that this thread has passed to `write` and its relatives.
+    #[allow(clippy::disallowed_methods, reason = "the kernel's counters are no file of a store")]
     fn bytes_written() -> Option<u64> {
         let counters = std::fs::read_to_string("/proc/thread-self/io").ok()?;
         counters.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok())
     }
 
+    fn growth_count(dir: &Path) -> Result<u64> {
+        let mut count = 0;
+        ManifestHistory::of_store(&OsVfs, dir)?.read::<Error>(&mut |event| {
+            if let HistoryEvent::Edit(applied) = event {
+                count += u64::from(applied.edit.reason == Reason::Grow);
+            }
+            Ok(())
+        })?;
+        Ok(count)
+    }
+
     /// The small durable writes make the WAL fill its new space with zeros.
     #[test]
-    fn a_large_put_after_small_ones_is_written_once() -> crate::Result<()> {
+    fn a_large_put_after_small_ones_is_written_once() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path())?;
-        for size in [100_000, 3_000_000] {
-            for _ in 0..5 {
-                db.put("status", "building")?;
-            }
 
-            let before = bytes_written();
-            db.put("artifact", vec![7; size as usize])?;
-            let written = bytes_written().zip(before).map(|(after, before)| after - before);
-            assert!(written.is_none_or(|written| written <= size + size / 10), "{written:?}");
+        // Each growth costs two fsyncs, so one growth must serve many of these 7 MB.
+        for _ in 0..100 {
+            db.put("status", "building")?;
+            db.put("log", vec![7; 70_000])?;
+        }
+        let growths = growth_count(dir.path())?;
+        assert!((1..=14).contains(&growths), "{growths} growths");
+
+        for _ in 0..50 {
+            db.put("status", "building")?;
+        }
+        let growths = growth_count(dir.path())?;
+        let before = bytes_written();
+        db.put("artifact", vec![7; 3_000_000])?;
+        let after = bytes_written();
+        assert_eq!(growth_count(dir.path())?, growths + 1);
+
+        match before.zip(after) {
+            Some((before, after)) => assert!(after - before <= 3_300_000, "{}", after - before),
+            None => skip(Need::Linux),
         }
         Ok(())
     }
