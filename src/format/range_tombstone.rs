@@ -3,7 +3,10 @@
 //! Range tombstones are stored as disjoint key spans, each with the sequence numbers of the deletes
 //! that cover it. A span keeps only the newest delete that each reader can see, so a queue that
 //! keeps deleting at its front needs only a few spans.
+//!
+//! Invariant: no end of a span is longer than a key, because it may become the start of another span.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -73,6 +76,15 @@ pub fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut next = prefix[..=last].to_vec();
     next[last] += 1;
     Some(next)
+}
+
+/// Returns an exclusive end that covers the same keys as `to`, and is no longer than a key.
+pub(crate) fn shortened_end(to: &[u8]) -> Cow<'_, [u8]> {
+    if to.len() <= KEY_SIZE_MAX {
+        return Cow::Borrowed(to);
+    }
+    // The last key before `to` is its prefix of the largest size, and no longer key extends that.
+    Cow::Owned(after_prefix(&to[..KEY_SIZE_MAX]).unwrap_or_default())
 }
 
 /// The part of a range whose keys begin with `prefix`. An empty end means no limit.
@@ -175,13 +187,14 @@ impl RangeTombstones {
         if is_past_end(to, from) {
             return;
         }
+        let to = &*shortened_end(to);
 
         // Take out the spans inside the range, after splitting those that cross its ends.
         self.split_at(from);
         if !to.is_empty() {
             self.split_at(to);
         }
-        let end = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(to.clone()) };
+        let end = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(to.to_vec()) };
         let inside = self.spans.extract_if((Bound::Included(from.clone()), end), |_, _| true);
         let mut inside = inside.collect::<Vec<_>>().into_iter().peekable();
 
@@ -192,7 +205,7 @@ impl RangeTombstones {
                 Some((_, span)) => (span.to, span.deletes),
                 None => {
                     let gap_end = inside.peek().map_or(to, |(start, _)| start);
-                    (gap_end.clone(), Vec::new())
+                    (gap_end.to_vec(), Vec::new())
                 }
             };
             deletes.insert(deletes.partition_point(|it| it > seqno), *seqno);
@@ -201,7 +214,7 @@ impl RangeTombstones {
             }
             let has_newer_writes = AtomicBool::new(has_newer_writes);
             self.push(at, Span { to: next.clone(), deletes, has_newer_writes });
-            if next == *to {
+            if next == to {
                 break;
             }
             at = next;

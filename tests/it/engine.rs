@@ -24,7 +24,7 @@ pub(crate) mod iterators;
 mod keyspaces;
 mod library;
 mod log_history;
-mod model;
+pub(crate) mod model;
 mod movable_clock;
 #[cfg(feature = "full-tests")]
 #[cfg(unix)] // Wine cannot unwind the stacks of loom's coroutines.

@@ -7,6 +7,7 @@
 mod backup;
 mod change_feed;
 mod export;
+mod extreme_keys;
 mod migration;
 mod repair;
 mod rewind;

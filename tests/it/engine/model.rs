@@ -1,5 +1,6 @@
 //! Compares the store with a sorted map, over random histories with tiny thresholds.
 
+pub(crate) mod extreme_keys;
 mod typed;
 
 use std::sync::atomic::Ordering;

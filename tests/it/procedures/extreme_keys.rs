@@ -1,0 +1,55 @@
+//! Every way of copying a store keeps its extreme keys and bounds.
+
+use std::fs;
+
+use beachdb::Db;
+
+use super::Shop;
+use crate::engine::history::{Content, DIR, content_of};
+use crate::engine::model::extreme_keys::{ExtremeStore, run_history};
+use crate::support::{by_tier, chosen_seeds};
+
+/// Each line makes the store `copy`. Only the last line changes `shop`.
+const COPIES: [&str; 6] = [
+    "beach --db shop checkpoint copy",
+    "beach --db shop backup backups; beach --db copy restore backups",
+    "beach --db shop changes > feed; beach --db copy apply --require-commit feed",
+    "beach --db shop dump -o shop.ndjson; beach --db copy load shop.ndjson",
+    "beach --db shop dump --format tsv -o shop.tsv; beach --db copy load --sorted shop.tsv",
+    "rm shop/CURRENT; beach repair shop -o copy",
+];
+
+/// Describes the keys briefly enough for a failure's message.
+fn outline(content: &Content) -> Vec<String> {
+    let describe = |key: &Vec<u8>| format!("{:.40}: {}", key.escape_ascii().to_string(), key.len());
+    content.keys().map(describe).collect()
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn every_copy_of_a_store_with_extreme_keys_is_exact_and_can_be_compacted() {
+    for seed in chosen_seeds("BEACH_EXTREME_KEYS", 40..by_tier(41, 48)) {
+        let ExtremeStore { disk, mut content } = run_history(seed);
+        let shop = Shop::empty();
+        fs::create_dir(shop.path("shop")).expect("a directory");
+        for (path, bytes) in disk.dump() {
+            if let Ok(name) = path.strip_prefix(DIR) {
+                fs::write(shop.path("shop").join(name), bytes).expect("a file");
+            }
+        }
+
+        // A copy would invent a name for a keyspace that has none.
+        if content.keys().any(|key| key.starts_with(b"\xff\xff\x02")) {
+            shop.run("beach --db shop keyspaces --set-name '#2' events");
+            content.insert(b"\xff\xff\x01keyspace events".to_vec(), b"2".to_vec());
+        }
+
+        for line in COPIES {
+            shop.run(&format!("rm -rf copy; {line}; beach --db copy compact; beach check copy"));
+            let copy = Db::open_read_only(shop.path("copy")).expect("the copy");
+            let found = content_of(&copy);
+            assert_eq!(outline(&found), outline(&content), "seed {seed}: {line}");
+            assert!(found == content, "seed {seed}: {line}");
+        }
+    }
+}
