@@ -101,7 +101,7 @@ impl<'o> Dump<'o> {
     fn dump_paths<X: Default>(
         &mut self,
         paths: &[PathBuf],
-        pick: impl Fn(LiveFiles) -> Vec<(PathBuf, X)>,
+        pick: impl Fn(LiveFiles) -> Result<Vec<(PathBuf, X)>>,
         mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, X) -> CliResult<bool>,
     ) -> CliResult<()> {
         for path in paths {
@@ -154,7 +154,7 @@ impl<'o> Dump<'o> {
             let targets = if self.is_foreign_store(path) {
                 self.foreign_tables(path)
             } else {
-                self.open_targets(path, &|live| live.tables)
+                self.open_targets(path, &|live| Ok(live.tables))
             };
             self.dump_files(path, targets, &mut dump_file)?;
         }
@@ -166,7 +166,7 @@ impl<'o> Dump<'o> {
     fn open_targets<X: Default>(
         &mut self,
         path: &Path,
-        pick: &impl Fn(LiveFiles) -> Vec<(PathBuf, X)>,
+        pick: &impl Fn(LiveFiles) -> Result<Vec<(PathBuf, X)>>,
     ) -> Result<Vec<OpenedFile<X>>> {
         if !live_files::is_dir(&self.vfs, path) {
             let file = self.vfs.open(path, Access::Read);
@@ -184,7 +184,7 @@ impl<'o> Dump<'o> {
             } else {
                 "selecting files by name instead"
             };
-            for (file, extra) in pick(live) {
+            for (file, extra) in pick(live)? {
                 shown.push(file.clone());
                 match open(&self.vfs, &file, path).and_then(|file| opener.adopt(file)) {
                     Err(moved @ Error::Moved { .. }) => return Err(moved),

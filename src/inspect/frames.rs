@@ -1,9 +1,9 @@
 //! Reads a file of frames from end to end: the common part of WAL and manifest reports.
 //!
-//! The file is read twice. The first pass finds out how far the file is known to have been fsynced.
-//! Each intact frame records such an offset (a "promise") in `synced_upto`, and frames after an
-//! unreadable region count too. The second pass visits each part and uses the promises to classify
-//! unreadable regions. Two passes keep memory use independent of the file's size.
+//! Each intact frame records in `synced_upto` how far the file is known to have been fsynced (a
+//! "promise"). The promises classify unreadable regions, and the frames after such a region count too.
+//! At the first unreadable region, the rest of the file is therefore read twice, which keeps memory use
+//! independent of the file's size. An intact file is read once.
 //!
 //! An unreadable region is corruption if a promise covers it, if a single flipped bit explains it,
 //! or if it follows the end frame of a WAL. Any other unreadable region can be the result of a
@@ -217,7 +217,7 @@ pub(super) fn walk<E: From<Error>>(
     let start = HEADER_SIZE as u64;
     let end = header.size.min(expect.end.unwrap_or(u64::MAX).max(start));
     match header.id {
-        Some(id) => FrameWalk::begin(file, kind, id, start, end, expect)?.run(start, visit)?,
+        Some(id) => FrameWalk::new(file, kind, id, end, expect).run(start, visit)?,
         None if end > start => {
             let what = "no frame can be verified without the file's id";
             let hole = hole(file, kind, HoleClass::Hole, start, end - start, what);
@@ -243,7 +243,7 @@ pub(super) fn walk_from<E: From<Error>>(
     // A frame records only fsyncs of bytes before it, so frames before `offset` cannot affect how
     // later bytes are classified.
     let end = file.size()?;
-    FrameWalk::begin(file, kind, id, offset, end, &FileExpectation::default())?.run(offset, visit)
+    FrameWalk::new(file, kind, id, end, &FileExpectation::default()).run(offset, visit)
 }
 
 /// Creates a [`Hole`] that is reported as corruption rather than as the result of a crash.
@@ -278,7 +278,7 @@ pub(super) fn of_kind(kind: FileKind, log: Code, manifest: Code) -> Code {
     }
 }
 
-/// The second pass over a file, which visits its parts and classifies unreadable regions.
+/// A pass over a file, which visits its parts and classifies unreadable regions.
 struct FrameWalk<'f> {
     file: &'f dyn File,
     kind: FileKind,
@@ -293,23 +293,27 @@ struct FrameWalk<'f> {
 }
 
 impl<'f> FrameWalk<'f> {
-    fn begin(
+    fn new(
         file: &'f dyn File,
         kind: FileKind,
         id: FileId,
-        start: u64,
         end: u64,
         expect: &FileExpectation,
-    ) -> Result<FrameWalk<'f>> {
-        let mut promised = expect.promised.min(end);
-        let mut scanner = Scanner::new(file, id, start, Some(end))?;
+    ) -> FrameWalk<'f> {
+        let promised = expect.promised.min(end);
+        let has_recovered_end = expect.end.is_some();
+        FrameWalk { file, kind, id, end, has_recovered_end, promised, finished: false }
+    }
+
+    /// Finds the furthest fsync that the frames from `offset` on record.
+    fn look_ahead(&mut self, offset: u64) -> Result<()> {
+        let mut scanner = self.scanner(offset)?;
         while let Some(item) = scanner.next()? {
             if let ScanItem::Frame { synced_upto, .. } = item {
-                promised = promised.max(synced_upto);
+                self.promised = self.promised.max(synced_upto);
             }
         }
-        let has_recovered_end = expect.end.is_some();
-        Ok(FrameWalk { file, kind, id, end, has_recovered_end, promised, finished: false })
+        Ok(())
     }
 
     fn run<E: From<Error>>(
@@ -318,6 +322,7 @@ impl<'f> FrameWalk<'f> {
         visit: &mut dyn FnMut(RawPart<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut scanner = self.scanner(start)?;
+        let mut has_looked_ahead = false;
         let mut rereads = REREADS_MAX;
         loop {
             let at = scanner.offset();
@@ -325,6 +330,7 @@ impl<'f> FrameWalk<'f> {
                 None => return Ok(()),
                 Some(ScanItem::Frame { offset, kind, synced_upto, payload, size }) => {
                     self.finished = kind == FrameKind::End;
+                    self.promised = self.promised.max(synced_upto);
                     visit(RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }))?;
                     continue;
                 }
@@ -335,6 +341,12 @@ impl<'f> FrameWalk<'f> {
                 Some(bad @ ScanItem::Bad { .. }) => bad,
             };
 
+            if !has_looked_ahead {
+                // Only later frames can show that this region was fsynced. They are read before the
+                // second read below, because a writer may complete the region meanwhile.
+                has_looked_ahead = true;
+                self.look_ahead(at)?;
+            }
             if rereads > 0 {
                 // A writer may have been writing this frame. Real corruption persists on a second
                 // read.

@@ -39,11 +39,12 @@ impl Ingest {
     }
 }
 
-/// Returns the ingests that the store's manifests still record, oldest first.
-pub(crate) fn ingests(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<Ingest>> {
+/// Returns the ingests that the store's manifests still record, oldest first. The result may lack
+/// those from before the store created the file with the number `since`.
+pub(crate) fn ingests(vfs: &dyn Vfs, dir: &Path, since: FileNumber) -> Result<Vec<Ingest>> {
     let mut ingests: Vec<Ingest> = Vec::new();
     let mut flushed = SeqNo::ZERO;
-    ManifestHistory::of_store(vfs, dir)?.read::<Error>(&mut |event| {
+    ManifestHistory::since(vfs, dir, since)?.read::<Error>(&mut |event| {
         let HistoryEvent::Edit(applied) = event else { return Ok(()) };
         if applied.edit.reason == Reason::Ingest {
             let tables = applied.edit.tables_added.iter().map(|(_, table)| table.clone());

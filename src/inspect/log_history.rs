@@ -126,13 +126,11 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
             });
         }
     }
-    if logs.is_empty() {
-        return Ok(logs);
-    }
+    let Some(oldest) = logs.iter().map(|log| log.number).min() else { return Ok(logs) };
 
     // The manifests record where recovery ended each WAL.
     let mut ends = BTreeMap::new();
-    ManifestHistory::of_store(vfs, &view.dir)?.read::<Error>(&mut |event| {
+    ManifestHistory::since(vfs, &view.dir, oldest)?.read::<Error>(&mut |event| {
         if let HistoryEvent::Edit(applied) = event {
             ends.extend(applied.edit.logs_ended.iter().copied());
             if applied.edit.reason == Reason::Create

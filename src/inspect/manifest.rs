@@ -76,14 +76,25 @@ pub fn read_manifest<E: From<Error>>(
     expect: &FileExpectation,
     visit: &mut dyn FnMut(ManifestItem<'_>) -> Result<(), E>,
 ) -> Result<ManifestTotals, E> {
+    read_with_payloads(file, expect, &mut |item, _| visit(item))
+}
+
+/// Like [`read_manifest`], but also passes the payload of each frame, which includes the edit's
+/// hints. Other parts have an empty payload.
+fn read_with_payloads<E: From<Error>>(
+    file: &dyn File,
+    expect: &FileExpectation,
+    visit: &mut impl FnMut(ManifestItem<'_>, &[u8]) -> Result<(), E>,
+) -> Result<ManifestTotals, E> {
     let mut totals = ManifestTotals::default();
     frames::walk(file, FileKind::Manifest, expect, &mut |part| {
+        let payload = if let RawPart::Frame(frame) = &part { frame.payload } else { &[] };
         let item = match part {
             RawPart::Header(header) => {
                 totals.header = header.header;
                 ManifestItem::Header(header)
             }
-            RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }) => {
+            RawPart::Frame(RawFrame { offset, size, kind, synced_upto, .. }) => {
                 let (edit, damage) = match decode(kind, payload) {
                     Ok(edit) => (Some(edit), None),
                     Err(reason) => (None, Some((Code::EditUnreadable, reason))),
@@ -111,12 +122,12 @@ pub fn read_manifest<E: From<Error>>(
             RawPart::Unused { offset, size } => ManifestItem::Unused { offset, size },
         };
         totals.damaged += u64::from(item.finding().is_some_and(Finding::is_damage));
-        visit(item)
+        visit(item, payload)
     })?;
 
     if totals.edits == 0 && totals.damaged == 0 {
         totals.damaged += 1;
-        visit(ManifestItem::Hole(Box::new(no_edits(file))))?;
+        visit(ManifestItem::Hole(Box::new(no_edits(file))), &[])?;
     }
     Ok(totals)
 }

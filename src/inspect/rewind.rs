@@ -19,6 +19,7 @@ mod logs;
 mod marks;
 mod proof;
 mod reader;
+mod undo_marker;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -172,10 +173,6 @@ pub(crate) fn rewind_selected<E: From<Error>>(
         let what = format!("seqno {early} does not exist yet; the last seqno is {}", logs.last);
         return Err(Error::InvalidArgument(what).into());
     }
-    if early == late && is_undo_marker(early, &store, &logs, &tree_history) {
-        early = SeqNo(early.0 - 1);
-        late = early;
-    }
 
     let own = OwnFiles {
         tables: &store,
@@ -186,10 +183,12 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     let mut sets = copies::nearest(copies, own, early, visit)?;
     store.shares_history = true;
     sets.insert(0, store);
+    if early == late {
+        (early, late) = undo_marker::target_of(early, &sets, &logs, &tree_history)?;
+    }
 
-    let targets = BTreeSet::from([early, late]).into_iter();
-    let contexts = targets.map(|at| RewindContext::of(at, &history, &sets, &logs, &query.range));
-    let contexts = contexts.collect::<Result<_>>()?;
+    let targets = BTreeSet::from([early, late]);
+    let contexts = RewindContext::all(&targets, &history, &sets, &logs, &query.range)?;
     let tables = sets.iter().map(|it| Versions::of_tables(it.tables.clone(), query.range.clone()));
     let tables = tables.collect::<Result<_>>()?;
     let mut reader =
@@ -216,16 +215,6 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     }
     let totals = RewindTotals { seq: early, seq_max: late, ..rewinder.totals };
     Ok(Rewound { totals, replaces_values: rewinder.replaces_values })
-}
-
-/// Whether an operation is the range delete of one key with which a batch gets its undo point. The
-/// batch's first real write has the next seqno, so the state before that write is the state before
-/// the marker.
-fn is_undo_marker(seqno: SeqNo, store: &TableSet, logs: &TrustedLogs, trees: &TreeHistory) -> bool {
-    let is_committed_state = logs.final_range_deletes.contains(&seqno)
-        || trees.ingests.iter().any(|(ingested_at, _)| *ingested_at == seqno);
-    let mut tombstones = logs.tombstones.iter().chain(store.tombstones());
-    !is_committed_state && tombstones.any(|it| it.seqno == seqno && is_one_key(&it.from, &it.to))
 }
 
 /// Returns the key of a range that can hold only one key.

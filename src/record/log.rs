@@ -6,7 +6,7 @@ mod tests;
 use super::reader::{ScanItem, Scanner};
 use super::window::FileWindow;
 use crate::error::{Error, Result};
-use crate::format::frame::{ClosePayload, FrameKind, LogRecord};
+use crate::format::frame::{self, ClosePayload, FRAME_HEADER_SIZE, FrameKind, LogRecord};
 use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
 use crate::types::{FileId, FileNumber};
 use crate::vfs::File;
@@ -205,10 +205,21 @@ pub(crate) fn read_first_frame<T>(
     id: FileId,
     read: impl FnOnce(FrameKind, &[u8]) -> Option<T>,
 ) -> Result<Option<T>> {
-    Ok(match Scanner::new(file, id, HEADER_SIZE as u64, None)?.next()? {
-        Some(ScanItem::Frame { kind, payload, .. }) => read(kind, payload),
-        _ => None,
-    })
+    // A scanner would read ahead, which adds up over the hundreds of manifests of an old store.
+    let offset = HEADER_SIZE as u64;
+    let mut bytes = vec![0; FRAME_HEADER_SIZE];
+    let size = file.read_at(&mut bytes, offset)?;
+    let Some(head) = frame::head(&bytes[..size], id, offset) else { return Ok(None) };
+    if offset + head.size() as u64 > file.size()? {
+        return Ok(None);
+    }
+
+    bytes.resize(head.size(), 0);
+    let size = file.read_at(&mut bytes, offset)?;
+    if !head.is_whole(&bytes[..size]) {
+        return Ok(None);
+    }
+    Ok(read(head.kind, &bytes[FRAME_HEADER_SIZE..][..head.payload_size]))
 }
 
 /// Whether the file with this id has any intact frame, even after a bad region.

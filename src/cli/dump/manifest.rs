@@ -295,17 +295,18 @@ fn settings(dump: &mut Dump<'_>, dir: &Path) -> CliResult<()> {
 }
 
 /// Returns a store's current manifest and, if `with_history` is set, the older ones before it.
-fn manifests(live: LiveFiles, with_history: bool) -> Vec<(PathBuf, FileExpectation)> {
-    let Some(current) = live.manifest else { return Vec::new() };
-    let dir = current.parent().unwrap_or(Path::new("."));
-    if with_history && let Ok(history) = ManifestHistory::of_store(&OsVfs, dir) {
-        return history
-            .links
-            .into_iter()
-            .map(|it| (it.file.path().to_owned(), it.expect))
-            .collect();
+fn manifests(
+    live: LiveFiles,
+    with_history: bool,
+) -> crate::Result<Vec<(PathBuf, FileExpectation)>> {
+    let Some(current) = live.manifest else { return Ok(Vec::new()) };
+    if !with_history {
+        return Ok(vec![(current, live.manifest_expect)]);
     }
-    vec![(current, live.manifest_expect)]
+
+    let dir = current.parent().unwrap_or(Path::new("."));
+    let links = ManifestHistory::of_store(&OsVfs, dir)?.links;
+    Ok(links.into_iter().map(|it| (it.file.path().to_owned(), it.expect)).collect())
 }
 
 impl<'s> EditDump<'s> {

@@ -28,7 +28,11 @@ pub(super) fn logs(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
         // A WAL without an intact fragment cannot be recognized, but may still have readable data.
         if !is_recognized {
             let path = std::slice::from_ref(path);
-            dump.dump_paths(path, |live| live.logs, |dump, file, _| dump_log(dump, file, None))?;
+            dump.dump_paths(
+                path,
+                |live| Ok(live.logs),
+                |dump, file, _| dump_log(dump, file, None),
+            )?;
         }
     }
     end(dump, count)

@@ -122,7 +122,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
             }
             dump.dump_paths(
                 std::slice::from_ref(path),
-                |live| live.logs,
+                |live| Ok(live.logs),
                 |dump, file, expect| dump_log(dump, file, &expect, &mut printer, &mut all),
             )?;
             printer.remaining_ingests(&mut dump)?;

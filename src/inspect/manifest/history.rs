@@ -6,6 +6,7 @@
 //! - A manifest's first edit records how many edits preceded it. Edits in the previous manifest
 //!   beyond that count are skipped: their outcome was unknown, and the rollover discarded them.
 //! - Only one state and one edit are in memory at a time, however long the history is.
+//! - The old manifests, of which a store keeps hundreds, are opened within the budget of open files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,9 +14,9 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::{ManifestItem, read_manifest};
+use super::{ManifestItem, read_with_payloads};
 use crate::error::{Error, Result};
-use crate::format::edit::{Edit, Lineage, PastTree};
+use crate::format::edit::{Edit, Lineage, PastTree, Reason};
 use crate::format::filename;
 use crate::format::header::FileKind;
 use crate::format::state::State;
@@ -23,9 +24,10 @@ use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{FileExpectation, read_header};
 use crate::inspect::live_files::{self, number_of, read_first_edit};
+use crate::inspect::open_files::FileOpener;
 use crate::record;
 use crate::types::{FileNumber, Level, StoreId};
-use crate::vfs::{File, Vfs, open_if_exists};
+use crate::vfs::{File, Vfs};
 
 /// The manifests of a store, oldest first.
 #[derive(Debug)]
@@ -129,6 +131,12 @@ impl ManifestHistory {
     /// # Errors
     /// [`Error::NoStore`] when the directory has no store files; [`Error::Io`].
     pub fn of_store(vfs: &dyn Vfs, dir: &Path) -> Result<ManifestHistory> {
+        ManifestHistory::since(vfs, dir, FileNumber::default())
+    }
+
+    /// The end of the history, from the manifest that was current when the store created the file
+    /// with the number `oldest`. All kinds of file take their numbers from one counter.
+    pub(crate) fn since(vfs: &dyn Vfs, dir: &Path, oldest: FileNumber) -> Result<ManifestHistory> {
         let attempt = || {
             let live = live_files::live(vfs, dir)?;
             Ok((live.open_manifest(vfs)?, live))
@@ -147,29 +155,36 @@ impl ManifestHistory {
         let mut findings: Vec<Finding> = live.findings.into_iter().filter(elsewhere).collect();
 
         let own = owner(&*file);
-        let mut links = Vec::new();
-        let mut has_first = live_files::is_first_manifest(&*file)?;
-        for number in live_files::manifest_numbers(&vfs.list(dir)?).into_iter().rev() {
-            // The file does not exist if a manifest rollover has just deleted it.
-            if !has_first
-                && number < number_of(&current)
-                && let Some(file) = open_if_exists(vfs, &dir.join(filename::manifest(number)))?
-            {
-                has_first = owner(&*file) == own && live_files::is_first_manifest(&*file)?;
-                links.extend(Link::open(file, FileExpectation::default(), &mut findings)?);
-            }
-        }
-        links.reverse();
+        let current_start = ManifestStart::of(&*file)?;
+        let mut is_complete = current_start.is_creation || number_of(&current) < oldest;
+        let mut older = live_files::manifest_numbers(&vfs.list(dir)?);
+        older.retain(|number| *number < number_of(&current));
 
-        // Skip older manifests of other stores, which were left over or copied here.
-        links.retain(|link| own.is_none() || owner(&*link.file) == own);
-        links.extend(Link::open(file, live.manifest_expect, &mut findings)?);
+        let mut opener = FileOpener::new(vfs, dir);
+        let mut links = Vec::new();
+        while !is_complete && let Some(number) = older.pop() {
+            // The file does not exist if a manifest rollover has just deleted it.
+            let Some(file) = opener.open(&dir.join(filename::manifest(number)))? else { continue };
+            let start = ManifestStart::of(&*file)?;
+            let is_own = owner(&*file) == own;
+            let link = Link::open(file, FileExpectation::default(), start, &mut findings)?;
+
+            // Skip older manifests of other stores, which were left over or copied here.
+            if is_own || own.is_none() {
+                links.extend(link);
+            }
+            is_complete = is_own && (start.is_creation || number < oldest);
+        }
+
+        links.reverse();
+        links.extend(Link::open(file, live.manifest_expect, current_start, &mut findings)?);
         Ok(ManifestHistory { links, findings })
     }
 
     /// The history in one manifest.
     pub fn of_file(file: Arc<dyn File>) -> Result<ManifestHistory> {
-        let link = Link { lineage: lineage(&*file)?, file, expect: FileExpectation::default() };
+        let lineage = ManifestStart::of(&*file)?.lineage;
+        let link = Link { lineage, file, expect: FileExpectation::default() };
         Ok(ManifestHistory { links: vec![link], findings: Vec::new() })
     }
 
@@ -178,16 +193,6 @@ impl ManifestHistory {
     pub(in crate::inspect) fn purged_trees(&self) -> Result<Vec<PastTree>> {
         let Some(first) = self.links.first() else { return Ok(Vec::new()) };
         Ok(read_first_edit(&*first.file, PastTree::decode_all)?.unwrap_or_default())
-    }
-
-    /// Returns the bytes of an edit, which include its hints.
-    pub(in crate::inspect) fn encoded(&self, edit: &AppliedEdit<'_>) -> Result<Option<Vec<u8>>> {
-        let link = self.links.iter().find(|link| link.file.path() == edit.path);
-        let Some(link) = link else { return Ok(None) };
-        let id = record::read_header(&*link.file, FileKind::Manifest)?.id;
-        let mut frames = record::Tail::new(id, edit.offset);
-        let Some(head) = frames.head(&*link.file)? else { return Ok(None) };
-        Ok(frames.payload(&*link.file, &head)?.map(<[u8]>::to_vec))
     }
 
     /// Total size of all manifests in bytes.
@@ -201,11 +206,19 @@ impl ManifestHistory {
         &self,
         visit: &mut dyn FnMut(HistoryEvent<'_>) -> Result<(), E>,
     ) -> Result<HistoryTotals, E> {
+        self.read_with_payloads(&mut |event, _| visit(event))
+    }
+
+    /// Like [`ManifestHistory::read`], but also passes the bytes of each edit, which include its hints.
+    pub(in crate::inspect) fn read_with_payloads<E: From<Error>>(
+        &self,
+        visit: &mut PayloadVisitor<'_, E>,
+    ) -> Result<HistoryTotals, E> {
         let mut reader =
             HistoryReader { visit, totals: HistoryTotals::default(), last: 0, lost: false };
         for finding in &self.findings {
             reader.totals.damaged += u64::from(finding.is_damage());
-            (reader.visit)(HistoryEvent::Finding(finding))?;
+            (reader.visit)(HistoryEvent::Finding(finding), &[])?;
         }
         for (index, link) in self.links.iter().enumerate() {
             let next = self.links.get(index + 1).and_then(|next| next.lineage);
@@ -224,6 +237,7 @@ impl Link {
     fn open(
         file: Arc<dyn File>,
         expect: FileExpectation,
+        start: ManifestStart,
         findings: &mut Vec<Finding>,
     ) -> Result<Option<Link>> {
         match read_header(&*file, FileKind::Manifest, &expect) {
@@ -234,7 +248,7 @@ impl Link {
             Err(error) => return Err(error),
             Ok(_) => {}
         }
-        Ok(Some(Link { lineage: lineage(&*file)?, file, expect }))
+        Ok(Some(Link { lineage: start.lineage, file, expect }))
     }
 }
 
@@ -242,12 +256,27 @@ fn owner(file: &dyn File) -> Option<StoreId> {
     record::read_header(file, FileKind::Manifest).ok().map(|header| header.store)
 }
 
-fn lineage(file: &dyn File) -> Result<Option<Lineage>> {
-    read_first_edit(file, |payload| Edit::decode(payload).ok()?.lineage)
+/// The facts in a manifest's first edit, or the defaults if that edit is unreadable.
+#[derive(Clone, Copy, Default)]
+struct ManifestStart {
+    /// See [`live_files::is_first_manifest`].
+    is_creation: bool,
+    lineage: Option<Lineage>,
 }
 
+impl ManifestStart {
+    fn of(file: &dyn File) -> Result<ManifestStart> {
+        let Some(edit) = read_first_edit(file, |payload| Edit::decode(payload).ok())? else {
+            return Ok(ManifestStart::default());
+        };
+        Ok(ManifestStart { is_creation: edit.reason == Reason::Create, lineage: edit.lineage })
+    }
+}
+
+type PayloadVisitor<'v, E> = dyn FnMut(HistoryEvent<'_>, &[u8]) -> Result<(), E> + 'v;
+
 struct HistoryReader<'v, E> {
-    visit: &'v mut (dyn FnMut(HistoryEvent<'_>) -> Result<(), E> + 'v),
+    visit: &'v mut PayloadVisitor<'v, E>,
     totals: HistoryTotals,
     /// The number of the last edit that was reported or is known to be missing.
     last: u64,
@@ -259,19 +288,19 @@ impl<E: From<Error>> HistoryReader<'_, E> {
     /// Reads a manifest. Edits numbered above `upto` never took effect.
     fn link(&mut self, link: &Link, upto: Option<u64>) -> Result<(), E> {
         let path = link.file.path();
-        (self.visit)(HistoryEvent::Manifest(path))?;
+        (self.visit)(HistoryEvent::Manifest(path), &[])?;
         self.lost = false;
         let upto = upto.unwrap_or(u64::MAX);
 
-        read_manifest(&*link.file, &link.expect, &mut |item| {
+        read_with_payloads(&*link.file, &link.expect, &mut |item, payload| {
             if let Some(finding) = item.finding() {
                 self.totals.damaged += u64::from(finding.is_damage());
-                (self.visit)(HistoryEvent::Finding(finding))?;
+                (self.visit)(HistoryEvent::Finding(finding), &[])?;
             }
             match item {
                 ManifestItem::Frame(report) => match (report.number, &report.edit) {
                     (Some(number), Some(edit)) if number <= upto && !self.lost => {
-                        self.edit(path, report.offset, report.size, number, edit)?;
+                        self.edit(path, report.offset, report.size, number, edit, payload)?;
                     }
                     (Some(_), Some(_)) => {}
                     _ => self.lost = true,
@@ -291,6 +320,7 @@ impl<E: From<Error>> HistoryReader<'_, E> {
         size: u64,
         number: u64,
         edit: &Edit,
+        payload: &[u8],
     ) -> Result<(), E> {
         if number > self.last.saturating_add(1) {
             self.gap(Some(number - 1))?;
@@ -318,21 +348,16 @@ impl<E: From<Error>> HistoryReader<'_, E> {
         let first = self.totals.numbers.map_or(number, |(first, _)| first);
         self.totals.numbers = Some((first, number));
         let change = &change;
-        (self.visit)(HistoryEvent::Edit(AppliedEdit {
-            number,
-            path,
-            offset,
-            size,
-            edit,
-            change,
-            state,
-        }))
+        (self.visit)(
+            HistoryEvent::Edit(AppliedEdit { number, path, offset, size, edit, change, state }),
+            payload,
+        )
     }
 
     fn gap(&mut self, last: Option<u64>) -> Result<(), E> {
         self.totals.gaps += 1;
         let first = self.last.saturating_add(1);
-        (self.visit)(HistoryEvent::MissingEdits(MissingEdits { first, last }))
+        (self.visit)(HistoryEvent::MissingEdits(MissingEdits { first, last }), &[])
     }
 }
 

@@ -41,19 +41,19 @@ pub(super) fn fingerprint<'a>(tables: impl Iterator<Item = &'a TableMeta>) -> u6
     tables.fold(0, |sum, table| sum ^ table.id.0)
 }
 
-/// Visits the edits up to number `upto`. The flag passed to `visit` is set for the first edit and
-/// for each edit after a gap. Fails if edit `upto` is missing.
+/// Visits the edits up to number `upto`, each with its bytes. The flag passed to `visit` is set for
+/// the first edit and for each edit after a gap. Fails if edit `upto` is missing.
 fn each_edit(
     history: &ManifestHistory,
     upto: u64,
-    mut visit: impl FnMut(&AppliedEdit<'_>, bool) -> Result<()>,
+    mut visit: impl FnMut(&AppliedEdit<'_>, &[u8], bool),
 ) -> Result<()> {
     let mut last = 0;
-    history.read::<Error>(&mut |event| {
+    history.read_with_payloads::<Error>(&mut |event, encoded| {
         if let HistoryEvent::Edit(edit) = event
             && edit.number <= upto
         {
-            visit(&edit, last == 0 || edit.number != last + 1)?;
+            visit(&edit, encoded, last == 0 || edit.number != last + 1);
             last = edit.number;
         }
         Ok(())
@@ -65,7 +65,7 @@ fn each_edit(
 impl TreeHistory {
     pub(super) fn read(history: &ManifestHistory, edits: u64) -> Result<TreeHistory> {
         let mut tree_history = TreeHistory::default();
-        each_edit(history, edits, |edit, is_first| {
+        each_edit(history, edits, |edit, _, is_first| {
             let upto = edit.state.last_seqno;
             if is_first {
                 tree_history.logs_forgotten = edit.state.logs_dropped_upto;
@@ -82,7 +82,6 @@ impl TreeHistory {
                 let time_ms = edit.edit.time_ms;
                 tree_history.trees.push(PastTree { edit: edit.number, time_ms, tables, upto });
             }
-            Ok(())
         })?;
         tree_history.trees.splice(..0, history.purged_trees()?);
         Ok(tree_history)
@@ -118,9 +117,10 @@ pub(super) struct Gaps {
     pub(super) discarded: KeyMarks,
 }
 
-/// Collects the [`Gaps`] for one target time.
+/// Collects the [`Gaps`] of one set of SSTables, for one target time.
 pub(super) struct GapSearch<'a> {
     at: SeqNo,
+    set: &'a TableSet,
     logs: &'a TrustedLogs,
     range: &'a KeyRange,
     pub(super) gaps: Gaps,
@@ -134,9 +134,15 @@ pub(super) struct GapSearch<'a> {
 }
 
 impl<'a> GapSearch<'a> {
-    pub(super) fn new(at: SeqNo, logs: &'a TrustedLogs, range: &'a KeyRange) -> GapSearch<'a> {
+    pub(super) fn new(
+        at: SeqNo,
+        set: &'a TableSet,
+        logs: &'a TrustedLogs,
+        range: &'a KeyRange,
+    ) -> GapSearch<'a> {
         GapSearch {
             at,
+            set,
             logs,
             range,
             gaps: Gaps::default(),
@@ -147,34 +153,52 @@ impl<'a> GapSearch<'a> {
         }
     }
 
-    /// Replays the recorded edits that led to the SSTables in `set`.
-    pub(super) fn replay(&mut self, history: &ManifestHistory, set: &TableSet) -> Result<()> {
+    /// Replays, for each search, the recorded edits that led to its SSTables. The history is read once.
+    /// A set that may come from another history gets no gaps.
+    pub(super) fn replay_all(
+        searches: &mut [GapSearch<'_>],
+        history: &ManifestHistory,
+    ) -> Result<()> {
         let forgotten =
             history.links.first().and_then(|link| link.lineage).map_or(0, |it| it.edits);
-        if set.edits > forgotten {
-            each_edit(history, set.edits, |edit, is_first| {
-                let is_job = matches!(edit.edit.reason, Reason::Flush | Reason::Compaction);
-                if is_job && let Some(encoded) = history.encoded(edit)? {
-                    if AppliedDeletes::decode(&encoded).is_some_and(|it| it.upto > self.at) {
-                        self.record_unflushed_deletes(edit);
-                    }
-                    if !is_first && let Some(hint) = UndoHint::decode(&encoded) {
-                        self.kept = hint.first_kept_from(self.at).unwrap_or(SeqNo::MAX);
-                    }
+        let mut searches: Vec<_> = searches.iter_mut().filter(|it| it.set.shares_history).collect();
+
+        let last_edit = searches.iter().map(|it| it.set.edits).max().unwrap_or(0);
+        if last_edit > forgotten {
+            each_edit(history, last_edit, |edit, encoded, is_first| {
+                for search in searches.iter_mut().filter(|it| edit.number <= it.set.edits) {
+                    search.replay(edit, encoded, is_first);
                 }
-                self.edit(edit, is_first);
-                self.kept = SeqNo::MAX;
-                Ok(())
             })?;
-        } else {
-            let is_shared = |table: &&TableMeta| set.from_memory.iter().all(|it| it.id != table.id);
-            self.unrecorded_tables(set.metas.iter().filter(is_shared), set.shared_upto);
-            self.flushed = set.shared_upto;
         }
-        for table in &set.from_memory {
-            self.flush(&[table], set.upto);
+
+        for search in searches {
+            let set = search.set;
+            if set.edits <= forgotten {
+                let is_shared =
+                    |table: &&TableMeta| set.from_memory.iter().all(|it| it.id != table.id);
+                search.unrecorded_tables(set.metas.iter().filter(is_shared), set.shared_upto);
+                search.flushed = set.shared_upto;
+            }
+            for table in &set.from_memory {
+                search.flush(&[table], set.upto);
+            }
         }
         Ok(())
+    }
+
+    /// Replays one edit, whose hints are in `encoded`.
+    fn replay(&mut self, edit: &AppliedEdit<'_>, encoded: &[u8], is_first: bool) {
+        if matches!(edit.edit.reason, Reason::Flush | Reason::Compaction) {
+            if AppliedDeletes::decode(encoded).is_some_and(|it| it.upto > self.at) {
+                self.record_unflushed_deletes(edit);
+            }
+            if !is_first && let Some(hint) = UndoHint::decode(encoded) {
+                self.kept = hint.first_kept_from(self.at).unwrap_or(SeqNo::MAX);
+            }
+        }
+        self.edit(edit, is_first);
+        self.kept = SeqNo::MAX;
     }
 
     fn edit(&mut self, edit: &AppliedEdit<'_>, is_first: bool) {

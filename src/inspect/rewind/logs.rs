@@ -13,6 +13,7 @@ use super::gaps::TreeHistory;
 use crate::error::{Error, Result};
 use crate::format::batch::Op;
 use crate::format::frame::LogRecord;
+use crate::format::key::is_one_key;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
@@ -32,8 +33,8 @@ pub(super) struct TrustedLogs {
     pub(super) ingested: Vec<StoreTable>,
     /// The WALs' range tombstones that overlap the queried keys.
     pub(super) tombstones: Vec<RangeTombstone>,
-    /// The sequence numbers of the range deletes that end their batches.
-    pub(super) final_range_deletes: BTreeSet<SeqNo>,
+    /// The sequence numbers of the undo markers; see [`super::undo_marker`].
+    pub(super) undo_markers: BTreeSet<SeqNo>,
     /// The store's last operation. Operations that a writer adds later are ignored.
     pub(super) last: SeqNo,
     /// The corruption in live WALs. Corruption in a retained WAL is not listed. Such a WAL is
@@ -147,21 +148,25 @@ impl TrustedLogs {
                 is_broken |= log.is_live && payload.first > self.last.plus(1);
             }
 
-            let mut final_range_delete = None;
+            // The key of the previous operation, if that was a range delete of one key.
+            let mut marked_key = None;
             for (seqno, op) in frame.content.ops().filter(|(seqno, _)| !is_broken && *seqno <= upto)
             {
                 run = Some((run.map_or(seqno, |(first, _)| first), seqno));
                 end = frame.offset + frame.size;
                 self.last = self.last.max(seqno);
-                final_range_delete = matches!(op, Op::DeleteRange { .. }).then_some(seqno);
+
+                if marked_key.take() == Some(op.key()) {
+                    self.undo_markers.insert(SeqNo(seqno.0 - 1));
+                }
                 if let Op::DeleteRange { from, to } = op {
+                    marked_key = is_one_key(from, to).then_some(from);
                     let found = RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno };
                     if touches(range, &found) {
                         self.tombstones.push(found);
                     }
                 }
             }
-            self.final_range_deletes.extend(final_range_delete);
             Ok(())
         });
 

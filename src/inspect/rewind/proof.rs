@@ -9,6 +9,8 @@
 //! - SSTables that extend past the target time would still hold such an operation, because no job
 //!   can have dropped it.
 
+use std::collections::BTreeSet;
+
 use super::gaps::{GapSearch, Gaps};
 use super::logs::TrustedLogs;
 use super::marks::KeyMarks;
@@ -140,24 +142,31 @@ struct SetContext {
 }
 
 impl RewindContext {
-    pub(super) fn of(
-        at: SeqNo,
+    /// Returns a context for each target.
+    pub(super) fn all(
+        targets: &BTreeSet<SeqNo>,
         history: &ManifestHistory,
         sets: &[TableSet],
         logs: &TrustedLogs,
         range: &KeyRange,
-    ) -> Result<RewindContext> {
-        let of_set = |set: &TableSet| {
-            let deleted = KeyMarks::of(set.tombstones(), at);
-            if !set.shares_history {
-                return Ok(SetContext { deleted, gaps: Gaps::default() });
-            }
-            let mut search = GapSearch::new(at, logs, range);
-            search.replay(history, set)?;
-            Ok(SetContext { deleted, gaps: search.gaps })
-        };
-        let sets = sets.iter().map(of_set).collect::<Result<_>>()?;
-        Ok(RewindContext { at, deleted: KeyMarks::of(logs.tombstones.iter(), at), sets })
+    ) -> Result<Vec<RewindContext>> {
+        let mut searches = Vec::new();
+        for &at in targets {
+            searches.extend(sets.iter().map(|set| GapSearch::new(at, set, logs, range)));
+        }
+        GapSearch::replay_all(&mut searches, history)?;
+
+        let mut searches = searches.into_iter();
+        let mut contexts = Vec::new();
+        for &at in targets {
+            let sets = sets.iter().zip(&mut searches).map(|(set, search)| SetContext {
+                deleted: KeyMarks::of(set.tombstones(), at),
+                gaps: search.gaps,
+            });
+            let deleted = KeyMarks::of(logs.tombstones.iter(), at);
+            contexts.push(RewindContext { at, deleted, sets: sets.collect() });
+        }
+        Ok(contexts)
     }
 
     /// Returns every `KeyMarks` map that a proof depends on, except the maps of corrupt keys.

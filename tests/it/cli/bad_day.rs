@@ -1,6 +1,7 @@
 //! What the recovery tools say after accidents to a store.
 
 use std::fs;
+use std::path::Path;
 
 use super::disk::with_mounts;
 use super::{RunResult, TestDir};
@@ -159,26 +160,61 @@ fn an_increment_succeeds_although_the_compaction_after_it_fails() {
     assert!(has_warned);
 }
 
+/// Runs every command with a limit of 128 open files. The store has the rows of [`prepared`].
+fn assert_every_command_works_with_few_descriptors(place: &TestDir) {
+    let lines = "put a 1; get a; exists a; ttl a; expire a 1h; rename a b; incr b; del b; scan; \
+        keys 'o*'; keyspaces; dump; changes; stats; lsm; du; find --prefix o; explain get order:00001; \
+        wal --old; wal --last 1; sst; sst --pretty; sst histogram; sst doctor; sst get s order:00001; \
+        manifest; manifest --history; manifest --last 1; manifest lsm; manifest summarize; manifest html; \
+        manifest check; check; check --coverage; backup b; backup b; backup b; backup b; \
+        restore b -o restored; checkpoint copy; diff s copy; rewind --prefix o --to-seq $SEQNO --with b; \
+        repair; config; apply < /dev/null; flush; load rows; compact --from a; \
+        find --prefix o; rewind --prefix o --to-seq $SEQNO --with b";
+    let seqno = beachdb::Db::open_read_only(place.path("s")).expect("a store").stats().last_seqno;
+    for line in lines.split("; ") {
+        let ran = shell(place, &format!("ulimit -n 128; SEQNO={seqno}; beach {line}"));
+        // An old store no longer has the WALs of its first writes.
+        let mut warnings = ran.err.lines().filter(|line| line.contains("warning"));
+        let is_quiet = warnings.all(|line| line.contains("cover only the writes after"));
+        assert!(ran.code == 0 && is_quiet, "{line}: {}", ran.err);
+    }
+
+    let repair = "rm $(ls copy/*.sst | head -n 1); beach repair copy -o saved --with b";
+    shell(place, &format!("ulimit -n 128; {repair}; beach diff s saved")).expect(0);
+}
+
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn every_command_works_with_more_sstables_than_file_descriptors() {
     let place = prepared(
         "beach config table-size=512; beach load --sorted rows; test $(ls s/*.sst | wc -l) -gt 128",
     );
-    let lines = "put a 1; get a; exists a; ttl a; expire a 1h; rename a b; incr b; del b; scan; \
-        keys 'o*'; keyspaces; dump; changes; stats; lsm; du; find --prefix o; explain get order:00001; \
-        wal --old; sst; sst --pretty; sst histogram; sst doctor; sst get s order:00001; manifest; \
-        manifest check; check; check --coverage; backup b; backup b; backup b; backup b; \
-        restore b -o restored; checkpoint copy; diff s copy; rewind --prefix o --to-seq 1 --with b; \
-        repair; config; apply < /dev/null; flush; load rows; compact --from a; \
-        find --prefix o; rewind --prefix o --to-seq 1 --with b";
-    for line in lines.split("; ") {
-        let ran = shell(&place, &format!("ulimit -n 128; beach {line}"));
-        assert!(ran.code == 0 && !ran.err.contains("warning"), "{line}: {}", ran.err);
-    }
+    assert_every_command_works_with_few_descriptors(&place);
+}
 
-    let repair = "ulimit -n 128; rm copy/000009.sst; beach repair copy -o saved --with b";
-    shell(&place, &format!("{repair}; beach diff s saved")).expect(0);
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn every_command_works_with_more_manifests_than_file_descriptors() {
+    let place = prepared("beach load --sorted rows");
+    age(&place.path("s"), 140, 1000);
+
+    let history = "beach-manifest --history --json; beach-walDump --old --json";
+    let unlimited = shell(&place, history).expect(0);
+    shell(&place, &format!("ulimit -n 128; {history}")).expect(0).prints(&unlimited.out);
+    assert_every_command_works_with_few_descriptors(&place);
+}
+
+/// Flushes a store until it has `manifest_count` manifests, of about `manifest_size` bytes each.
+pub(super) fn age(dir: &Path, manifest_count: usize, manifest_size: u64) {
+    let db = beachdb::Options::new().manifest_size(manifest_size).open(dir).expect("a store");
+    let is_manifest =
+        |entry: &fs::DirEntry| entry.file_name().to_string_lossy().contains("MANIFEST");
+    let count = || fs::read_dir(dir).expect("the store").flatten().filter(is_manifest).count();
+    while count() < manifest_count {
+        db.put_buffered("aging".repeat(20), "1").expect("put");
+        db.flush().expect("flush");
+    }
+    db.close().expect("close");
 }
 
 /// goleveldb replaces an empty WAL without a manifest edit.

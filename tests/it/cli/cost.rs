@@ -231,3 +231,30 @@ fn a_large_load_leaves_few_sstables_for_a_read_to_search() -> beachdb::Result<()
     assert!(stats.debt_bytes == 0 && stats.read_amplification <= 3, "{stats:?}");
     Ok(())
 }
+
+/// Counts the bytes that each command reads from the manifests of an old store.
+#[test]
+#[cfg(target_os = "linux")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_command_reads_the_manifest_history_at_most_three_times() {
+    use super::bad_day::{age, prepared, shell};
+
+    if !has(Need::Strace, "strace -f -o /dev/null true") {
+        return;
+    }
+    let place = prepared("beach load --sorted rows; beach backup b");
+    age(&place.path("s"), 40, 16 << 10);
+    let size = shell(&place, "beach backup b >&2; cat s/MANIFEST-*").expect(0).out.len();
+
+    let lines = "wal; wal --last 2; wal --old; wal --since 1h; check; find order:00001; repair; \
+        rewind --prefix o --to-seq 1; rewind --prefix o --to-seq 2 --with b; \
+        manifest --last 3; manifest lsm; manifest check; manifest summarize";
+    for line in lines.split("; ") {
+        let strace = "strace -ff -y -s 0 -e trace=read,pread64 -o trace";
+        shell(&place, &format!("rm -f trace.*; {strace} beach {line}")).expect(0);
+        let reads = shell(&place, "grep -h /s/MANIFEST- trace.*").expect(0);
+        let result = |read: &str| read.rsplit(' ').next()?.parse::<usize>().ok();
+        let read: usize = reads.text().lines().filter_map(result).sum();
+        assert!(read <= 3 * size, "{line}: read {read} bytes of {size}");
+    }
+}

@@ -15,7 +15,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Attributes, Db, Durability, Error, Options, SeqNo, Snapshot, Strategy, WriteBatch};
 
 use crate::engine::history::{Dice, STRATEGIES, tiny};
-use crate::support::by_tier;
+use crate::support::{by_tier, chosen_seeds};
 
 const KEYS: u64 = 40;
 
@@ -35,6 +35,11 @@ struct ModelledStore {
     db: Option<Db>,
     snapshots: Vec<Snapshot>,
     states: BTreeMap<SeqNo, Values>,
+    /// The seqnos at which a rewind may go back one more write. A real range delete of one key looks
+    /// like an undo marker if the next write has the same key.
+    lookalikes: BTreeSet<SeqNo>,
+    /// The key and the seqno of the last write, if that was a range delete of one key.
+    last_narrow_delete: Option<(Vec<u8>, SeqNo)>,
     /// All checkpoints, including those of histories that a restore abandoned.
     copies: Vec<PathBuf>,
 }
@@ -56,7 +61,19 @@ impl ModelledStore {
         let db = Some(options.clone().open("sand").expect("open"));
         let (rng, states) = (Dice::new(seed, 0), [(SeqNo::ZERO, Values::new())].into());
         let (dir, snapshots, copies) = ("sand".into(), Vec::new(), Vec::new());
-        ModelledStore { rng, vfs, runtime, options, dir, db, snapshots, states, copies }
+        ModelledStore {
+            rng,
+            vfs,
+            runtime,
+            options,
+            dir,
+            db,
+            snapshots,
+            states,
+            copies,
+            lookalikes: BTreeSet::new(),
+            last_narrow_delete: None,
+        }
     }
 
     fn db(&self) -> &Db {
@@ -70,8 +87,29 @@ impl ModelledStore {
     fn write(&mut self, change: impl FnOnce(&mut WriteBatch, &mut Values)) {
         let (mut batch, mut values) = (WriteBatch::new(), self.last().1);
         change(&mut batch, &mut values);
+        if let Some(op) = batch.ops().next() {
+            self.note_write(op.key());
+        }
         let seqno = self.db().write(batch, Durability::Buffered).expect("write");
         self.states.insert(seqno, values);
+    }
+
+    fn note_write(&mut self, key: &[u8]) {
+        if let Some((deleted, seqno)) = &self.last_narrow_delete
+            && (key, self.last().0) == (deleted, *seqno)
+        {
+            self.lookalikes.insert(*seqno);
+        }
+    }
+
+    /// Deletes one key with a range delete that is no undo marker. It may cut a piece of one key out
+    /// of an earlier range delete.
+    fn delete_narrow_range(&mut self, number: u64) {
+        self.write(|batch, values| {
+            batch.delete_range(key(number)..=key(number));
+            values.remove(&key(number));
+        });
+        self.last_narrow_delete = Some((key(number), self.last().0));
     }
 
     fn put(&mut self, number: u64, attributes: Attributes) {
@@ -106,6 +144,8 @@ impl ModelledStore {
     }
 
     fn ingest(&mut self, from: u64) {
+        self.note_write(&key(from));
+        self.note_write(&key(from + 2));
         let mut values = self.last().1;
         let mut writer = self.db().ingest_writer().expect("an ingest");
         let value = format!("after {}", self.runtime.now_ms()).into_bytes();
@@ -164,6 +204,10 @@ impl ModelledStore {
                 batch.delete(key(number));
                 values.remove(&key(number));
             }),
+            65..70 => self.delete_narrow_range(number),
+            70..75 => {
+                self.write_after_marker(number, more % 2 == 0);
+            }
             _ => self.put(number, Attributes::default()),
         }
     }
@@ -194,6 +238,8 @@ impl ModelledStore {
     /// between the start of the interval and now, and how many of those the rewind recovered.
     fn check(&self, range: &KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> [usize; 2] {
         let output = self.rewind(range.clone(), upto, copies);
+        let went_back = self.lookalikes.contains(&upto.0) && output.totals.seq_max < upto.0;
+        let upto = if went_back { (output.totals.seq, output.totals.seq_max) } else { upto };
         let now_ms = self.db().now_ms();
         let read = |value: Option<&(Vec<u8>, Attributes)>| {
             value.filter(|(_, attributes)| !attributes.is_expired(now_ms)).cloned()
@@ -285,7 +331,8 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_rewind_to_a_marker_gives_the_state_before_its_batch() {
     let mut recovered_count = 0;
-    for seed in 0..by_tier(6, 60) {
+    for seed in chosen_seeds("BEACH_MARKERS", 0..by_tier(6, 200)) {
+        println!("seed {seed}");
         let mut store = ModelledStore::new(seed, STRATEGIES[seed as usize % 3], (seed % 2) << 20);
         for round in 0..10 {
             let number = store.rng.below(KEYS);
@@ -302,6 +349,55 @@ fn a_rewind_to_a_marker_gives_the_state_before_its_batch() {
         }
     }
     assert!(recovered_count >= 40, "{recovered_count}");
+}
+
+/// A delete of one key follows each wide delete, and a snapshot between them makes the flush keep the
+/// piece that it cuts out. Random operations then drop the other pieces, or the WAL.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_rewind_to_a_real_range_delete_gives_the_state_after_it() {
+    let mut recovered_count = 0;
+    for seed in chosen_seeds("BEACH_MARKERS", 0..by_tier(4, 100)) {
+        println!("seed {seed}");
+        let mut store = ModelledStore::new(seed, STRATEGIES[seed as usize % 3], (seed % 2) << 20);
+        for _ in 0..8 {
+            let number = 1 + store.rng.below(KEYS - 2);
+            store.put(number, Attributes::default());
+            store.delete_range(number - 1, number + 2);
+            let wide = store.last().0;
+            store.snapshots.push(store.db().snapshot());
+            store.put(number, Attributes::default());
+            store.delete_narrow_range(number);
+            let narrow = store.last().0;
+            store.put(number + 1, Attributes::default());
+            store.db().sync().expect("sync");
+            for _ in 0..store.rng.below(60) {
+                store.step(&mut false);
+            }
+
+            for at in [wide, narrow] {
+                store.check(&KeyRange::key(&key(number)), (at, at), &[]);
+                recovered_count += store.check(&all_keys(), (at, at), &store.copies)[1];
+            }
+        }
+    }
+    assert!(recovered_count >= 100, "{recovered_count}");
+}
+
+/// An SSTable has no end that is longer than a key, so it stores this marker with another end.
+#[test]
+fn the_marker_of_a_longest_key_is_found_without_its_wal() {
+    let mut store = ModelledStore::new(1, Strategy::Hybrid, 0);
+    let longest = vec![b'k'; beachdb::KEY_SIZE_MAX];
+    store.db().put(&longest, "old").expect("put");
+    store.db().flush().expect("flush");
+    store.write(|batch, _| {
+        batch.delete_range(longest.clone()..=longest.clone()).delete(&longest);
+    });
+    store.db().flush().expect("flush");
+
+    let output = store.rewind(all_keys(), (SeqNo(2), SeqNo(2)), &[]);
+    assert_eq!((output.totals.seq_max, output.totals.puts), (SeqNo(1), 1));
 }
 
 /// The retained WALs have every operation, so compactions lose no history.

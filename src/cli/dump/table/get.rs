@@ -81,17 +81,21 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
     };
 
     let mut all = GetTotals::default();
-    dump.dump_paths(&[dir.to_owned()], may_hold, |dump, file, level| {
-        dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
-        let level = level.map_or(String::new(), |level| format!(" {level}"));
-        dump.out.line(format_args!("{}{level}", file.path().display()))?;
-        let totals = in_table(dump, file, user)?;
-        all.versions += totals.versions;
-        all.blocks += totals.blocks;
-        all.damaged += totals.damaged;
-        all.false_positive |= totals.false_positive;
-        Ok(true)
-    })?;
+    dump.dump_paths(
+        &[dir.to_owned()],
+        |live| Ok(may_hold(live)),
+        |dump, file, level| {
+            dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
+            let level = level.map_or(String::new(), |level| format!(" {level}"));
+            dump.out.line(format_args!("{}{level}", file.path().display()))?;
+            let totals = in_table(dump, file, user)?;
+            all.versions += totals.versions;
+            all.blocks += totals.blocks;
+            all.damaged += totals.damaged;
+            all.false_positive |= totals.false_positive;
+            Ok(true)
+        },
+    )?;
 
     if all.versions == 0 && !dump.is_incomplete {
         dump.out.flush_stdout()?;

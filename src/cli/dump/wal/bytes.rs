@@ -17,7 +17,7 @@ pub(super) fn hex(mut dump: Dump<'_>, paths: &[PathBuf], layout: HexLayout) -> C
     }
     dump.dump_paths(
         paths,
-        |live| live.logs,
+        |live| Ok(live.logs),
         |dump: &mut Dump<'_>, file: &dyn File, expect| dump_log(dump, file, expect, layout),
     )?;
     Ok(dump.status)

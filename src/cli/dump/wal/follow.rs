@@ -87,9 +87,16 @@ impl Following<'_, '_> {
             return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
         };
 
+        let manifest = live.manifest.as_deref().map(live_files::number_of).unwrap_or_default();
         if args.wants_old_logs() {
             let history = args.window.logs(dir, true, &mut self.dump)?;
-            self.printer.follow_store(dir, history.ingests, /* with_old */ true, args.tail);
+            self.printer.follow_store(
+                dir,
+                manifest,
+                history.ingests,
+                /* with_old */ true,
+                args.tail,
+            );
             for past in &history.logs {
                 let log = &past.log;
                 if log.number < live_files::number_of(&path) {
@@ -97,7 +104,13 @@ impl Following<'_, '_> {
                 }
             }
         } else {
-            self.printer.follow_store(dir, read_ingests(dir), /* with_old */ false, args.tail);
+            self.printer.follow_store(
+                dir,
+                manifest,
+                read_ingests(dir),
+                /* with_old */ false,
+                args.tail,
+            );
         }
 
         loop {

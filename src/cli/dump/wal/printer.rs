@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use super::filter::RecordFilter;
 use super::print;
 use super::terminal::TerminalView;
-use crate::SeqNo;
 use crate::cli::args::WalArgs;
 use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
-use crate::cli::{CliResult, Dump, Output};
-use crate::inspect::ingests::{Ingest, ingests};
+use crate::cli::{CliResult, Dump, Output, waiting};
+use crate::inspect::ingests::{Ingest, ingests, manifest_stamp};
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals};
+use crate::types::{FileNumber, SeqNo};
 use crate::vfs::os::OsVfs;
 
 /// Selects the records of WALs and prints them.
@@ -22,10 +22,18 @@ pub(super) struct LogPrinter {
     pub(super) view: Option<TerminalView>,
     /// The ingests of the current store that are newer than the records so far.
     ingests: VecDeque<Ingest>,
-    /// The store that is being followed, and the newest of its ingests so far.
-    followed: Option<(PathBuf, SeqNo)>,
+    followed: Option<FollowedStore>,
     /// The sequence number after the last batch.
     next_seqno: SeqNo,
+}
+
+/// The store whose WALs are being followed.
+#[derive(Debug)]
+struct FollowedStore {
+    dir: PathBuf,
+    newest_ingest: SeqNo,
+    /// The manifests before this one have already been searched for ingests.
+    manifest: FileNumber,
 }
 
 impl LogPrinter {
@@ -53,17 +61,19 @@ impl LogPrinter {
         self.ingests = ingests.into_iter().filter(|it| with_old || !it.is_old).collect();
     }
 
-    /// Like [`LogPrinter::begin_store`], but also shows the ingests that happen later.
+    /// Like [`LogPrinter::begin_store`], but also shows the ingests that happen later. `manifest`
+    /// was current before `ingests` were read.
     pub(super) fn follow_store(
         &mut self,
         dir: &Path,
+        manifest: FileNumber,
         ingests: Vec<Ingest>,
         with_old: bool,
         skips_existing: bool,
     ) {
-        let newest = ingests.last().map_or(SeqNo::ZERO, |it| it.seqno);
+        let newest_ingest = ingests.last().map_or(SeqNo::ZERO, |it| it.seqno);
         self.begin_store(ingests, with_old);
-        self.followed = Some((dir.to_owned(), self.ingests.back().map_or(newest, |it| it.seqno)));
+        self.followed = Some(FollowedStore { dir: dir.to_owned(), newest_ingest, manifest });
         if skips_existing {
             self.ingests.clear();
         }
@@ -88,9 +98,17 @@ impl LogPrinter {
 
     /// Queues the new ingests of the store that is being followed.
     pub(super) fn look_for_ingests(&mut self) {
-        let Some((dir, newest)) = &mut self.followed else { return };
-        self.ingests.extend(read_ingests(dir).into_iter().filter(|it| it.seqno > *newest));
-        *newest = self.ingests.back().map_or(*newest, |it| it.seqno);
+        let Some(store) = &mut self.followed else { return };
+        let stamp = manifest_stamp(&OsVfs, &store.dir);
+        for ingest in read_ingests_since(&store.dir, store.manifest) {
+            if ingest.seqno > store.newest_ingest {
+                store.newest_ingest = ingest.seqno;
+                self.ingests.push_back(ingest);
+            }
+        }
+        if let Some((number, _)) = stamp {
+            store.manifest = number;
+        }
     }
 
     /// Shows the ingests that no batch follows.
@@ -134,5 +152,9 @@ impl LogPrinter {
 
 /// The dump reports problems of the manifest when it lists the WALs, so they are ignored here.
 pub(super) fn read_ingests(dir: &Path) -> Vec<Ingest> {
-    ingests(&OsVfs, dir).unwrap_or_default()
+    read_ingests_since(dir, FileNumber::default())
+}
+
+fn read_ingests_since(dir: &Path, since: FileNumber) -> Vec<Ingest> {
+    waiting::retry_while_moved(|| ingests(&OsVfs, dir, since)).unwrap_or_default()
 }
