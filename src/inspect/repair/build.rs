@@ -327,7 +327,14 @@ impl StoreBuilder<'_> {
         let origin = TableOrigin::new(self.store, number, level, Origin::Repair, self.runtime);
         let origin = TableOrigin { inputs: inputs.to_vec(), ..origin };
         let file = self.vfs.create(&self.out.join(filename::table(number)))?;
-        Ok(TableWriter::new(file, WriterOptions::default(), origin))
+
+        #[cfg_attr(not(feature = "zstd"), allow(unused_mut, reason = "this build writes LZ4"))]
+        let mut writer = TableWriter::new(file, WriterOptions::default(), origin);
+        #[cfg(feature = "zstd")]
+        if level == Level::MAX && self.compression == BottomCompression::Zstd {
+            writer.use_zstd(TABLE_SIZE);
+        }
+        Ok(writer)
     }
 
     /// Writes a WAL, a complete manifest, and CURRENT.

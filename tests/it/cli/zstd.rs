@@ -26,6 +26,24 @@ fn sst_dump(dir: &TestDir, words: &[&str]) -> String {
 }
 
 #[test]
+fn repair_rewrites_a_corrupt_sstable_with_zstandard() {
+    let dir = orders();
+    dir.run(["compact", "--compression", "zstd"]).expect(0);
+    let table = file_named(&dir, ".sst");
+    let mut bytes = fs::read(&table).expect("an SSTable");
+    let middle = bytes.len() / 2;
+    bytes[middle..middle + 4].copy_from_slice(b"sand");
+    fs::write(&table, bytes).expect("an SSTable");
+
+    let repaired = TestDir::new();
+    dir.run(["repair".as_ref(), "--out".as_ref(), repaired.db().as_os_str()]);
+    repaired.run(["check"]).expect(0);
+    let mut command = Command::new("beach-sstDump");
+    let blocks = RunResult::of(command.arg(repaired.db())).expect(0);
+    assert!(blocks.text().contains("  zstd, "), "{}", blocks.text());
+}
+
+#[test]
 fn every_tool_reads_zstandard_and_repair_keeps_the_setting() {
     let dir = orders();
     let pairs = dir.run(["scan"]).expect(0).text().to_owned();
