@@ -132,6 +132,13 @@ pub(crate) fn is_empty(range: &KeyRange) -> bool {
     range.to.as_deref().is_some_and(|to| from >= to)
 }
 
+/// Prints a hint if the range can contain no key.
+pub(crate) fn hint_if_empty(range: &KeyRange, out: &mut Output) {
+    if is_empty(range) {
+        out.hint("the range is empty, because it does not end after its start");
+    }
+}
+
 /// Fails if one of these options is empty. A command that changes data calls this, because an empty
 /// option usually comes from an unset variable, and would select every key or none.
 pub(crate) fn refuse_empty(options: [(&str, &Option<OsString>); 3]) -> CliResult<()> {

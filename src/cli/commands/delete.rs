@@ -195,8 +195,10 @@ fn print_hint(
     undo_point: Option<SeqNo>,
     out: &mut Output,
 ) -> CliResult<()> {
-    if selection.range.as_ref().is_some_and(range::is_empty) {
-        out.hint("the range is empty, because it does not end after its start");
+    if let Some(range) = &selection.range
+        && range::is_empty(range)
+    {
+        range::hint_if_empty(range, out);
         return Ok(());
     }
 

@@ -23,6 +23,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
         return Err(CommandError::Usage("--as-ops cannot be used with --json".to_owned()));
     }
     let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
+    range::hint_if_empty(&range, out);
     for dir in [&options.a, &options.b] {
         crate::cli::store::catch_up(dir, args.store.wait, out)?;
     }

@@ -7,7 +7,7 @@ use crate::Keyspace;
 use crate::cli::args::{DumpArgs, Format};
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::bulk::{DumpStyle, DumpWriter, Record};
-use crate::cli::range::KeyFilter;
+use crate::cli::range::{self, KeyFilter};
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
 use crate::cli::{
@@ -32,6 +32,7 @@ pub(super) fn dump(
     let is_for_terminal = path.is_none() && out.is_terminal();
     let style = DumpStyle { is_for_spreadsheet: options.bom, is_for_terminal };
     let filter = KeyFilter::new(&args.common, &options.keys, out)?;
+    range::hint_if_empty(&filter.range, out);
 
     let mut source = PairSource::open(args, kind, out)?;
     let keyspaces = match args.store.keyspace {

@@ -40,6 +40,7 @@ pub(super) fn scan(
     }
 
     let KeyFilter { range, pattern, .. } = KeyFilter::new(&args.common, &options.keys, out)?;
+    range::hint_if_empty(&range, out);
     let needs_rows =
         options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
     if let Some(view) = RecordView::open(args, kind, options.records, needs_rows, out)? {

@@ -258,3 +258,30 @@ fn deleting_unflushed_keys_by_a_pattern_flushes_nothing_and_can_be_undone() {
     shell(&place, &format!("for n in $(seq 12); do {write}; done")).expect(0);
     shell(&place, "sh undo; beach scan --match 'tmp:*:old'").expect(0).prints("tmp:3:old\t3\n");
 }
+
+#[test]
+fn a_compaction_that_leaves_an_undo_open_does_not_claim_to_end_it() {
+    // So few keys are deleted that no compaction is due when the undo ends.
+    let place = prepared("beach load rows; beach compact; beach del --prefix order:0001");
+    shell(&place, "beach flush; beach compact --from x --to y").expect(0).quietly();
+    shell(&place, &format!("{UNDO}; beach scan | cmp - rows")).expect(0);
+}
+
+#[test]
+fn an_empty_range_gets_a_hint_and_flushes_nothing() {
+    for is_served in [false, cfg!(feature = "server")] {
+        let place = prepared("beach put a 1; beach --db other put b 2");
+        let _server = is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
+
+        for range in ["--to ''", "--from z --to b"] {
+            for command in ["compact", "diff s other", "dump", "scan"] {
+                let ran = shell(&place, &format!("beach {command} {range}")).expect(0);
+                assert!(!ran.text().contains("flushed"), "{command}: {}", ran.text());
+                ran.stderr_has("the range is empty");
+            }
+            let ran = shell(&place, &format!("beach --json compact {range}")).expect(0);
+            assert_eq!(ran.objects()[0]["entries_flushed"], 0);
+        }
+        shell(&place, "beach scan --from a --to b").expect(0).quietly();
+    }
+}

@@ -51,6 +51,7 @@ pub(in crate::cli::commands) fn compact(
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(&args.common, options, None)?;
+    range::hint_if_empty(&range, out);
     let is_partial = args.store.keyspace.is_some() || range != KeyRange::default();
     let scope = Scope { range: is_partial.then_some(range), keeps_history: keep_history };
 
@@ -124,12 +125,13 @@ fn compact_scope(
         Some(range) => range::in_keyspace(store::existing_keyspace(args, &db)?, range.clone()),
         None => KeyRange::default(),
     };
-    let has_ended_undo = scope.ends_undo() && db.undo_room().is_some();
+    let has_open_undo = db.undo_room().is_some();
 
     // From here on, a signal cancels the running compaction and closes the store cleanly.
     let shutdown = ShutdownGuard::begin();
     let before = lsm::total(&db.tables());
-    let flushed = db.stats().memtable_entries;
+    let stats_before = db.stats();
+    let flushed = if scope.is_empty() { 0 } else { stats_before.memtable_entries };
     if !scope.is_empty() {
         let db: &Db = &db;
         let work = || {
@@ -147,7 +149,10 @@ fn compact_scope(
     store::close(db, /* no_sync */ false)?;
     shutdown.check()?;
     print(&before, &after, flushed, stats.compaction_counters().map(|(_, figure)| figure), out)?;
-    Ok(Compacted { has_ended_undo })
+
+    // The end of an undo outlives this process only if a flush or a compaction has recorded it.
+    let is_recorded = stats.manifest != stats_before.manifest;
+    Ok(Compacted { has_ended_undo: scope.ends_undo() && has_open_undo && is_recorded })
 }
 
 /// Runs the compaction in the server that has the store open. The statistics include work that the
@@ -162,7 +167,7 @@ fn compact_via_server(args: &Args, scope: &Scope, out: &mut Output) -> CliResult
     let (before, flushed) = store::read(args, out, read_totals)?;
     if scope.is_empty() {
         // The server would take an empty end for a missing one.
-        print(&before, &before, flushed, [0; 6], out)?;
+        print(&before, &before, /* flushed */ 0, [0; 6], out)?;
         return Ok(Compacted { has_ended_undo: false });
     }
 
