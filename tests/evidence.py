@@ -8,18 +8,21 @@ usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the
 `run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
 failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs
-cargo-fuzz, `syscalls` strace, `examples` SQLite, Redis, PostgreSQL and Git, and `cluster` and `wine` root.
+cargo-fuzz, `syscalls` strace, `examples` SQLite, Redis, PostgreSQL and Git, `cluster` and `wine` root, and
+`large` 15 GB beside the build.
 
 Each call takes new seeds, unless FIRST_SEED is set. A run prints the command that repeats it.
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
 """
 
+import base64
 import datetime
 import json
 import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -94,6 +97,60 @@ def campaign(*words, program=RELEASE):
 
     shown = [program, *words] + (["--dir DIR"] if words[0] in WITH_STORE else [])
     return {"command": " ".join(shown), "build": program == RELEASE, "run": run}
+
+
+LARGE_STORE_BYTES = 3_500_000_000
+LARGE_VALUE_SIZE = 1000
+
+
+def fill_large_store(beach: str, store: str) -> None:
+    """Loads random keys and values, so that the SSTables overlap and do not compress."""
+    generator = random.Random(FIRST_SEED)
+    with subprocess.Popen([beach, "-q", "--db", store, "load", "--format", "tsv"], stdin=subprocess.PIPE) as load:
+        assert load.stdin is not None
+        for _ in range(LARGE_STORE_BYTES // LARGE_VALUE_SIZE):
+            value = base64.b64encode(generator.randbytes(LARGE_VALUE_SIZE * 3 // 4))
+            load.stdin.write(b"%016x\t%s\n" % (generator.getrandbits(64), value))
+    if load.returncode != 0:
+        sys.exit("the large store could not be loaded")
+
+
+def kill_compactions(beach: str, store: str, count: int) -> tuple[int, int]:
+    """Kills full compactions at random moments. Returns a status, and how many were still running."""
+    generator = random.Random(FIRST_SEED)
+    original = store + ".original"
+    status, _ = output_of([beach, "-q", "--db", store, "checkpoint", original])
+    kills = 0
+    for _ in range(count):
+        with subprocess.Popen([beach, "-q", "--db", store, "compact"], stdout=subprocess.DEVNULL) as compaction:
+            time.sleep(generator.uniform(0.05, 1.5))
+            compaction.kill()
+        kills += compaction.returncode == -signal.SIGKILL
+        status = status or max(compaction.returncode, 0)
+        status = status or output_of([beach, "-q", "check", store])[0]
+        status = status or output_of([beach, "-q", "diff", original, store])[0]
+    return status, kills
+
+
+def large_store(_: str) -> tuple[int, dict]:
+    """Kills writers and compactions in a store of over 3 GB, on the file system of the build."""
+    beach = os.path.join(target_dir(), "release", "beach")
+    with tempfile.TemporaryDirectory(dir=target_dir()) as scratch:
+        store = os.path.join(scratch, "large")
+        fill_large_store(beach, store)
+        size = sum(entry.stat().st_size for entry in os.scandir(store) if entry.name.endswith(".sst"))
+
+        words = ["run", "--db", store, "--dir", os.path.join(scratch, "tested"), "--cycles", "100"]
+        status, text = output_of([f"{beach}-crash", *words, "--seed", str(FIRST_SEED), "--json", "-q"])
+        if status != 0:
+            return status, {"summary": {}}
+        summary = objects(text)[-1]
+
+        status, compaction_kills = kill_compactions(beach, store, 10)
+    if size < 3_000_000_000 or compaction_kills == 0:
+        print(f"this run proves nothing: {size} bytes, {compaction_kills} killed compactions")
+        status = status or 1
+    return status, {"summary": {**summary, "megabytes": size // 10**6, "compaction_kills": compaction_kills}}
 
 
 def shm():
@@ -204,6 +261,7 @@ RUNS = {
     "crowd": campaign("crowd", "--profile", "full"),
     "run": campaign("run", "--profile", "full"),
     "failpoints": campaign("run", "--profile", "full", "--failpoints", program=OPTIMIZED_DEVELOPMENT),
+    "large": {"command": f"FIRST_SEED={FIRST_SEED} tests/evidence.py run large", "build": True, "run": large_store},
     "bank": campaign("bank", "--profile", "full"),
     "server": campaign("server", "--cycles", "3000"),
     "cluster": campaign("cluster", "--servers", "5", "--networks", "--duration", "3600"),
@@ -330,6 +388,8 @@ SENTENCES = {
     "crowd": "{acknowledged} writes acknowledged, {failed} writes made to fail",
     "run": KILLS,
     "failpoints": KILLS,
+    "large": "In a store of {megabytes} MB on disk, " + KILLS + ", and {compaction_kills} full compactions killed, "
+    "each followed by `check` and a comparison of all keys",
     "bank": KILLS,
     "server": "{kills} servers killed under load, {answered} requests answered",
     "cluster": "{actions} requests, with {kills} servers killed, {pauses} paused, {cuts} isolated and {replaced} replaced, "
