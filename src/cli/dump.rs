@@ -3,7 +3,11 @@
 //! Each path is either a file, or a store's directory whose live files are dumped. If a file cannot
 //! be read, the error goes to standard error and the dump continues with the next file. NDJSON
 //! output then has no summary line. The exit status is the most severe status of any file.
+//!
+//! Each program turns its arguments into one `Mode`. A reader then walks the files and reports what it
+//! finds to a view, which prints it. The reader does not ask which view it serves.
 
+mod finding_text;
 mod foreign_log;
 mod foreign_value;
 mod hex_dump;
@@ -13,6 +17,7 @@ mod selection;
 mod store_option;
 mod table;
 mod unverified;
+mod view;
 mod wal;
 
 use std::ffi::OsString;
@@ -25,10 +30,9 @@ use serde::Serialize;
 
 use crate::cli::args::{DumpProgram, ManifestArgs, TableArgs, WalArgs};
 use crate::cli::{
-    ByteString, CliResult, CommandError, KeyFields, Output, Status, fields, finding, path_advice,
-    plural, run_program, waiting,
+    CliResult, CommandError, KeyFields, Output, Status, fields, finding, path_advice, plural,
+    run_program, waiting,
 };
-use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::EntryReport;
@@ -253,7 +257,7 @@ impl<'o> Dump<'o> {
         Ok(self.status)
     }
 
-    /// Prints the last line about a file.
+    /// Prints the last line about a file in the physical view.
     fn end_of_file(&mut self, path: &Path, counts: &str, damaged: u64) -> CliResult<()> {
         let damage =
             if damaged == 0 { "no damage".to_owned() } else { plural(damaged, "damaged place") };
@@ -329,76 +333,11 @@ impl<'o> Dump<'o> {
         }
     }
 
-    fn header(&mut self, header: &FileHeader) -> CliResult<()> {
-        if let Some(legend) = &mut self.lazy_legend {
-            legend.header = header.header;
-        }
-        self.out.report(fields!(
-            "header",
-            path: ByteString::of(&header.path),
-            kind: header.kind,
-            size: header.size,
-            ..header: &header.header,
-            keyspace_names: self.legend_field(),
-            ..damage: finding::damage(header.damage.as_ref()),
-        ))?;
-
-        let path = header.path.display();
-        let size = header.size;
-        let line = match &header.header {
-            Some(header) => format!(
-                "{path}: {} {}, format {}, id {}, store {}, made {}, {size} bytes",
-                header.kind,
-                header.number,
-                header.version,
-                header.id,
-                header.store,
-                utc(header.created_ms),
-            ),
-            None => format!("{path}: {}, {size} bytes", header.kind),
-        };
-        self.out.line(line)?;
-        self.print_legend()?;
-
-        let Some(damage) = &header.damage else { return Ok(()) };
-        self.out.line(format_args!("0x00000000       64 header  {}", verdict(damage)))
-    }
-
-    fn hole(&mut self, hole: &Hole) -> CliResult<()> {
-        let Hole { offset, size, class, finding, flipped, seqno_before, seqno_after } = hole;
-        self.out.report(fields!(
-            "hole",
-            offset,
-            size,
-            class,
-            damaged: hole.is_damage(),
-            code: finding.code.id(),
-            detail: finding.detail(),
-            flipped_offset: flipped.map(|(offset, _)| offset),
-            flipped_bit: flipped.map(|(_, bit)| bit),
-            seqno_before,
-            seqno_after,
-            ops_missing: hole.ops_missing(),
-        ))?;
-
-        let mut line = format!("{offset:#010x} {size:>8} {class}  {}", verdict(finding));
-        line += &finding::missing((*seqno_before, *seqno_after), hole.ops_missing());
-        if hole.ops_missing().is_some() {
-            line += " missing";
-        }
-        self.out.line(line)
-    }
-
     /// In NDJSON mode, prints a finding as a separate line. Callers print the affected part of the
     /// file first. Does nothing in text mode.
     fn finding(&mut self, found: Option<&Finding>) -> CliResult<()> {
         let Some(found) = found else { return Ok(()) };
         finding::report(self.out, found)
-    }
-
-    fn unused(&mut self, offset: u64, size: u64) -> CliResult<()> {
-        self.out.report(fields!("unused", offset, size))?;
-        self.out.line(format!("{offset:#010x} {size:>8} unused"))
     }
 }
 
@@ -425,12 +364,6 @@ fn blame_store(file: &dyn File, error: CommandError) -> CommandError {
         }
         other => other,
     }
-}
-
-/// Formats a finding, as in `DAMAGED BW002: checksum mismatch; one flipped bit explains it`.
-fn verdict(found: &Finding) -> String {
-    let word = if found.is_damage() { "DAMAGED" } else { "notice" };
-    format!("{word} {}: {}", found.code, found.detail())
 }
 
 /// Formats a value's expiry time and tag, as in ` until 2026-12-17T20:00:00Z tag 7`.

@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
-use super::verdict;
+use super::view::FrameView;
 use crate::Error;
-use crate::cli::{ByteString, CliResult, CommandError, Dump, fields, finding};
+use crate::cli::{CliResult, CommandError, Dump, finding};
 use crate::inspect::foreign::ForeignStore;
-use crate::inspect::foreign::journal::{Dialect, ForeignJournal, ForeignJournals};
-use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::frames::Hole;
+use crate::inspect::foreign::journal::{ForeignJournal, ForeignJournals};
+use crate::inspect::foreign::records::ForeignPart;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{FileKind, Finding};
 use crate::shell_command::ShellCommand;
@@ -34,11 +33,8 @@ pub(super) fn engines(journal: &ForeignJournal) -> String {
     names.join(" or ").replacen(" or ", ", ", names.len().saturating_sub(2))
 }
 
-/// Adds an unreadable region to the totals.
-pub(super) fn count_hole(hole: &Hole, totals: &mut LogTotals) {
-    totals.damaged += u64::from(hole.is_damage());
-    totals.torn += u64::from(!hole.is_damage());
-    totals.ops_missing += hole.ops_missing().unwrap_or(0);
+pub(super) fn kind_of(journal: &ForeignJournal) -> FileKind {
+    if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest }
 }
 
 impl Dump<'_> {
@@ -61,7 +57,7 @@ impl Dump<'_> {
             }
         };
 
-        let has_kind = |it: &&ForeignJournal| it.source.is_log == (kind == FileKind::Wal);
+        let has_kind = |it: &&ForeignJournal| kind_of(it) == kind;
         if let [other] = &all.files[..]
             && !has_kind(&other)
             && other.file.path() == path
@@ -127,80 +123,24 @@ impl Dump<'_> {
         Ok(())
     }
 
-    /// Prints the first line about a file, and returns its size.
-    pub(super) fn journal_header(&mut self, journal: &ForeignJournal) -> CliResult<u64> {
-        let path = journal.file.path();
-        let size = journal.file.size()?;
-        let number = journal.source.number;
-        let kind = if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest };
-        let ids: Vec<_> = journal.engines.iter().copied().map(Dialect::id).collect();
-        let old = (!journal.is_live).then_some(true);
-        self.out.report(
-            fields!("header", path: ByteString::of(path), kind, size, number, engines: ids, old),
-        )?;
-
-        let number = number.map_or(String::new(), |number| format!(" {number}"));
-        let path = path.display();
-        let old = if journal.is_live { "" } else { "old " };
-        self.out
-            .line(format!("{path}: {old}{kind}{number} of {}, {size} bytes", engines(journal)))?;
-        Ok(size)
-    }
-
-    /// Prints and counts a part of the file that is not a record.
-    pub(super) fn print_non_record(
+    /// Counts and prints a part of another engine's file that is not a record.
+    pub(super) fn non_record(
         &mut self,
+        view: &mut dyn FrameView,
         part: &ForeignPart<'_>,
         totals: &mut LogTotals,
     ) -> CliResult<()> {
         match *part {
-            ForeignPart::Hole(ref hole) => self.count_and_print_hole(hole, totals),
-            ForeignPart::Unused(offset, size) => self.unused(offset, size),
-            ForeignPart::Remains(offset, size, log) => {
-                self.out.report(fields!("remains", offset, size, log))?;
-                let what = log.map_or("an earlier use of the file, or a crash".to_owned(), |log| {
-                    format!("log {log}, which had this file before")
-                });
-                self.out.line(format!("{offset:#010x} {size:>8} left by {what}"))
+            ForeignPart::Hole(ref hole) => {
+                totals.damaged += u64::from(hole.is_damage());
+                totals.torn += u64::from(!hole.is_damage());
+                totals.ops_missing += hole.ops_missing().unwrap_or(0);
+                view.hole(self, hole)?;
+                self.finding(Some(&hole.finding))
             }
+            ForeignPart::Unused(offset, size) => view.unused(self, offset, size),
+            ForeignPart::Remains(offset, size, log) => view.remains(self, offset, size, log),
             ForeignPart::Record(_) | ForeignPart::Remark(..) => Ok(()),
         }
-    }
-
-    pub(super) fn count_and_print_hole(
-        &mut self,
-        hole: &Hole,
-        totals: &mut LogTotals,
-    ) -> CliResult<()> {
-        count_hole(hole, totals);
-        self.hole(hole)?;
-        self.finding(Some(&hole.finding))
-    }
-
-    /// Prints a record. In text mode, prints a line with `content`. In JSON mode, prints an object
-    /// of kind `t` with the additional fields `more`.
-    pub(super) fn record(
-        &mut self,
-        record: &ForeignRecord<'_>,
-        damage: Option<&Finding>,
-        content: std::fmt::Arguments<'_>,
-        t: &str,
-        more: impl serde::Serialize,
-    ) -> CliResult<()> {
-        let ForeignRecord { offset, size, is_skipped, .. } = *record;
-        self.out.report(fields!(
-            t,
-            offset,
-            size,
-            synced_upto: 0,
-            ..more,
-            skipped: is_skipped.then_some(true),
-            ..damage: finding::damage(damage),
-        ))?;
-
-        let skipped = if is_skipped { "; its engine skips it after the damage" } else { "" };
-        let verdict = damage.map_or(String::new(), |found| format!("  {}", verdict(found)));
-        self.out.line(format_args!("{offset:#010x} {size:>8} {content}{skipped}{verdict}"))?;
-        self.finding(damage)
     }
 }

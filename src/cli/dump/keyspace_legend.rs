@@ -14,7 +14,7 @@ use crate::{Db, Keyspace};
 pub(super) struct LazyLegend {
     path: PathBuf,
     /// The header of a WAL, which may have been copied here from another store.
-    pub(super) header: Option<Header>,
+    header: Option<Header>,
     /// The names that have not been printed, once they have been read.
     names: Option<BTreeMap<Keyspace, String>>,
 }
@@ -35,6 +35,13 @@ impl Dump<'_> {
 
     pub(super) fn defer_legend(&mut self, path: &Path) {
         self.lazy_legend = Some(LazyLegend { path: path.to_owned(), header: None, names: None });
+    }
+
+    /// Takes note of the header of the file that is being dumped.
+    pub(super) fn note_header(&mut self, header: Option<Header>) {
+        if let Some(legend) = &mut self.lazy_legend {
+            legend.header = header;
+        }
     }
 
     /// Names the keyspace of a stored key that is about to be printed, if the legend was deferred.

@@ -1,12 +1,14 @@
 //! `beach-manifest`: dumps and analyzes manifests.
 
 mod check;
-mod edits;
 mod file_history;
 mod filter;
 mod foreign;
 mod html;
+mod json;
+mod physical;
 mod summarize;
+mod terminal;
 mod tree;
 mod view;
 
@@ -30,6 +32,7 @@ use crate::inspect::{FileKind, State, live_files, utc};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 use filter::EditFilter;
+use terminal::TerminalView;
 use tree::StoreVersion;
 use view::ManifestView;
 
@@ -49,51 +52,68 @@ impl ManifestVerb {
     }
 }
 
-/// Runs the command.
-pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
-    let Some(verb) = &args.verb else { return dump(args, out) };
-    if !args.paths.is_empty() || args.at.is_some() || args.history {
-        let what = "DIR|FILE and options go after the command, as in: beach-manifest lsm shop";
-        return Err(CommandError::Usage(what.to_owned()));
-    }
-    args.select.refuse("a command")?;
-    if args.times.is_given() || args.last.is_some() {
-        let what = "--since, --until and --last cannot be combined with a command";
-        return Err(CommandError::Usage(what.to_owned()));
-    }
-    if args.view.pretty {
-        return Err(CommandError::Usage("--pretty cannot be used with a command".to_owned()));
-    }
+/// What the command line asks for.
+enum Mode<'a> {
+    /// Lists the edits of the manifests at these paths.
+    List(Vec<PathBuf>),
+    /// Runs a subcommand on one store or manifest.
+    Command(&'a ManifestVerb, PathBuf),
+}
 
-    let target = &verb.target(&args.store)?;
-    let is_pretty = args.view.is_pretty(out);
-    if let ManifestVerb::Lsm { at, .. } = verb {
-        let all = Selection::default();
-        let mut dump = Dump::new(out);
-        let mut edits = EditDump::new(&all, *at, is_pretty.then(ManifestView::of_whole_tree));
-        let is_foreign = dump.dump_foreign_files(
-            target,
-            FileKind::Manifest,
-            /* with_old */ false,
-            |dump, manifest, _| {
-                foreign::dump(dump, manifest, /* with_edits */ false, &mut edits)
-            },
-        )?;
-        if is_foreign {
-            return dump.end(edits.counts);
+impl Mode<'_> {
+    /// Returns the mode, or an error if it does not fit the other options.
+    fn of(args: &ManifestArgs) -> CliResult<Mode<'_>> {
+        let Some(verb) = &args.verb else { return Ok(Mode::List(args.store.paths(&args.paths)?)) };
+        let refuse = |what: &str| Err(CommandError::Usage(what.to_owned()));
+        if !args.paths.is_empty() || args.at.is_some() || args.history {
+            return refuse(
+                "DIR|FILE and options go after the command, as in: beach-manifest lsm shop",
+            );
         }
+        args.select.refuse("a command")?;
+        if args.times.is_given() || args.last.is_some() {
+            return refuse("--since, --until and --last cannot be combined with a command");
+        }
+        if args.view.pretty {
+            return refuse("--pretty cannot be used with a command");
+        }
+        Ok(Mode::Command(verb, verb.target(&args.store)?))
     }
+}
 
-    let dump = &mut Dump::new(out);
+pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
+    let (verb, target) = match Mode::of(args)? {
+        Mode::List(paths) => return list(args, &paths, out),
+        Mode::Command(verb, target) => (verb, target),
+    };
+
+    let is_pretty = args.view.is_pretty(out);
+    let mut dump = Dump::new(out);
     match verb {
-        ManifestVerb::Lsm { at, .. } => tree::lsm(dump, target, *at, is_pretty),
-        ManifestVerb::File { number, .. } => file_history::file(dump, target, *number),
-        ManifestVerb::Diff { from, to, .. } => tree::diff(dump, target, *from, *to),
-        ManifestVerb::Summarize { .. } => summarize::summarize(dump, target),
-        ManifestVerb::Check { .. } => check::check(dump, target),
-        _ if cfg!(target_family = "wasm") => Err(CommandError::needs_the_program()),
-        ManifestVerb::Html { out, .. } => html::html(dump, target, out.as_deref()),
+        ManifestVerb::Lsm { at, .. } => lsm(dump, &target, *at, is_pretty),
+        ManifestVerb::File { number, .. } => file_history::file(&mut dump, &target, *number),
+        ManifestVerb::Diff { from, to, .. } => tree::diff(&mut dump, &target, *from, *to),
+        ManifestVerb::Summarize { .. } => summarize::summarize(&mut dump, &target),
+        ManifestVerb::Check { .. } => check::check(&mut dump, &target),
+        ManifestVerb::Html { .. } if cfg!(target_family = "wasm") => {
+            Err(CommandError::needs_the_program())
+        }
+        ManifestVerb::Html { out, .. } => html::html(&mut dump, &target, out.as_deref()),
     }
+}
+
+/// Shows the tree of a store of any engine.
+fn lsm(mut dump: Dump<'_>, target: &Path, at: Option<u64>, is_pretty: bool) -> CliResult {
+    let all = Selection::default();
+    let view = view::choose(is_pretty.then(TerminalView::of_whole_tree), dump.out);
+    let mut edits = EditDump::new(&all, at, view);
+    let is_foreign = dump.dump_foreign_files(
+        target,
+        FileKind::Manifest,
+        /* with_old */ false,
+        |dump, manifest, _| foreign::dump(dump, manifest, /* with_edits */ false, &mut edits),
+    )?;
+    if is_foreign { dump.end(edits.counts) } else { tree::lsm(&mut dump, target, at, is_pretty) }
 }
 
 /// Opens the history of a store or of one manifest.
@@ -192,31 +212,30 @@ struct EditDump<'s> {
     oldest: Option<(u64, u64)>,
     counts: EditCounts,
     filter: EditFilter<'s>,
-    /// The terminal view, or `None` for the physical view and for JSON.
-    view: Option<ManifestView>,
+    view: Box<dyn ManifestView>,
 }
 
 /// Dumps the selected edits.
-fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
-    let paths = args.store.paths(&args.paths)?;
+fn list(args: &ManifestArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
     let selection = args.select.selection(&args.common, out)?;
     if args.times.is_given() {
-        for path in &paths {
+        for path in paths {
             foreign_log::reject_foreign(path, "selecting by time")?;
         }
     }
 
     out.select_view(args.view);
-    let view = args.view.is_pretty(out).then(ManifestView::default);
+    let view = view::choose(args.view.is_pretty(out).then(TerminalView::default), out);
     let mut edits = EditDump::new(&selection, args.at, view);
     if let Some(count) = args.last {
         // A first pass counts the selected edits, so that none has to be held in memory.
-        let mut counter = EditDump::new(&selection, args.at, None);
-        dump_edits(&mut Dump::new(&mut Output::silent()), args, &paths, &mut counter)?;
+        let mut silent = Output::silent();
+        let mut counter = EditDump::new(&selection, args.at, view::choose(None, &silent));
+        dump_edits(&mut Dump::new(&mut silent), args, paths, &mut counter)?;
         edits.filter.keep_last(count, counter.filter.selected);
     }
     let mut dump = Dump::new(out);
-    dump_edits(&mut dump, args, &paths, &mut edits)?;
+    dump_edits(&mut dump, args, paths, &mut edits)?;
 
     if let Some(at) = args.at
         && !edits.is_found
@@ -225,9 +244,7 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
         dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(Some(at)));
     }
-    if let Some(view) = &edits.view {
-        view.end(dump.out)?;
-    }
+    edits.view.end(&mut dump)?;
     let range = &args.select.keys.range;
     if edits.filter.selected == 0 && (range.from.is_some() || range.to.is_some()) {
         dump.out.flush_stdout()?;
@@ -261,11 +278,7 @@ fn dump_edits(
             continue;
         }
 
-        if edits.view.is_some() {
-            dump.out.data.keyspaces = crate::cli::view::keyspace_names(path);
-        } else {
-            dump.load_legend(path);
-        }
+        edits.view.begin_path(dump, path);
         edits.oldest = None;
         edits.filter.keys = Some(selection.keys_at(path));
         dump.dump_paths(
@@ -310,7 +323,7 @@ fn manifests(
 }
 
 impl<'s> EditDump<'s> {
-    fn new(selection: &'s Selection, at: Option<u64>, view: Option<ManifestView>) -> EditDump<'s> {
+    fn new(selection: &'s Selection, at: Option<u64>, view: Box<dyn ManifestView>) -> EditDump<'s> {
         let counts = EditCounts::default();
         let filter = EditFilter::new(selection);
         EditDump { at, is_found: false, oldest: None, counts, filter, view }
@@ -341,9 +354,13 @@ impl<'s> EditDump<'s> {
                 _ => true,
             };
             if is_shown || item.finding().is_some() {
-                match &mut self.view {
-                    Some(view) => view.item(dump.out, &item)?,
-                    None => print(dump, &item)?,
+                match &item {
+                    ManifestItem::Header(header) => self.view.header(dump, header)?,
+                    ManifestItem::Frame(edit) => self.view.edit(dump, edit)?,
+                    ManifestItem::Hole(hole) => self.view.hole(dump, hole)?,
+                    ManifestItem::Unused { offset, size } => {
+                        self.view.unused(dump, *offset, *size)?
+                    }
                 }
             }
             dump.finding(item.finding())?;
@@ -376,10 +393,7 @@ impl<'s> EditDump<'s> {
         if let Some(version) = version
             && self.shows_tree()
         {
-            match &mut self.view {
-                Some(view) => view.tree(dump.out, &version)?,
-                None => tree::version(dump, &version)?,
-            }
+            self.view.version(dump, &version)?;
         }
 
         let torn = totals.torn;
@@ -414,24 +428,11 @@ impl<'s> EditDump<'s> {
     ) -> CliResult<bool> {
         let selected = self.filter.shown_in_file().map_or(String::new(), |it| format!("{it} of "));
         let edits = format!("{selected}{}", plural(file.edits, "edit"));
-        match self.view {
-            Some(_) => ManifestView::end_of_file(dump, path, &edits, file.damaged)?,
-            None => dump.end_of_file(path, &edits, file.damaged)?,
-        }
+        self.view.end_of_file(dump, path, &edits, file.damaged)?;
 
         self.counts.edits += file.edits;
         self.counts.torn += file.torn;
         self.counts.damaged += file.damaged;
         Ok(file.damaged == 0)
-    }
-}
-
-fn print(dump: &mut Dump<'_>, item: &ManifestItem<'_>) -> CliResult<()> {
-    match item {
-        ManifestItem::Header(header) => dump.header(header),
-        ManifestItem::Hole(hole) => dump.hole(hole),
-        ManifestItem::Unused { offset, size } => dump.unused(*offset, *size),
-        ManifestItem::Frame(edit) if dump.out.is_json() => edits::report(dump, edit),
-        ManifestItem::Frame(edit) => edits::lines(dump, edit),
     }
 }

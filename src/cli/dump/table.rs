@@ -22,17 +22,29 @@ use super::hex_dump::HexLayout;
 use super::selection::Selection;
 use crate::cli::{CliResult, CommandError, Output, fields, plural};
 use crate::inspect::live_files;
-use crate::inspect::table::TableItem;
+use crate::inspect::table::{PartName, TableItem};
 
 use crate::Level;
 use crate::vfs::File;
 use filter::EntryFilter;
 use print::Printer;
 
-pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
-    let mut dump = Dump::new(out);
-    let Some(verb) = &args.verb else {
-        let paths = args.store.paths(&args.paths)?;
+/// What the command line asks for, if it has no subcommand.
+enum Mode {
+    /// The terminal view: a summary of each file, or a row for each SSTable of a store.
+    Summary,
+    /// The terminal view of the selected entries.
+    Entries,
+    /// The physical view or JSON.
+    Parts,
+    Layout(Option<HexLayout>),
+    Block(PartName, Option<HexLayout>),
+    Unverified,
+}
+
+impl Mode {
+    /// Returns the mode, or an error if it does not fit the other options.
+    fn of(args: &TableArgs, out: &Output) -> CliResult<Mode> {
         if args.unverified || args.layout || args.hex || args.block.is_some() {
             args.select.refuse("--layout, --hex, --block or --unverified")?;
         }
@@ -40,26 +52,52 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
             let message = "an ingest is not a kind of entry; `beach-walDump --old --op ingest` lists the ingests";
             return Err(CommandError::Usage(message.to_owned()));
         }
-        let selection = args.select.selection(&args.common, dump.out)?.with_kinds(&args.op);
 
-        dump.out.select_view(args.view);
-        let is_pretty = args.view.is_pretty(dump.out);
-        let hex = args.hex.then(|| HexLayout::of(args.view, dump.out));
-        let status = match args.block {
-            _ if args.unverified => super::unverified::tables(dump, &paths),
-            Some(name) => bytes::block(dump, &paths, name, hex),
-            None if args.hex && dump.out.is_json() => {
-                Err(CommandError::Usage("--hex with --json needs --block".to_owned()))
-            }
-            None if args.layout || args.hex => bytes::layout(dump, &paths, hex),
-            None if !is_pretty => parts(dump, &paths, args, &selection),
-            None if args.entries || selection.is_given => pretty::entries(dump, &paths, &selection),
-            None => pretty::dump(dump, &paths),
-        }?;
-        selection.warn_if_keyspace_is_unknown(out)?;
-        return Ok(status);
-    };
+        let hex = args.hex.then(|| HexLayout::of(args.view, out));
+        if args.unverified {
+            return Ok(Mode::Unverified);
+        }
+        if let Some(name) = args.block {
+            return Ok(Mode::Block(name, hex));
+        }
+        if args.hex && out.is_json() {
+            return Err(CommandError::Usage("--hex with --json needs --block".to_owned()));
+        }
+        if args.layout || args.hex {
+            return Ok(Mode::Layout(hex));
+        }
+        if !args.view.is_pretty(out) {
+            return Ok(Mode::Parts);
+        }
+        let lists_entries = args.entries || args.select.is_given() || !args.op.is_empty();
+        Ok(if lists_entries { Mode::Entries } else { Mode::Summary })
+    }
+}
 
+pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
+    if let Some(verb) = &args.verb {
+        return run_command(args, verb, Dump::new(out));
+    }
+
+    let paths = args.store.paths(&args.paths)?;
+    out.select_view(args.view);
+    let mode = Mode::of(args, out)?;
+    let selection = args.select.selection(&args.common, out)?.with_kinds(&args.op);
+
+    let dump = Dump::new(out);
+    let status = match mode {
+        Mode::Summary => pretty::dump(dump, &paths),
+        Mode::Entries => pretty::entries(dump, &paths, &selection),
+        Mode::Parts => parts(dump, &paths, args, &selection),
+        Mode::Layout(hex) => bytes::layout(dump, &paths, hex),
+        Mode::Block(name, hex) => bytes::block(dump, &paths, name, hex),
+        Mode::Unverified => super::unverified::tables(dump, &paths),
+    }?;
+    selection.warn_if_keyspace_is_unknown(out)?;
+    Ok(status)
+}
+
+fn run_command(args: &TableArgs, verb: &TableVerb, mut dump: Dump<'_>) -> CliResult {
     if !matches!(verb, TableVerb::Get { .. }) || args.select.has_more_than_keyspace() {
         args.select.refuse("a command")?;
     }

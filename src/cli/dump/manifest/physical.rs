@@ -1,43 +1,154 @@
-//! Prints edits as text or NDJSON.
+//! The physical view of a manifest: a line for each edit, and an indented line for each change.
 
-use serde::Serialize;
-
+use super::tree::StoreVersion;
+use super::view::{ForeignEditReport, ForeignVersion, ManifestView, written};
 use crate::BottomCompression;
-use crate::FileNumber;
-use crate::SeqNo;
-use crate::cli::dump::verdict;
-use crate::cli::{CliResult, Dump, fields, finding, plural};
-use crate::inspect::Period;
+use crate::cli::dump::finding_text::verdict;
+use crate::cli::dump::view::PhysicalView;
+use crate::cli::{CliResult, Dump, TextTable, plural, size};
+use crate::inspect::foreign::journal::{BlobAmount, ForeignEdit, NamedTable};
 use crate::inspect::manifest::ManifestEdit;
-use crate::inspect::{Edit, TableMeta, utc};
+use crate::inspect::{Edit, Finding, State, TableMeta, utc};
 
-/// Prints an edit as text.
-pub(super) fn lines(dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()> {
-    let ManifestEdit { offset, size, synced_upto, .. } = report;
-    let mut line = format!("{offset:#010x} {size:>8} edit");
-    if let Some(number) = report.number {
-        line += &format!(" {number}");
-    }
-    line += "  ok";
-    if let Some(edit) = &report.edit {
-        line += &format!("  {}  {}, job {}", utc(edit.time_ms), edit.reason, edit.job);
-    }
-    line += &format!(", synced_upto {synced_upto:#x}");
-    if let Some(damage) = &report.damage {
-        line += &format!("  {}", verdict(damage));
-    }
-    dump.out.line(line)?;
+impl ManifestView for PhysicalView {
+    fn edit(&mut self, dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()> {
+        let ManifestEdit { offset, size, synced_upto, .. } = report;
+        let mut line = format!("{offset:#010x} {size:>8} edit");
+        if let Some(number) = report.number {
+            line += &format!(" {number}");
+        }
+        line += "  ok";
+        if let Some(edit) = &report.edit {
+            line += &format!("  {}  {}, job {}", utc(edit.time_ms), edit.reason, edit.job);
+        }
+        line += &format!(", synced_upto {synced_upto:#x}");
+        if let Some(damage) = &report.damage {
+            line += &format!("  {}", verdict(damage));
+        }
+        dump.out.line(line)?;
 
-    let Some(edit) = &report.edit else { return Ok(()) };
-    for change in changes(edit) {
-        dump.out.line(format!("    {change}"))?;
+        let Some(edit) = &report.edit else { return Ok(()) };
+        for change in changes(edit) {
+            dump.out.line(format!("    {change}"))?;
+        }
+        for (level, number) in &edit.tables_removed {
+            dump.out.line(format!("    - {level} table {number}"))?;
+        }
+        for (level, table) in &edit.tables_added {
+            let text = table_text(dump, table);
+            dump.out.line(format!("    + {level} table {}: {text}", table.number))?;
+        }
+        Ok(())
     }
-    for (level, number) in &edit.tables_removed {
-        dump.out.line(format!("    - {level} table {number}"))?;
+
+    fn foreign_edit(
+        &mut self,
+        dump: &mut Dump<'_>,
+        report: ForeignEditReport<'_>,
+    ) -> CliResult<()> {
+        let unreadable = ForeignEdit::default();
+        let edit = report.edit.unwrap_or(&unreadable);
+        let number = report.number.map_or(String::new(), |number| format!(" {number}"));
+        let family =
+            if edit.family > 0 { format!("  family {}", edit.family) } else { String::new() };
+        let group =
+            edit.group_rest.map_or(String::new(), |rest| format!("  in a group, {rest} to come"));
+        Self::record(
+            dump,
+            report.record,
+            format_args!("edit{number}  ok{family}{group}"),
+            report.damage,
+        )?;
+
+        for change in foreign_changes(dump, edit) {
+            dump.out.line(format_args!("    {change}"))?;
+        }
+        Ok(())
     }
-    for (level, table) in &edit.tables_added {
-        let text = table_text(dump, table);
-        dump.out.line(format!("    + {level} table {}: {text}", table.number))?;
+
+    fn cut(&mut self, dump: &mut Dump<'_>, found: &Finding, size: u64) -> CliResult<()> {
+        dump.out.line(format!("{size:#010x} {:>8} {}", 0, verdict(found)))
+    }
+
+    fn version(&mut self, dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
+        let State { edits, next_file, last_seqno, .. } = &version.state;
+        let title = version_title(*edits, version.end, version.is_partial);
+        dump.out.line(format!(
+            "{title}: next file {next_file}, tables hold everything up to seqno {last_seqno}"
+        ))?;
+        version_rows(dump, &version.state)
+    }
+
+    fn foreign_version(&mut self, dump: &mut Dump<'_>, version: &ForeignVersion) -> CliResult<()> {
+        let state = &version.state;
+        let title = version_title(version.edits, version.end, version.is_partial);
+        let known = |number: Option<u64>| number.map_or("unknown".to_owned(), |it| it.to_string());
+        let next_file = known(state.next_file);
+        let last_seqno = known(state.last_seqno);
+        dump.out.line(format!("{title}: next file {next_file}, last seqno {last_seqno}"))?;
+        if state.waiting() > 0 {
+            let edits = plural(state.waiting() as u64, "edit");
+            dump.out.line(format!("without {edits} of a group that is not whole"))?;
+        }
+
+        for (number, family) in &state.families {
+            let name = &family.name;
+            let order = family.comparator.as_deref().unwrap_or("unknown");
+            let log = family.log.unwrap_or(0);
+            dump.out
+                .line(format!("family {number}, {name}: order {order}, logs count from {log}"))?;
+
+            let mut rows = TextTable::new("level\ttable\tsize\tkeys");
+            for ((level, number), table) in &family.tables {
+                let keys = keys(dump, table);
+                rows.row(format_args!("L{level}\t{number}\t{}\t{keys}", size(table.size)));
+            }
+            if family.tables.is_empty() {
+                dump.out.line("no tables")?;
+            } else {
+                dump.out.table(&rows)?;
+            }
+
+            for (number, all, garbage) in family.blobs() {
+                let garbage = amount(garbage);
+                dump.out
+                    .line(format!("blob file {number}: {}; garbage: {garbage}", amount(all)))?;
+            }
+        }
+
+        for (number, upto) in &state.tracked_logs {
+            dump.out.line(tracked(*number, *upto))?;
+        }
+        Ok(())
+    }
+}
+
+fn version_title(edits: u64, end: u64, is_partial: bool) -> String {
+    let partial = if is_partial { " (later edits could not be applied)" } else { "" };
+    format!("version after edit {edits}, at {end:#x}{partial}")
+}
+
+/// Prints the SSTables and WAL files of a version.
+pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> {
+    let mut tree = TextTable::new("level\ttable\tsize\tentries\ttombstones\tkeys");
+    for (level, table) in state.tables() {
+        let TableMeta { number, entries, tombstones, smallest, largest, .. } = table;
+        let bytes = size(table.size);
+        let smallest = dump.key(smallest);
+        let largest = dump.key(largest);
+        tree.row(format_args!(
+            "{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{smallest} .. {largest}"
+        ));
+    }
+    if state.tree.count() == 0 {
+        dump.out.line("no tables")?;
+    } else {
+        dump.out.table(&tree)?;
+    }
+
+    for (number, log) in &state.logs {
+        let end = log.end.map(|end| format!(", ends at {end:#x}")).unwrap_or_default();
+        dump.out.line(format!("log {number}, id {}, {} bytes{end}", log.meta.id, log.meta.size))?;
     }
     Ok(())
 }
@@ -106,15 +217,6 @@ fn changes(edit: &Edit) -> Vec<String> {
     lines
 }
 
-/// An edit may record the write times of a range of sequence numbers. Returns the first and last
-/// number of that range, and the period that covers those writes.
-fn written(edit: &Edit) -> Option<(SeqNo, SeqNo, Period)> {
-    let stretches = edit.timeline.stretches();
-    let first = stretches.first()?.first;
-    let last = stretches.last()?.last;
-    Some((first, last, edit.timeline.period_over(first, last)?))
-}
-
 fn table_text(dump: &Dump<'_>, table: &TableMeta) -> String {
     let TableMeta { id, size, entries, tombstones, min_seqno, max_seqno, .. } = table;
     let smallest = dump.key(&table.smallest);
@@ -126,48 +228,66 @@ fn table_text(dump: &Dump<'_>, table: &TableMeta) -> String {
     )
 }
 
-/// Prints an edit as NDJSON.
-pub(super) fn report(dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()> {
-    dump.out.report(fields!(
-        "edit",
-        offset: report.offset,
-        size: report.size,
-        synced_upto: report.synced_upto,
-        edit: report.number,
-        ..content: report.edit.as_ref().map(content),
-        ..damage: finding::damage(report.damage.as_ref()),
-    ))
+fn foreign_changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
+    let numbers = [
+        ("logs count from", edit.log),
+        ("so does log", edit.previous_log.filter(|it| *it > 0)),
+        ("logs are kept from", edit.log_to_keep),
+        ("logs are tracked from", edit.logs_tracked_from),
+        ("next file", edit.next_file),
+        ("last seqno", edit.last_seqno),
+    ];
+    let names =
+        [("+ family", &edit.family_added), ("store", &edit.id), ("order", &edit.comparator)];
+
+    let mut lines = Vec::new();
+    for (what, name) in names {
+        if let Some(name) = name {
+            lines.push(format!("{what} {name}"));
+        }
+    }
+    if edit.is_family_dropped {
+        lines.push(format!("- family {}", edit.family));
+    }
+    for (what, number) in numbers {
+        if let Some(number) = number {
+            lines.push(format!("{what} {number}"));
+        }
+    }
+
+    for (number, upto) in &edit.logs_tracked {
+        lines.push(tracked(*number, *upto));
+    }
+    for (level, number) in &edit.tables_removed {
+        lines.push(format!("- L{level} table {number}"));
+    }
+    for ((level, number), table) in &edit.tables_added {
+        let seqnos =
+            table.seqnos.map_or(String::new(), |(min, max)| format!("seqno {min}..{max}, "));
+        let keys = keys(dump, table);
+        lines.push(format!("+ L{level} table {number}: {} bytes, {seqnos}{keys}", table.size));
+    }
+    for (number, added) in &edit.blobs_added {
+        lines.push(format!("+ blob file {number}: {}", amount(*added)));
+    }
+    for (number, garbage) in &edit.garbage {
+        lines.push(format!("garbage in blob file {number}: {}", amount(*garbage)));
+    }
+    if !edit.other_tags.is_empty() {
+        lines.push(format!("other tags: {:?}", edit.other_tags.iter().collect::<Vec<_>>()));
+    }
+    lines
 }
 
-/// Returns the NDJSON fields of an edit's content. Empty lists are omitted.
-fn content(edit: &Edit) -> impl Serialize {
-    let sized = |(number, size): &(FileNumber, u64)| fields!(number: *number, size: *size);
-    let ended = |(number, end): &(FileNumber, u64)| fields!(number: *number, end: *end);
-    let tables_removed = edit.tables_removed.iter().map(|(level, number)| fields!(number, level));
-    let tables_added = edit.tables_added.iter().map(|(level, table)| fields!(level, ..table));
-
-    fields!(
-        time_ms: edit.time_ms,
-        time: utc(edit.time_ms),
-        reason: edit.reason,
-        job: edit.job,
-        store: &edit.store,
-        lineage: edit.lineage,
-        next_file: edit.next_file,
-        last_seqno: edit.last_seqno,
-        logs_dropped_upto: edit.logs_dropped_upto,
-        log_synced: edit.log_synced.map(|(number, upto)| fields!(number, upto)),
-        counters: edit.counters,
-        written: written(edit).map(|(_, _, period)| period),
-        logs_added: non_empty(edit.logs_added.iter()),
-        logs_grown: non_empty(edit.logs_grown.iter().map(sized)),
-        logs_ended: non_empty(edit.logs_ended.iter().map(ended)),
-        logs_dropped: non_empty(edit.logs_dropped.iter()),
-        tables_removed: non_empty(tables_removed),
-        tables_added: non_empty(tables_added),
-    )
+fn keys(dump: &Dump<'_>, table: &NamedTable) -> String {
+    format!("{} .. {}", dump.quoted(&table.keys.0), dump.quoted(&table.keys.1))
 }
 
-pub(super) fn non_empty<T>(items: impl Iterator<Item = T>) -> Option<Vec<T>> {
-    Some(items.collect::<Vec<_>>()).filter(|items| !items.is_empty())
+fn amount(amount: BlobAmount) -> String {
+    format!("{}, {} bytes", plural(amount.count, "value"), amount.size)
+}
+
+fn tracked(number: u64, upto: Option<u64>) -> String {
+    let synced = upto.map_or("tracked".to_owned(), |upto| format!("synced up to {upto:#x}"));
+    format!("log {number} is {synced}")
 }

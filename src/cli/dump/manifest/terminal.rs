@@ -5,14 +5,18 @@ mod tree;
 
 use std::path::Path;
 
+use super::tree::StoreVersion;
+use super::view::{ForeignEditReport, ForeignVersion, ManifestView};
+use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::foreign_log::engines;
-use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
-use crate::cli::view::{Rows, Width, print_wrapped};
+use crate::cli::dump::view::FrameView;
+use crate::cli::output::{BOLD, DIM, PLAIN, RED};
+use crate::cli::view::{Rows, Width, keyspace_names, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
-use crate::inspect::Finding;
 use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
-use crate::inspect::frames::Hole;
-use crate::inspect::manifest::{ManifestEdit, ManifestItem};
+use crate::inspect::frames::{FileHeader, Hole};
+use crate::inspect::manifest::ManifestEdit;
+use crate::inspect::{Edit, Finding};
 use crate::text::datetime::{date_and_time, is_utc};
 use files::FileList;
 
@@ -28,7 +32,7 @@ struct EngineCell<'a> {
 
 /// The state of the terminal view over all manifests of a dump.
 #[derive(Default)]
-pub(super) struct ManifestView {
+pub(super) struct TerminalView {
     /// The table of the current manifest's edits, once its headings are printed.
     rows: Option<Rows>,
     /// The width of each of the two columns of files.
@@ -42,58 +46,71 @@ pub(super) struct ManifestView {
     lists_whole_tree: bool,
 }
 
-impl ManifestView {
-    /// Creates the view of `beach-manifest lsm`.
-    pub(super) fn of_whole_tree() -> ManifestView {
-        ManifestView { lists_whole_tree: true, ..ManifestView::default() }
+impl FrameView for TerminalView {
+    fn begin_path(&mut self, dump: &mut Dump<'_>, path: &Path) {
+        dump.out.data.keyspaces = keyspace_names(path);
     }
 
-    /// Prints a part of a BeachDB manifest.
-    pub(super) fn item(&mut self, out: &mut Output, item: &ManifestItem<'_>) -> CliResult<()> {
-        match item {
-            ManifestItem::Header(header) => {
-                self.title(out, &header.path, "BeachDB", header.size)?;
-            }
-            ManifestItem::Frame(report) => self.edit(out, report)?,
-            ManifestItem::Hole(hole) => return print_hole(out, hole),
-            ManifestItem::Unused { .. } => {}
-        }
-        let Some(found) = item.finding() else { return Ok(()) };
-        print_finding(out, found)
+    fn header(&mut self, dump: &mut Dump<'_>, header: &FileHeader) -> CliResult<()> {
+        self.title(dump.out, &header.path, "BeachDB", header.size)?;
+        self.finding(dump.out, header.damage.as_ref())
     }
 
-    /// Prints the first lines about a manifest of another engine, and returns its size.
-    pub(super) fn foreign_title(
+    fn foreign_header(
         &mut self,
-        out: &mut Output,
+        dump: &mut Dump<'_>,
         journal: &ForeignJournal,
-    ) -> CliResult<u64> {
-        let file_size = journal.file.size()?;
-        self.title(out, journal.file.path(), &engines(journal), file_size)?;
-        print_wrapped(out, DIM, "This format does not record the time or the cause of an edit.")?;
-        Ok(file_size)
-    }
-
-    /// Prints an edit of another engine. `family` is the name of its column family, if that is known.
-    pub(super) fn foreign_edit(
-        &mut self,
-        out: &mut Output,
-        number: Option<u64>,
-        edit: &ForeignEdit,
-        family: Option<String>,
+        size: u64,
     ) -> CliResult<()> {
-        let family = edit.family_added.clone().or(family);
-        let family = family.unwrap_or_else(|| format!("#{}", edit.family));
-        let family = EngineCell { heading: "column family", width: 16, text: &family };
-        let cause = EngineCell { heading: "likely cause", width: 12, text: likely_cause(edit) };
-        if !out.is_unabridged() && !fits(family.text, family.width) {
-            self.is_shortened = true;
-        }
-        self.row(out, number, &[family, cause], &FileList::of_foreign(edit))
+        self.title(dump.out, journal.file.path(), &engines(journal), size)?;
+        print_wrapped(
+            dump.out,
+            DIM,
+            "This format does not record the time or the cause of an edit.",
+        )
     }
 
-    /// Prints the last line about a manifest.
-    pub(super) fn end_of_file(
+    fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
+        let FindingText { color, text } = FindingText::of_manifest_hole(dump.out, hole);
+        print_wrapped(dump.out, color, &text)
+    }
+}
+
+impl ManifestView for TerminalView {
+    fn edit(&mut self, dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()> {
+        if let Some(edit) = &report.edit {
+            self.edit_row(dump.out, report.number, edit)?;
+        }
+        self.finding(dump.out, report.damage.as_ref())
+    }
+
+    fn foreign_edit(
+        &mut self,
+        dump: &mut Dump<'_>,
+        report: ForeignEditReport<'_>,
+    ) -> CliResult<()> {
+        if report.is_listed
+            && let Some(edit) = report.edit
+        {
+            self.foreign_row(dump.out, report.number, edit, report.family)?;
+        }
+        self.finding(dump.out, report.damage)
+    }
+
+    fn cut(&mut self, dump: &mut Dump<'_>, found: &Finding, size: u64) -> CliResult<()> {
+        self.finding(dump.out, Some(&found.clone().at(size, 0)))
+    }
+
+    fn version(&mut self, dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
+        self.tree(dump.out, version)
+    }
+
+    fn foreign_version(&mut self, dump: &mut Dump<'_>, version: &ForeignVersion) -> CliResult<()> {
+        self.foreign_tree(dump.out, version)
+    }
+
+    fn end_of_file(
+        &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
         edits: &str,
@@ -109,15 +126,22 @@ impl ManifestView {
     }
 
     /// Ends the view with a hint, if anything was shortened or summarized.
-    pub(super) fn end(&self, out: &mut Output) -> CliResult<()> {
+    fn end(&mut self, dump: &mut Dump<'_>) -> CliResult<()> {
         let hint = match (self.is_shortened, self.is_summarized) {
             (true, _) => "some cells are shortened; --physical shows every file and key in full",
             (false, true) => "some files are only counted; --physical names every file",
             (false, false) => return Ok(()),
         };
-        out.flush_stdout()?;
-        out.hint(hint);
+        dump.out.flush_stdout()?;
+        dump.out.hint(hint);
         Ok(())
+    }
+}
+
+impl TerminalView {
+    /// Creates the view of `beach-manifest lsm`.
+    pub(super) fn of_whole_tree() -> TerminalView {
+        TerminalView { lists_whole_tree: true, ..TerminalView::default() }
     }
 
     fn title(
@@ -134,8 +158,31 @@ impl ManifestView {
         print_wrapped(out, BOLD, &title)
     }
 
-    fn edit(&mut self, out: &mut Output, report: &ManifestEdit) -> CliResult<()> {
-        let Some(edit) = &report.edit else { return Ok(()) };
+    fn finding(&mut self, out: &mut Output, found: Option<&Finding>) -> CliResult<()> {
+        let Some(found) = found else { return Ok(()) };
+        let FindingText { color, text } = FindingText::in_manifest(out, found);
+        print_wrapped(out, color, &text)
+    }
+
+    /// Prints an edit of another engine. `family` is the name of its column family, if that is known.
+    fn foreign_row(
+        &mut self,
+        out: &mut Output,
+        number: Option<u64>,
+        edit: &ForeignEdit,
+        family: Option<String>,
+    ) -> CliResult<()> {
+        let family = edit.family_added.clone().or(family);
+        let family = family.unwrap_or_else(|| format!("#{}", edit.family));
+        let family = EngineCell { heading: "column family", width: 16, text: &family };
+        let cause = EngineCell { heading: "likely cause", width: 12, text: likely_cause(edit) };
+        if !out.is_unabridged() && !fits(family.text, family.width) {
+            self.is_shortened = true;
+        }
+        self.row(out, number, &[family, cause], &FileList::of_foreign(edit))
+    }
+
+    fn edit_row(&mut self, out: &mut Output, number: Option<u64>, edit: &Edit) -> CliResult<()> {
         let text = &date_and_time(edit.time_ms);
         if text.len() > self.time_width {
             // A time with an offset needs a wider column, and therefore new headings.
@@ -145,7 +192,7 @@ impl ManifestView {
         let heading = if is_utc() { "time (UTC)" } else { "time (local)" };
         let time = EngineCell { heading, width: self.time_width, text };
         let cause = EngineCell { heading: "cause", width: 10, text: &edit.reason.to_string() };
-        self.row(out, report.number, &[time, cause], &FileList::of(edit))
+        self.row(out, number, &[time, cause], &FileList::of(edit))
     }
 
     /// Prints the row of an edit, after the headings if it is the first row.
@@ -197,24 +244,6 @@ impl ManifestView {
         rows.print_headings(out)?;
         Ok(rows)
     }
-}
-
-/// Prints an unreadable region, such as a torn tail.
-pub(super) fn print_hole(out: &mut Output, hole: &Hole) -> CliResult<()> {
-    let place = format!(" at {:#x} ({}, {})", hole.offset, hole.class, size(hole.size));
-    print_problem(out, &hole.finding, &place)
-}
-
-/// Prints corruption in red, or a notice in yellow.
-pub(super) fn print_finding(out: &mut Output, found: &Finding) -> CliResult<()> {
-    let place = found.offset.map_or(String::new(), |offset| format!(" at {offset:#x}"));
-    print_problem(out, found, &place)
-}
-
-fn print_problem(out: &mut Output, found: &Finding, place: &str) -> CliResult<()> {
-    out.note_finding(found);
-    let (color, word) = if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
-    print_wrapped(out, color, &format!("{word} {}{place}: {}", found.code, found.detail()))
 }
 
 /// Infers the cause of another engine's edit from its content.

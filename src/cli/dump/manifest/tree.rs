@@ -3,10 +3,12 @@
 
 use std::path::Path;
 
+use super::physical::version_rows;
 use super::read_history;
+use super::terminal::TerminalView;
 use super::view::ManifestView;
-use crate::cli::view::keyspace_names;
-use crate::cli::{CliResult, CommandError, Dump, Status, TextTable, fields, plural, size};
+use crate::cli::dump::view::{FrameView, JsonView};
+use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural, size};
 use crate::inspect::manifest::history::{HistoryEvent, between};
 use crate::inspect::{State, TableMeta, utc};
 use crate::{Level, LevelStats};
@@ -41,7 +43,7 @@ pub(super) fn lsm(
     let edit = state.edits;
     let all = sums(state);
     if dump.out.is_json() {
-        report_version(dump, &version)?;
+        JsonView.version(dump, &version)?;
     }
 
     let time = utc(time_ms);
@@ -53,8 +55,9 @@ pub(super) fn lsm(
         dump.out.levels("size", levels.map(|it| (it, state.tree.level(it).sum())))?;
     }
     if is_pretty {
-        dump.out.data.keyspaces = keyspace_names(target);
-        ManifestView::of_whole_tree().tree(dump.out, &version)?;
+        let mut view = TerminalView::of_whole_tree();
+        view.begin_path(dump, target);
+        view.version(dump, &version)?;
     } else if !dump.out.is_json() {
         version_rows(dump, state)?;
     }
@@ -187,66 +190,4 @@ fn log_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> CliResult<
 
 fn sums(state: &State) -> LevelStats {
     state.tables().map(|(_, table)| table).sum()
-}
-
-/// Prints the SSTables and WAL files of a version.
-pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> {
-    let mut tree = TextTable::new("level\ttable\tsize\tentries\ttombstones\tkeys");
-    for (level, table) in state.tables() {
-        let TableMeta { number, entries, tombstones, smallest, largest, .. } = table;
-        let bytes = size(table.size);
-        let smallest = dump.key(smallest);
-        let largest = dump.key(largest);
-        tree.row(format_args!(
-            "{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{smallest} .. {largest}"
-        ));
-    }
-    if state.tree.count() == 0 {
-        dump.out.line("no tables")?;
-    } else {
-        dump.out.table(&tree)?;
-    }
-
-    for (number, log) in &state.logs {
-        let end = log.end.map(|end| format!(", ends at {end:#x}")).unwrap_or_default();
-        dump.out.line(format!("log {number}, id {}, {} bytes{end}", log.meta.id, log.meta.size))?;
-    }
-    Ok(())
-}
-
-/// Prints the version that results from the dumped edits.
-pub(super) fn version(dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
-    if dump.out.is_json() {
-        return report_version(dump, version);
-    }
-    let State { edits, next_file, last_seqno, .. } = &version.state;
-    let partial = if version.is_partial { " (later edits could not be applied)" } else { "" };
-    dump.out.line(format!(
-        "version after edit {edits}, at {:#x}{partial}: next file {next_file}, tables hold \
-         everything up to seqno {last_seqno}",
-        version.end
-    ))?;
-    version_rows(dump, &version.state)
-}
-
-/// Prints a version as NDJSON.
-fn report_version(dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
-    let state = &version.state;
-    dump.out.report(fields!(
-        "version",
-        edits: state.edits,
-        offset: version.end,
-        partial: version.is_partial,
-        next_file: state.next_file,
-        last_seqno: state.last_seqno,
-        tables: state.tables().count(),
-        logs: state.logs.len(),
-    ))?;
-    for (level, table) in state.tables() {
-        dump.out.report(fields!("table", level, ..table))?;
-    }
-    for log in state.logs.values() {
-        dump.out.report(fields!("log", ..log: log.meta, end: log.end))?;
-    }
-    Ok(())
 }

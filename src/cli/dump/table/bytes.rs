@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use super::print;
+use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::hex_dump::HexLayout;
-use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::table::{self, BytePlace, PartBytes, PartName, WindowReader};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::print;
-use crate::cli::dump::verdict;
+use crate::cli::dump::finding_text::verdict;
 use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural};
 use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::doctor::{self, Diagnosis};

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::super::foreign_value::describe;
 use super::filter::EntryFilter;
 use super::foreign;
-use super::pretty::finding_line;
+use crate::cli::dump::finding_text::FindingText;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED};
 use crate::cli::view::{Column, PagedRow, PagedTable, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural};
@@ -122,7 +122,7 @@ impl<'s> EntryList<'s> {
                     Ok(())
                 }
                 Err(found) => {
-                    let (color, text) = finding_line(out, found);
+                    let FindingText { color, text } = FindingText::in_table(out, found);
                     table.text(out, color, text)
                 }
             }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::filter::EntryFilter;
 use super::largest_values::{LargeValue, LargestValues};
 use super::print;
-use crate::cli::dump::{OpenedFile, verdict};
+use crate::cli::dump::OpenedFile;
+use crate::cli::dump::finding_text::verdict;
 use crate::cli::{ByteString, CliResult, Dump, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::foreign::parts::{
     ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind,

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::{foreign, print};
+use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::selection::unknown_keyspace;
-use crate::cli::dump::verdict;
 use crate::cli::store::Catalog;
 use crate::cli::view::store_of;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, plural};

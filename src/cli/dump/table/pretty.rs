@@ -7,14 +7,15 @@ use super::entries::{self, EntryList};
 use super::filter::EntryFilter;
 use super::size_bar;
 use super::summary::TableSummary;
+use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::selection::Selection;
-use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
+use crate::cli::output::{BOLD, DIM, PLAIN, RED};
 use crate::cli::view::{
     KeyRoom, KeyShortener, SstableRow, ellipsis, keyspace_names, print_labelled, print_sstables,
     print_wrapped, store_of,
 };
 use crate::cli::{CliResult, Dump, Output, finding, plural, size};
-use crate::inspect::{Finding, live_files};
+use crate::inspect::live_files;
 use crate::shell_command::ShellCommand;
 use crate::text::encode::printable;
 use crate::vfs::os::OsVfs;
@@ -225,7 +226,8 @@ impl View {
     ) -> Vec<(&'static str, String)> {
         let mut lines = Vec::new();
         for found in &summary.findings {
-            lines.push(finding_line(out, found));
+            let FindingText { color, text } = FindingText::in_table(out, found);
+            lines.push((color, text));
             if self.next_step.is_none() && found.is_damage() {
                 self.next_step = finding::next_step(found);
             }
@@ -253,17 +255,6 @@ impl View {
             _ => print_wrapped(out, DIM, &format!("and {}", plural(omitted, "more entry"))),
         }
     }
-}
-
-/// Returns the color and the text of a finding. The affected keys are never shortened.
-pub(super) fn finding_line(out: &Output, found: &Finding) -> (&'static str, String) {
-    out.note_finding(found);
-    let (color, word) = if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
-    let place = found.offset.map_or(String::new(), |at| format!(" at offset {at:#x}"));
-    let keys = found.keys.as_ref().map_or(String::new(), |(first, last)| {
-        format!(" (keys {} .. {})", out.data.compact_key(first), out.data.compact_key(last))
-    });
-    (color, format!("{word} {}{place}: {}{keys}", found.code, found.detail()))
 }
 
 fn print_totals(out: &mut Output, totals: &StoreTotals, is_complete: bool) -> CliResult<()> {

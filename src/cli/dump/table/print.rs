@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::Keyspace;
-use crate::cli::dump::verdict;
+use crate::cli::dump::finding_text::verdict;
 use crate::cli::{ByteString, CliResult, Dump, fields, finding, plural};
 use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, Properties, utc};

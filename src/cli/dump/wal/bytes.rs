@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use crate::cli::dump::foreign_log;
 use crate::cli::dump::hex_dump::HexLayout;
 use crate::cli::{CliResult, Dump, Status};
 use crate::inspect::FileKind;
@@ -12,9 +11,6 @@ use crate::inspect::wal::read_log;
 use crate::vfs::File;
 
 pub(super) fn hex(mut dump: Dump<'_>, paths: &[PathBuf], layout: HexLayout) -> CliResult {
-    for path in paths {
-        foreign_log::reject_foreign(path, "--hex")?;
-    }
     dump.dump_paths(
         paths,
         |live| Ok(live.logs),

@@ -4,80 +4,17 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use super::keyspace_names::KeyspaceNames;
+use super::operation::Operation;
 use super::stats::OpStats;
 use crate::cli::args::{LogWindow, OpKind};
 use crate::cli::dump::selection::Selection;
 use crate::cli::{CliResult, Output};
+use crate::inspect::Period;
 use crate::inspect::foreign::journal::ForeignState;
-use crate::inspect::foreign::resolve::{Resolved, ResolvedItem, ResolvedOp};
+use crate::inspect::foreign::resolve::{Resolved, ResolvedItem};
 use crate::inspect::ingests::Ingest;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord};
-use crate::inspect::{Op, Period};
 use crate::{Keyspace, SeqNo};
-
-/// An operation of any engine.
-#[derive(Debug)]
-pub(super) struct LoggedOp<'a> {
-    pub(super) kind: OpKind,
-    pub(super) keyspace: Keyspace,
-    pub(super) key: &'a [u8],
-    /// The key including what may be its timestamp. A WAL can predate its family's timestamps.
-    whole_key: &'a [u8],
-    /// The start and the exclusive end of a range delete. Without an end, it reaches the end of the
-    /// keyspace.
-    range: Option<(&'a [u8], Option<&'a [u8]>)>,
-    /// The size of the key and the value in bytes.
-    pub(super) size: u64,
-}
-
-impl<'a> LoggedOp<'a> {
-    fn of(op: &Op<'a>) -> LoggedOp<'a> {
-        let (keyspace, key) = Keyspace::split(op.key());
-        let (kind, range) = match *op {
-            Op::Put { .. } | Op::PutWith { .. } => (OpKind::Put, None),
-            Op::Delete { .. } => (OpKind::Del, None),
-            Op::DeleteRange { from, to } => {
-                (OpKind::DelRange, Some((key, Keyspace::split_end(from, to))))
-            }
-        };
-        LoggedOp {
-            kind,
-            keyspace,
-            key,
-            whole_key: key,
-            range,
-            size: (key.len() + op.value().len()) as u64,
-        }
-    }
-
-    fn of_foreign(resolved: &ResolvedOp<'a>) -> LoggedOp<'a> {
-        let ResolvedOp { op, keyspace, key, range_end, .. } = *resolved;
-        let kind = OpKind::from(op.kind);
-        let range = match (kind, range_end) {
-            (OpKind::DelRange, Some(end)) => Some((key, Some(end))),
-            (OpKind::DelRange, None) => Some((&[][..], None)),
-            _ => None,
-        };
-        LoggedOp {
-            kind,
-            keyspace,
-            key,
-            whole_key: op.key,
-            range,
-            size: (op.key.len() + op.value.len()) as u64,
-        }
-    }
-
-    /// Represents an ingest by the prefix that all its keys share, in the keyspace of its first key.
-    fn of_ingest(ingest: &'a Ingest) -> LoggedOp<'a> {
-        let (keyspace, first) = Keyspace::split(&ingest.smallest.user);
-        let (last_keyspace, last) = Keyspace::split(&ingest.largest.user);
-        let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-        let key = if keyspace == last_keyspace { &first[..shared] } else { &[] };
-        let size = ingest.sum(|table| table.raw_bytes);
-        LoggedOp { kind: OpKind::Ingest, keyspace, key, whole_key: key, range: None, size }
-    }
-}
 
 /// Whether a frame is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -254,13 +191,18 @@ impl RecordFilter {
     }
 
     /// Whether to show an operation of a batch that passed [`RecordFilter::item`].
-    pub(super) fn takes_op(&mut self, seqno: SeqNo, op: &Op<'_>) -> bool {
+    pub(super) fn takes_op(&mut self, op: &Operation<'_>) -> bool {
+        let seqno = op.seqno.unwrap_or_default();
         if !self.criteria.window.overlaps_seqnos(seqno, seqno) {
             return false;
         }
-        let op = LoggedOp::of(op);
         let keyspace = self.criteria.selection.keys(|name| self.names.number_of(name)).keyspace;
-        self.accepts(&op, keyspace) && self.take_native(seqno, &op)
+        if !self.accepts(op, keyspace) {
+            return false;
+        }
+        let is_shown = self.take(op);
+        self.note_unskipped(seqno);
+        is_shown
     }
 
     /// Decides whether an item of a foreign batch is selected and shown.
@@ -280,15 +222,23 @@ impl RecordFilter {
             }
         };
 
-        let op = LoggedOp::of_foreign(resolved);
+        let op = Operation::of_foreign(item, resolved);
         let is_selected = self.accepts(&op, self.criteria.selection.foreign_keys(state).keyspace);
-        let is_shown = is_selected && is_in_window && self.take(&op, |_| family_name(resolved));
+        let is_shown = is_selected && is_in_window && self.take(&op);
         ForeignDecision { is_selected, is_shown }
     }
 
     /// Whether to show an ingest, which counts as one operation.
     pub(super) fn takes_ingest(&mut self, ingest: &Ingest) -> bool {
-        self.selects_ingest(ingest) && self.take_native(ingest.seqno, &LoggedOp::of_ingest(ingest))
+        if !self.selects_ingest(ingest) {
+            return false;
+        }
+        let is_taken = self.quota.take(OpKind::Ingest);
+        self.note_unskipped(ingest.seqno);
+        if is_taken && let Some(stats) = &mut self.stats {
+            stats.add_ingest(ingest, &mut self.names);
+        }
+        is_taken && self.stats.is_none()
     }
 
     /// Whether an ingest meets the criteria.
@@ -302,41 +252,34 @@ impl RecordFilter {
     }
 
     /// Whether an operation has a selected kind and key. `keyspace` is the selected keyspace.
-    fn accepts(&self, op: &LoggedOp<'_>, keyspace: Option<Keyspace>) -> bool {
+    fn accepts(&self, op: &Operation<'_>, keyspace: Option<Keyspace>) -> bool {
         let selection = &self.criteria.selection;
-        selection.has_kind(op.kind)
-            && keyspace.is_none_or(|keyspace| keyspace == op.keyspace)
-            && match op.range {
-                _ if !selection.selects_keys() => true,
-                Some((from, to)) => selection.overlaps(from, to),
-                None => selection.has_key(op.key) || selection.has_key(op.whole_key),
-            }
-    }
-
-    /// Like [`RecordFilter::take`], for an operation of a BeachDB store.
-    fn take_native(&mut self, seqno: SeqNo, op: &LoggedOp<'_>) -> bool {
-        let is_shown = self.take(op, |filter| filter.names.name(op.keyspace));
-        if !self.quota.is_skipping {
-            self.first_unskipped.get_or_insert(seqno);
+        if !selection.has_kind(op.kind) || keyspace.is_some_and(|it| it != op.keyspace) {
+            return false;
         }
-        is_shown
+        if !selection.selects_keys() {
+            return true;
+        }
+        if op.kind == OpKind::DelRange {
+            let (first, end) = op.covered_keys();
+            return selection.overlaps(first, end);
+        }
+        // A WAL can predate the timestamps of its column family.
+        selection.has_key(op.bare_key()) || selection.has_key(op.key)
     }
 
     /// Counts a selected operation, and returns whether it is shown.
-    fn take(&mut self, op: &LoggedOp<'_>, name: impl FnOnce(&mut Self) -> Option<String>) -> bool {
-        if !self.quota.take(op.kind) {
-            return false;
+    fn take(&mut self, op: &Operation<'_>) -> bool {
+        let is_taken = self.quota.take(op.kind);
+        if is_taken && let Some(stats) = &mut self.stats {
+            stats.add(op, &mut self.names);
         }
-        let Some(mut stats) = self.stats.take() else { return true };
-        stats.add(op, || name(self));
-        self.stats = Some(stats);
-        false
+        is_taken && self.stats.is_none()
     }
-}
 
-/// Returns the name of an operation's column family, or `None` for the default family.
-pub(super) fn family_name(resolved: &ResolvedOp<'_>) -> Option<String> {
-    let number = resolved.op.family;
-    let name = || resolved.family.map_or_else(|| format!("family {number}"), |it| it.name.clone());
-    (number > 0).then(name)
+    fn note_unskipped(&mut self, seqno: SeqNo) {
+        if !self.quota.is_skipping {
+            self.first_unskipped.get_or_insert(seqno);
+        }
+    }
 }

@@ -3,11 +3,11 @@
 //! Output is flushed before each poll of the WAL, so no output is lost when a signal ends the
 //! process immediately.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use super::printer::{LogPrinter, read_ingests};
-use super::{add, dump_log};
+use super::reader::{LogReader, read_ingests};
+use super::view::Summary;
 use crate::cli::args::WalArgs;
 use crate::cli::{CliResult, CommandError, Dump, Output, fields};
 use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
@@ -23,48 +23,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) fn follow(
     args: &WalArgs,
-    paths: &[PathBuf],
-    printer: &mut LogPrinter,
+    path: &Path,
+    reader: &mut LogReader,
     out: &mut Output,
 ) -> CliResult {
-    let [path] = paths else {
-        return Err(CommandError::Usage(
-            "--follow takes one WAL file or one store directory".to_owned(),
-        ));
-    };
-
-    let mut following = Following {
-        dump: Dump::new(out),
-        printer,
-        all: LogTotals::default(),
-        skips_existing: args.tail,
-        manifest: None,
-    };
+    let dump = Dump::new(out);
+    let mut following = Following { dump, reader, skips_existing: args.tail, manifest: None };
     if live_files::is_dir(&following.dump.vfs, path) {
-        following.dump.load_legend(path);
+        following.reader.view.begin_path(&mut following.dump, path);
         following.store(args, path)?;
     } else {
         following.log(path, FileExpectation::default(), None)?;
     }
 
-    let shown = following.printer.filter.shown();
-    let all = following.all;
-    if let Some(view) = &mut following.printer.view {
-        view.summary(
-            &mut following.dump,
-            &all,
-            /* is_live_only */ false,
-            /* has_key_range */ false,
-            None,
-        )?;
-    }
-    following.dump.end(fields!(..all, shown))
+    let Following { mut dump, reader, .. } = following;
+    let totals = reader.totals;
+    reader.view.summary(&mut dump, &Summary { totals, ..Summary::default() })?;
+    dump.end(fields!(..totals, shown: reader.filter.shown()))
 }
 
 struct Following<'a, 'o> {
     dump: Dump<'o>,
-    printer: &'a mut LogPrinter,
-    all: LogTotals,
+    reader: &'a mut LogReader,
     /// Whether the next poll skips intact frames. With `--tail`, this is true for the first poll,
     /// so that the existing content is not printed.
     skips_existing: bool,
@@ -90,7 +70,7 @@ impl Following<'_, '_> {
         let manifest = live.manifest.as_deref().map(live_files::number_of).unwrap_or_default();
         if args.wants_old_logs() {
             let history = args.window.logs(dir, true, &mut self.dump)?;
-            self.printer.follow_store(
+            self.reader.follow_store(
                 dir,
                 manifest,
                 history.ingests,
@@ -100,11 +80,11 @@ impl Following<'_, '_> {
             for past in &history.logs {
                 let log = &past.log;
                 if log.number < live_files::number_of(&path) {
-                    dump_log(&mut self.dump, &*log.file, &log.expect, self.printer, &mut self.all)?;
+                    self.reader.log(&mut self.dump, &*log.file, &log.expect)?;
                 }
             }
         } else {
-            self.printer.follow_store(
+            self.reader.follow_store(
                 dir,
                 manifest,
                 read_ingests(dir),
@@ -115,7 +95,7 @@ impl Following<'_, '_> {
 
         loop {
             let last = self.log(&path, expect, Some(dir))?;
-            if self.printer.filter.quota.is_used_up() {
+            if self.reader.filter.quota.is_used_up() {
                 return Ok(());
             }
             let Some(next) = next_log(&self.dump.vfs, dir, &path)? else {
@@ -147,16 +127,13 @@ impl Following<'_, '_> {
             let skips = std::mem::take(&mut self.skips_existing);
             let polled = follower.poll::<CommandError>(&mut |item| match item {
                 LogItem::Frame(frame) if skips && frame.finding.is_none() => Ok(()),
-                item => self.printer.item(&mut self.dump, &item),
+                item => self.reader.item(&mut self.dump, &item),
             });
-            if let Some(view) = &mut self.printer.view {
-                view.flush(self.dump.out)?;
-                view.hint_if_shortened(self.dump.out)?;
-            }
+            self.reader.view.pause(self.dump.out)?;
             let has_new_data = polled?;
             self.dump.out.flush_stdout()?;
 
-            if self.printer.filter.quota.is_used_up() {
+            if self.reader.filter.quota.is_used_up() {
                 break;
             }
             if has_new_data {
@@ -170,30 +147,29 @@ impl Following<'_, '_> {
             }
 
             // These ingests were found before the last poll, so all earlier batches have been shown.
-            self.printer.remaining_ingests(&mut self.dump)?;
+            self.reader.remaining_ingests(&mut self.dump)?;
             self.dump.out.flush_stdout()?;
             self.dump.out.pause(POLL_INTERVAL)?;
             let manifest = dir.and_then(|dir| manifest_stamp(&self.dump.vfs, dir));
             if manifest != self.manifest {
                 self.manifest = manifest;
-                self.printer.look_for_ingests();
+                self.reader.look_for_ingests();
             }
         }
 
         // At the limit, the end of the file may be a record that is still being written.
-        let finished = if self.printer.filter.quota.is_used_up() {
+        let finished = if self.reader.filter.quota.is_used_up() {
             Ok(())
         } else {
-            follower.finish::<CommandError>(&mut |item| self.printer.item(&mut self.dump, &item))
+            follower.finish::<CommandError>(&mut |item| self.reader.item(&mut self.dump, &item))
         };
-        self.printer.flush(self.dump.out)?;
+        self.reader.view.flush(self.dump.out)?;
         finished?;
 
         let totals = follower.totals();
-        self.printer.end_of_file(&mut self.dump, path, &totals)?;
+        self.reader.end_of_file(&mut self.dump, path, &totals)?;
         self.dump.out.flush_stdout()?;
         self.dump.count_file(totals.damaged == 0);
-        add(&mut self.all, &totals);
         Ok(totals)
     }
 

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use super::filter::{Quota, RecordFilter, Shown};
-use super::printer::read_ingests;
+use super::operation::Operation;
+use super::reader::read_ingests;
 use crate::inspect::foreign::journal::{ForeignBatch, ForeignJournals};
 use crate::inspect::foreign::records::ForeignPart;
 use crate::inspect::foreign::resolve::{LogResolver, OpenTransactions};
@@ -104,9 +105,9 @@ impl Counter {
                 if shown != Shown::No
                     && let LogItem::Frame(frame) = &item
                 {
-                    for (seqno, op) in frame.content.ops() {
-                        counter.ingests_before(seqno);
-                        counter.filter.takes_op(seqno, &op);
+                    for op in Operation::all_in(frame) {
+                        counter.ingests_before(op.seqno.unwrap_or_default());
+                        counter.filter.takes_op(&op);
                     }
                 }
                 Ok(())

@@ -1,25 +1,30 @@
-//! Sends the parts of a WAL to the view that the command line selects.
+//! Walks BeachDB's WALs, and reports their selected parts and the store's ingests to the view.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use super::filter::RecordFilter;
-use super::print;
-use super::terminal::TerminalView;
-use crate::cli::args::WalArgs;
-use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
-use crate::cli::{CliResult, Dump, Output, waiting};
+use super::filter::{RecordFilter, Shown};
+use super::operation::{Operation, Source};
+use super::view::WalView;
+use crate::cli::{CliResult, Dump, waiting};
+use crate::inspect::frames::FileExpectation;
 use crate::inspect::ingests::{Ingest, ingests, manifest_stamp};
-use crate::inspect::wal::{LogItem, LogRecord, LogTotals};
+use crate::inspect::unclosed::LogEnd;
+use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals, read_log};
 use crate::types::{FileNumber, SeqNo};
+use crate::vfs::File;
 use crate::vfs::os::OsVfs;
 
-/// Selects the records of WALs and prints them.
-#[derive(Debug)]
-pub(super) struct LogPrinter {
+/// The state of a dump of WALs, over all files.
+pub(super) struct LogReader {
     pub(super) filter: RecordFilter,
-    /// The terminal view, or `None` for the physical view and for JSON.
-    pub(super) view: Option<TerminalView>,
+    pub(super) view: Box<dyn WalView>,
+    /// The totals of the files that have ended.
+    pub(super) totals: LogTotals,
+    /// How the current WAL ends so far.
+    end: LogEnd,
+    /// The path and the last sequence number of the latest live WAL that was never finished.
+    unfinished: Option<(PathBuf, SeqNo)>,
     /// The ingests of the current store that are newer than the records so far.
     ingests: VecDeque<Ingest>,
     followed: Option<FollowedStore>,
@@ -36,19 +41,14 @@ struct FollowedStore {
     manifest: FileNumber,
 }
 
-impl LogPrinter {
-    pub(super) fn new(args: &WalArgs, filter: RecordFilter, out: &Output) -> LogPrinter {
-        let is_pretty = if args.stats {
-            HAS_TERMINAL_VIEW && !out.is_json()
-        } else {
-            !args.ops && args.view.is_pretty(out)
-        };
-        let is_following = args.follow || args.tail;
-        let is_filtered = filter.is_active();
-        let view = is_pretty.then(|| TerminalView::new(out, is_following, is_filtered));
-        LogPrinter {
+impl LogReader {
+    pub(super) fn new(filter: RecordFilter, view: Box<dyn WalView>) -> LogReader {
+        LogReader {
             filter,
             view,
+            totals: LogTotals::default(),
+            end: LogEnd::default(),
+            unfinished: None,
             ingests: VecDeque::new(),
             followed: None,
             next_seqno: SeqNo::ZERO,
@@ -61,7 +61,7 @@ impl LogPrinter {
         self.ingests = ingests.into_iter().filter(|it| with_old || !it.is_old).collect();
     }
 
-    /// Like [`LogPrinter::begin_store`], but also shows the ingests that happen later. `manifest`
+    /// Like [`LogReader::begin_store`], but also shows the ingests that happen later. `manifest`
     /// was current before `ingests` were read.
     pub(super) fn follow_store(
         &mut self,
@@ -79,6 +79,27 @@ impl LogPrinter {
         }
     }
 
+    /// Dumps a whole WAL, and returns whether it is intact.
+    pub(super) fn log(
+        &mut self,
+        dump: &mut Dump<'_>,
+        file: &dyn File,
+        expect: &FileExpectation,
+    ) -> CliResult<bool> {
+        let mut bar = dump.out.reading_bar("dump", Some(file.size()?));
+        let read = read_log(file, expect, &mut |item| {
+            bar.set(item.extent().0);
+            self.item(dump, &item)
+        });
+        drop(bar);
+        self.view.flush(dump.out)?;
+
+        let totals = read?;
+        self.note_copied_writes(dump, file.path(), &totals, expect)?;
+        self.end_of_file(dump, file.path(), &totals)?;
+        Ok(totals.damaged == 0)
+    }
+
     pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &LogItem<'_>) -> CliResult<()> {
         if let LogItem::Frame(frame) = item
             && let LogRecord::Batch(payload, count) = &frame.content
@@ -90,10 +111,60 @@ impl LogPrinter {
             }
             self.ingests_before(dump, payload.first)?;
         }
-        match &mut self.view {
-            Some(view) => view.item(dump.out, item, &mut self.filter),
-            None => print::item(dump, item, &mut self.filter),
+
+        let shown = self.filter.item(item);
+        self.end.add(item);
+        match item {
+            LogItem::Header(header) => {
+                dump.note_header(header.header);
+                self.view.header(dump, header)?;
+            }
+            LogItem::Frame(frame) => self.frame(dump, frame, shown)?,
+            LogItem::Hole(hole) => {
+                self.view.hole(dump, hole)?;
+                if self.filter.stats.is_none() {
+                    self.view.unverified_bytes(dump, hole)?;
+                }
+            }
+            LogItem::Unused { offset, size } => self.view.unused(dump, *offset, *size)?,
         }
+        dump.finding(item.finding())
+    }
+
+    fn frame(
+        &mut self,
+        dump: &mut Dump<'_>,
+        frame: &LogFrame<'_>,
+        mut shown: Shown,
+    ) -> CliResult<()> {
+        match shown {
+            Shown::No => return Ok(()),
+            Shown::WithItsOps => {}
+            Shown::Yes => self.announce(dump, frame)?,
+        }
+
+        for op in Operation::all_in(frame) {
+            let Source::BeachDb(stored) = op.source else { continue };
+            dump.extend_legend(stored)?;
+            if !self.filter.takes_op(&op) {
+                continue;
+            }
+            if shown == Shown::WithItsOps {
+                shown = Shown::Yes;
+                self.announce(dump, frame)?;
+            }
+            if self.filter.with_ops {
+                dump.name_keyspace_of(stored.key())?;
+                self.view.operation(dump, &op, &mut self.filter.names)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports a frame without its operations.
+    fn announce(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
+        self.filter.shown += u64::from(matches!(frame.content, LogRecord::Batch(..)));
+        self.view.frame(dump, frame, self.filter.is_active())
     }
 
     /// Queues the new ingests of the store that is being followed.
@@ -114,39 +185,58 @@ impl LogPrinter {
     /// Shows the ingests that no batch follows.
     pub(super) fn remaining_ingests(&mut self, dump: &mut Dump<'_>) -> CliResult<()> {
         self.ingests_before(dump, SeqNo::MAX)?;
-        self.flush(dump.out)
+        self.view.flush(dump.out)
     }
 
     /// Shows the ingests that are older than a sequence number.
     fn ingests_before(&mut self, dump: &mut Dump<'_>, seqno: SeqNo) -> CliResult<()> {
         while let Some(ingest) = self.ingests.pop_front_if(|it| it.seqno < seqno) {
-            if !self.filter.takes_ingest(&ingest) {
-                continue;
-            }
-            match &mut self.view {
-                Some(view) => view.ingest(dump.out, &ingest, &mut self.filter.names)?,
-                None => print::ingest(dump, &ingest)?,
+            if self.filter.takes_ingest(&ingest) {
+                self.view.ingest(dump, &ingest, &mut self.filter.names)?;
             }
         }
         Ok(())
     }
 
-    /// Prints the lines that the terminal view has held back. Call this before an error is
-    /// reported, so that the rows before the error appear.
-    pub(super) fn flush(&mut self, out: &mut Output) -> CliResult<()> {
-        let Some(view) = &mut self.view else { return Ok(()) };
-        view.flush(out)
+    /// Says so if the WAL that was just read repeats the writes of an unfinished WAL of its store.
+    fn note_copied_writes(
+        &mut self,
+        dump: &mut Dump<'_>,
+        path: &Path,
+        totals: &LogTotals,
+        expect: &FileExpectation,
+    ) -> CliResult<()> {
+        let Some((first, last, _)) = totals.prefix.seqnos else { return Ok(()) };
+        if expect.id.is_none() || totals.ending(expect).is_complete() {
+            return Ok(());
+        }
+
+        let is_copy = self.unfinished.as_ref().is_some_and(|(earlier, upto)| {
+            earlier.parent() == path.parent() && earlier.as_path() < path && first <= *upto
+        });
+        if is_copy && totals.promised == 0 {
+            return self.view.copied_writes(dump);
+        }
+        self.unfinished = Some((path.to_owned(), last));
+        Ok(())
     }
 
+    /// Ends a WAL of any engine, and adds it to the totals.
     pub(super) fn end_of_file(
         &mut self,
         dump: &mut Dump<'_>,
         path: &Path,
         totals: &LogTotals,
     ) -> CliResult<()> {
-        let Some(view) = &mut self.view else { return print::end_of_file(dump, path, totals) };
-        view.end_of_file(dump.out)?;
-        dump.report_corrupt_file(path, totals.damaged)
+        self.view.end_of_file(dump, path, totals, &std::mem::take(&mut self.end))?;
+        self.totals.frames += totals.frames;
+        self.totals.batches += totals.batches;
+        self.totals.ops += totals.ops;
+        self.totals.ops_missing += totals.ops_missing;
+        self.totals.torn += totals.torn;
+        self.totals.damaged += totals.damaged;
+        self.totals.gaps += totals.gaps;
+        Ok(())
     }
 }
 

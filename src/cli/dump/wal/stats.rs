@@ -3,13 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-use super::filter::LoggedOp;
+use super::keyspace_names::KeyspaceNames;
+use super::operation::Operation;
 use crate::DEFAULT_NAME;
 use crate::Keyspace;
 use crate::cli::args::OpKind;
 use crate::cli::output::DIM;
 use crate::cli::view::print_wrapped;
 use crate::cli::{ByteString, CliResult, Output, TextTable, fields, plural, size};
+use crate::inspect::ingests::Ingest;
 
 /// The number of rows in each table, except for the kinds.
 const ROWS_MAX: usize = 10;
@@ -104,12 +106,25 @@ impl OpStats {
         }
     }
 
-    /// Counts an operation. `name` returns the name of its keyspace, unless that is the default one.
-    pub(super) fn add(&mut self, op: &LoggedOp<'_>, name: impl FnOnce() -> Option<String>) {
-        let LoggedOp { kind, keyspace, key, size, .. } = *op;
+    pub(super) fn add(&mut self, op: &Operation<'_>, names: &mut KeyspaceNames) {
+        self.names.entry(op.keyspace).or_insert_with(|| op.keyspace_name(names));
+        self.count(op.kind, op.keyspace, op.bare_key(), op.size);
+    }
+
+    /// Counts an ingest under the prefix that all its keys share, in the keyspace of its first key.
+    pub(super) fn add_ingest(&mut self, ingest: &Ingest, names: &mut KeyspaceNames) {
+        let (keyspace, first) = Keyspace::split(&ingest.smallest.user);
+        let (last_keyspace, last) = Keyspace::split(&ingest.largest.user);
+        let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+        let prefix = if keyspace == last_keyspace { &first[..shared] } else { &[] };
+
+        self.names.entry(keyspace).or_insert_with(|| names.name(keyspace));
+        self.count(OpKind::Ingest, keyspace, prefix, ingest.sum(|table| table.raw_bytes));
+    }
+
+    fn count(&mut self, kind: OpKind, keyspace: Keyspace, key: &[u8], size: u64) {
         self.total.add(size);
         self.kinds.entry(kind).or_default().add(size);
-        self.names.entry(keyspace).or_insert_with(name);
         self.keyspaces.add(keyspace, b"", size);
 
         // A separator at the very start, as in `/users/7`, does not end the prefix.

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use super::printer::read_ingests;
+use super::reader::read_ingests;
 use crate::SeqNo;
 use crate::cli::args::LogWindow;
 use crate::cli::{CliResult, Dump, Output, finding, waiting};

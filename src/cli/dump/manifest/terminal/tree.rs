@@ -1,13 +1,13 @@
 //! The tree at the end of the terminal view: a row per SSTable, or per level if the tree is large.
 
-use super::ManifestView;
+use super::TerminalView;
 use crate::SeqNo;
 use crate::cli::dump::manifest::tree::StoreVersion;
+use crate::cli::dump::manifest::view::ForeignVersion;
 use crate::cli::output::{BOLD, DIM, YELLOW};
 use crate::cli::view::{SstableRow, print_sstables, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
 use crate::inspect::foreign::KeyOrder;
-use crate::inspect::foreign::journal::ForeignState;
 
 /// A tree with more SSTables than this has one row per level.
 const TABLE_ROWS_MAX: usize = 20;
@@ -35,13 +35,9 @@ enum KeyKind {
     Custom,
 }
 
-impl ManifestView {
+impl TerminalView {
     /// Prints a version of a BeachDB store.
-    pub(in crate::cli::dump::manifest) fn tree(
-        &mut self,
-        out: &mut Output,
-        version: &StoreVersion,
-    ) -> CliResult<()> {
+    pub(super) fn tree(&mut self, out: &mut Output, version: &StoreVersion) -> CliResult<()> {
         let state = &version.state;
         let tables = state.tables().map(|(level, table)| TreeRow {
             level: level.0,
@@ -67,14 +63,13 @@ impl ManifestView {
         print_if_partial(out, version.is_partial)
     }
 
-    /// Prints each column family of another engine's version after edit `edit`.
-    pub(in crate::cli::dump::manifest) fn foreign_tree(
+    /// Prints each column family of another engine's version.
+    pub(super) fn foreign_tree(
         &mut self,
         out: &mut Output,
-        state: &ForeignState,
-        edit: u64,
-        is_partial: bool,
+        version: &ForeignVersion,
     ) -> CliResult<()> {
+        let ForeignVersion { ref state, edits: edit, is_partial, .. } = *version;
         for family in state.families.values() {
             let tables = family.tables.iter().map(|((level, number), table)| TreeRow {
                 level: *level,

@@ -1,11 +1,19 @@
 //! The columns of the terminal view.
 
-use crate::DEFAULT_NAME;
-use crate::SeqNo;
-use crate::cli::Output;
+use super::Marker;
+use crate::cli::args::OpKind;
+use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
+use crate::cli::dump::wal::operation::{Operation, Source};
+use crate::cli::dump::{attributes_text, foreign_value};
 use crate::cli::output::{DIM, PLAIN, YELLOW};
 use crate::cli::view::{Column, PagedRow, PagedTable};
+use crate::cli::{Output, plural};
+use crate::inspect::ingests::Ingest;
 use crate::text::datetime::{date_and_time, is_utc};
+use crate::{Attributes, DEFAULT_NAME, Keyspace, SeqNo};
+
+/// The state of an operation whose transaction is not committed yet.
+pub(super) const PREPARED: &str = "prepared";
 
 pub(super) fn table(out: &Output) -> PagedTable {
     let columns = vec![
@@ -46,24 +54,106 @@ pub(super) fn brackets(out: &Output) -> [&'static str; 4] {
 #[derive(Debug, Default)]
 pub(super) struct Row {
     /// Whether the row is the first of its batch, and whether it is the last.
-    pub(super) batch_edges: (bool, bool),
-    pub(super) seqno: Option<SeqNo>,
-    pub(super) written_ms: Option<u64>,
-    pub(super) op: &'static str,
+    batch_edges: (bool, bool),
+    seqno: Option<SeqNo>,
+    written_ms: Option<u64>,
+    op: &'static str,
     /// The keyspace's name, or `None` for the default keyspace.
-    pub(super) keyspace: Option<String>,
-    pub(super) key: String,
-    pub(super) value: String,
+    keyspace: Option<String>,
+    key: String,
+    value: String,
     /// See [`PagedRow::range_end`].
-    pub(super) range_end: Option<(&'static str, String)>,
-    pub(super) ttl: String,
+    range_end: Option<(&'static str, String)>,
+    ttl: String,
     /// The reason why recovery does not apply the operation as it stands, if there is one.
     pub(super) state: &'static str,
     /// Whether the row is bookkeeping, as opposed to the user's data.
-    pub(super) is_secondary: bool,
+    is_secondary: bool,
 }
 
 impl Row {
+    pub(super) fn of_operation(out: &Output, op: &Operation<'_>, names: &mut KeyspaceNames) -> Row {
+        let mut row = Row {
+            batch_edges: op.batch_edges,
+            seqno: op.seqno,
+            written_ms: op.written_ms,
+            op: if op.kind == OpKind::DelRange { "del range" } else { op.kind.into() },
+            keyspace: op.keyspace_name(names),
+            key: key_text(out, op.key),
+            range_end: op.end.map(|end| ("up to", key_text(out, end))),
+            is_secondary: op.keyspace == Keyspace::SYSTEM,
+            ..Row::default()
+        };
+
+        // Without a write time the TTL is unknown, so the expiry time follows the value.
+        let mut attributes = op.attributes;
+        if let Some(written_ms) = op.written_ms
+            && let Some(expires_ms) = attributes.expires_ms.take()
+        {
+            row.ttl = ttl_text(expires_ms.saturating_sub(written_ms));
+        }
+        if let Some(value) = op.value {
+            row.value = value_text(out, op, value);
+        } else if op.kind == OpKind::DelRange && op.end.is_none() {
+            row.value = "to the end".to_owned();
+        }
+        if attributes != Attributes::default() {
+            row.value += &format!(" ({})", attributes_text(attributes).trim_start());
+        }
+
+        if let Source::Foreign(resolved) = op.source {
+            if op.value.is_some() {
+                row.op = resolved.op.kind.id();
+            }
+            if resolved.is_old {
+                row.state = if resolved.family.is_some() { "flushed" } else { "dropped" };
+            } else if resolved.op.is_prepared {
+                row.state = PREPARED;
+            }
+        }
+        row
+    }
+
+    pub(super) fn of_marker(out: &Output, marker: &Marker<'_>) -> Row {
+        let mut parts = Vec::new();
+        match marker.seqnos {
+            Some((first, last)) if first == last => parts.push(format!("as seqno {first}")),
+            Some((first, last)) => parts.push(format!("as seqno {first} to {last}")),
+            None => {}
+        }
+        parts.extend(marker.value.map(|value| out.data.encode(value)));
+
+        Row {
+            batch_edges: marker.batch_edges,
+            op: marker.kind,
+            key: marker.transaction.map_or(String::new(), |name| out.data.encode(name)),
+            value: parts.join(", "),
+            is_secondary: true,
+            ..Row::default()
+        }
+    }
+
+    pub(super) fn of_ingest(out: &Output, ingest: &Ingest, names: &mut KeyspaceNames) -> Row {
+        let (keyspace, first) = Keyspace::split(&ingest.smallest.user);
+        let (last_keyspace, last) = Keyspace::split(&ingest.largest.user);
+        let label = match names.name(last_keyspace) {
+            Some(name) if last_keyspace != keyspace => format!("[{name}] "),
+            _ => String::new(),
+        };
+
+        Row {
+            batch_edges: (true, true),
+            seqno: Some(ingest.seqno),
+            written_ms: Some(ingest.time_ms),
+            op: "ingest",
+            keyspace: names.name(keyspace),
+            key: key_text(out, first),
+            value: plural(ingest.sum(|it| it.entries), "entry"),
+            range_end: Some(("through", label + &key_text(out, last))),
+            ..Row::default()
+        }
+    }
+
     pub(super) fn into_cells(self, brackets: [&str; 4], is_unabridged: bool) -> PagedRow {
         let bracket = match self.batch_edges {
             (true, true) => brackets[0],
@@ -86,5 +176,62 @@ impl Row {
             (YELLOW, self.state.to_owned()),
         ];
         PagedRow { cells, caption: date, range_end: self.range_end }
+    }
+}
+
+/// Makes an empty key or value visible.
+fn or_empty(text: String) -> String {
+    if text.is_empty() { "\"\"".to_owned() } else { text }
+}
+
+fn key_text(out: &Output, key: &[u8]) -> String {
+    or_empty(out.data.compact_user_key(key))
+}
+
+fn value_text(out: &Output, op: &Operation<'_>, value: &[u8]) -> String {
+    #[cfg(all(feature = "server", unix))]
+    if let Some(entry) = op.raft_entry() {
+        return crate::cli::raft_log::line(&entry, out);
+    }
+    or_empty(match op.source {
+        Source::BeachDb(_) => out.data.value(value),
+        Source::Foreign(resolved) => foreign_value::describe(out, resolved.op.kind, op.key, value),
+    })
+}
+
+/// Formats the time from a write's time mark to its expiry in its two largest units, as in `1h30m`.
+///
+/// A writer computes the expiry time up to a second after the mark, or just before it. So a
+/// remainder of nearly a second fits two TTLs, and the rounder one is shown.
+fn ttl_text(length_ms: u64) -> String {
+    const UNITS: [(u64, &str); 5] =
+        [(365 * 86_400, "y"), (86_400, "d"), (3600, "h"), (60, "m"), (1, "s")];
+    if length_ms == 0 {
+        return "expired".to_owned();
+    }
+    let seconds = length_ms / 1000;
+    let rounds_up = length_ms % 1000 >= 900 && !seconds.is_multiple_of(5);
+    let mut left = (seconds + u64::from(rounds_up)).max(1);
+    let first = UNITS.iter().position(|(unit, _)| left >= *unit).unwrap_or(0);
+    let mut text = String::new();
+    for &(unit, name) in UNITS.iter().skip(first).take(2) {
+        if left >= unit {
+            text += &format!("{}{name}", left / unit);
+        }
+        left %= unit;
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_ttl_is_shown_exactly_wherever_the_time_mark_lies() {
+        for length_ms in [5_399_990, 5_400_000, 5_400_999] {
+            assert_eq!(ttl_text(length_ms), "1h30m");
+        }
+        assert_eq!([0, 998, 1998, 86_400_000].map(ttl_text), ["expired", "1s", "2s", "1d"]);
     }
 }

@@ -1,0 +1,182 @@
+//! The JSON view of a WAL: an object for each frame, and one for each operation.
+
+use std::path::Path;
+
+use super::{ForeignContent, Marker, WalView};
+use crate::cli::dump::view::JsonView;
+use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
+use crate::cli::dump::wal::operation::{Operation, Source};
+use crate::cli::{ByteString, CliResult, Dump, fields, finding};
+#[cfg(all(feature = "server", unix))]
+use crate::cluster::record::RaftRecord;
+use crate::inspect::foreign::records::ForeignRecord;
+use crate::inspect::ingests::Ingest;
+use crate::inspect::unclosed::LogEnd;
+use crate::inspect::wal::{LogFrame, LogRecord, LogTotals};
+use crate::inspect::{Op, utc};
+
+impl WalView for JsonView {
+    fn frame(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>, _: bool) -> CliResult<()> {
+        let mut seqno = None;
+        let mut ops = None;
+        let mut log_end = None;
+        let mut gap = None;
+        let mut time_ms = None;
+        match &frame.content {
+            LogRecord::Batch(payload, count) => {
+                seqno = Some(payload.first);
+                ops = Some(count);
+            }
+            LogRecord::Close(close) => log_end = Some(close.log_end),
+            LogRecord::End(end) => log_end = Some(end.log_end),
+            LogRecord::Gap(missing) => gap = Some(missing),
+            LogRecord::Time(mark) => time_ms = Some(mark.time_ms),
+            LogRecord::Mark(_) | LogRecord::Nonsense => {}
+        }
+
+        let manifest = frame.content.manifest_promise();
+        dump.out.report(fields!(
+            "frame",
+            offset: frame.offset,
+            size: frame.size,
+            kind: frame.kind,
+            synced_upto: frame.synced_upto,
+            seqno,
+            ops,
+            written: frame.written,
+            time_ms,
+            time: time_ms.map(utc),
+            log_end,
+            manifest: manifest.map(|(number, _)| number),
+            manifest_synced: manifest.map(|(_, synced)| synced),
+            gap_offset: gap.map(|gap| gap.offset),
+            gap_size: gap.map(|gap| gap.size),
+            seqno_before: gap.and(frame.sides.0),
+            seqno_after: gap.and(frame.sides.1),
+            ops_missing: gap.and(frame.ops_missing()),
+            ..damage: finding::damage(frame.damage()),
+        ))
+    }
+
+    fn foreign_record(
+        &mut self,
+        dump: &mut Dump<'_>,
+        record: &ForeignRecord<'_>,
+        content: ForeignContent<'_>,
+    ) -> CliResult<()> {
+        match content {
+            ForeignContent::Batch { seqno, ops } => {
+                Self::record(dump, "frame", record, fields!(kind: "batch", seqno, ops), None)
+            }
+            ForeignContent::Control { kind, detail } => {
+                Self::record(dump, "frame", record, fields!(kind, detail), None)
+            }
+            ForeignContent::Unreadable(found) => {
+                Self::record(dump, "frame", record, fields!(kind: "batch"), Some(found))
+            }
+        }
+    }
+
+    fn operation(
+        &mut self,
+        dump: &mut Dump<'_>,
+        op: &Operation<'_>,
+        names: &mut KeyspaceNames,
+    ) -> CliResult<()> {
+        let data = &dump.out.data;
+        let mut native = None;
+        let mut raft = None;
+        let mut foreign = None;
+        let mut decoded = None;
+        let mut state = None;
+        match op.source {
+            Source::BeachDb(stored) => {
+                native = Some(fields!(kind: stored.kind(), ..key: data.key_fields(stored.key())));
+                raft = raft_record(stored, names);
+            }
+            Source::Foreign(resolved) => {
+                foreign = Some(fields!(
+                    kind: resolved.op.kind.id(),
+                    family: resolved.op.family,
+                    keyspace: resolved.family.and(op.keyspace_name(names)),
+                    key: ByteString(op.key),
+                ));
+                decoded = Some(fields!(
+                    decoded_key: data.decoded_key(op.key),
+                    decoded: op.value.and_then(|value| data.decoded_of(op.key, value)),
+                ));
+                let prepared = resolved.op.is_prepared.then_some(true);
+                state = Some(fields!(prepared, old: resolved.is_old.then_some(true)));
+            }
+        }
+
+        dump.out.report(fields!(
+            "op",
+            seqno: op.seqno,
+            ..native,
+            ..foreign,
+            value: op.value.map(ByteString),
+            ..attributes: op.attributes,
+            ..decoded,
+            to: op.end.map(ByteString),
+            raft,
+            ..state,
+        ))?;
+
+        #[cfg(all(feature = "server", unix))]
+        if let Some(entry) = op.raft_entry() {
+            crate::cli::raft_log::report(&entry, dump.out)?;
+        }
+        Ok(())
+    }
+
+    fn marker(&mut self, dump: &mut Dump<'_>, marker: &Marker<'_>) -> CliResult<()> {
+        dump.out.report(fields!(
+            "marker",
+            kind: marker.kind,
+            transaction: marker.transaction.map(ByteString),
+            value: marker.value.map(ByteString),
+            seqno: marker.seqnos.map(|(first, _)| first),
+            last_seqno: marker.seqnos.map(|(_, last)| last),
+        ))
+    }
+
+    fn ingest(
+        &mut self,
+        dump: &mut Dump<'_>,
+        ingest: &Ingest,
+        _: &mut KeyspaceNames,
+    ) -> CliResult<()> {
+        dump.out.report(fields!(
+            "ingest",
+            seqno: ingest.seqno,
+            time_ms: ingest.time_ms,
+            time: utc(ingest.time_ms),
+            tables: ingest.tables.len(),
+            entries: ingest.sum(|it| it.entries),
+            size: ingest.sum(|it| it.size),
+            smallest: &ingest.smallest,
+            largest: &ingest.largest,
+        ))
+    }
+
+    fn end_of_file(
+        &mut self,
+        dump: &mut Dump<'_>,
+        path: &Path,
+        totals: &LogTotals,
+        _: &LogEnd,
+    ) -> CliResult<()> {
+        dump.report_corrupt_file(path, totals.damaged)
+    }
+}
+
+#[cfg(all(feature = "server", unix))]
+fn raft_record(op: Op<'_>, names: &mut KeyspaceNames) -> Option<RaftRecord> {
+    if names.is_of_raft_log(op) { RaftRecord::of(op) } else { None }
+}
+
+#[cfg(not(all(feature = "server", unix)))]
+fn raft_record(_: Op<'_>, _: &mut KeyspaceNames) -> Option<()> {
+    None
+}
