@@ -124,7 +124,10 @@ impl<'o> Dump<'o> {
     ) -> CliResult<()> {
         let targets = match targets {
             Ok(targets) => targets,
-            Err(error) => return self.report_failure(error),
+            Err(error) => {
+                self.report_failure(error);
+                return Ok(());
+            }
         };
         for found in std::mem::take(&mut self.elsewhere) {
             self.finding(Some(&found))?;
@@ -139,9 +142,9 @@ impl<'o> Dump<'o> {
             match dumped {
                 Ok(is_intact) => {
                     self.count_file(is_intact);
-                    self.suggest_recovery()?;
+                    self.suggest_recovery();
                 }
-                Err(CommandError::Engine(error)) => self.report_failure(error)?,
+                Err(CommandError::Engine(error)) => self.report_failure(error),
                 Err(failure) => return Err(failure),
             }
         }
@@ -229,24 +232,20 @@ impl<'o> Dump<'o> {
         }
     }
 
-    fn suggest_recovery(&mut self) -> CliResult<()> {
+    fn suggest_recovery(&mut self) {
         if let Some(command) = self.recovery_command.take() {
-            self.out.flush_stdout()?;
             self.out
                 .hint(format_args!("to print the readable part of the lost data, run: {command}"));
         }
-        Ok(())
     }
 
     /// Reports a file that could not be read to its end.
-    fn report_failure(&mut self, error: Error) -> CliResult<()> {
+    fn report_failure(&mut self, error: Error) {
         self.add_status(Status::of(&error));
-        self.out.flush_stdout()?;
         self.is_incomplete = true;
         if !path_advice::report(self.out, &error) {
             self.out.error(error);
         }
-        Ok(())
     }
 
     /// Ends the dump with the totals of all files.
@@ -262,18 +261,17 @@ impl<'o> Dump<'o> {
         let damage =
             if damaged == 0 { "no damage".to_owned() } else { plural(damaged, "damaged place") };
         self.out.line(format!("{}: {counts}, {damage}", path.display()))?;
-        self.report_corrupt_file(path, damaged)
+        self.report_corrupt_file(path, damaged);
+        Ok(())
     }
 
     /// Reports on standard error that a dumped file is corrupt.
-    fn report_corrupt_file(&mut self, path: &Path, damaged: u64) -> CliResult<()> {
+    fn report_corrupt_file(&mut self, path: &Path, damaged: u64) {
         if damaged > 0 {
             self.out.note_status(Status::Damage);
-            self.out.flush_stdout()?;
             let places = plural(damaged, "corrupt place");
             self.out.error(format!("{} has {places}, shown above", path.display()));
         }
-        Ok(())
     }
 
     /// A user key in quotes.

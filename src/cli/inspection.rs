@@ -38,7 +38,6 @@ impl Inspection {
         }
         let line = finding::line(out, found);
         if found.is_damage() {
-            out.flush_stdout()?;
             out.error(line);
         } else if finding::status(found) != Status::Done {
             out.warn(line);

@@ -23,6 +23,7 @@ mod cost;
 mod crash_evidence;
 mod delete;
 mod disk;
+mod dump_answers;
 mod dump_file;
 mod dump_questions;
 mod examples;

@@ -31,7 +31,6 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
 
     // Print the path first, because the backup exists even if removing old backups fails.
     out.name_line(made.path.display())?;
-    out.flush_stdout()?;
     for path in &made.recopied {
         out.warn(format_args!(
             "{} is corrupt, so the new backup has a fresh copy from the store; check that disk",

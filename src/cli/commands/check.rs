@@ -50,7 +50,6 @@ pub(super) fn check(
     }
     let status = end(&report, covered, /* has_unread_log */ false, out)?;
     if report.damaged > 0 && !out.is_json() {
-        out.flush_stdout()?;
         out.hint(format_args!(
             "to see what is lost, without writing anything: {} repair",
             ShellCommand::beach(dir)
@@ -116,7 +115,6 @@ fn end(
         status = status.combine(Status::Losses);
     }
     for error in &report.failed {
-        out.flush_stdout()?;
         out.error(error);
         status = status.combine(Status::of(error));
     }

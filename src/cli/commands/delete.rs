@@ -180,7 +180,6 @@ fn list(args: &Args, selection: &Selection, out: &mut Output) -> CliResult {
         )?;
     }
 
-    out.flush_stdout()?;
     out.hint(format_args!("would delete {}; nothing was deleted", plural(count, "key")));
     let is_unmet = selection.old.is_some() && count == 0;
     out.end(if is_unmet { Status::Negative } else { Status::Done }, fields!(would_delete: count))

@@ -75,7 +75,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
         })?;
     }
 
-    foreign::warn_of_values(&settings, out)?;
+    foreign::warn_of_values(&settings, out);
     out.summary(totals)?;
     let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
     let status = inspection.end().combine(answer);

@@ -71,7 +71,6 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     let place = if is_served { " in the server" } else { "" };
     out.sentence("", &(out.ascii_fallback(&verdict(&trace, value)) + place))?;
     if is_served && !out.is_json() {
-        out.flush_stdout()?;
         let dir = args.store.dir()?;
         out.hint(format_args!(
             "how long its clients wait: {} stats --watch",

@@ -232,7 +232,7 @@ fn look_up(
             (Some((shown, attributes)), Some(get)) => {
                 print_value(args, get.raw, key, shown, *attributes, value.is_none(), out)?;
                 if keys.len() == 1 && !get.raw {
-                    hint_if_binary(args, shown, out)?;
+                    hint_if_binary(args, shown, out);
                 }
             }
             (Some(_), None) => {}
@@ -316,15 +316,13 @@ fn print_absent(key: &[u8], out: &mut Output) -> CliResult<()> {
 }
 
 /// Points to `--raw` if the newline after a value would spoil a file such as an archive.
-fn hint_if_binary(args: &Args, value: &[u8], out: &mut Output) -> CliResult<()> {
+fn hint_if_binary(args: &Args, value: &[u8], out: &mut Output) {
     let is_encoded = out.is_json() || args.common.decode.is_some() || args.common.enc.is_some();
     if is_encoded || out.is_terminal() || out.is_quiet() {
-        return Ok(());
+        return;
     }
     // Text with carriage returns or colour codes is not binary.
     if value.contains(&0) || str::from_utf8(value).is_err() {
-        out.flush_stdout()?;
         out.hint("a newline was added to this binary value; --raw prints its exact bytes");
     }
-    Ok(())
 }

@@ -155,7 +155,6 @@ fn fill(
     if keys.view.is_none() {
         print_losses(plan, &filled.recovered, out)?;
     }
-    out.flush_stdout()?;
     for (dir, relation) in &filled.doubts {
         let what = match relation {
             CopyRelation::Refuted => "is ignored: it has writes that this store never had",
@@ -288,7 +287,6 @@ fn print_conclusion(
     } else {
         out.line(format_args!("this is a plan; nothing was written; {lost}"))?;
     }
-    out.flush_stdout()?;
 
     if can_fill(options, plan) {
         out.hint("retained WALs or backups may still have the lost data; if you have backups, add their directory after --with");

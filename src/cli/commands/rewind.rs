@@ -62,7 +62,6 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     };
 
     out.summary(totals)?;
-    out.flush_stdout()?;
     if !out.is_json() {
         print_conclusion(&totals, options, out);
     }

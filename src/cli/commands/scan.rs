@@ -85,7 +85,7 @@ pub(super) fn scan(
             reader.left_out.wide = 0;
             reader.store.settings.counts.lock().with_write_time = 0;
         }
-        reader.hint_at_columns(out)?;
+        reader.hint_at_columns(out);
         if printer.count == 0 && options.keys.prefix.is_some() && out.data.decodes_browser_storage()
         {
             out.hint("a prefix applies to the stored keys; to select keys as they are listed, use --match 'PREFIX*'");

@@ -175,8 +175,6 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         if let Some(http) = &http {
             out.line(format_args!("listening on {http}"))?;
         }
-        // Flush before the hint, to keep the order when both streams go to the same place.
-        out.flush_stdout()?;
         let host = match address.ip() {
             ip if ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST => String::new(),
             ip => format!("-h {ip} "),

@@ -163,7 +163,7 @@ pub(super) fn conclude<T>(
     out.summary(fields!(seed: args.extent.seed, cycles, ..sums, violations))?;
     let missing = uncovered(coverage);
     if ended.is_complete && cycles >= COVERAGE_CYCLES_MIN && !missing.is_empty() {
-        return fail_uncovered(&missing, out);
+        return fail_uncovered(&missing);
     }
 
     let Some((_, artifact)) = &ended.failure else { return finish(None, cycles, held, out) };
@@ -174,8 +174,7 @@ pub(super) fn conclude<T>(
 }
 
 /// Fails a campaign in which these events never occurred.
-pub(super) fn fail_uncovered(missing: &[String], out: &mut Output) -> CliResult {
-    out.flush_stdout()?;
+pub(super) fn fail_uncovered(missing: &[String]) -> CliResult {
     let missing = missing.join(", no ").replace('_', " ");
     Err(CommandError::Vacuous(format!("the campaign proves nothing: it covered no {missing}")))
 }
@@ -203,7 +202,6 @@ pub(super) fn finish(
 /// summary.
 pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> CliResult {
     let Some(violation) = violation else { return Ok(Status::Done) };
-    out.flush_stdout()?;
     out.error(violation);
     Ok(Status::Violated)
 }

@@ -285,7 +285,7 @@ pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     // Unlike the events above, the shortcuts must also occur in a campaign that ends by its duration.
     if ended.failure.is_none() && histories >= SHORTCUT_HISTORIES_MIN && !unused.is_empty() {
         out.summary(fields!(seed, cycles: histories, ..sums, violations: 0))?;
-        return campaign::fail_uncovered(&unused, out);
+        return campaign::fail_uncovered(&unused);
     }
     campaign::conclude(args, histories, &ended, sums, &coverage, held, out)
 }

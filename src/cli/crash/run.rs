@@ -223,7 +223,6 @@ fn kill_and_verify(
         print_dump_commands(&config.dir.join("store"), out)?;
     }
     if !missing.is_empty() {
-        out.flush_stdout()?;
         out.error(format!(
             "no violation, but these required events never occurred: {}",
             missing.join(", ")

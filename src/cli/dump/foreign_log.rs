@@ -52,7 +52,7 @@ impl Dump<'_> {
             Ok(None) => return Ok(false),
             Ok(Some(all)) => all,
             Err(error) => {
-                self.report_failure(error)?;
+                self.report_failure(error);
                 return Ok(true);
             }
         };
@@ -73,7 +73,7 @@ impl Dump<'_> {
                 ShellCommand::new(tool).path(path)
             );
             let error = Error::NotOurs { path: path.to_owned(), expected: kind.name(), detail };
-            self.report_failure(error)?;
+            self.report_failure(error);
             return Ok(true);
         }
 
@@ -98,10 +98,10 @@ impl Dump<'_> {
                 if let [only] = journal.engines[..] { Some(only.id()) } else { None };
             match dump_file(self, journal, &all) {
                 Ok(is_intact) => self.count_file(is_intact),
-                Err(CommandError::Engine(error)) => self.report_failure(error)?,
+                Err(CommandError::Engine(error)) => self.report_failure(error),
                 Err(failure) => return Err(failure),
             }
-            self.suggest_recovery()?;
+            self.suggest_recovery();
         }
         Ok(true)
     }
@@ -116,7 +116,6 @@ impl Dump<'_> {
         let gaps = store.and_then(|store| store.gaps_between_logs()).unwrap_or_default();
         for found in &gaps {
             self.add_status(finding::status(found));
-            self.out.flush_stdout()?;
             self.out.error(found);
             self.finding(Some(found))?;
         }

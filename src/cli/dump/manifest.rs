@@ -241,16 +241,14 @@ fn list(args: &ManifestArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
         && !edits.is_found
         && !dump.is_incomplete
     {
-        dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(Some(at)));
     }
     edits.view.end(&mut dump)?;
     let range = &args.select.keys.range;
     if edits.filter.selected == 0 && (range.from.is_some() || range.to.is_some()) {
-        dump.out.flush_stdout()?;
         dump.out.hint("--from and --to select keys; for times, use --since and --until");
     }
-    selection.warn_if_keyspace_is_unknown(dump.out)?;
+    selection.warn_if_keyspace_is_unknown(dump.out);
     dump.end(fields!(..counts: edits.counts, shown: edits.filter.shown()))
 }
 
@@ -286,7 +284,7 @@ fn dump_edits(
             |live| manifests(live, history || args.at.is_some()),
             |dump, file, expect| Ok(edits.is_found || edits.manifest(dump, file, &expect)?),
         )?;
-        edits.warn_if_history_is_too_short(dump.out)?;
+        edits.warn_if_history_is_too_short(dump.out);
         if edits.shows_tree() && args.at.is_none() && live_files::is_dir(&dump.vfs, path) {
             settings(dump, path)?;
         }
@@ -300,7 +298,6 @@ fn settings(dump: &mut Dump<'_>, dir: &Path) -> CliResult<()> {
         Ok(saved) => dump_settings(saved, dump.out),
         Err(error) => {
             dump.add_status(Status::of(&error));
-            dump.out.flush_stdout()?;
             dump.out.error(error);
             Ok(())
         }
@@ -402,16 +399,14 @@ impl<'s> EditDump<'s> {
     }
 
     /// Warns if edits of the selected period may be in manifests that no longer exist.
-    fn warn_if_history_is_too_short(&self, out: &mut Output) -> CliResult<()> {
+    fn warn_if_history_is_too_short(&self, out: &mut Output) {
         let times = self.filter.times;
         if let Some((number @ 2.., time_ms)) = self.oldest
             && times.is_given()
             && times.since.is_none_or(|since| since < time_ms)
         {
-            out.flush_stdout()?;
             out.warn(format_args!("the history begins with edit {number}, at {}", utc(time_ms)));
         }
-        Ok(())
     }
 
     /// A selection shows only edits.

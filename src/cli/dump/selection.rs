@@ -147,15 +147,13 @@ impl Selection {
     }
 
     /// Warns if no store had a keyspace of the selected name.
-    pub(super) fn warn_if_keyspace_is_unknown(&self, out: &mut Output) -> CliResult<()> {
+    pub(super) fn warn_if_keyspace_is_unknown(&self, out: &mut Output) {
         if let Some(name) = &self.keyspace
             && name.parse::<Keyspace>().is_err()
             && !self.is_keyspace_known.get()
         {
-            out.flush_stdout()?;
             out.warn(unknown_keyspace(name));
         }
-        Ok(())
     }
 }
 

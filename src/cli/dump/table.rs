@@ -93,7 +93,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
         Mode::Block(name, hex) => bytes::block(dump, &paths, name, hex),
         Mode::Unverified => super::unverified::tables(dump, &paths),
     }?;
-    selection.warn_if_keyspace_is_unknown(out)?;
+    selection.warn_if_keyspace_is_unknown(out);
     Ok(status)
 }
 
@@ -222,7 +222,6 @@ fn parts(
         let is_empty = is_complete && dump.files == files_before;
         if is_empty && !dump.out.is_json() && !dump.is_foreign_store(path) {
             let message = dump.no_tables_message(path);
-            dump.out.flush_stdout()?;
             dump.out.hint(message);
         }
     }

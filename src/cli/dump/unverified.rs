@@ -71,7 +71,6 @@ fn print(
         UnverifiedItem::Finding(found) => {
             dump.add_status(finding::status(found));
             finding::report(dump.out, found)?;
-            dump.out.flush_stdout()?;
             if found.is_damage() {
                 dump.out.error(found);
             } else {
@@ -123,7 +122,6 @@ fn print_entry(
 }
 
 fn end(mut dump: Dump<'_>, count: u64) -> CliResult {
-    dump.out.flush_stdout()?;
     if count > 0 {
         let entries = plural(count, "unverified entry");
         dump.out.warn(format_args!("printed {entries}; any of these bytes may be wrong"));

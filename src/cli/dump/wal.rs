@@ -194,7 +194,6 @@ fn dump_history(
         if reader.filter.first_unskipped.is_none_or(|first| gap.upto < first) {
             return Ok(None);
         }
-        dump.out.flush_stdout()?;
         dump.out.warn(gap.warning);
     }
     Ok(Some(gap.upto))
@@ -223,14 +222,13 @@ fn end(
     let totals = reader.totals;
     let stats = reader.filter.stats.as_ref();
     reader.view.summary(&mut dump, &Summary { totals, stats, is_live_only, has_key_range })?;
-    reader.filter.warn_if_keyspace_is_unknown(dump.out)?;
+    reader.filter.warn_if_keyspace_is_unknown(dump.out);
 
     if is_live_only
         && (totals.ops == 0 || reader.filter.is_active())
         && !dump.is_incomplete
         && paths.iter().any(|dir| has_retained_logs(dir).unwrap_or(false))
     {
-        dump.out.flush_stdout()?;
         dump.out.hint("the earlier writes were flushed to SSTables; --old shows the retained WALs");
     }
     let shown = reader.filter.shown();

@@ -96,7 +96,6 @@ impl Output {
         let (text, hidden) = table.render(self.stdout_color, self.width());
         self.styled_line(&text)?;
         if !hidden.is_empty() {
-            self.flush_stdout()?;
             self.hint(format_args!("columns hidden to fit the terminal: {}", hidden.join(", ")));
         }
         Ok(())

@@ -1,4 +1,7 @@
 //! Writes hints, warnings and errors to standard error.
+//!
+//! Invariant: a message never overtakes the output before it, because standard output is flushed first.
+//! If that flush fails, the data stays in the buffer, and the command's next flush reports the failure.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -11,9 +14,9 @@ use crate::text::encode::printable;
 const MESSAGE_SIZE_MAX: usize = 4000;
 
 impl Output {
-    /// Writes a hint to standard error, unless `-q`.
+    /// Writes a hint to standard error, unless `-q` is given or the reader of the output has left.
     pub(crate) fn hint(&mut self, text: impl fmt::Display) {
-        if !self.options.quiet {
+        if !self.options.quiet && self.flush_stdout().is_ok() {
             self.write_message("2", "", text);
         }
     }
@@ -37,6 +40,8 @@ impl Output {
 
     /// Writes a message with a single call, so that the messages of parallel jobs do not mix within a line.
     fn write_message(&mut self, style: &str, label: &str, text: impl fmt::Display) {
+        let _ = self.flush_stdout();
+
         let text = shortened(text.to_string());
         // Escape every line feed that is not followed by an indent, so that a file name cannot
         // forge a second message.

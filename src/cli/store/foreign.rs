@@ -107,10 +107,9 @@ pub(crate) fn read_settings(args: &Args, out: &Output) -> CliResult<ReadSettings
 }
 
 /// Warns about values that the user may not expect. They do not change the exit status.
-pub(crate) fn warn_of_values(settings: &ReadSettings, out: &mut Output) -> CliResult<()> {
+pub(crate) fn warn_of_values(settings: &ReadSettings, out: &mut Output) {
     let ValueCounts { with_write_time, with_unknown_ttl, expired, with_odd_operand } =
         *settings.counts.lock();
-    out.flush_stdout()?;
 
     for (count, what) in [
         (
@@ -134,7 +133,6 @@ pub(crate) fn warn_of_values(settings: &ReadSettings, out: &mut Output) -> CliRe
             out.warn(format_args!("read {} {what}", plural(count, "key")));
         }
     }
-    Ok(())
 }
 
 /// Opens the command's store, which must be foreign.
@@ -169,7 +167,6 @@ pub(crate) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult
     let mut status = Status::Done;
     for found in findings.iter().filter(|found| found.is_damage()) {
         let line = finding::line(out, found);
-        out.flush_stdout()?;
         out.error(line);
         status = Status::Damage;
     }
@@ -179,7 +176,6 @@ pub(crate) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult
 /// Warns about keys that the output omits or shows only in part, and returns the resulting exit
 /// status.
 pub(crate) fn warn_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> CliResult {
-    out.flush_stdout()?;
     for (count, what) in [
         (unmerged, "merge operands, which only the application that wrote the store can merge"),
         (wide, "wide columns, where only the unnamed default column is used as the value"),
@@ -254,7 +250,6 @@ impl PairReader {
             }
 
             let line = finding::line(out, &found);
-            out.flush_stdout()?;
             if !affects_status {
                 out.hint(line);
             } else if found.is_damage() {
@@ -446,28 +441,25 @@ impl PairReader {
 
     /// Names the wide columns that a listing has left out. That is no loss, because the other
     /// engine's iterator also returns only the default column.
-    pub(crate) fn hint_at_columns(&mut self, out: &mut Output) -> CliResult<()> {
+    pub(crate) fn hint_at_columns(&mut self, out: &mut Output) {
         let count = std::mem::take(&mut self.left_out.wide);
         if count == 0 {
-            return Ok(());
+            return;
         }
         let names: Vec<_> =
             self.column_names.iter().map(|it| Encoding::Escape.encode(it)).collect();
-        out.flush_stdout()?;
         out.hint(format_args!(
             "the listing leaves out the wide columns of {} (such as {}); find --values shows them",
             plural(count, "key"),
             names.join(", ")
         ));
-        Ok(())
     }
 
     /// Warns if corruption or omitted keys make the output incomplete, and returns the resulting
     /// exit status.
     pub(crate) fn end(self, out: &mut Output) -> CliResult {
-        warn_of_values(&self.store.settings, out)?;
+        warn_of_values(&self.store.settings, out);
         if self.reported.iter().any(|found| found.is_damage() && !found.is_bit_corrected()) {
-            out.flush_stdout()?;
             out.warn("the output has the newest surviving data: keys may be missing, have older values, or reappear after being deleted");
         }
         let status = warn_left_out(self.left_out, out)?;

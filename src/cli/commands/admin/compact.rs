@@ -58,7 +58,6 @@ pub(in crate::cli::commands) fn compact(
     let dir = args.store.dir()?;
     let names_before = OsVfs.list(dir).unwrap_or_default();
     let Compacted { has_ended_undo } = compact_scope(args, &scope, compression, out)?;
-    out.flush_stdout()?;
 
     let erases_history = !is_partial && !keep_history;
     let erased =

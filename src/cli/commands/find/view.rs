@@ -116,7 +116,6 @@ impl FindView {
             print_wrapped(out, DIM, "A + means that the version was written then or later.")?;
         }
         if self.table.is_shortened {
-            out.flush_stdout()?;
             out.hint("some details do not fit; --physical shows them all");
         }
         Ok(())

@@ -94,7 +94,6 @@ impl RepairView {
             self.missing.print(out, "Missing keys")?,
             self.older.print(out, "Keys with an older value")?,
         ];
-        out.flush_stdout()?;
         if is_whole.contains(&false) {
             let how = if options.with.is_some() { "into a new directory" } else { "without -o" };
             out.hint(format_args!(

@@ -129,7 +129,6 @@ impl Guide<'_> {
     /// pauses.
     fn pause(&mut self) -> CliResult<()> {
         if self.keyboard.is_some() {
-            self.out.flush_stdout()?;
             self.out.hint("  [press Enter to continue]");
         }
         let mut byte = [0];

@@ -184,7 +184,6 @@ impl<'a> FaultSearch<'a> {
         print_forgiven(forgiven, out)?;
         print_untried(counts, out)?;
         if self.reruns.is_check_blind && counts.violations == 0 {
-            out.flush_stdout()?;
             out.warn(BLIND_CHECK);
         }
 
@@ -198,7 +197,6 @@ impl<'a> FaultSearch<'a> {
                 if !is_complete {
                     out.line(MORE_CAUSES)?;
                 }
-                out.flush_stdout()?;
                 out.error(format_args!("{} {condition}", plural(count as u64, "failure")));
                 Ok(Status::Violated)
             }

@@ -162,7 +162,6 @@ impl Report<'_> {
         }
         print_limits(unchecked, unchecked_other, out)?;
         if search.is_check_blind {
-            out.flush_stdout()?;
             out.warn(crate::cli::crash::BLIND_CHECK);
         }
 
@@ -181,7 +180,6 @@ impl Report<'_> {
         } else if unchecked > 0 {
             out.line(MORE_CAUSES)?;
         }
-        out.flush_stdout()?;
         out.error(count_by_kind(&violations));
         Ok(Status::Violated)
     }

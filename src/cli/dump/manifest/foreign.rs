@@ -49,7 +49,6 @@ pub(super) fn dump(
     let ForeignManifestDump { version, mut totals, .. } = manifest;
 
     if at.is_some_and(|at| at != version.edits || at == 0) {
-        dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(at));
     }
     let is_complete = journal.engines.iter().any(|it| version.state.is_complete(*it));

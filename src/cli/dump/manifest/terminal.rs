@@ -122,7 +122,8 @@ impl ManifestView for TerminalView {
         };
         dump.out.line("")?;
         print_wrapped(dump.out, color, &format!("{edits}, {verdict}"))?;
-        dump.report_corrupt_file(path, damaged)
+        dump.report_corrupt_file(path, damaged);
+        Ok(())
     }
 
     /// Ends the view with a hint, if anything was shortened or summarized.
@@ -132,7 +133,6 @@ impl ManifestView for TerminalView {
             (false, true) => "some files are only counted; --physical names every file",
             (false, false) => return Ok(()),
         };
-        dump.out.flush_stdout()?;
         dump.out.hint(hint);
         Ok(())
     }

@@ -53,7 +53,7 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf], hex: Option<HexLayou
             /* with_entries */ false,
             &mut |item| dump.finding(item.finding()),
         )?;
-        dump.report_corrupt_file(file.path(), totals.damaged)?;
+        dump.report_corrupt_file(file.path(), totals.damaged);
         Ok(is_intact && totals.damaged == 0)
     })?;
     dump.end(fields!(regions, unexplained_bytes: unexplained))

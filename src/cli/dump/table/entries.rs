@@ -170,7 +170,7 @@ impl<'s> EntryList<'s> {
         self.table.flush(dump.out)?;
         let damaged = totals?.damaged;
         self.damaged += damaged;
-        dump.report_corrupt_file(file.path(), damaged)?;
+        dump.report_corrupt_file(file.path(), damaged);
         Ok(damaged == 0)
     }
 
@@ -194,7 +194,6 @@ impl<'s> EntryList<'s> {
         print_wrapped(dump.out, color, &text)?;
 
         if self.table.is_shortened {
-            dump.out.flush_stdout()?;
             dump.out.hint("some rows are shortened to fit; --physical shows them in full");
         }
         Ok(())

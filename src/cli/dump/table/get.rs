@@ -98,7 +98,6 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
     )?;
 
     if all.versions == 0 && !dump.is_incomplete {
-        dump.out.flush_stdout()?;
         dump.out.hint("no SSTable has the key in this keyspace; --keyspace selects another, and `beach find` also searches the WAL files");
     }
     Ok(all)

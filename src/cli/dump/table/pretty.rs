@@ -60,7 +60,6 @@ pub(super) fn dump(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
         }
     }
 
-    dump.out.flush_stdout()?;
     if let Some(path) = &view.first_row {
         let command = ShellCommand::new("beach-sstDump").path(path);
         dump.out.hint(format_args!("--entries lists the entries; for one SSTable, run: {command}"));
@@ -105,7 +104,7 @@ impl View {
                 return EntryList::new(dump.out, EntryFilter::new(&all)).entries(dump, file);
             }
             self.print_entries(dump.out, &mut summary)?;
-            dump.report_corrupt_file(path, summary.totals.damaged)?;
+            dump.report_corrupt_file(path, summary.totals.damaged);
             Ok(summary.totals.damaged == 0)
         })
     }
@@ -148,7 +147,8 @@ impl View {
             self.separate(dump.out)?;
             print_wrapped(dump.out, PLAIN, &text)?;
         }
-        dump.report_corrupt_file(dir, totals.damaged)
+        dump.report_corrupt_file(dir, totals.damaged);
+        Ok(())
     }
 
     /// Looks up the keyspace names for a store or an SSTable, unless the output has them already.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use super::keyspace_names::KeyspaceNames;
 use super::operation::Operation;
 use super::stats::OpStats;
+use crate::cli::Output;
 use crate::cli::args::{LogWindow, OpKind};
 use crate::cli::dump::selection::Selection;
-use crate::cli::{CliResult, Output};
 use crate::inspect::Period;
 use crate::inspect::foreign::journal::ForeignState;
 use crate::inspect::foreign::resolve::{Resolved, ResolvedItem};
@@ -129,10 +129,10 @@ impl RecordFilter {
     }
 
     /// Warns if no file had the selected keyspace.
-    pub(super) fn warn_if_keyspace_is_unknown(&mut self, out: &mut Output) -> CliResult<()> {
+    pub(super) fn warn_if_keyspace_is_unknown(&mut self, out: &mut Output) {
         // A WAL without operations has not looked the name up yet.
         self.criteria.selection.keys(|name| self.names.number_of(name));
-        self.criteria.selection.warn_if_keyspace_is_unknown(out)
+        self.criteria.selection.warn_if_keyspace_is_unknown(out);
     }
 
     pub(super) fn begin_file(&mut self, path: &Path) {

@@ -155,7 +155,7 @@ impl ForeignLogDump<'_> {
         }
 
         resolver.batch(batch, &mut |item| {
-            self.observe(dump.out, &item);
+            self.observe(dump.out, &item)?;
             let decision = self.reader.filter.takes_foreign(&item, self.state);
             if decision.is_shown {
                 announce(dump, self.reader)?;
@@ -166,7 +166,7 @@ impl ForeignLogDump<'_> {
     }
 
     /// Counts an item's sequence numbers, and warns once if they are uncertain.
-    fn observe(&mut self, out: &mut Output, item: &ResolvedItem<'_>) {
+    fn observe(&mut self, out: &mut Output, item: &ResolvedItem<'_>) -> CliResult<()> {
         if let Some((first, last)) = item.seqnos {
             self.totals.first_seqno.get_or_insert(first);
             self.totals.last_seqno = Some(last);
@@ -175,8 +175,10 @@ impl ForeignLogDump<'_> {
             && !self.has_warned
         {
             self.has_warned = true;
+            self.reader.view.flush(out)?;
             out.warn("transactions in this WAL write before they commit, so sequence numbers within batches are uncertain");
         }
+        Ok(())
     }
 
     fn item(&mut self, dump: &mut Dump<'_>, item: &ResolvedItem<'_>) -> CliResult<()> {

@@ -122,7 +122,6 @@ impl Output {
         }
 
         for warning in warnings {
-            self.flush_stdout()?;
             self.warn(warning);
             status = status.combine(Status::Losses);
         }

@@ -167,7 +167,8 @@ impl WalView for JsonView {
         totals: &LogTotals,
         _: &LogEnd,
     ) -> CliResult<()> {
-        dump.report_corrupt_file(path, totals.damaged)
+        dump.report_corrupt_file(path, totals.damaged);
+        Ok(())
     }
 }
 

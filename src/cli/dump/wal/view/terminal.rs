@@ -167,7 +167,6 @@ impl WalView for TerminalView {
         self.table.flush(out)?;
         if self.table.is_shortened && !self.has_hinted {
             self.has_hinted = true;
-            out.flush_stdout()?;
             out.hint("some rows are shortened to fit; --ops shows every operation in full");
         }
         Ok(())
@@ -185,7 +184,8 @@ impl WalView for TerminalView {
             self.notices.extend(unclosed_notice(end));
         }
         self.table.flush(dump.out)?;
-        dump.report_corrupt_file(path, totals.damaged)
+        dump.report_corrupt_file(path, totals.damaged);
+        Ok(())
     }
 
     /// Prints the statistics, if any, and the summary line.
