@@ -57,13 +57,32 @@ pub(crate) fn damage(found: Option<&Finding>) -> Option<impl Serialize + use<>> 
 
 /// Formats a finding as one line, for people and `grep`: `BT005 damage L1
 /// db/000013.sst@0x1271+4096: … ["a" .. "c"]; run: …`.
-pub(crate) fn line(out: &Output, found: &Finding) -> String {
+fn line(out: &Output, found: &Finding) -> String {
+    line_with(out, found, &found.severity().to_string(), &found.detail())
+}
+
+/// Like [`line`], for a message or a terminal view, which say "corrupt" and not "damaged".
+pub(crate) fn message(out: &Output, found: &Finding) -> String {
+    let label = if found.is_damage() { "corruption" } else { "notice" };
+    line_with(out, found, label, &reworded(&found.detail()))
+}
+
+/// Rewords the few phrases of the library that say "damaged". Piped text and JSON keep them, because
+/// scripts may match them.
+pub(crate) fn reworded(text: &str) -> String {
+    text.replace("of the damaged WAL", "of the corrupt WAL")
+        .replace("in the damaged log", "in the corrupt WAL")
+        .replace("file are damaged", "file are corrupt")
+        .replace("after damage", "after corruption")
+}
+
+fn line_with(out: &Output, found: &Finding, label: &str, detail: &str) -> String {
     out.note_finding(found);
-    let mut line = format!("{} {} ", found.code, found.severity());
+    let mut line = format!("{} {label} ", found.code);
     if let Some(level) = found.level {
         line += &format!("{level} ");
     }
-    line += &format!("{}: {}", place(&found.path, found.offset, found.size), found.detail());
+    line += &format!("{}: {detail}", place(&found.path, found.offset, found.size));
     if let Some((first, last)) = &found.keys {
         line += &format!(" [\"{}\" .. \"{}\"]", out.data.key(first), out.data.key(last));
     }
@@ -95,10 +114,11 @@ pub(crate) fn missing(sides: (Option<SeqNo>, Option<SeqNo>), ops: Option<u64>) -
 /// Prints a finding on standard output.
 pub(crate) fn print(out: &mut Output, found: &Finding) -> CliResult<()> {
     report(out, found)?;
-    let line = line(out, found);
-    let head = format!("{} {}", found.code, found.severity());
-    let color = if found.is_damage() { RED } else { YELLOW };
-    out.colored_line(color, &head, &line[head.len()..])
+    let line = if out.is_terminal() { message(out, found) } else { line(out, found) };
+    // The code and the label are the first two words.
+    let head_size = line.match_indices(' ').nth(1).map_or(0, |(index, _)| index);
+    let (head, rest) = line.split_at(head_size);
+    out.colored_line(if found.is_damage() { RED } else { YELLOW }, head, rest)
 }
 
 /// The exit status that a finding leads to.

@@ -259,7 +259,8 @@ fn print_conclusion(
     }
     let dir = plan.dir.display();
     if !plan.is_needed() {
-        return out.line(format_args!("{dir} is not damaged; there is nothing to do"));
+        let word = if keys.view.is_some() { "corrupt" } else { "damaged" };
+        return out.line(format_args!("{dir} is not {word}; there is nothing to do"));
     }
 
     if plan.may_revive_unlisted_keys() {

@@ -8,7 +8,7 @@ use crate::inspect::frames::Hole;
 /// Formats a finding for the physical view, as in `DAMAGED BW002: checksum mismatch`.
 pub(super) fn verdict(found: &Finding) -> String {
     let label = if found.is_damage() { "DAMAGED" } else { "notice" };
-    sentence(label, found, "")
+    sentence(label, found, "", &found.detail())
 }
 
 /// Names the operations that an unreadable region has lost, if they are known.
@@ -63,10 +63,13 @@ impl FindingText {
     ) -> FindingText {
         out.note_finding(found);
         let (color, label) = if found.is_damage() { (RED, corruption) } else { (YELLOW, notice) };
-        FindingText { color, text: sentence(label, found, place) }
+        FindingText {
+            color,
+            text: sentence(label, found, place, &finding::reworded(&found.detail())),
+        }
     }
 }
 
-fn sentence(label: &str, found: &Finding, place: &str) -> String {
-    format!("{label} {}{place}: {}", found.code, found.detail())
+fn sentence(label: &str, found: &Finding, place: &str, detail: &str) -> String {
+    format!("{label} {}{place}: {detail}", found.code)
 }

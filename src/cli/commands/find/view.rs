@@ -76,7 +76,7 @@ impl FindView {
             notes.push("merge operand".to_owned());
         }
         if matches!(status_word, "dead" | "hidden") {
-            notes.push(state.to_string());
+            notes.push(crate::cli::finding::reworded(&state.to_string()));
         }
         if let Some(Removal { seqno, is_range_delete: true }) = removal {
             let mut note = format!("deleted by range delete #{seqno}");
