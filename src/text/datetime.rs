@@ -19,18 +19,45 @@ pub(crate) const FORMS: &str = "5m or 2h (ago), 14:30 (the latest, local time), 
 /// only these.
 const ZONED_FORMS: &str = "5m or 2h (ago), 2026-03-01T14:30:05+01:00, or @1772371805";
 
-/// Parses a point in time, and returns it in milliseconds since 1970.
-pub(crate) fn parse(text: &str) -> Result<u64, String> {
+/// A point in time that a user has typed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct GivenTime {
+    /// The time in milliseconds since 1970. A clock time means its latest occurrence up to now.
+    pub(crate) ms: u64,
+    /// For a clock time without a date, its occurrence on the following day.
+    pub(crate) next_day_ms: Option<u64>,
+    /// Whether this is a clock time that has not come yet today.
+    pub(crate) is_yesterday: bool,
+}
+
+pub(crate) fn parse(text: &str) -> Result<GivenTime, String> {
     // `find` marks the start of a longer period with a `+`.
     let text = text.trim().trim_end_matches('+');
     let now = DateTime::from_timestamp_millis(ThreadRuntime::default().now_ms().cast_signed());
-    let time_ms = parse_at(text, now.unwrap_or_default().with_timezone(&Local));
-    let time_ms = time_ms.and_then(|ms| u64::try_from(ms).ok());
+    let time = parse_given(text, now.unwrap_or_default().with_timezone(&Local));
     let forms = if cfg!(target_family = "wasm") { ZONED_FORMS } else { FORMS };
-    time_ms.ok_or_else(|| format!("expected a time in 1970 or later, such as {forms}"))
+    time.ok_or_else(|| format!("expected a time in 1970 or later, such as {forms}"))
 }
 
-fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
+fn parse_given(text: &str, now: DateTime<Local>) -> Option<GivenTime> {
+    let on = |day| u64::try_from(parse_at(text, now, day)?).ok();
+    let ms = on(ClockDay::Latest)?;
+    // Only the result for a clock time depends on the day.
+    let next_day_ms = on(ClockDay::Following).filter(|next_ms| *next_ms != ms);
+    Some(GivenTime { ms, next_day_ms, is_yesterday: on(ClockDay::Today) != Some(ms) })
+}
+
+/// The day on which a clock time without a date lies.
+#[derive(Clone, Copy)]
+enum ClockDay {
+    Today,
+    /// The day of its latest occurrence up to now.
+    Latest,
+    /// The day after that one.
+    Following,
+}
+
+fn parse_at(text: &str, now: DateTime<Local>, day: ClockDay) -> Option<i64> {
     let ms = |text| i64::try_from(super::parse_duration(text).ok()?.as_millis()).ok();
     if let Some(seconds) = text.strip_prefix('@') {
         return ms(seconds);
@@ -45,7 +72,8 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
         return Some(time.timestamp_millis());
     }
     if let Some((rest, offset)) = split_zone(text) {
-        let time = parse_without_zone(rest.trim_end(), now.with_timezone(&offset).naive_local())?;
+        let time =
+            parse_without_zone(rest.trim_end(), now.with_timezone(&offset).naive_local(), day)?;
         return Some(time.and_local_timezone(offset).single()?.timestamp_millis());
     }
     if cfg!(target_family = "wasm") {
@@ -53,7 +81,7 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
     }
 
     // If a local time occurs twice because daylight saving time ends, use the first occurrence.
-    let local = parse_without_zone(text, now.naive_local())?;
+    let local = parse_without_zone(text, now.naive_local(), day)?;
     // chrono orders the two by their offsets, so `earliest` alone may give the later one.
     let occurrences = local.and_local_timezone(Local);
     Some(occurrences.earliest()?.min(occurrences.latest()?).timestamp_millis())
@@ -74,10 +102,16 @@ fn split_zone(text: &str) -> Option<(&str, FixedOffset)> {
     (-12 * 3600..=14 * 3600).contains(&offset.local_minus_utc()).then_some((rest, offset))
 }
 
-/// Parses a date, a time of day, or both. A time of day alone is its latest occurrence up to `now`.
-fn parse_without_zone(text: &str, now: NaiveDateTime) -> Option<NaiveDateTime> {
+/// Parses a date, a clock time, or both.
+fn parse_without_zone(text: &str, now: NaiveDateTime, day: ClockDay) -> Option<NaiveDateTime> {
     if let Ok(time) = text.parse::<NaiveTime>() {
-        return Some(now.date().and_time(time) - TimeDelta::days((time > now.time()).into()));
+        let latest = if time > now.time() { -1 } else { 0 };
+        let days = match day {
+            ClockDay::Today => 0,
+            ClockDay::Latest => latest,
+            ClockDay::Following => latest + 1,
+        };
+        return Some(now.date().and_time(time) + TimeDelta::days(days));
     }
     let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
     Some(NaiveDateTime::new(day.parse::<NaiveDate>().ok()?, time.parse().ok()?))
@@ -152,7 +186,9 @@ mod tests {
     #[test]
     fn relative_local_and_zoned_times_are_parsed() {
         let now = Local.with_ymd_and_hms(2026, 1, 14, 12, 0, 0).unwrap();
-        let ago = |text| parse_at(text, now).map(|ms| (now.timestamp_millis() - ms) / 60_000);
+        let ago = |text| {
+            parse_at(text, now, ClockDay::Latest).map(|ms| (now.timestamp_millis() - ms) / 60_000)
+        };
         let texts = [
             "5m",
             "1.5h",
@@ -165,13 +201,17 @@ mod tests {
         assert_eq!(texts.map(ago), [5, 90, 2, 1439, 720, 1500, 60].map(Some));
 
         for text in ["2026-03-01T13:30:05Z", "2026-03-01 14:30:05+01:00", "@1772371805"] {
-            assert_eq!(parse(text), Ok(1_772_371_805_000), "{text}");
+            assert_eq!(parse(text).map(|it| it.ms), Ok(1_772_371_805_000), "{text}");
         }
 
         let noon = "2026-03-01T12:00:00Z".parse::<DateTime<Local>>().unwrap();
         for text in ["16:00Z", "16:00 UTC", "2026-02-28 16:00Z", "01:00+09:00", "11:00:00-05:00"] {
             let expected = noon - TimeDelta::hours(20);
-            assert_eq!(parse_at(text, noon), Some(expected.timestamp_millis()), "{text}");
+            assert_eq!(
+                parse_at(text, noon, ClockDay::Latest),
+                Some(expected.timestamp_millis()),
+                "{text}"
+            );
         }
 
         for wrong in

@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 
-use crate::text::datetime;
+use crate::cli::Output;
+use crate::text::datetime::{self, GivenTime};
 
 /// A range of keys.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -37,7 +38,7 @@ impl KeyFilterArgs {
     }
 }
 
-/// A period, in milliseconds since 1970. Both bounds are inclusive.
+/// A period. Both bounds are inclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct TimeArgs {
     /// Show only changes since this time: 5m (ago), 14:30, '2026-03-01 14:30' (local time),
@@ -45,10 +46,12 @@ pub(crate) struct TimeArgs {
     ///
     /// If the files do not go back far enough, a warning shows where they begin.
     #[arg(long, value_name = "TIME", value_parser = datetime::parse)]
-    pub since: Option<u64>,
+    since: Option<GivenTime>,
     /// Show only changes up to this time, including the whole of that second
-    #[arg(long, value_name = "TIME", value_parser = parse_end_of_second)]
-    pub until: Option<u64>,
+    ///
+    /// A clock time means its latest occurrence, or the following day if that would come before --since.
+    #[arg(long, value_name = "TIME", value_parser = datetime::parse)]
+    until: Option<GivenTime>,
 }
 
 impl TimeArgs {
@@ -56,12 +59,51 @@ impl TimeArgs {
         self != TimeArgs::default()
     }
 
+    pub(crate) fn since_ms(self) -> Option<u64> {
+        self.since.map(|since| since.ms)
+    }
+
+    pub(crate) fn until_ms(self) -> Option<u64> {
+        self.end().map(|until| end_of_second(until.ms))
+    }
+
+    /// Returns `--until`. A clock time that would come before `--since` means the following day.
+    fn end(self) -> Option<GivenTime> {
+        let until = self.until?;
+        let is_early = self.since_ms().is_some_and(|since| end_of_second(until.ms) < since);
+        match until.next_day_ms {
+            Some(ms) if is_early => Some(GivenTime { ms, next_day_ms: None, is_yesterday: false }),
+            _ => Some(until),
+        }
+    }
+
     pub(crate) fn contains(self, time_ms: u64) -> bool {
-        self.since.is_none_or(|since| since <= time_ms)
-            && self.until.is_none_or(|until| time_ms <= until)
+        self.since_ms().is_none_or(|since| since <= time_ms)
+            && self.until_ms().is_none_or(|until| time_ms <= until)
+    }
+
+    /// Gives the date of a clock time that means yesterday, and warns of an empty period.
+    pub(crate) fn explain(self, out: &mut Output) {
+        for (option, time) in [("--since", self.since), ("--until", self.end())] {
+            if let Some(time) = time
+                && time.is_yesterday
+            {
+                let date = datetime::format_with_zone(time.ms);
+                out.hint(format_args!("{option} means yesterday, {date}"));
+            }
+        }
+        if let Some(since) = self.since_ms()
+            && let Some(until) = self.until_ms()
+            && until < since
+        {
+            let [since, until] = [since, until].map(datetime::format_with_zone);
+            out.warn(format_args!(
+                "the period is empty, because it ends at {until} and starts at {since}"
+            ));
+        }
     }
 }
 
-fn parse_end_of_second(text: &str) -> Result<u64, String> {
-    Ok(datetime::parse(text)? / 1000 * 1000 + 999)
+fn end_of_second(time_ms: u64) -> u64 {
+    time_ms / 1000 * 1000 + 999
 }

@@ -334,7 +334,7 @@ pub(crate) struct RewindArgs {
     /// Rewind to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time),
     /// 2026-03-01T13:30:05Z
     #[arg(long = "to-time", visible_alias = "to", value_name = "TIME", group = "moment")]
-    #[arg(value_parser = datetime::parse)]
+    #[arg(value_parser = |text: &str| datetime::parse(text).map(|time| time.ms))]
     pub to: Option<u64>,
     /// Rewind to just after sequence number N; to undo a write, subtract 1 from the number that
     /// `beach find` shows for it

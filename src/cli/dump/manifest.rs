@@ -223,6 +223,7 @@ fn list(args: &ManifestArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
             foreign_log::reject_foreign(path, "selecting by time")?;
         }
     }
+    args.times.explain(out);
 
     out.select_view(args.view);
     let view = view::choose(args.view.is_pretty(out).then(TerminalView::default), out);
@@ -403,7 +404,7 @@ impl<'s> EditDump<'s> {
         let times = self.filter.times;
         if let Some((number @ 2.., time_ms)) = self.oldest
             && times.is_given()
-            && times.since.is_none_or(|since| since < time_ms)
+            && times.since_ms().is_none_or(|since| since < time_ms)
         {
             out.warn(format_args!("the history begins with edit {number}, at {}", utc(time_ms)));
         }

@@ -242,6 +242,7 @@ impl WalArgs {
 
     fn filter(&self, out: &mut Output) -> CliResult<RecordFilter> {
         let selection = self.select.selection(&self.common, out)?.with_kinds(&self.op);
+        self.window.times.explain(out);
         let stats = self.stats.then(|| OpStats::new(selection.prefix_size));
         let has_window = self.window != LogWindow::default() || self.tail;
         let selects_ops =

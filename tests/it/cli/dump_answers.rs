@@ -30,3 +30,23 @@ fn messages_and_terminals_say_corrupt_and_pipes_keep_their_words() {
         assert!(shown.contains("corrupt") && !shown.contains("damage"), "{line}: {shown}");
     }
 }
+
+/// In the chosen time zone, it is now between noon and one o'clock, or just after.
+#[test]
+fn a_clock_time_of_until_follows_since_and_yesterday_gets_a_hint() {
+    let place = prepared("beach put apple 1; beach flush");
+    let at_noon = "hour=$(date -u +%H); export TZ=ZONE$((${hour#0} - 12))";
+    for (program, word) in [("beach-walDump", "apple"), ("beach-manifest", "flush")] {
+        let dump = |period| shell(&place, &format!("{at_noon}; {program} {period}")).expect(0);
+
+        assert!(dump("--since 11:00 --until 15:00").quietly().text().contains(word));
+        assert!(
+            dump("--since 20:00").stderr_has("--since means yesterday, ").text().contains(word)
+        );
+        assert!(
+            !dump("--until 15:00").stderr_has("--until means yesterday, ").text().contains(word)
+        );
+        assert!(!dump("--since 20:00 --until 22:00").text().contains(word));
+        dump("--since 1m --until 5m").stderr_has("warning: the period is empty");
+    }
+}

@@ -185,7 +185,7 @@ impl RecordFilter {
             }
             _ => self
                 .is_in_window
-                .unwrap_or(window.from_seq.is_none() && window.times.since.is_none()),
+                .unwrap_or(window.from_seq.is_none() && window.times.since_ms().is_none()),
         };
         if is_in_window && !self.selects_ops() { Shown::Yes } else { Shown::No }
     }

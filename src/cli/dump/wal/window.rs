@@ -34,8 +34,11 @@ impl LogWindow {
     /// without a write time are treated as older than all operations with one.
     pub(super) fn overlaps(&self, first: SeqNo, last: SeqNo, written: Option<Period>) -> bool {
         self.overlaps_seqnos(first, last)
-            && self.times.since.is_none_or(|since| written.is_some_and(|it| it.to_ms >= since))
-            && self.times.until.is_none_or(|until| written.is_none_or(|it| it.from_ms <= until))
+            && self.times.since_ms().is_none_or(|since| written.is_some_and(|it| it.to_ms >= since))
+            && self
+                .times
+                .until_ms()
+                .is_none_or(|until| written.is_none_or(|it| it.from_ms <= until))
     }
 
     pub(super) fn overlaps_seqnos(&self, first: SeqNo, last: SeqNo) -> bool {
@@ -100,7 +103,7 @@ impl LogWindow {
     /// Warns about writes without a time, and prints hints that help to choose a time.
     fn report_times(&self, history: &LogHistory, out: &mut Output) {
         let LogHistory { timeline, logs } = history;
-        let Some(since) = self.times.since else { return };
+        let Some(since) = self.times.since_ms() else { return };
         let ends =
             || logs.iter().rev().filter_map(|it| Some((&it.log, *it.seqnos.as_ref()?.end())));
         let earlier = timeline.last_at(since.saturating_sub(1)).0;
@@ -135,8 +138,8 @@ impl LogWindow {
         in_tables: SeqNo,
     ) -> Option<SeqNo> {
         let since =
-            self.times.since.map(|since| timeline.last_at(since.saturating_sub(1)).0.plus(1));
-        let until = self.times.until.map(|until| timeline.last_at(until).1);
+            self.times.since_ms().map(|since| timeline.last_at(since.saturating_sub(1)).0.plus(1));
+        let until = self.times.until_ms().map(|until| timeline.last_at(until).1);
         let first = SeqNo(self.from_seq.unwrap_or(0).max(1)).max(since.unwrap_or_default());
         let mut last =
             in_tables.min(until.unwrap_or(SeqNo::MAX)).min(SeqNo(self.to_seq.unwrap_or(u64::MAX)));
