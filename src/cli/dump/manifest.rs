@@ -113,7 +113,11 @@ fn lsm(mut dump: Dump<'_>, target: &Path, at: Option<u64>, is_pretty: bool) -> C
         /* with_old */ false,
         |dump, manifest, _| foreign::dump(dump, manifest, /* with_edits */ false, &mut edits),
     )?;
-    if is_foreign { dump.end(edits.counts) } else { tree::lsm(&mut dump, target, at, is_pretty) }
+    if !is_foreign {
+        return tree::lsm(&mut dump, target, at, is_pretty);
+    }
+    edits.view.summary(&mut dump, &count_text(None, edits.counts.edits))?;
+    dump.end(edits.counts)
 }
 
 /// Opens the history of a store or of one manifest.
@@ -244,7 +248,8 @@ fn list(args: &ManifestArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
     {
         return Err(tree::no_such_edit(Some(at)));
     }
-    edits.view.end(&mut dump)?;
+    edits.view.summary(&mut dump, &count_text(edits.filter.shown(), edits.counts.edits))?;
+    edits.view.hint_if_abridged(dump.out);
     let range = &args.select.keys.range;
     if edits.filter.selected == 0 && (range.from.is_some() || range.to.is_some()) {
         dump.out.hint("--from and --to select keys; for times, use --since and --until");
@@ -422,8 +427,7 @@ impl<'s> EditDump<'s> {
         path: &Path,
         file: EditCounts,
     ) -> CliResult<bool> {
-        let selected = self.filter.shown_in_file().map_or(String::new(), |it| format!("{it} of "));
-        let edits = format!("{selected}{}", plural(file.edits, "edit"));
+        let edits = count_text(self.filter.shown_in_file(), file.edits);
         self.view.end_of_file(dump, path, &edits, file.damaged)?;
 
         self.counts.edits += file.edits;
@@ -431,4 +435,10 @@ impl<'s> EditDump<'s> {
         self.counts.damaged += file.damaged;
         Ok(file.damaged == 0)
     }
+}
+
+/// Counts edits in words, as in `3 of 272 edits`. `shown` is `None` if there is no selection.
+fn count_text(shown: Option<u64>, total: u64) -> String {
+    let shown = shown.map_or(String::new(), |count| format!("{count} of "));
+    format!("{shown}{}", plural(total, "edit"))
 }

@@ -1,6 +1,6 @@
 //! The dump programs give true answers, and their messages lead somewhere.
 
-use super::bad_day::{prepared, shell};
+use super::bad_day::{age, prepared, shell};
 use super::terminal;
 use crate::support::process::Command;
 
@@ -49,4 +49,23 @@ fn a_clock_time_of_until_follows_since_and_yesterday_gets_a_hint() {
         assert!(!dump("--since 20:00 --until 22:00").text().contains(word));
         dump("--since 1m --until 5m").stderr_has("warning: the period is empty");
     }
+}
+
+#[test]
+fn the_manifest_view_names_only_the_files_that_it_shows_and_ends_with_one_summary() {
+    let place = prepared("beach put a 1");
+    age(&place.path("s"), 10, 1000);
+    let last_edit = |status| shell(&place, "beach-manifest --pretty --last 1").expect(status);
+    let ran = last_edit(0);
+    let lines: Vec<&str> = ran.text().lines().collect();
+    assert_eq!(lines.len(), 6, "{lines:#?}");
+    assert!(lines[5].starts_with("1 of ") && lines[5].ends_with(" manifests, no corruption"));
+
+    shell(&place, "printf sand | dd of=s/MANIFEST-000002 bs=1 seek=300 conv=notrunc").expect(0);
+    let ran = last_edit(3).stderr_has("s/MANIFEST-000002 has 1 corrupt place");
+    assert_eq!(ran.text().matches(": manifest of BeachDB").count(), 2, "{}", ran.text());
+    assert!(ran.text().ends_with(" manifests, 1 corrupt place\n"), "{}", ran.text());
+
+    let ran = shell(&place, "rm s/MANIFEST-000002 s/CURRENT; beach-manifest --pretty").expect(3);
+    assert!(ran.text().ends_with(", corruption elsewhere in the store\n"), "{}", ran.text());
 }

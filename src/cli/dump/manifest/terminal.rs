@@ -3,7 +3,7 @@
 mod files;
 mod tree;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::tree::StoreVersion;
 use super::view::{ForeignEditReport, ForeignVersion, ManifestView};
@@ -12,7 +12,7 @@ use crate::cli::dump::foreign_log::engines;
 use crate::cli::dump::view::FrameView;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED};
 use crate::cli::view::{Rows, Width, keyspace_names, print_wrapped};
-use crate::cli::{CliResult, Dump, Output, plural, size};
+use crate::cli::{CliResult, Dump, Output, Status, plural, size};
 use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::manifest::ManifestEdit;
@@ -30,9 +30,19 @@ struct EngineCell<'a> {
     text: &'a str,
 }
 
+struct Title {
+    text: String,
+    is_foreign: bool,
+}
+
 /// The state of the terminal view over all manifests of a dump.
 #[derive(Default)]
 pub(super) struct TerminalView {
+    /// The title of the current manifest, until its first row, finding or tree is printed.
+    title: Option<Title>,
+    has_title: bool,
+    /// The manifests that have corruption, each with its number of corrupt places.
+    corrupt_files: Vec<(PathBuf, u64)>,
     /// The table of the current manifest's edits, once its headings are printed.
     rows: Option<Rows>,
     /// The width of each of the two columns of files.
@@ -52,25 +62,22 @@ impl FrameView for TerminalView {
     }
 
     fn header(&mut self, dump: &mut Dump<'_>, header: &FileHeader) -> CliResult<()> {
-        self.title(dump.out, &header.path, "BeachDB", header.size)?;
+        self.begin_file(&header.path, None, header.size);
         self.finding(dump.out, header.damage.as_ref())
     }
 
     fn foreign_header(
         &mut self,
-        dump: &mut Dump<'_>,
+        _: &mut Dump<'_>,
         journal: &ForeignJournal,
         size: u64,
     ) -> CliResult<()> {
-        self.title(dump.out, journal.file.path(), &engines(journal), size)?;
-        print_wrapped(
-            dump.out,
-            DIM,
-            "This format does not record the time or the cause of an edit.",
-        )
+        self.begin_file(journal.file.path(), Some(&engines(journal)), size);
+        Ok(())
     }
 
     fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
+        self.print_title(dump.out)?;
         let FindingText { color, text } = FindingText::of_manifest_hole(dump.out, hole);
         print_wrapped(dump.out, color, &text)
     }
@@ -102,39 +109,66 @@ impl ManifestView for TerminalView {
     }
 
     fn version(&mut self, dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
+        self.print_title(dump.out)?;
         self.tree(dump.out, version)
     }
 
     fn foreign_version(&mut self, dump: &mut Dump<'_>, version: &ForeignVersion) -> CliResult<()> {
+        self.print_title(dump.out)?;
         self.foreign_tree(dump.out, version)
     }
 
     fn end_of_file(
         &mut self,
-        dump: &mut Dump<'_>,
+        _: &mut Dump<'_>,
         path: &Path,
-        edits: &str,
+        _: &str,
         damaged: u64,
     ) -> CliResult<()> {
-        let (color, verdict) = match damaged {
-            0 => (PLAIN, "no corruption".to_owned()),
-            count => (RED, plural(count, "corrupt place")),
-        };
-        dump.out.line("")?;
-        print_wrapped(dump.out, color, &format!("{edits}, {verdict}"))?;
-        dump.report_corrupt_file(path, damaged);
+        if damaged > 0 {
+            self.corrupt_files.push((path.to_owned(), damaged));
+        }
         Ok(())
     }
 
-    /// Ends the view with a hint, if anything was shortened or summarized.
-    fn end(&mut self, dump: &mut Dump<'_>) -> CliResult<()> {
-        let hint = match (self.is_shortened, self.is_summarized) {
-            (true, _) => "some cells are shortened; --physical shows every file and key in full",
-            (false, true) => "some files are only counted; --physical names every file",
-            (false, false) => return Ok(()),
-        };
-        dump.out.hint(hint);
+    fn summary(&mut self, dump: &mut Dump<'_>, edits: &str) -> CliResult<()> {
+        if dump.files == 0 {
+            return Ok(());
+        }
+        let mut text = edits.to_owned();
+        if dump.files > 1 {
+            text += &format!(" in {}", plural(dump.files, "manifest"));
+        }
+
+        let damaged: u64 = self.corrupt_files.iter().map(|(_, count)| count).sum();
+        let is_corrupt = dump.status == Status::Damage;
+        if damaged > 0 {
+            text += &format!(", {}", plural(damaged, "corrupt place"));
+        } else if is_corrupt {
+            text += ", corruption elsewhere in the store";
+        } else if !dump.is_incomplete {
+            text += ", no corruption";
+        }
+        if dump.is_incomplete {
+            text += "; the dump is incomplete";
+        }
+
+        if self.has_title {
+            dump.out.line("")?;
+        }
+        print_wrapped(dump.out, if is_corrupt { RED } else { PLAIN }, &text)?;
+        for (path, count) in &self.corrupt_files {
+            dump.report_corrupt_file(path, *count);
+        }
         Ok(())
+    }
+
+    fn hint_if_abridged(&self, out: &mut Output) {
+        if self.is_shortened {
+            out.hint("some cells are shortened; --physical shows every file and key in full");
+        } else if self.is_summarized {
+            out.hint("some files are only counted; --physical names every file");
+        }
     }
 }
 
@@ -144,22 +178,35 @@ impl TerminalView {
         TerminalView { lists_whole_tree: true, ..TerminalView::default() }
     }
 
-    fn title(
-        &mut self,
-        out: &mut Output,
-        path: &Path,
-        engine: &str,
-        file_size: u64,
-    ) -> CliResult<()> {
-        if self.rows.take().is_some() {
+    /// Starts a manifest. `engines` names its writer, unless that is BeachDB.
+    fn begin_file(&mut self, path: &Path, engines: Option<&str>, file_size: u64) {
+        let engine = engines.unwrap_or("BeachDB");
+        let text = format!("{}: manifest of {engine}, {}", path.display(), size(file_size));
+        self.title = Some(Title { text, is_foreign: engines.is_some() });
+        self.rows = None;
+    }
+
+    fn print_title(&mut self, out: &mut Output) -> CliResult<()> {
+        let Some(Title { text, is_foreign }) = self.title.take() else { return Ok(()) };
+        if self.has_title {
             out.line("")?;
         }
-        let title = format!("{}: manifest of {engine}, {}", path.display(), size(file_size));
-        print_wrapped(out, BOLD, &title)
+        self.has_title = true;
+
+        print_wrapped(out, BOLD, &text)?;
+        if is_foreign {
+            print_wrapped(
+                out,
+                DIM,
+                "This format does not record the time or the cause of an edit.",
+            )?;
+        }
+        Ok(())
     }
 
     fn finding(&mut self, out: &mut Output, found: Option<&Finding>) -> CliResult<()> {
         let Some(found) = found else { return Ok(()) };
+        self.print_title(out)?;
         let FindingText { color, text } = FindingText::in_manifest(out, found);
         print_wrapped(out, color, &text)
     }
@@ -203,6 +250,7 @@ impl TerminalView {
         engine_cells: &[EngineCell<'_>; 2],
         [added, removed]: &[FileList; 2],
     ) -> CliResult<()> {
+        self.print_title(out)?;
         let rows = match self.rows.take() {
             Some(rows) => rows,
             None => self.print_headings(out, engine_cells)?,

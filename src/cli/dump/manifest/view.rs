@@ -74,9 +74,13 @@ pub(super) trait ManifestView: FrameView {
         dump.end_of_file(path, edits, damaged)
     }
 
-    fn end(&mut self, _: &mut Dump<'_>) -> CliResult<()> {
+    /// Sums up all manifests. `edits` counts their edits in words.
+    fn summary(&mut self, _: &mut Dump<'_>, _edits: &str) -> CliResult<()> {
         Ok(())
     }
+
+    /// Names the option that shows whatever the view has left out.
+    fn hint_if_abridged(&self, _: &mut Output) {}
 }
 
 /// An edit may record the write times of a range of sequence numbers. Returns the first and last
