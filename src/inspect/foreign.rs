@@ -43,7 +43,7 @@ pub(crate) mod unverified;
 mod values;
 pub(super) mod versions;
 mod wal_chain;
-mod wal_dirs;
+pub(crate) mod wal_dirs;
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};

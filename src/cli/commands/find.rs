@@ -58,6 +58,7 @@ pub(super) fn find(
         }
     };
 
+    let archive = foreign.as_ref().and_then(|store| store.archive(&OsVfs));
     let is_one = !options.prefix && !options.is_pattern;
     if let Some(store) = &foreign
         && is_one
@@ -139,9 +140,13 @@ pub(super) fn find(
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NONEXISTENT {
         let key_text = out.data.key(&keyspace.key(given).into_stored()).to_string();
         let part = if is_one { "--match '*PART*' finds keys by a substring, " } else { "" };
+        let files = if archive.is_some() { "the files that were read" } else { "any file" };
         out.hint(format_args!(
-            "no version of {key_text} in any file; {part}other keyspaces need --in, and compaction drops deleted keys"
+            "no version of {key_text} in {files}; {part}other keyspaces need --in, and compaction drops deleted keys"
         ));
+    }
+    if let Some(archive) = &archive {
+        foreign::hint_at_archive(archive, out);
     }
     let answer = if totals.versions == 0 { Status::Negative } else { Status::Done };
     Ok(inspection.end().combine(answer))

@@ -4,12 +4,14 @@ use std::path::Path;
 
 use super::view::FrameView;
 use crate::Error;
+use crate::cli::store::foreign::hint_at_archive;
 use crate::cli::{CliResult, CommandError, Dump, finding};
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::foreign::journal::{ForeignJournal, ForeignJournals};
 use crate::inspect::foreign::records::ForeignPart;
+use crate::inspect::foreign::wal_dirs::{archive_beside, loose_logs};
 use crate::inspect::wal::LogTotals;
-use crate::inspect::{FileKind, Finding};
+use crate::inspect::{FileKind, Finding, live_files};
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
@@ -23,7 +25,7 @@ pub(super) fn reject_foreign(path: &Path, what: &str) -> CliResult<()> {
         let command = ShellCommand::new("beach-walDump --unverified").path(path);
         detail += &format!("; to print its corrupt records, run: {command}");
     }
-    let expected = if crate::inspect::live_files::is_dir(&OsVfs, path) { "store" } else { "file" };
+    let expected = if live_files::is_dir(&OsVfs, path) { "store" } else { "file" };
     Err(Error::NotOurs { path: path.to_owned(), expected, detail }.into())
 }
 
@@ -48,7 +50,12 @@ impl Dump<'_> {
         with_old: bool,
         mut dump_file: impl FnMut(&mut Dump<'_>, &ForeignJournal, &ForeignJournals) -> CliResult<bool>,
     ) -> CliResult<bool> {
-        let all = match ForeignJournals::of(&self.vfs, path) {
+        let found = if kind == FileKind::Wal {
+            ForeignJournals::with_loose_logs(&self.vfs, path)
+        } else {
+            ForeignJournals::of(&self.vfs, path)
+        };
+        let all = match found {
             Ok(None) => return Ok(false),
             Ok(Some(all)) => all,
             Err(error) => {
@@ -103,12 +110,21 @@ impl Dump<'_> {
             }
             self.suggest_recovery();
         }
+
+        let logs = selected().map(|journal| journal.file.path());
+        if kind == FileKind::Wal
+            && with_old
+            && live_files::is_dir(&self.vfs, path)
+            && let Some(archive) = archive_beside(&self.vfs, path, logs)
+        {
+            hint_at_archive(&archive, self.out);
+        }
         Ok(true)
     }
 
     /// Reports the operations that a store has lost between its WALs. No single WAL shows that loss.
     pub(super) fn report_gaps_between_logs(&mut self, path: &Path) -> CliResult<()> {
-        if !crate::inspect::live_files::is_dir(&self.vfs, path) {
+        if !live_files::is_dir(&self.vfs, path) || loose_logs(&self.vfs, path).is_some() {
             return Ok(());
         }
         let store = ForeignStore::open_without_scan(&self.vfs, path);

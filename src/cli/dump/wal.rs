@@ -261,7 +261,7 @@ impl WalArgs {
 
 /// Whether a store of any engine has WALs that only `--old` shows.
 fn has_retained_logs(dir: &Path) -> crate::Result<bool> {
-    Ok(match ForeignJournals::of(&OsVfs, dir)? {
+    Ok(match ForeignJournals::with_loose_logs(&OsVfs, dir)? {
         Some(store) => store.files.iter().any(|it| it.source.is_log && !it.is_live),
         None => !old_logs(&OsVfs, &StoreView::take(&OsVfs, dir)?)?.is_empty(),
     })

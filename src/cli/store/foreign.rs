@@ -466,3 +466,9 @@ impl PairReader {
         Ok(self.reported.iter().map(finding::status).fold(status, Status::combine))
     }
 }
+
+/// Points to the old WALs of RocksDB, which no command reads together with their store.
+pub(crate) fn hint_at_archive(archive: &std::path::Path, out: &mut Output) {
+    let command = crate::shell_command::ShellCommand::new("beach-walDump").path(archive);
+    out.hint(format_args!("RocksDB has archived older WALs, which were not read; run: {command}"));
+}

@@ -69,6 +69,27 @@ impl ForeignJournals {
         Ok(found.map(|it| ForeignJournals { files: vec![it], ..ForeignJournals::default() }))
     }
 
+    /// Like [`ForeignJournals::of`], but a directory that holds only WALs counts as its files. Such a
+    /// directory is no store, so it lacks nothing, and each file shows which engine wrote it.
+    #[cfg(feature = "cli")]
+    pub(crate) fn with_loose_logs(vfs: &dyn Vfs, path: &Path) -> Result<Option<ForeignJournals>> {
+        let Some(logs) = super::wal_dirs::loose_logs(vfs, path) else { return Self::of(vfs, path) };
+        let mut opener = crate::inspect::open_files::FileOpener::new(vfs, path);
+        let mut files = Vec::new();
+        for log in logs {
+            let Some(file) = opener.open(&log)? else { continue };
+            // The name is enough for a WAL whose start is corrupt.
+            let unrecognised = ForeignJournal {
+                file: Arc::clone(&file),
+                source: RecordFile { dialect: RocksDb, is_log: true, number: None },
+                engines: vec![LevelDb, RocksDb, Pebble],
+                is_live: true,
+            };
+            files.push(ForeignJournal::recognise(file)?.unwrap_or(unrecognised));
+        }
+        Ok(Some(ForeignJournals { files, ..ForeignJournals::default() }))
+    }
+
     fn of_dir(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignJournals> {
         let dir =
             &Backup::newest_in(vfs, dir).map_or_else(|| dir.to_owned(), |it| it.private_dir());

@@ -1,5 +1,5 @@
 //! Finds WALs outside a store's directory: in its `wal_dir`, and in the `secondary_dir` of Pebble's
-//! WAL failover.
+//! WAL failover. Also recognises a directory that holds only WALs, such as those or an `archive`.
 //!
 //! The recorded path may be relative to an unknown working directory, and the store may have been
 //! moved or copied. The end of the path is therefore also tried inside and beside the store.
@@ -47,6 +47,12 @@ impl ForeignStore {
         Some(dir)
     }
 
+    /// Returns the directory in which RocksDB keeps this store's old WALs, if it has any.
+    #[cfg(feature = "cli")]
+    pub(crate) fn archive(&self, vfs: &dyn Vfs) -> Option<PathBuf> {
+        archive_beside(vfs, &self.dir, self.logs.iter().map(|log| log.file.path()))
+    }
+
     /// Explains how to supply the directory that `option` names.
     pub(super) fn wal_dir_advice(&self, option: &str) -> Option<String> {
         let name = Path::new(self.options.dir(option)?).file_name()?;
@@ -78,6 +84,37 @@ impl ForeignStore {
         all.reverse();
         all
     }
+}
+
+/// Returns RocksDB's `archive`, if it has WALs. It lies in the store's directory, or beside the live WALs.
+#[cfg(feature = "cli")]
+pub(crate) fn archive_beside<'a>(
+    vfs: &dyn Vfs,
+    dir: &'a Path,
+    logs: impl Iterator<Item = &'a Path>,
+) -> Option<PathBuf> {
+    let mut archives = logs.filter_map(Path::parent).chain([dir]).map(|dir| dir.join("archive"));
+    archives.find(|archive| loose_logs(vfs, archive).is_some())
+}
+
+/// Returns the WALs of another engine in `dir`, oldest first, if it has no other file of a store.
+#[cfg(feature = "cli")]
+pub(crate) fn loose_logs(vfs: &dyn Vfs, dir: &Path) -> Option<Vec<PathBuf>> {
+    let mut logs = Vec::new();
+    for name in vfs.list(dir).ok()? {
+        let is_of_store = name == filename::CURRENT || filename::parse(&name).number().is_some();
+        match ForeignName::of(&name) {
+            ForeignName::Log(number) => logs.push((number, 0, dir.join(&name))),
+            ForeignName::Segment(number, index) => logs.push((number, index, dir.join(&name))),
+            ForeignName::Other if !is_of_store => {}
+            _ => return None,
+        }
+    }
+    if logs.is_empty() || super::dialect_of(vfs, dir).is_none() {
+        return None;
+    }
+    logs.sort();
+    Some(logs.into_iter().map(|(.., path)| path).collect())
 }
 
 /// Returns the names and sizes of the WALs in `dir` from the number `first` on. Returns `None` if

@@ -69,3 +69,33 @@ fn the_manifest_view_names_only_the_files_that_it_shows_and_ends_with_one_summar
     let ran = shell(&place, "rm s/MANIFEST-000002 s/CURRENT; beach-manifest --pretty").expect(3);
     assert!(ran.text().ends_with(", corruption elsewhere in the store\n"), "{}", ran.text());
 }
+
+#[test]
+fn a_directory_of_foreign_wals_is_dumped_as_its_files_are() {
+    for store in ["rocksdb/base", "pebble"] {
+        let fixture = format!("{}/fixtures/{store}", env!("CARGO_MANIFEST_DIR"));
+        let place = prepared(&format!(
+            "mkdir wals; cp $(find '{fixture}' -name '*.log' | sort | tail -n 1) wals"
+        ));
+        for view in ["", "--pretty", "--json --ops", "--last 1"] {
+            let files = shell(&place, &format!("beach-walDump {view} wals/*.log")).expect(0);
+            shell(&place, &format!("beach-walDump {view} wals")).expect(0).prints(&files.out);
+        }
+    }
+}
+
+#[test]
+fn find_and_old_point_to_an_archive_that_has_wals() {
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/rocksdb/base");
+    let place = prepared(&format!("cp -R '{fixture}' s; chmod u+w s; mkdir s/archive"));
+    let commands = ["beach find absent || true", "beach-walDump --old"];
+    for command in commands {
+        assert!(!shell(&place, command).expect(0).err.contains("archive"), "{command}");
+    }
+
+    shell(&place, "cp s/000014.log s/archive/000004.log").expect(0);
+    for command in commands {
+        shell(&place, command).expect(0).stderr_has("run: beach-walDump s/archive\n");
+    }
+    shell(&place, "beach-walDump s/archive").expect(0);
+}

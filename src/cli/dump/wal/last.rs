@@ -74,7 +74,7 @@ impl Counter {
     }
 
     fn path(&mut self, path: &Path) -> Result<()> {
-        if let Some(store) = ForeignJournals::of(&OsVfs, path)? {
+        if let Some(store) = ForeignJournals::with_loose_logs(&OsVfs, path)? {
             return self.foreign(&store);
         }
         if !live_files::is_dir(&OsVfs, path) {
