@@ -16,7 +16,7 @@ use crate::inspect::ingests::manifest_stamp;
 use crate::inspect::live_files;
 use crate::inspect::wal::{LogItem, LogTotals};
 use crate::vfs::open_if_exists;
-use crate::{Error, FileNumber};
+use crate::{Error, FileNumber, SeqNo};
 
 /// The interval between polls of the WAL.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -93,15 +93,27 @@ impl Following<'_, '_> {
             );
         }
 
+        let mut read_upto = live.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         loop {
-            let last = self.log(&path, expect, Some(dir))?;
+            let last = match self.log(&path, expect, Some(dir)) {
+                // A flush has removed this WAL since the directory was listed.
+                Err(CommandError::Engine(error)) if error.is_not_found() => LogTotals::default(),
+                last => last?,
+            };
             if self.reader.filter.quota.is_used_up() {
                 return Ok(());
             }
             let Some(next) = next_log(&self.dump.vfs, dir, &path)? else {
                 return Err(Error::Moved { path }.into());
             };
+
+            // A store removes its oldest WALs first, so none can be missing while this one exists.
+            read_upto = read_upto.max(last.last_seqno.unwrap_or_default());
+            if open_log(&self.dump.vfs, &path).is_err() {
+                self.reader.expect_missed_logs(read_upto);
+            }
             path = next;
+
             // After a crash, the next WAL repeats the records of this WAL that were not recorded as
             // synced. So the next WAL's first sequence number is known only if this WAL ended
             // cleanly.

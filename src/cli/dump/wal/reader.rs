@@ -28,8 +28,10 @@ pub(super) struct LogReader {
     /// The ingests of the current store that are newer than the records so far.
     ingests: VecDeque<Ingest>,
     followed: Option<FollowedStore>,
-    /// The sequence number after the last batch.
+    /// The sequence number after the last batch or ingest.
     next_seqno: SeqNo,
+    /// Whether WALs may have been removed between the last batch and the next.
+    may_have_missed_logs: bool,
 }
 
 /// The store whose WALs are being followed.
@@ -52,6 +54,7 @@ impl LogReader {
             ingests: VecDeque::new(),
             followed: None,
             next_seqno: SeqNo::ZERO,
+            may_have_missed_logs: false,
         }
     }
 
@@ -104,12 +107,14 @@ impl LogReader {
         if let LogItem::Frame(frame) = item
             && let LogRecord::Batch(payload, count) = &frame.content
         {
-            let expected = std::mem::replace(&mut self.next_seqno, payload.first.plus(*count));
             // An ingest takes a sequence number without writing to the WAL, so it leaves a gap.
-            if payload.first != expected {
+            if payload.first != self.next_seqno {
                 self.look_for_ingests();
             }
             self.ingests_before(dump, payload.first)?;
+            self.warn_of_missed_writes(dump, payload.first)?;
+            self.may_have_missed_logs = false;
+            self.next_seqno = payload.first.plus(*count);
         }
 
         let shown = self.filter.item(item);
@@ -167,6 +172,26 @@ impl LogReader {
         self.view.frame(dump, frame, self.filter.is_active())
     }
 
+    /// Notes that the next WAL may not be the successor of the last one. The writes up to `upto` have
+    /// been read, or are not wanted.
+    pub(super) fn expect_missed_logs(&mut self, upto: SeqNo) {
+        self.may_have_missed_logs = true;
+        self.next_seqno = self.next_seqno.max(upto.plus(1));
+    }
+
+    /// Warns if the writes just before `seqno` were in WALs that have been removed.
+    fn warn_of_missed_writes(&mut self, dump: &mut Dump<'_>, seqno: SeqNo) -> CliResult<()> {
+        if self.may_have_missed_logs && seqno > self.next_seqno {
+            let first = self.next_seqno;
+            let last = seqno.0 - 1;
+            self.view.flush(dump.out)?;
+            dump.out.warn(format_args!(
+                "the writes with seqno {first} to {last} are not shown, because their WALs were removed before they were read"
+            ));
+        }
+        Ok(())
+    }
+
     /// Queues the new ingests of the store that is being followed.
     pub(super) fn look_for_ingests(&mut self) {
         let Some(store) = &mut self.followed else { return };
@@ -191,6 +216,8 @@ impl LogReader {
     /// Shows the ingests that are older than a sequence number.
     fn ingests_before(&mut self, dump: &mut Dump<'_>, seqno: SeqNo) -> CliResult<()> {
         while let Some(ingest) = self.ingests.pop_front_if(|it| it.seqno < seqno) {
+            self.warn_of_missed_writes(dump, ingest.seqno)?;
+            self.next_seqno = self.next_seqno.max(ingest.seqno.plus(1));
             if self.filter.takes_ingest(&ingest) {
                 self.view.ingest(dump, &ingest, &mut self.filter.names)?;
             }

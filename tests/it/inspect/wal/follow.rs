@@ -14,7 +14,7 @@ use beachdb::inspect::wal::LogItem;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, WriteBatch};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 
 use crate::inspect::stores::{Beach, WAL};
 use crate::support::process::{Child, Command};
@@ -264,4 +264,37 @@ fn an_ingest_appears_although_no_write_follows_it() {
     let text = following.read_until("\"ingest\"").concat();
     assert!(text.contains("later") && !text.contains("earlier"), "{text}");
     following.stop(Signal::TERM);
+}
+
+/// The follower is stopped while the store, which retains no WAL, flushes three times.
+#[test]
+fn a_follower_warns_of_removed_wals_and_of_nothing_else() {
+    let beach = Beach::new();
+    let db = beachdb::Options::new().old_logs_size(0).open(beach.store()).expect("open");
+    put_buffered(&db, "first");
+    let mut command = Command::new("sh");
+    command.current_dir(beach.home()).args(["-c", "exec beach-walDump --follow sand 2>&1"]);
+    let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
+    let lines = reader(child.stdout.take().expect("a pipe"));
+    let following = FollowProcess { child, lines };
+    following.read_until("\"first\"#1,PUT");
+
+    db.flush().expect("flush");
+    let mut writer = db.ingest_writer().expect("an ingest");
+    writer.put("ingested", "v").expect("put");
+    writer.commit().expect("commit");
+    put_buffered(&db, "third");
+    let text = following.read_until("\"third\"#3,PUT").join("\n");
+    assert!(!text.contains("warning"), "{text}");
+
+    following.child.signal(Signal::STOP);
+    let pid = Pid::from_raw(following.child.id().cast_signed());
+    waitpid(pid, WaitOptions::UNTRACED).expect("the follower stops");
+    for key in ["fourth", "fifth", "sixth"] {
+        db.flush().expect("flush");
+        put_buffered(&db, key);
+    }
+    following.child.signal(Signal::CONT);
+    let text = following.read_until("\"sixth\"#6,PUT").join("\n");
+    assert!(text.contains("warning: the writes with seqno 4 to 5 are not shown"), "{text}");
 }
