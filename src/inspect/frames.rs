@@ -6,8 +6,8 @@
 //! independent of the file's size. An intact file is read once.
 //!
 //! An unreadable region is corruption if a promise covers it, if a single flipped bit explains it,
-//! or if it follows the end frame of a WAL. Any other unreadable region can be the result of a
-//! crash.
+//! if it follows the end frame of a WAL, or if it ends a file that has been truncated. Any other
+//! unreadable region can be the result of a crash.
 
 mod header;
 mod layout;
@@ -217,7 +217,11 @@ pub(super) fn walk<E: From<Error>>(
     let start = HEADER_SIZE as u64;
     let end = header.size.min(expect.end.unwrap_or(u64::MAX).max(start));
     match header.id {
-        Some(id) => FrameWalk::new(file, kind, id, end, expect).run(start, visit)?,
+        Some(id) => {
+            let is_cut = header.size < expect.size;
+            FrameWalk { is_cut, ..FrameWalk::new(file, kind, id, end, expect) }
+                .run(start, visit)?;
+        }
         None if end > start => {
             let what = "no frame can be verified without the file's id";
             let hole = hole(file, kind, HoleClass::Hole, start, end - start, what);
@@ -286,6 +290,8 @@ struct FrameWalk<'f> {
     /// The offset that is treated as the end of the file.
     end: u64,
     has_recovered_end: bool,
+    /// Whether the file is shorter than the size that the store has recorded for it.
+    is_cut: bool,
     /// Everything before this offset was synced.
     promised: u64,
     /// Whether the last frame was the end frame of a WAL.
@@ -302,7 +308,16 @@ impl<'f> FrameWalk<'f> {
     ) -> FrameWalk<'f> {
         let promised = expect.promised.min(end);
         let has_recovered_end = expect.end.is_some();
-        FrameWalk { file, kind, id, end, has_recovered_end, promised, finished: false }
+        FrameWalk {
+            file,
+            kind,
+            id,
+            end,
+            has_recovered_end,
+            is_cut: false,
+            promised,
+            finished: false,
+        }
     }
 
     /// Finds the furthest fsync that the frames from `offset` on record.
@@ -423,6 +438,9 @@ impl<'f> FrameWalk<'f> {
         }
         if self.has_recovered_end {
             why.push(format!("recovery found the WAL intact up to {:#x}", self.end));
+        }
+        if why.is_empty() && self.is_cut && is_last {
+            why.push("a crash does not shorten the file".to_owned());
         }
 
         let end = if is_last { data_end.max(offset) } else { end };

@@ -99,3 +99,17 @@ fn find_and_old_point_to_an_archive_that_has_wals() {
     }
     shell(&place, "beach-walDump s/archive").expect(0);
 }
+
+/// The WAL is cut at many places, also inside the frames that no later frame marks as fsynced.
+#[test]
+fn no_cut_of_a_live_wal_is_called_a_crash() {
+    let place = prepared("for n in 1 2 3; do beach put k$n v$n; done");
+    let wal = place.path("s/000001.wal");
+    let bytes = std::fs::read(&wal).expect("the WAL");
+    for size in (70..800).step_by(53) {
+        std::fs::write(&wal, &bytes[..size]).expect("the WAL");
+        let ran = shell(&place, "beach-walDump --pretty").expect(3);
+        let text = ran.text().to_lowercase();
+        assert!(!text.contains("can explain") && !text.contains("torn tail"), "{size}: {text}");
+    }
+}
