@@ -68,7 +68,7 @@ pub(super) fn improve(
     let typed = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
     let typed = typed.map(ToString::to_string).unwrap_or_default();
     let is_usage_guessed = error.get(ContextKind::SuggestedArg).is_some();
-    remove_weak_options(&mut error, &typed);
+    remove_weak_options(&mut error, &typed, takes_text(program, words));
     if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
         names.retain(|name| {
             let command = program.find_subcommand(name).map_or(name.as_str(), Command::get_name);
@@ -116,7 +116,15 @@ fn is_close(typed: &str, name: &str) -> bool {
         || strsim::osa_distance(&typed, name) <= typos_max
 }
 
-fn remove_weak_options(error: &mut clap::Error, typed: &str) {
+/// Whether the command takes a key or a value, which may begin with a hyphen. After `--`, a dump would
+/// take the word for a file, and a crash test for a program.
+fn takes_text(program: &Command, words: &[OsString]) -> bool {
+    let has_word = |wanted: &str| words.iter().any(|word| word == wanted);
+    let is_dump = ["wal", "sst", "manifest"].into_iter().any(has_word);
+    has_word("get") || (program.get_name() == "beach" && !is_dump)
+}
+
+fn remove_weak_options(error: &mut clap::Error, typed: &str, takes_text: bool) {
     if error.get(ContextKind::SuggestedArg).is_some_and(|name| !is_close(typed, &name.to_string()))
     {
         error.remove(ContextKind::SuggestedArg);
@@ -126,6 +134,9 @@ fn remove_weak_options(error: &mut clap::Error, typed: &str) {
     if let Some(ContextValue::StyledStrs(mut tips)) = error.remove(ContextKind::Suggested) {
         tips.retain(|tip| {
             let text = tip.to_string();
+            if text.contains("as a value, use") {
+                return takes_text;
+            }
             let option = text.strip_suffix("' exists").and_then(|it| it.rsplit(' ').next());
             option.is_none_or(|name| is_close(typed, name))
         });

@@ -226,6 +226,11 @@ fn parts(
         }
     }
 
+    if dump.out.is_json() && !lists_entries && blocks > 0 {
+        dump.out.hint(
+            "this lists only the blocks; --entries adds the entries, with their keys and values",
+        );
+    }
     let shown = selection.is_given.then_some(filter.shown);
     let unchecked_bytes = selection.is_given.then_some(filter.unchecked);
     dump.end(fields!(blocks, entries, tombstones, damaged, shown, unchecked_bytes))

@@ -89,11 +89,19 @@ impl Mode<'_> {
             return Ok(Mode::List(paths));
         }
 
+        let is_count = |path: &PathBuf| {
+            path.to_string_lossy().parse::<u64>().is_ok() && !OsVfs.exists(path).unwrap_or(true)
+        };
+        if args.tail && paths.iter().any(is_count) {
+            let what = "--tail takes no number, and waits for new writes; --last N shows the last N operations";
+            return Err(CommandError::Usage(what.to_owned()));
+        }
         require_own("following a WAL")?;
         let [path] = &paths[..] else {
-            return Err(CommandError::Usage(
-                "--follow takes one WAL file or one store directory".to_owned(),
-            ));
+            let option = if args.tail { "--tail" } else { "--follow" };
+            return Err(CommandError::Usage(format!(
+                "{option} takes one WAL file or one store directory"
+            )));
         };
         Ok(Mode::Follow(path.clone()))
     }
@@ -249,6 +257,11 @@ impl WalArgs {
             selection.is_given || self.last.is_some() || (has_window && out.is_json());
         let mut filter = RecordFilter::new(Criteria { window: self.window, selection });
         filter.with_ops = self.ops || self.has_default_view(out) || selects_ops;
+        if out.is_json() && !filter.with_ops && stats.is_none() {
+            out.hint(
+                "this lists only the frames; --ops adds the operations, with their keys and values",
+            );
+        }
         filter.stats = stats;
         Ok(filter)
     }

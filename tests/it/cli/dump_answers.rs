@@ -113,3 +113,33 @@ fn no_cut_of_a_live_wal_is_called_a_crash() {
         assert!(!text.contains("can explain") && !text.contains("torn tail"), "{size}: {text}");
     }
 }
+
+#[test]
+fn a_json_dump_without_values_names_the_option_that_adds_them() {
+    let place = prepared("beach put apple crunchy; beach flush; beach put pear crunchy");
+    for (program, option) in [("beach-walDump", "--ops"), ("beach-sstDump", "--entries")] {
+        let ran = shell(&place, &format!("{program} --json")).expect(0).stderr_has(option);
+        assert!(!ran.text().contains("crunchy"));
+        let ran = shell(&place, &format!("{program} --json {option}")).expect(0).quietly();
+        assert!(ran.text().contains("crunchy"));
+    }
+}
+
+#[test]
+fn a_wrong_guess_gets_no_advice_that_cannot_work() {
+    let place = prepared("beach put apple 1; beach flush");
+    for line in ["beach-walDump s --tail 5", "beach-walDump --tail 5", "beach wal --tail 5"] {
+        let ran = shell(&place, line).expect(2).stderr_has("--last N");
+        assert!(!ran.err.contains("--follow"), "{line}: {}", ran.err);
+    }
+    for line in [
+        "beach-walDump -f s",
+        "beach sst -n 5",
+        "beach-manifest -n 5",
+        "beach-crash run --iterations 1",
+    ] {
+        let ran = shell(&place, line).expect(2);
+        assert!(!ran.err.contains("as a value"), "{line}: {}", ran.err);
+    }
+    shell(&place, "beach-sstDump get s -x").expect(2).stderr_has("use '-- -x'");
+}
