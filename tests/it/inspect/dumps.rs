@@ -220,7 +220,7 @@ fn a_torn_tail_is_shown_and_is_not_corruption() {
     copy.damage(&log, |bytes| bytes[(offset + size / 2) as usize..].fill(0));
 
     let file = format!("sand/{log}");
-    let dump = copy.run(WAL, &["--json", &file]);
+    let dump = copy.run(WAL, &["--json", "--ops", &file]);
     assert_eq!((dump.code, dump.err.as_str()), (0, ""));
     let holes = dump.of_kind("hole");
     assert_eq!(holes.len(), 1);

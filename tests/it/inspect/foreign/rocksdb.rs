@@ -163,7 +163,7 @@ fn a_missing_first_log_is_noticed() {
     let store = copy("killed");
     fs::remove_file(store.path("000017.log")).expect("removed");
     let (status, _, said) = store.beach("get a/00000");
-    assert!(status == 3 && said.contains("BW013 damage db/000017.log"), "{said}");
+    assert!(status == 3 && said.contains("BW013 corruption db/000017.log"), "{said}");
 }
 
 /// The directory has only SSTables, as in a Flink checkpoint, and more of them than the limit on
