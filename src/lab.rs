@@ -23,6 +23,8 @@ pub(crate) mod cluster;
 #[cfg(feature = "cli")]
 pub(crate) mod error;
 #[cfg(feature = "lab")]
+pub(crate) mod evidence;
+#[cfg(feature = "lab")]
 pub mod fuzz;
 #[cfg(feature = "lab")]
 pub mod kill;

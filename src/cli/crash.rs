@@ -14,7 +14,6 @@ mod program;
 mod run;
 #[cfg(all(feature = "server", unix))]
 mod server;
-mod trial;
 mod user_commands;
 
 use std::ffi::OsString;
@@ -56,11 +55,11 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn run_verb(verb: &CrashVerb, has_separator: bool, out: &mut Output) -> CliResult {
     match verb {
         CrashVerb::Power { campaign, own, .. } if !own.trial.program.is_empty() => {
-            trial::power(own, campaign.extent.duration, out)
+            program::power(own, campaign.extent.duration, out)
         }
         CrashVerb::Power { campaign, length, .. } => power::power(campaign, *length, out),
-        CrashVerb::DiskFull(options) => trial::disk_full(options, out),
-        CrashVerb::FsyncFails(options) => trial::fsync_fails(options, out),
+        CrashVerb::DiskFull(options) => program::disk_full(options, out),
+        CrashVerb::FsyncFails(options) => program::fsync_fails(options, out),
         CrashVerb::WithServer(options) => user_commands::with_server(options),
         CrashVerb::Faults(options) => power::faults(options, out),
         CrashVerb::Variants(options) => power::variants(options, out),

@@ -4,7 +4,6 @@
 pub(crate) mod bank;
 pub mod concurrent_faults;
 pub(crate) mod controller;
-pub(crate) mod evidence;
 pub(crate) mod expected_state;
 pub(super) mod failpoints;
 mod protocol;

@@ -6,7 +6,7 @@ use crate::cli::args::crash::KillArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, YELLOW};
 use crate::cli::view::{Rows, Width, ellipsis, print_wrapped};
 use crate::cli::{CliResult, Output, ProgressBar, plural, size};
-use crate::lab::kill::evidence::{Evidence, Verdict};
+use crate::lab::evidence::{Evidence, Verdict};
 use crate::lab::program::criterion::Criterion;
 use crate::shell_command::ShellCommand;
 

@@ -16,8 +16,8 @@ use crate::cli::{
     ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, signals,
     waiting,
 };
+use crate::lab::evidence::Evidence;
 use crate::lab::kill::controller;
-use crate::lab::kill::evidence::Evidence;
 use crate::lab::{self, Config, Cycle, EarlyEnd, FAILPOINTS, Report, StreamKind, WorkerConfig};
 use crate::runtime::Runtime;
 use crate::runtime::processes::own_executable;

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::evidence::{Evidence, Replay, Verdict};
 use super::expected_state::ExpectedState;
 use super::failpoints::FAILPOINTS;
 use super::protocol::{AckedOp, WorkOrder, WorkerReport};
@@ -15,6 +14,7 @@ use super::store_origin::{self, StoreOrigin};
 use super::test_dir::{CHECKPOINT_SLOTS, TestDir, tiny_options};
 use super::worker_process::WorkerProcess;
 use super::workload::{MAINTENANCE_STREAM, StreamKind, Streams, WRITERS};
+use crate::lab::evidence::{Evidence, Replay, Verdict};
 use crate::lab::model::oracle::{Violation, ensure, expect_ok};
 use crate::lab::model::rng::SeededRng;
 use crate::lab::model::tool_checks;

@@ -21,7 +21,7 @@ pub(crate) trait Checker {
     type Error;
 
     /// Returns `None` if the state is acceptable after the program has printed `printed`. Otherwise
-    /// returns the complaint of the check.
+    /// returns the rejection of the check.
     fn check(&mut self, disk: &DiskState, printed: &[u8]) -> Result<Option<String>, Self::Error>;
 
     /// Whether the check passes at the end of a run against a server that has not been killed yet.
@@ -59,7 +59,7 @@ pub(crate) struct Cause {
     /// Whether the states of `ext4` after every call had been checked when the cause was found.
     pub(crate) is_ext4_searched: bool,
     /// The output of the check for the failing state.
-    pub(crate) complaint: String,
+    pub(crate) rejection: String,
     /// Whether a part of the lost call is on the disk in the failing state.
     pub(crate) is_partial: bool,
     /// The number of similar places in the record, including this one. They are not all checked.
@@ -87,7 +87,7 @@ pub(crate) enum CauseKind {
     Unexplained { lost: Option<usize>, last: usize },
 }
 
-/// Why the check cannot judge this record. Each variant holds the complaint of the check.
+/// Why the check cannot judge this record. Each variant holds the rejection of the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoVerdict {
     RejectsFirstState(String),
@@ -191,13 +191,13 @@ impl<'s, C: Checker> Search<'s, C> {
 
     fn run(&mut self) -> Step<(), C> {
         let end = self.record.calls.len();
-        if let Some(complaint) = self.complaint(&CrashState::intact(0))? {
-            return Err(Stop::NoVerdict(NoVerdict::RejectsFirstState(complaint)));
+        if let Some(rejection) = self.rejection(&CrashState::intact(0))? {
+            return Err(Stop::NoVerdict(NoVerdict::RejectsFirstState(rejection)));
         }
-        if let Some(complaint) = self.complaint(&CrashState::intact(end))?
+        if let Some(rejection) = self.rejection(&CrashState::intact(end))?
             && !self.checker.passes_before_last_kill().map_err(Stop::Checker)?
         {
-            return Err(Stop::NoVerdict(NoVerdict::RejectsLastState(complaint)));
+            return Err(Stop::NoVerdict(NoVerdict::RejectsLastState(rejection)));
         }
 
         if self.printed_sizes[end] > 0 {
@@ -545,12 +545,12 @@ impl<'s, C: Checker> Search<'s, C> {
 
     /// Reports a cause. If there is time, first repeats the check on its state, which must fail again.
     fn add_cause(&mut self, kind: CauseKind, places: usize, state: &CrashState) -> Step<(), C> {
-        let complaint = self.complaint(state)?.unwrap_or_default();
+        let rejection = self.rejection(state)?.unwrap_or_default();
         let (disk, printed) = self.contents(state);
         if !self.checker.is_late()
             && self.checker.check(&disk, printed).map_err(Stop::Checker)?.is_none()
         {
-            return Err(Stop::NoVerdict(NoVerdict::Unstable(complaint)));
+            return Err(Stop::NoVerdict(NoVerdict::Unstable(rejection)));
         }
 
         // A gap does not depend on the model, although the search may meet it only in the second.
@@ -558,17 +558,17 @@ impl<'s, C: Checker> Search<'s, C> {
             if matches!(kind, CauseKind::Gap { .. }) { DiskModel::Ext4 } else { self.rules.model };
         let is_ext4_searched = self.report.searched_calls_ext4 == self.record.calls.len();
         let is_partial = !state.tears.is_empty();
-        let cause = Cause { kind, model, is_ext4_searched, complaint, is_partial, places };
+        let cause = Cause { kind, model, is_ext4_searched, rejection, is_partial, places };
         self.checker.found(&cause, &disk, printed).map_err(Stop::Checker)?;
         self.report.causes.push(cause);
         Ok(())
     }
 
     fn fails(&mut self, state: &CrashState) -> Step<bool, C> {
-        Ok(self.complaint(state)?.is_some())
+        Ok(self.rejection(state)?.is_some())
     }
 
-    fn complaint(&mut self, state: &CrashState) -> Step<Option<String>, C> {
+    fn rejection(&mut self, state: &CrashState) -> Step<Option<String>, C> {
         let (disk, printed) = self.contents(state);
         if let Some(answer) = self.answers.get(&(disk.hash, printed.len())) {
             return Ok(answer.clone());

@@ -122,7 +122,7 @@ impl CommandRunner {
 
     /// Runs a command with these further variables, and returns `None` if it succeeds. Otherwise
     /// returns the end of its output, or a sentence that says how it ended.
-    pub(super) fn complaint(
+    pub(super) fn rejection(
         &self,
         command: &UserCommand,
         variables: &[(&str, &OsStr)],

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::commands::{CommandRunner, Ending, UserCommand};
 use super::transcript::{NamedKey, StoreContents, ValueDigest};
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::kill::evidence::Replay;
+use crate::lab::evidence::Replay;
 use crate::operation::Record;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, waiting};

@@ -21,7 +21,7 @@ use crate::text::units::plural;
 /// The cache of readings is emptied when it holds more keys than this.
 const CACHED_KEY_COUNT_MAX: usize = 1_000_000;
 
-/// The maximum number of wrong keys in a complaint.
+/// The maximum number of wrong keys in a rejection.
 const LISTED_MAX: usize = 3;
 
 pub(crate) struct Judge<'a> {
@@ -72,8 +72,8 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns `None` if the state is acceptable after the program has printed `printed`, and the
-    /// complaint otherwise. `exit_code` is that of the program, if it has ended by itself.
-    pub(crate) fn complaint(
+    /// rejection otherwise. `exit_code` is that of the program, if it has ended by itself.
+    pub(crate) fn rejection(
         &mut self,
         disk: &DiskState,
         printed: &[u8],
@@ -168,7 +168,7 @@ impl<'a> Judge<'a> {
         Ok(path)
     }
 
-    /// Runs `--check` on the present contents of the directory, and returns its complaint.
+    /// Runs `--check` on the present contents of the directory, and returns its rejection.
     fn run_check(
         &self,
         command: &UserCommand,
@@ -181,7 +181,7 @@ impl<'a> Judge<'a> {
         if let Some(status) = &status {
             variables.push(("BEACH_STATUS", OsStr::new(status)));
         }
-        self.trial.runner.complaint(command, &variables)
+        self.trial.runner.rejection(command, &variables)
     }
 
     /// Compares the cached reading of a state with the printed operations.

@@ -32,7 +32,7 @@ use super::server::{ServerCommands, TestServer};
 use super::transcript::Transcript;
 use crate::lab::SeededRng;
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::lab::kill::evidence::Verdict;
+use crate::lab::evidence::Verdict;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use activity::Activity;
@@ -389,7 +389,7 @@ impl<'a> KillTest<'a> {
 
         Ok(match judgement {
             Judgement::Acceptable => None,
-            Judgement::Rejected { complaint } => Some(self.judge_rejection(&complaint)?),
+            Judgement::Rejected { rejection } => Some(self.judge_rejection(&rejection)?),
             Judgement::Failed(failure) => Some(failure),
         })
     }

@@ -29,7 +29,7 @@ pub(crate) struct Failure<C> {
     /// The contents that the run has left.
     pub(crate) disk: DiskState,
     /// The output of the check. It is `None` if the program hung.
-    pub(crate) complaint: Option<String>,
+    pub(crate) rejection: Option<String>,
 }
 
 pub(crate) struct Reruns<'a> {
@@ -53,17 +53,17 @@ impl<'a> Reruns<'a> {
         };
         let mut judge = Judge::new(trial, record)?;
         let starting = record.starting_state();
-        if let Some(complaint) = judge.complaint(&starting, &[], Some(1))? {
+        if let Some(rejection) = judge.rejection(&starting, &[], Some(1))? {
             let what =
                 "rejects the starting contents, which a program that fails at once would leave";
-            return Err(judge.trial.faulty_check(what, &complaint));
+            return Err(judge.trial.faulty_check(what, &rejection));
         }
-        if let Some(complaint) = judge.complaint(&record.final_state(), &record.printed, Some(0))? {
+        if let Some(rejection) = judge.rejection(&record.final_state(), &record.printed, Some(0))? {
             let what = "rejects the final contents, although no call failed";
-            return Err(judge.trial.faulty_check(what, &complaint));
+            return Err(judge.trial.faulty_check(what, &rejection));
         }
         let is_check_blind = !record.printed.is_empty()
-            && judge.complaint(&starting, &record.printed, Some(0))?.is_none();
+            && judge.rejection(&starting, &record.printed, Some(0))?.is_none();
         Ok(Reruns { judge, is_check_blind, starting, limits })
     }
 
@@ -82,18 +82,18 @@ impl<'a> Reruns<'a> {
             return Ok(Outcome::Missed);
         };
 
-        let mut complaint = None;
+        let mut rejection = None;
         if !run.has_hung {
             let status = Some(exit_code(run.status));
-            let mut check = || self.judge.complaint(&disk, &run.record.printed, status);
+            let mut check = || self.judge.rejection(&disk, &run.record.printed, status);
             let Some(text) = check()? else { return Ok(Outcome::Passed) };
             if check()?.is_none() {
                 let what = "rejected a state, and then accepted the same state";
                 return Err(self.judge.trial.faulty_check(what, &text));
             }
-            complaint = Some(text);
+            rejection = Some(text);
         }
-        Ok(Outcome::Failed(Box::new(Failure { run, cause, disk, complaint })))
+        Ok(Outcome::Failed(Box::new(Failure { run, cause, disk, rejection })))
     }
 }
 

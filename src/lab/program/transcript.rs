@@ -20,7 +20,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::Attributes;
-use crate::lab::kill::evidence::Replay;
+use crate::lab::evidence::Replay;
 use crate::operation::{Operation, parse_operation};
 use crate::text::{ByteString, Encoding, fields};
 

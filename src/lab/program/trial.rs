@@ -143,9 +143,9 @@ impl<'a> Trial<'a> {
         )))
     }
 
-    /// Returns the error for a check that did `what`, with this complaint, and so cannot be trusted.
-    pub(crate) fn faulty_check(&self, what: &str, complaint: &str) -> TestError {
-        self.no_verdict(format!("the check {what}: {}", indented(complaint)))
+    /// Returns the error for a check that did `what`, with this rejection, and so cannot be trusted.
+    pub(crate) fn faulty_check(&self, what: &str, rejection: &str) -> TestError {
+        self.no_verdict(format!("the check {what}: {}", indented(rejection)))
     }
 
     fn no_verdict(&self, reason: String) -> TestError {
@@ -172,9 +172,9 @@ fn store_path(db: &Path, dir: &Path) -> TestResult<PathBuf> {
 
 fn run_setup(runner: &CommandRunner, scripts: &ScriptFinder<'_>, text: &str) -> TestResult {
     let setup = UserCommand::new("--setup", &scripts.in_shell(text));
-    if let Some(complaint) = runner.complaint(&setup, &[])? {
+    if let Some(rejection) = runner.rejection(&setup, &[])? {
         let reason =
-            format!("--setup failed: {}{}", indented(&complaint), scripts.advice(&complaint));
+            format!("--setup failed: {}{}", indented(&rejection), scripts.advice(&rejection));
         return Err(TestError::NoVerdict(reason));
     }
 

@@ -7,7 +7,7 @@ use crate::lab::power_loss::{
     Cause, CauseKind, Checker, DiskModel, DiskState, NoVerdict, Record, SearchReport, search,
 };
 
-const COMPLAINT: &str = "the data is wrong";
+const REJECTION: &str = "the data is wrong";
 
 /// Passes the bytes of the file `data` and the number of printed lines to `accepts`.
 struct DataChecker<F> {
@@ -25,7 +25,7 @@ impl<F: FnMut(&[u8], usize) -> bool> Checker for DataChecker<F> {
         self.checks_left = self.checks_left.saturating_sub(1);
         let line_count = String::from_utf8_lossy(printed).lines().count();
         let is_accepted = (self.accepts)(&file(disk, "data").unwrap_or_default(), line_count);
-        Ok((!is_accepted).then(|| COMPLAINT.to_owned()))
+        Ok((!is_accepted).then(|| REJECTION.to_owned()))
     }
 
     fn is_late(&self) -> bool {
@@ -73,7 +73,7 @@ fn causes(
     let report = search_within(u64::MAX, record, accepts).expect("a verdict");
     assert_eq!((report.unchecked_ext4, report.unchecked_posix), (0, 0));
     assert!(!report.is_check_blind);
-    assert!(report.causes.iter().all(|cause| cause.complaint == COMPLAINT));
+    assert!(report.causes.iter().all(|cause| cause.rejection == REJECTION));
     report.causes.iter().map(|cause| (cause.kind, cause.model, cause.places)).collect()
 }
 
@@ -172,16 +172,16 @@ fn a_check_that_changes_its_answer_gives_no_verdict() {
         }
         true
     });
-    assert_eq!(result.err(), Some(NoVerdict::Unstable(COMPLAINT.to_owned())));
+    assert_eq!(result.err(), Some(NoVerdict::Unstable(REJECTION.to_owned())));
 }
 
 #[test]
 fn a_check_that_rejects_the_first_or_the_last_state_gives_no_verdict() {
     let record = record("data:10", "truncate data 0");
     let first = search_within(u64::MAX, &record, |data, _| data.is_empty());
-    assert_eq!(first.err(), Some(NoVerdict::RejectsFirstState(COMPLAINT.to_owned())));
+    assert_eq!(first.err(), Some(NoVerdict::RejectsFirstState(REJECTION.to_owned())));
     let last = search_within(u64::MAX, &record, |data, _| !data.is_empty());
-    assert_eq!(last.err(), Some(NoVerdict::RejectsLastState(COMPLAINT.to_owned())));
+    assert_eq!(last.err(), Some(NoVerdict::RejectsLastState(REJECTION.to_owned())));
 }
 
 #[test]

@@ -31,30 +31,30 @@ pub(super) struct UndisturbedStarts {
 impl KillTest<'_> {
     /// Judges a failure of the check or the dump. Directly after a kill, it is a violation. After an
     /// exit, the earlier kills are to blame only if as many runs without a kill leave acceptable data.
-    pub(super) fn judge_rejection(&mut self, complaint: &str) -> TestResult<ProgramFailure> {
+    pub(super) fn judge_rejection(&mut self, rejection: &str) -> TestResult<ProgramFailure> {
         let is_directly_after_kill =
             self.history.all.last().is_some_and(PastExecution::ends_with_kill);
         let needs_control = !is_directly_after_kill && self.history.has_kill();
         let run_count = self.history.since_start().len() as u64;
         let control = if needs_control { self.check_without_kills(run_count)? } else { None };
 
-        let (fails, complaint) = match &self.judge {
-            Judge::Keys(_) => ("the database cannot be read", format!(" {complaint}")),
+        let (fails, rejection) = match &self.judge {
+            Judge::Keys(_) => ("the database cannot be read", format!(" {rejection}")),
             Judge::Command(judge) if judge.has_ever_passed() => {
-                ("the check fails", format!("\n  {complaint}"))
+                ("the check fails", format!("\n  {rejection}"))
             }
             Judge::Command(_) => {
                 return Ok(ProgramFailure::Undecided(format!(
-                    "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
+                    "the check has not passed in this run, so it may reject correct data too:\n  {rejection}"
                 )));
             }
         };
         if is_directly_after_kill {
-            return Ok(ProgramFailure::damage(format!("{fails} after this kill:{complaint}")));
+            return Ok(ProgramFailure::damage(format!("{fails} after this kill:{rejection}")));
         }
 
         let undecided =
-            |why: &str| Ok(ProgramFailure::Undecided(format!("{fails}{why}:{complaint}")));
+            |why: &str| Ok(ProgramFailure::Undecided(format!("{fails}{why}:{rejection}")));
         if !needs_control {
             return undecided(" without a kill");
         }
@@ -69,11 +69,11 @@ impl KillTest<'_> {
         self.history.suspects.start = self.history.restored;
         match control {
             Some(true) => Ok(ProgramFailure::damage(format!(
-                "{fails} after the restart, but not after {run_count} runs without a kill:{complaint}"
+                "{fails} after the restart, but not after {run_count} runs without a kill:{rejection}"
             ))),
             Some(false) => undecided(&format!(" also after {run_count} runs without a kill")),
             None if self.check_lacks_files() => Ok(ProgramFailure::damage(format!(
-                "{fails} after the kill, and still after the restart:{complaint}"
+                "{fails} after the kill, and still after the restart:{rejection}"
             ))),
             None => undecided(
                 "; earlier kills may be the cause, but a run without a kill did not finish within --wait",

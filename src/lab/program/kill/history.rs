@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::execution::{ProgramExecution, ProgramOutput};
 use super::kill_point::{KillPoint, KillSite};
-use crate::lab::kill::evidence::{Evidence, Verdict};
+use crate::lab::evidence::{Evidence, Verdict};
 use crate::lab::program::commands::CommandRunner;
 
 /// The purpose of an execution.

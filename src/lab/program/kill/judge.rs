@@ -10,7 +10,7 @@ use super::activity::Activity;
 use super::execution::{Aim, ProgramExecution, ProgramOutput, StartGoal, WholeStart};
 use crate::backup::{self, CheckOptions};
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::kill::evidence::Replay;
+use crate::lab::evidence::Replay;
 use crate::lab::model::tool_checks::damage_in;
 use crate::lab::program::commands::{CommandRunner, UserCommand};
 use crate::lab::program::contents::{self, ContentSource, Reading};
@@ -33,7 +33,7 @@ pub(super) enum Judgement {
     Acceptable,
     /// `--check` or `--dump` failed. The judge cannot tell whether a kill is the cause.
     Rejected {
-        complaint: String,
+        rejection: String,
     },
     Failed(ProgramFailure),
 }
@@ -267,7 +267,7 @@ impl KeyJudge {
     fn unreadable(&self, why: String, was_killed: bool) -> Judgement {
         Judgement::Failed(match &self.source {
             ContentSource::Command(dump, _) if dump.has_passed() => {
-                return Judgement::Rejected { complaint: why };
+                return Judgement::Rejected { rejection: why };
             }
             ContentSource::Command(..) => {
                 ProgramFailure::Undecided(format!("the dump has not worked in this run: {why}"))
@@ -371,7 +371,7 @@ impl CommandJudge {
         let lines: Vec<&[u8]> = executions.iter().map(whole_lines).collect();
         std::fs::write(&path, lines.concat()).map_err(TestError::file("write", &path))?;
         let variables = [("BEACH_PRINTED", path.as_os_str())];
-        Ok(runner.complaint(&self.command, &variables)?.is_none())
+        Ok(runner.rejection(&self.command, &variables)?.is_none())
     }
 
     pub(super) fn has_ever_passed(&self) -> bool {
@@ -400,7 +400,7 @@ impl CommandJudge {
             written.map_err(TestError::file("write", &self.printed_path))?;
         }
 
-        let Some(complaint) = self.run(runner)? else {
+        let Some(rejection) = self.run(runner)? else {
             self.has_accepted_data = true;
             if self.first_accepted.is_none() {
                 let killed = executions.iter().find(|it| it.killed_step.is_some());
@@ -411,7 +411,7 @@ impl CommandJudge {
         if !self.has_accepted_data && executions.iter().all(|it| self.is_too_early(it)) {
             return Ok(Judgement::Acceptable);
         }
-        Ok(Judgement::Rejected { complaint })
+        Ok(Judgement::Rejected { rejection })
     }
 
     /// Whether a start may have ended before it had created the files that the check needs.
@@ -429,11 +429,11 @@ impl CommandJudge {
         !self.command.has_passed() || (execution.site.is_some() && !has_created_files)
     }
 
-    /// Returns the complaint of the check, indented for an error message.
+    /// Returns the rejection of the check, indented for an error message.
     fn run(&self, runner: &CommandRunner) -> TestResult<Option<String>> {
         let variables = [("BEACH_PRINTED", self.printed_path.as_os_str())];
-        let complaint = runner.complaint(&self.command, &variables)?;
-        Ok(complaint.map(|text| text.replace('\n', "\n  ")))
+        let rejection = runner.rejection(&self.command, &variables)?;
+        Ok(rejection.map(|text| text.replace('\n', "\n  ")))
     }
 }
 

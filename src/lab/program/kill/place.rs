@@ -65,10 +65,10 @@ impl Place {
             }
         };
         if let Some(setup) = options.setup
-            && let Some(complaint) = runner.complaint(&UserCommand::new("--setup", setup), &[])?
+            && let Some(rejection) = runner.rejection(&UserCommand::new("--setup", setup), &[])?
         {
-            let complaint = complaint.replace('\n', "\n  ");
-            return Err(TestError::NoVerdict(format!("--setup failed: {complaint}")));
+            let rejection = rejection.replace('\n', "\n  ");
+            return Err(TestError::NoVerdict(format!("--setup failed: {rejection}")));
         }
         if let Some(server) = options.server.clone() {
             runner.add_server(server)?;

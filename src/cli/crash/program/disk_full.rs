@@ -121,7 +121,7 @@ fn print_failure(
         status,
         what,
         fix,
-        complaint: &failure.complaint,
+        complaint: &failure.rejection,
         kept: ByteString::of(kept),
     ))?;
     out.flush_stdout()

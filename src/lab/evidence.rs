@@ -1,4 +1,4 @@
-//! The facts that a kill test has observed about one process, for the rows of its report.
+//! The facts that either kill test has observed about one process, for the rows of its report.
 #![cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the program prints evidence"))]
 
 use serde::Serialize;

@@ -90,7 +90,7 @@ impl FaultTest for FsyncFails {
             status,
             what,
             fix,
-            complaint: &failure.complaint,
+            complaint: &failure.rejection,
             kept: ByteString::of(kept),
         ))?;
         out.flush_stdout()

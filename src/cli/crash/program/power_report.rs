@@ -43,7 +43,7 @@ impl Report<'_> {
         for line in self.timeline(cause) {
             out.line(line)?;
         }
-        self.args.print_complaint("", &cause.complaint, out)?;
+        self.args.print_rejection("", &cause.rejection, out)?;
         out.line(format_args!("   Fix: {}.", self.fix(cause.kind)))?;
 
         let repeats = match (cause.places, cause.kind) {
@@ -91,7 +91,7 @@ impl Report<'_> {
             sync,
             what: self.headline(cause.kind),
             fix: self.fix(cause.kind),
-            complaint: &cause.complaint,
+            complaint: &cause.rejection,
             places: cause.places,
             kept: kept.map(ByteString::of),
         ))?;

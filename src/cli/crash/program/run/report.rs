@@ -9,7 +9,7 @@ use crate::cli::crash::evidence::dump_commands;
 use crate::cli::crash::run::NOTHING_LOST;
 use crate::cli::crash::{BLIND_CHECK, campaign};
 use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
-use crate::lab::kill::evidence::Evidence;
+use crate::lab::evidence::Evidence;
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::kill::execution::ProgramExecution;
 use crate::lab::program::kill::first_start::ProgramKind;

@@ -229,9 +229,9 @@ pub(super) fn print_ending<C>(
     out: &mut Output,
 ) -> CliResult<Option<i32>> {
     let status = (!failure.run.has_hung).then(|| exit_code(failure.run.status));
-    match (status, &failure.complaint) {
-        (Some(status), Some(complaint)) => {
-            args.print_complaint(&format!("Your program exited with {status}. "), complaint, out)?;
+    match (status, &failure.rejection) {
+        (Some(status), Some(rejection)) => {
+            args.print_rejection(&format!("Your program exited with {status}. "), rejection, out)?;
         }
         _ => out.line("   Your program did not end in time (see --wait), and was killed.")?,
     }

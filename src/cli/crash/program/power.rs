@@ -50,25 +50,25 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
         checking.judge.trial.expect_change(record)?;
     }
     let found = searched.map_err(|reason| {
-        let (what, complaint) = match reason {
-            NoVerdict::RejectsFirstState(complaint) => {
-                ("rejects the starting contents, before the program has run", complaint)
+        let (what, rejection) = match reason {
+            NoVerdict::RejectsFirstState(rejection) => {
+                ("rejects the starting contents, before the program has run", rejection)
             }
-            NoVerdict::RejectsLastState(complaint) if args.trial.server.server.is_some() => {
+            NoVerdict::RejectsLastState(rejection) if args.trial.server.server.is_some() => {
                 let what = match args.trial.db {
                     Some(_) => "rejects the final contents, perhaps because the final kill of the server lost data",
                     None => "rejects the final contents, and did not pass against the running server either",
                 };
-                (what, complaint)
+                (what, rejection)
             }
-            NoVerdict::RejectsLastState(complaint) => {
-                ("rejects the final contents, so the data or the check is wrong without any crash", complaint)
+            NoVerdict::RejectsLastState(rejection) => {
+                ("rejects the final contents, so the data or the check is wrong without any crash", rejection)
             }
-            NoVerdict::Unstable(complaint) => {
-                ("rejected a state, and then accepted the same state", complaint)
+            NoVerdict::Unstable(rejection) => {
+                ("rejected a state, and then accepted the same state", rejection)
             }
         };
-        checking.judge.trial.faulty_check(what, &complaint)
+        checking.judge.trial.faulty_check(what, &rejection)
     })?;
     if !found.has_begun {
         let why = "time ran out before any selected state was checked; raise --duration";
@@ -94,7 +94,7 @@ impl Checker for Checking<'_> {
     type Error = CommandError;
 
     fn check(&mut self, disk: &DiskState, printed: &[u8]) -> CliResult<Option<String>> {
-        Ok(self.judge.complaint(disk, printed, None)?)
+        Ok(self.judge.rejection(disk, printed, None)?)
     }
 
     fn passes_before_last_kill(&mut self) -> CliResult<bool> {

@@ -13,8 +13,8 @@ use crate::lab::program::server::SERVER_DOWN;
 use crate::lab::program::trial::{Trial, TrialOptions};
 use crate::text::excerpt;
 
-/// The number of lines that are shown from the end of a complaint.
-const COMPLAINT_LINES_MAX: usize = 10;
+/// The number of lines that are shown from the end of a rejection.
+const REJECTION_LINES_MAX: usize = 10;
 
 impl TrialArgs {
     /// Claims the directory, and runs the setup.
@@ -66,17 +66,17 @@ impl TrialArgs {
         Ok(trial.expect_success(run)?)
     }
 
-    /// Prints the end of a complaint. `before` is a sentence for the start of its first line.
-    pub(super) fn print_complaint(
+    /// Prints the end of a rejection. `before` is a sentence for the start of its first line.
+    pub(super) fn print_rejection(
         &self,
         before: &str,
-        complaint: &str,
+        rejection: &str,
         out: &mut Output,
     ) -> CliResult<()> {
-        let is_own = self.check.is_some() && !complaint.starts_with(SERVER_DOWN);
+        let is_own = self.check.is_some() && !rejection.starts_with(SERVER_DOWN);
         let label = if is_own { "Your check said" } else { "The check found" };
-        let lines: Vec<&str> = complaint.trim().lines().collect();
-        let mut last_lines = lines[lines.len().saturating_sub(COMPLAINT_LINES_MAX)..].iter();
+        let lines: Vec<&str> = rejection.trim().lines().collect();
+        let mut last_lines = lines[lines.len().saturating_sub(REJECTION_LINES_MAX)..].iter();
         out.line(format_args!(
             "   {before}{label}: {}",
             last_lines.next().copied().unwrap_or_default()
