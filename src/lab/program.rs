@@ -22,6 +22,7 @@ pub(crate) mod judge;
 mod kept_states;
 pub(crate) mod kill;
 mod pipes;
+mod printed;
 #[cfg(target_os = "linux")]
 pub(crate) mod recorder;
 #[cfg(target_os = "linux")]

@@ -31,6 +31,14 @@ pub(crate) enum Reading {
     ServerDown(String),
 }
 
+impl Reading {
+    /// Whether the dump may have failed only because the program has not created its database yet. That
+    /// needs a dump that fails on the starting contents too, and a program that has acknowledged nothing.
+    pub(super) fn may_precede_creation(&self, fails_at_start: bool, acknowledged: u64) -> bool {
+        matches!(self, Reading::Unreadable(_)) && fails_at_start && acknowledged == 0
+    }
+}
+
 impl ContentSource {
     pub(super) fn dump(text: &str, parser: DumpParser) -> ContentSource {
         ContentSource::Command(UserCommand::new("--dump", text), parser)

@@ -1,20 +1,17 @@
 //! Decides whether one state is acceptable, with `--check`, `--dump` or `--db`.
-#![allow(clippy::disallowed_methods, reason = "the program's output is not part of a store")]
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::commands::UserCommand;
 use super::contents::{ContentSource, Reading, empty_contents};
 use super::criterion::Method;
+use super::printed::PrintedFile;
 use super::transcript::{StoreContents, Transcript};
-use super::tree;
 use super::trial::Trial;
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{DiskState, Record};
-use crate::runtime::scratch::ScratchDir;
 use crate::shell_command::quote;
 use crate::text::units::plural;
 
@@ -29,8 +26,6 @@ pub(crate) struct Judge<'a> {
     /// The number of states that the dump could not read, but that passed because the database did
     /// not have to exist yet.
     pub(crate) forgiven_count: u64,
-    /// Holds the file that `BEACH_PRINTED` names.
-    scratch: ScratchDir,
     /// The states that were judged, by the hash of the disk and the number of printed bytes.
     judged: HashSet<(u128, usize)>,
     /// The contents of the database in the starting state. It is `None` if the dump failed there.
@@ -48,7 +43,6 @@ impl<'a> Judge<'a> {
         let mut judge = Judge {
             trial,
             forgiven_count: 0,
-            scratch: ScratchDir::create_readable("power")?,
             judged: HashSet::new(),
             before: None,
             readings: HashMap::new(),
@@ -123,16 +117,16 @@ impl<'a> Judge<'a> {
         self.last_examined = None;
 
         let Trial { runner, words, began_ms, .. } = &self.trial;
-        let path = self.write_printed(&[])?;
+        let file = PrintedFile::create(&[])?;
         match &self.trial.method {
             Method::Check(check) => {
-                let both = UserCommand::new("--check", &after_program(check, words, &path));
-                Ok(self.run_check(&both, &[], None)?.is_none())
+                let both = UserCommand::new("--check", &after_program(check, words, file.path()));
+                Ok(runner.rejection(&both, &[file.variable()])?.is_none())
             }
             Method::Compare(ContentSource::Command(dump, parser)) => {
-                let source = ContentSource::dump(&after_program(dump, words, &path), *parser);
+                let source = ContentSource::dump(&after_program(dump, words, file.path()), *parser);
                 let Reading::Contents(found) = source.read(runner)? else { return Ok(false) };
-                let printed = fs::read(&path).map_err(TestError::file("read", &path))?;
+                let printed = file.read()?;
                 let empty = empty_contents();
                 let before = self.before.as_ref().unwrap_or(&empty);
                 Ok(parse(&printed, *began_ms)?.check(before, &found).wrong.is_empty())
@@ -157,17 +151,6 @@ impl<'a> Judge<'a> {
         Ok(shown)
     }
 
-    /// Replaces the file that `BEACH_PRINTED` names, and returns its absolute path.
-    fn write_printed(&self, printed: &[u8]) -> TestResult<PathBuf> {
-        // The path of the temporary directory may be relative.
-        let path = self.trial.start_dir.join(self.scratch.path()).join("printed");
-        if tree::find(&path)?.is_some() {
-            tree::remove(&path)?;
-        }
-        tree::create_file(&path, printed)?;
-        Ok(path)
-    }
-
     /// Runs `--check` on the present contents of the directory, and returns its rejection.
     fn run_check(
         &self,
@@ -175,9 +158,9 @@ impl<'a> Judge<'a> {
         printed: &[u8],
         exit_code: Option<i32>,
     ) -> TestResult<Option<String>> {
-        let path = self.write_printed(printed)?;
+        let file = PrintedFile::create(printed)?;
         let status = exit_code.map(|code| code.to_string());
-        let mut variables = vec![("BEACH_PRINTED", path.as_os_str())];
+        let mut variables = vec![file.variable()];
         if let Some(status) = &status {
             variables.push(("BEACH_STATUS", OsStr::new(status)));
         }
@@ -188,15 +171,15 @@ impl<'a> Judge<'a> {
     fn compare(&mut self, hash: u128, printed: &[u8]) -> TestResult<Option<String>> {
         let transcript = parse(printed, self.trial.began_ms)?;
         let reading = &self.readings[&hash];
+        if reading.may_precede_creation(self.before.is_none(), transcript.confirmed) {
+            self.forgiven_count += 1;
+            return Ok(None);
+        }
+
         let empty = empty_contents();
         let found = match reading {
             Reading::Contents(contents) => contents,
             Reading::NoStore => &empty,
-            // This dump also fails if the program has not created its database yet.
-            Reading::Unreadable(_) if self.before.is_none() && transcript.confirmed == 0 => {
-                self.forgiven_count += 1;
-                return Ok(None);
-            }
             Reading::Unreadable(reason) | Reading::ServerDown(reason) => {
                 return Ok(Some(reason.clone()));
             }

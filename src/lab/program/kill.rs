@@ -6,45 +6,56 @@
 //!
 //! Two kinds of execution are not cycles. Those of `first_start` come before the cycles. After the
 //! cycles, one more start may have to show that the program does not hang.
+//!
+//! The test has three parts:
+//!
+//! 1. It *observes*. The `planner` aims a kill, and the `monitor` follows the `execution` up to it.
+//!    `data_check` looks at the data, and `controls` runs the program without kills. The results are
+//!    the `history` and the `facts`.
+//! 2. `verdict` *decides* from those alone, and `rounds` carries its decisions out.
+//! 3. The command *prints* what a [`KillObserver`] and the [`KillReport`] receive.
 
 mod activity;
 mod controls;
-pub(crate) mod execution;
+pub(crate) mod data_check;
+mod execution;
+pub(crate) mod facts;
 pub(crate) mod first_start;
 pub(crate) mod history;
-pub(crate) mod judge;
 pub(crate) mod kill_point;
 mod monitor;
 mod place;
 mod planner;
+mod rounds;
 mod steps;
+pub(crate) mod verdict;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use serde::Serialize;
-
 use super::commands::CommandRunner;
-use super::criterion::{Criterion, Method};
+use super::criterion::Criterion;
 use super::server::{ServerCommands, TestServer};
-use super::transcript::Transcript;
+use super::transcript::{Transcript, WrongKey};
 use crate::lab::SeededRng;
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::lab::evidence::Verdict;
-use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
+use crate::runtime::{Runtime, waiting};
 use activity::Activity;
 use controls::UndisturbedStarts;
+use data_check::DataCheck;
 use execution::{Aim, KillPlan, OkWait, ProgramExecution, ProgramOutput};
+use facts::{DataFinding, ProgramCounts, RoundFacts, TestFacts};
 use first_start::{FirstStartCoverage, ProgramKind};
 use history::{History, PastExecution, Round};
-use judge::{CommandJudge, Judgement, KeyJudge, ProgramFailure};
 use kill_point::{KillPoint, KillSite, KillTrigger};
-use place::{OwnDir, Place};
+use place::{KeptData, OwnDir, Place};
 use planner::{KillPlanner, NEXT_CALL};
+use rounds::Failure;
 use steps::StepCoverage;
+use verdict::{Outcome, Reason, Warning};
 
 /// The least time that `--dump` and `--check` get, so that a short `--wait` gives no false alarm.
 const COMMAND_WAIT_MIN: Duration = Duration::from_secs(2);
@@ -67,6 +78,10 @@ pub(crate) struct KillOptions<'a> {
     pub(crate) wait: Duration,
     /// The time for the whole test, if it is limited.
     pub(crate) duration: Option<Duration>,
+    /// The number of cycles, if it is limited.
+    pub(crate) cycles: Option<u64>,
+    /// Whether an incomplete test has no verdict.
+    pub(crate) must_be_complete: bool,
     /// The seed of the first cycle.
     pub(crate) seed: u64,
     pub(crate) interrupt: Interrupt,
@@ -76,40 +91,90 @@ impl KillOptions<'_> {
     fn command_wait(&self) -> Duration {
         self.wait.max(COMMAND_WAIT_MIN)
     }
+
+    /// Whether the undisturbed start gets the whole wait to exit. A program that prints `ok`, or the
+    /// client of a server, shows earlier that it works.
+    pub(crate) fn awaits_exit(&self) -> bool {
+        self.dir.is_some() && matches!(self.criterion, Criterion::Check(_)) && self.server.is_none()
+    }
 }
 
-/// The totals of a run.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct ProgramCounts {
-    pub(crate) cycles: u64,
-    pub(crate) kills: u64,
-    pub(crate) kills_at_calls: u64,
-    /// The kills before the first cycle, which `kills` does not count.
-    pub(crate) first_start_kills: u64,
-    #[serde(skip)]
-    pub(crate) first_start_kills_at_calls: u64,
-    #[serde(skip)]
-    pub(crate) first_start_operations: u64,
-    /// The `ok` lines of the cycles.
-    #[serde(skip)]
-    oks: u64,
-    pub(crate) operations: u64,
-    /// The number of times that the data was checked after a cycle.
-    pub(crate) states: u64,
+/// Receives the progress of a test, in the order of these methods.
+pub(crate) trait KillObserver {
+    type Error: From<TestError>;
+
+    /// `key_count` is the number of keys in the starting contents.
+    fn test_begins(&mut self, is_tracing: bool, key_count: u64);
+    fn first_start_begins(&mut self);
+    fn first_start_was_killed(&mut self);
+    /// `suspects` is empty unless the first start has failed.
+    fn first_start_ends(
+        &mut self,
+        test: &TestFacts,
+        suspects: &[PastExecution],
+    ) -> Result<(), Self::Error>;
+    fn cycles_begin(&mut self);
+    /// Receives each cycle, and the start after the cycles.
+    fn round_ends(&mut self, execution: &PastExecution) -> Result<(), Self::Error>;
+    fn rounds_end(&mut self) -> Result<(), Self::Error>;
 }
 
-pub(crate) enum Judge {
-    Keys(KeyJudge),
-    Command(CommandJudge),
+/// The result of a test, and the facts that explain it.
+pub(crate) struct KillReport {
+    pub(crate) outcome: Outcome,
+    pub(crate) warnings: Vec<Warning>,
+    pub(crate) test: TestFacts,
+    pub(crate) history: History,
+    /// The round that has ended the test early.
+    pub(crate) round: Option<RoundFacts>,
+    /// The data of a violation, if `--dir` holds it.
+    pub(crate) kept: Option<KeptData>,
+    /// The number of kinds of step in the cycles.
+    pub(crate) step_kinds: u64,
+    pub(crate) step_kinds_killed: u64,
+    /// The number of kinds of step in the undisturbed start at which no kill happened.
+    pub(crate) skipped_first_steps: u64,
+    /// The names of the system calls that the cycles have made.
+    pub(crate) call_names: BTreeSet<&'static str>,
 }
 
-pub(crate) struct KillTest<'a> {
-    pub(crate) options: KillOptions<'a>,
+impl KillReport {
+    /// Returns the result of the last look at the data, if a round has ended the test.
+    pub(crate) fn finding(&self) -> Option<&DataFinding> {
+        self.round.as_ref()?.data.as_ref()
+    }
+
+    pub(crate) fn wrong_keys(&self) -> &[WrongKey] {
+        let Some(DataFinding::WrongKeys(wrong)) = self.finding() else { return &[] };
+        &wrong.keys
+    }
+
+    /// Returns the mistakes in the use of the test that could explain wrong keys.
+    pub(crate) fn notes(&self) -> &[String] {
+        let Some(DataFinding::WrongKeys(wrong)) = self.finding() else { return &[] };
+        &wrong.notes
+    }
+}
+
+/// Runs a whole test.
+pub(crate) fn run<O: KillObserver>(
+    options: &KillOptions<'_>,
+    observer: &mut O,
+) -> Result<KillReport, O::Error> {
+    let mut test = KillTest::begin(options)?;
+    observer.test_begins(test.runner.supervisor.is_tracing, test.data.key_count());
+    let failure = test.run_rounds(observer)?;
+    observer.rounds_end()?;
+    Ok(test.finish(failure)?)
+}
+
+struct KillTest<'a> {
+    options: &'a KillOptions<'a>,
     /// Runs `--dump` and `--check`.
-    pub(crate) runner: CommandRunner,
-    pub(crate) judge: Judge,
-    pub(crate) planner: KillPlanner,
-    pub(crate) counts: ProgramCounts,
+    runner: CommandRunner,
+    data: DataCheck,
+    planner: KillPlanner,
+    counts: ProgramCounts,
     /// The program and its arguments.
     words: Vec<OsString>,
     dir: Option<Box<dyn OwnDir>>,
@@ -118,22 +183,22 @@ pub(crate) struct KillTest<'a> {
     undisturbed: Option<UndisturbedStarts>,
     /// See [`OkWait::before_idle`].
     before_idle: Option<Activity>,
-    pub(crate) kind: ProgramKind,
-    pub(crate) first_start: FirstStartCoverage,
+    kind: ProgramKind,
+    first_start: FirstStartCoverage,
     /// The steps of the first start.
     first_steps: StepCoverage,
     /// The points of `--kill-at` at which no cycle has been killed.
-    pub(crate) unreached_points: Vec<KillPoint>,
+    unreached_points: Vec<KillPoint>,
     /// The names of the system calls that the cycles have made.
-    pub(crate) call_names: BTreeSet<&'static str>,
-    pub(crate) history: History,
+    call_names: BTreeSet<&'static str>,
+    history: History,
     /// The executions since the data was last found acceptable.
     unchecked: Vec<ProgramExecution>,
 }
 
 impl<'a> KillTest<'a> {
-    pub(crate) fn begin(options: KillOptions<'a>) -> TestResult<KillTest<'a>> {
-        let Place { runner, method, words, mut dir } = Place::prepare(&options)?;
+    fn begin(options: &'a KillOptions<'a>) -> TestResult<KillTest<'a>> {
+        let Place { runner, method, words, mut dir } = Place::prepare(options)?;
         let is_tracing = runner.supervisor.is_tracing;
         let names_call =
             options.kill_at.iter().any(|point| !matches!(point.trigger, KillTrigger::Delay(_)));
@@ -143,23 +208,20 @@ impl<'a> KillTest<'a> {
             return Err(TestError::Usage(why.to_owned()));
         }
 
-        let judge = match method {
-            Method::Check(command) => Judge::Command(CommandJudge::begin(command, &runner)?),
-            Method::Compare(source) => Judge::Keys(KeyJudge::begin(source, &runner)?),
-        };
+        let data = DataCheck::begin(method, &runner)?;
         // The check or the dump may have created the data, which is the program's own job.
         if let Some(dir) = &mut dir {
             dir.restore_start()?;
         }
 
-        let needs_oks = matches!(judge, Judge::Keys(_));
+        let needs_oks = matches!(data, DataCheck::Keys(_));
         let may_repair = options.server.is_some() || !matches!(options.criterion, Criterion::Db(_));
         Ok(KillTest {
             unreached_points: options.kill_at.to_vec(),
             call_names: BTreeSet::new(),
             options,
             runner,
-            judge,
+            data,
             planner: KillPlanner::new(is_tracing, needs_oks, may_repair),
             counts: ProgramCounts::default(),
             words,
@@ -175,42 +237,86 @@ impl<'a> KillTest<'a> {
         })
     }
 
-    /// Whether the test chooses the system calls at which it kills.
-    pub(crate) fn chooses_steps(&self) -> bool {
-        self.runner.supervisor.is_tracing && self.options.kill_at.is_empty()
-    }
+    /// Kills the first start and the cycles, and returns the first failure.
+    fn run_rounds<O: KillObserver>(
+        &mut self,
+        observer: &mut O,
+    ) -> Result<Option<Failure>, O::Error> {
+        let KillOptions { cycles, duration, .. } = *self.options;
+        let began = waiting::now();
+        let is_late = || duration.is_some_and(|duration| began.elapsed() >= duration);
 
-    /// Whether the test has left out no kill that more time or more cycles would have made.
-    pub(crate) fn is_complete(&self) -> bool {
-        if !self.chooses_steps() {
-            return self.unreached_points.is_empty();
+        if self.facts().chooses_steps() && cycles != Some(0) {
+            observer.first_start_begins();
+            let failure = self.kill_first_start(&mut || observer.first_start_was_killed())?;
+            let suspects = if failure.is_some() { self.history.suspects() } else { &[] };
+            observer.first_start_ends(&self.facts(), suspects)?;
+            if failure.is_some() || self.kind == ProgramKind::OneTimeJob {
+                return Ok(failure);
+            }
         }
-        self.kind != ProgramKind::CutShort
-            && self.first_start == FirstStartCoverage::EveryKind
-            && !self.planner.has_untried_steps()
+
+        observer.cycles_begin();
+        for cycle in 1..=cycles.unwrap_or(u64::MAX) {
+            let seed = self.options.seed.wrapping_add(cycle - 1);
+            let execution = self.execute(Round::Cycle(cycle), seed, self.plan(cycle, seed))?;
+            let is_check_planned = execution.plan.is_checked || cycles == Some(cycle) || is_late();
+
+            // The cycle gets its row even if its check was interrupted.
+            let failure = self.end_round(execution, is_check_planned);
+            observer.round_ends(self.history.last())?;
+            if let Some(failure) = failure? {
+                return Ok(Some(failure));
+            }
+            if self.history.last().is_checked && is_late() {
+                break;
+            }
+        }
+
+        if !verdict::needs_last_start(&self.facts(), &self.history) {
+            return Ok(None);
+        }
+        let failure = self.start(Round::LastStart, Aim::Progress)?;
+        observer.round_ends(self.history.last())?;
+        Ok(failure)
     }
 
-    /// Whether the test can restore the starting contents.
-    pub(crate) fn restores(&self) -> bool {
-        self.dir.is_some()
-    }
+    /// Gets the outcome, and keeps the data of a violation.
+    fn finish(mut self, failure: Option<Failure>) -> TestResult<KillReport> {
+        let test = self.facts();
+        let outcome = match &failure {
+            Some(failure) => failure.outcome,
+            None => verdict::at_end(&test, &self.history),
+        };
 
-    /// Whether `--dir` was given, but does not hold the program's data.
-    pub(crate) fn is_data_outside(&self) -> bool {
-        self.unrestored_dir.is_some()
-    }
+        let mut warnings = Vec::new();
+        if let Outcome::Passed | Outcome::NoVerdict(Reason::Incomplete) = outcome {
+            warnings = verdict::warnings(&test, &self.history);
+            if self.is_check_blind()? {
+                warnings.push(Warning::BlindCheck);
+            }
+        }
 
-    /// Whether the check has rejected the starting contents, and everything since.
-    fn check_lacks_files(&self) -> bool {
-        matches!(&self.judge, Judge::Command(judge) if !judge.has_accepted_data)
-    }
+        let mut kept = None;
+        if let Outcome::Violated(_) = outcome
+            && let Some(dir) = &mut self.dir
+        {
+            let log = self.runner.server.as_ref().map(TestServer::log_path);
+            kept = Some(dir.keep(log.as_deref())?);
+        }
 
-    /// Whether the program may hang without the cycles having shown it. They wait only for lines.
-    pub(crate) fn needs_last_start(&self) -> bool {
-        let last = self.history.all.last();
-        let was_cut_short = last.is_some_and(|it| it.was_killed() && !it.has_made_progress());
-        let is_unproven = was_cut_short || !self.history.any(|it| it.oks > 0);
-        self.chooses_steps() && is_unproven && self.history.last_working.is_some()
+        Ok(KillReport {
+            outcome,
+            warnings,
+            test,
+            round: failure.map(|failure| failure.round),
+            kept,
+            step_kinds: self.planner.coverage.kinds.len() as u64,
+            step_kinds_killed: self.planner.coverage.killed_count(),
+            skipped_first_steps: self.skipped_first_steps(),
+            history: self.history,
+            call_names: self.call_names,
+        })
     }
 
     fn plan_from_start(&self, aim: Aim) -> KillPlan {
@@ -221,16 +327,16 @@ impl<'a> KillTest<'a> {
     }
 
     fn new_output(&self) -> ProgramOutput {
-        match &self.judge {
-            Judge::Keys(_) => {
+        match &self.data {
+            DataCheck::Keys(_) => {
                 ProgramOutput::Operations(Transcript::since(ThreadRuntime::default().now_ms()))
             }
-            Judge::Command(_) => ProgramOutput::Text(Vec::new()),
+            DataCheck::Command(_) => ProgramOutput::Text(Vec::new()),
         }
     }
 
     fn plan(&self, cycle: u64, seed: u64) -> KillPlan {
-        let KillOptions { kill_at, wait, .. } = self.options;
+        let KillOptions { kill_at, wait, .. } = *self.options;
         if kill_at.is_empty() {
             return self.planner.plan(cycle, &mut SeededRng::new(seed, 0));
         }
@@ -241,11 +347,6 @@ impl<'a> KillTest<'a> {
     }
 
     /// Runs the program up to its kill. The caller must pass the result to [`KillTest::end_round`].
-    pub(crate) fn execute_cycle(&mut self, cycle: u64) -> TestResult<ProgramExecution> {
-        let seed = self.options.seed.wrapping_add(cycle - 1);
-        self.execute(Round::Cycle(cycle), seed, self.plan(cycle, seed))
-    }
-
     fn execute(&mut self, round: Round, seed: u64, plan: KillPlan) -> TestResult<ProgramExecution> {
         if self.history.suspects.is_empty()
             && let Some(dir) = &mut self.dir
@@ -297,148 +398,6 @@ impl<'a> KillTest<'a> {
                 }
             }
             Round::LastStart => {}
-        }
-    }
-
-    /// Checks the data if `is_checked` is set. Returns the failure that ends the run, if any.
-    pub(crate) fn end_round(
-        &mut self,
-        execution: ProgramExecution,
-        is_checked: bool,
-    ) -> TestResult<Option<ProgramFailure>> {
-        let checks_before = self.counts.states;
-        let failure = self.judge_round(execution, is_checked)?;
-        let was_checked = self.counts.states > checks_before;
-
-        let Some(PastExecution { evidence, .. }) = self.history.all.last_mut() else {
-            return Ok(failure);
-        };
-        evidence.verdict = match (&failure, &self.judge) {
-            (Some(ProgramFailure::Violation(_)), _) => Verdict::Failed,
-            (None, Judge::Keys(judge)) if was_checked && judge.first_error.is_none() => {
-                Verdict::Passed
-            }
-            (None, Judge::Command(judge)) if was_checked && judge.has_accepted_data => {
-                Verdict::Passed
-            }
-            _ => Verdict::Open,
-        };
-        if was_checked && let Judge::Keys(judge) = &mut self.judge {
-            evidence.replay = judge.take_replay();
-        }
-        Ok(failure)
-    }
-
-    fn judge_round(
-        &mut self,
-        execution: ProgramExecution,
-        is_checked: bool,
-    ) -> TestResult<Option<ProgramFailure>> {
-        // A planned kill can come before the server is up.
-        let has_ended_early = execution.site.is_none() || execution.has_timed_out();
-        if has_ended_early && let Some(why) = self.runner.server_failure() {
-            let is_after_kill = self.history.any(|it| it.has_server_run)
-                && self.history.any(PastExecution::was_killed);
-            return Ok(Some(ProgramFailure::server_down(&why, is_after_kill)));
-        }
-        if let Some(hang) = self.find_hang(&execution)? {
-            self.suspect_last_working();
-            return Ok(Some(hang));
-        }
-        if execution.site.is_some() && execution.has_made_progress() {
-            self.history.last_working = Some(self.history.suspects.start);
-            if let Some(dir) = &mut self.dir {
-                dir.mark_working();
-            }
-        }
-
-        self.unchecked.push(execution);
-        let mut failure = if is_checked { self.check_data()? } else { None };
-
-        let (changed, unchanged) = self.key_changes();
-        if let Some(last) = self.unchecked.last() {
-            if last.plan.aim.is_of_cycle() {
-                let is_repeating = unchanged > changed / 4;
-                self.planner.learn(last, is_repeating);
-            }
-            if last.has_failed() && !matches!(failure, Some(ProgramFailure::Violation(_))) {
-                let how = format!("({}){}", last.status, last.errors);
-                failure = Some(self.judge_failed_start(&how)?);
-            }
-        }
-
-        if is_checked && failure.is_none() {
-            self.unchecked.clear();
-            // With `--dir`, a kill of the first start stays suspect until its restart has passed.
-            let is_first = self.history.all.last().is_some_and(|it| it.round == Round::FirstStart);
-            if self.dir.is_none() || !(is_first || self.check_lacks_files()) {
-                self.history.clear_suspects();
-            }
-        }
-        Ok(failure)
-    }
-
-    fn check_data(&mut self) -> TestResult<Option<ProgramFailure>> {
-        // Only with `--dir` can the control show that an earlier kill is to blame.
-        let follows_kill = self.restores() && self.history.has_kill();
-        let judgement = match &mut self.judge {
-            Judge::Keys(judge) => judge.judge(&self.runner, &mut self.unchecked, follows_kill)?,
-            Judge::Command(judge) => judge.judge(&self.runner, &self.unchecked)?,
-        };
-        self.counts.states += 1;
-
-        Ok(match judgement {
-            Judgement::Acceptable => None,
-            Judgement::Rejected { rejection } => Some(self.judge_rejection(&rejection)?),
-            Judgement::Failed(failure) => Some(failure),
-        })
-    }
-
-    /// Returns a failure if an execution has stalled although the program worked before a kill, or if a
-    /// job has not finished.
-    fn find_hang(&mut self, execution: &ProgramExecution) -> TestResult<Option<ProgramFailure>> {
-        let errors = &execution.errors;
-        if execution.has_stalled && self.history.last_working.is_some() {
-            // A program that writes but never confirms has more likely forgotten to flush its output.
-            let may_buffer = matches!(self.judge, Judge::Keys(_))
-                && execution.has_changed_file
-                && !self.history.any(|it| it.oks > 0);
-            if !may_buffer && !self.is_idle_as_usual(execution)? {
-                let is_tracing = self.runner.supervisor.is_tracing;
-                return Ok(Some(ProgramFailure::hang(self.options.wait, is_tracing, errors)));
-            }
-        }
-
-        if matches!(execution.plan.aim, Aim::Finish { .. }) && execution.site.is_some() {
-            let why = format!("the job did not finish after the kill (see --wait){errors}");
-            return Ok(Some(ProgramFailure::Undecided(why)));
-        }
-        Ok(None)
-    }
-
-    /// Extends the suspects back to the last kill of a program that still worked.
-    fn suspect_last_working(&mut self) {
-        if let Some(last_working) = self.history.last_working
-            && last_working < self.history.suspects.start
-        {
-            self.history.suspects.start = last_working;
-            if let Some(dir) = &mut self.dir {
-                dir.go_back_to_working();
-            }
-        }
-    }
-
-    /// With `--dir`, keeps the data from before the suspected kills and the data after them.
-    pub(crate) fn keep_data(&mut self) -> TestResult<Option<[PathBuf; 2]>> {
-        let log = self.runner.server.as_ref().map(TestServer::log_path);
-        self.dir.as_mut().map(|dir| dir.keep(log.as_deref())).transpose()
-    }
-
-    /// Returns how many keys the confirmed operations changed, and how many they left unchanged.
-    pub(crate) fn key_changes(&self) -> (u64, u64) {
-        match &self.judge {
-            Judge::Keys(judge) => (judge.changed, judge.unchanged),
-            Judge::Command(_) => (0, 0),
         }
     }
 }

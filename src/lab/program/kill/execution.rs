@@ -192,6 +192,11 @@ impl ProgramExecution {
         }
     }
 
+    /// The number of operations that the program printed.
+    pub(super) fn printed_count(&self) -> u64 {
+        self.confirmed() + self.in_flight().unwrap_or(0)
+    }
+
     /// The number of operations that the program printed but did not confirm, if it prints any.
     pub(crate) fn in_flight(&self) -> Option<u64> {
         match &self.output {
@@ -226,20 +231,11 @@ impl ProgramExecution {
         self.site.is_none() && !self.status.success()
     }
 
-    /// Whether the program finished its work, so that the test killed only its server.
-    pub(super) fn ends_with_server_kill(&self, runner: &CommandRunner) -> bool {
-        runner.server.is_some() && self.site.is_none() && self.status.success()
-    }
-
     /// Whether the program has reached its regular work. A single line may be only a greeting.
     pub(super) fn is_past_startup(&self) -> bool {
         self.site.is_none()
             || self.confirmed() > 0
             || (self.has_started && self.oks > 1)
             || self.activity.has_repeated_work()
-    }
-
-    pub(crate) fn has_made_progress(&self) -> bool {
-        self.oks > 0 || self.has_changed_file
     }
 }

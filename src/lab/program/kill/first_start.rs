@@ -15,8 +15,10 @@ use std::time::{Duration, Instant};
 
 use super::activity::{Activity, OCCURRENCES_MAX};
 use super::execution::{Aim, ProgramExecution, StartGoal, WholeStart};
-use super::judge::ProgramFailure;
-use super::{Judge, KillTest, Round};
+use super::facts::JudgedBy;
+use super::rounds::Failure;
+use super::verdict::Outcome;
+use super::{KillTest, Round};
 use crate::lab::error::TestResult;
 use crate::runtime::waiting;
 
@@ -30,11 +32,12 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(2500);
 /// The undisturbed start gets at least this time, however short `--duration` is.
 const LEARNING_TIME_MIN: Duration = Duration::from_secs(4);
 
-type Outcome = TestResult<Option<ProgramFailure>>;
+type MaybeFailure = TestResult<Option<Failure>>;
 
 /// How far the kills of the first start have come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum FirstStartCoverage {
+    #[default]
     Untested,
     EveryKind,
     TooManySteps,
@@ -52,9 +55,10 @@ impl FirstStartCoverage {
 }
 
 /// The kind of program that the undisturbed start has shown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ProgramKind {
     /// The starting contents cannot be restored, so there was no such start.
+    #[default]
     Unknown,
     /// `resumes` is whether every restart was seen to do the remaining work.
     Job {
@@ -88,37 +92,25 @@ struct Search<'s> {
     has_stalled: bool,
     on_kill: &'s mut dyn FnMut(),
     /// The first restart without a verdict, and its suspects. A later step may still show a violation.
-    undecided: Option<(ProgramFailure, Range<usize>)>,
+    undecided: Option<(Failure, Range<usize>)>,
 }
 
 impl KillTest<'_> {
-    /// Whether the undisturbed start gets the whole wait to exit. A program that prints `ok`, or the
-    /// client of a server, shows earlier that it works.
-    pub(crate) fn awaits_exit(&self) -> bool {
-        let Self { options, judge, .. } = self;
-        options.dir.is_some() && matches!(judge, Judge::Command(_)) && options.server.is_none()
-    }
-
-    /// Whether the undisturbed start was still running when the test ended it.
-    pub(crate) fn is_tested_as_service(&self) -> bool {
-        self.history.all.first().is_some_and(|it| it.round == Round::Learning && it.was_killed())
-    }
-
     /// Returns the number of kinds of step in the undisturbed start at which no kill happened.
-    pub(crate) fn skipped_first_steps(&self) -> u64 {
+    pub(super) fn skipped_first_steps(&self) -> u64 {
         let kinds = self.first_steps.kinds.iter();
         kinds.filter(|kind| kind.learned > 0 && kind.kills == 0).count() as u64
     }
 
     /// Kills the first start at each kind of step, and calls `on_kill` after each kill.
-    pub(crate) fn kill_first_start(&mut self, on_kill: &mut dyn FnMut()) -> Outcome {
+    pub(super) fn kill_first_start(&mut self, on_kill: &mut dyn FnMut()) -> MaybeFailure {
         if self.dir.is_none() {
             return self.kill_starts_in_place(on_kill);
         }
 
         let began = waiting::now();
         let quarter = self.options.duration.map_or(Duration::MAX, |duration| duration / 4);
-        let awaits_exit = self.awaits_exit();
+        let awaits_exit = self.options.awaits_exit();
         let goal = StartGoal::Learn { time_limit: quarter.max(LEARNING_TIME_MIN), awaits_exit };
         let needs_ok = !awaits_exit;
         let settling_time = LONGEST_PAUSE.min(self.options.wait);
@@ -141,7 +133,7 @@ impl KillTest<'_> {
             let settling_time = if needs_ok { Duration::ZERO } else { learned.settling_time() };
             Aim::Whole(WholeStart { goal, settling_time, needs_ok })
         };
-        if let Some(failure) = self.end_round(execution, /* is_checked */ true)? {
+        if let Some(failure) = self.end_round(execution, /* is_check_planned */ true)? {
             return Ok(Some(failure));
         }
 
@@ -174,13 +166,13 @@ impl KillTest<'_> {
         waiting::now().checked_add(self.options.duration? / 2)
     }
 
-    fn kill_starts_in_place(&mut self, on_kill: &mut dyn FnMut()) -> Outcome {
+    fn kill_starts_in_place(&mut self, on_kill: &mut dyn FnMut()) -> MaybeFailure {
         let deadline = self.half_time_from_now();
         self.first_start = FirstStartCoverage::TooManySteps;
         for _ in 0..STEPS_MAX {
             let execution = self.execute_start(Round::FirstStart, Aim::FirstStart)?;
             let is_done = execution.killed_step.is_none();
-            if let Some(failure) = self.end_round(execution, /* is_checked */ true)? {
+            if let Some(failure) = self.end_round(execution, /* is_check_planned */ true)? {
                 return Ok(Some(failure));
             }
             on_kill();
@@ -197,7 +189,7 @@ impl KillTest<'_> {
         self.start(Round::Learning, Aim::Confirmation)
     }
 
-    fn kill_restored_starts(&mut self, mut search: Search<'_>) -> Outcome {
+    fn kill_restored_starts(&mut self, mut search: Search<'_>) -> MaybeFailure {
         // Restarts can be slow, so a test with a time limit first makes its kills without them.
         if search.deadline.is_some()
             && let Some(failure) = self.kill_each_step(&mut search, /* restarts */ false)?
@@ -226,7 +218,7 @@ impl KillTest<'_> {
             self.history.suspects = suspects;
             return Ok(Some(failure));
         }
-        if self.kind == ProgramKind::OneTimeJob || matches!(self.judge, Judge::Command(_)) {
+        if self.kind == ProgramKind::OneTimeJob || self.data.judged_by() == JudgedBy::Check {
             return Ok(None);
         }
 
@@ -236,7 +228,7 @@ impl KillTest<'_> {
     }
 
     /// Kills the first occurrence of each kind of step, and then the later ones.
-    fn kill_each_step(&mut self, search: &mut Search<'_>, restarts: bool) -> Outcome {
+    fn kill_each_step(&mut self, search: &mut Search<'_>, restarts: bool) -> MaybeFailure {
         // The first round of a job's loop often has nothing to destroy. The cycles cover a service's loop.
         let loop_occurrences = if self.kind.is_job() { 2 } else { 1 };
         let mut steps_left = STEPS_MAX;
@@ -270,7 +262,12 @@ impl KillTest<'_> {
     }
 
     /// Kills a first start at its first untried step, checks the data, and perhaps restarts it.
-    fn kill_step(&mut self, search: &mut Search<'_>, occurrence: u64, restarts: bool) -> Outcome {
+    fn kill_step(
+        &mut self,
+        search: &mut Search<'_>,
+        occurrence: u64,
+        restarts: bool,
+    ) -> MaybeFailure {
         let Search { settling_time, needs_ok, .. } = *search;
         self.restore_start()?;
         let goal = StartGoal::Kill { occurrence };
@@ -289,13 +286,13 @@ impl KillTest<'_> {
                 kind.is_tried = true;
             }
         }
-        let failure = self.end_round(killed, /* is_checked */ true)?;
+        let failure = self.end_round(killed, /* is_check_planned */ true)?;
         (search.on_kill)();
         search.is_late = has_passed(search.deadline);
 
         // Even without time, a killed job must finish, and the cycles need the files of the check.
         let is_restart_due =
-            if search.is_late { self.kind.is_job() || self.check_lacks_files() } else { restarts };
+            if search.is_late { self.kind.is_job() || self.data.lacks_files() } else { restarts };
         let is_complete = self.kind == ProgramKind::OneTimeJob && changes_left == 0;
         let can_restart = has_found_step && !is_complete && search.undecided.is_none();
         if failure.is_some() || !is_restart_due || !can_restart {
@@ -305,9 +302,9 @@ impl KillTest<'_> {
     }
 
     /// Restarts a program that was killed `changes_left` changes before the end of its first start.
-    fn restart(&mut self, search: &mut Search<'_>, changes_left: u64) -> Outcome {
+    fn restart(&mut self, search: &mut Search<'_>, changes_left: u64) -> MaybeFailure {
         let mut aim = search.restart;
-        if self.check_lacks_files()
+        if self.data.lacks_files()
             && let Aim::Whole(start) = &mut aim
         {
             // The service has yet to create its files, so this is another first start.
@@ -324,8 +321,8 @@ impl KillTest<'_> {
             self.kind = ProgramKind::Job { resumes: false };
         }
 
-        match self.end_round(restart, /* is_checked */ true)? {
-            Some(undecided @ ProgramFailure::Undecided(_)) => {
+        match self.end_round(restart, /* is_check_planned */ true)? {
+            Some(undecided @ Failure { outcome: Outcome::NoVerdict(_), .. }) => {
                 search.undecided = Some((undecided, self.history.suspects.clone()));
                 Ok(None)
             }
@@ -334,9 +331,9 @@ impl KillTest<'_> {
     }
 
     /// Runs one start, and checks the data.
-    pub(crate) fn start(&mut self, round: Round, aim: Aim) -> Outcome {
+    pub(super) fn start(&mut self, round: Round, aim: Aim) -> MaybeFailure {
         let execution = self.execute_start(round, aim)?;
-        self.end_round(execution, /* is_checked */ true)
+        self.end_round(execution, /* is_check_planned */ true)
     }
 
     /// The first start without a kill at a step shows whether the program prints.
@@ -354,10 +351,7 @@ impl KillTest<'_> {
         if let Some(dir) = &mut self.dir {
             dir.restore_start()?;
         }
-        match &mut self.judge {
-            Judge::Keys(judge) => judge.reset(),
-            Judge::Command(judge) => judge.reset()?,
-        }
+        self.data.reset()?;
         self.unchecked.clear();
         self.history.restore_start();
         Ok(())

@@ -1,6 +1,7 @@
 //! The executions of a kill test so far. Every claim of the report is derived from them.
 
 use std::ops::Range;
+use std::process::ExitStatus;
 
 use super::execution::{ProgramExecution, ProgramOutput};
 use super::kill_point::{KillPoint, KillSite};
@@ -21,22 +22,34 @@ pub(crate) enum Round {
     LastStart,
 }
 
+/// How an execution has ended.
+#[derive(Clone, Debug)]
+pub(crate) enum Ending {
+    Killed(KillSite),
+    /// The program finished, and the test then killed its server.
+    ServerKilled,
+    Exited,
+    /// The program exited by itself with an error.
+    Failed(ExitStatus),
+}
+
 /// The facts that a report needs to describe an execution, and to repeat it.
 #[derive(Clone, Debug)]
 pub(crate) struct PastExecution {
     pub(crate) round: Round,
     pub(crate) seed: u64,
-    /// Where the program was killed. `None` if it exited by itself.
-    pub(crate) site: Option<KillSite>,
-    /// Whether the program finished, and its server was then killed.
-    pub(crate) is_server_kill: bool,
+    pub(crate) ending: Ending,
+    /// Whether the data is checked after this execution.
+    pub(crate) is_checked: bool,
     /// The kill point that repeats the execution.
     pub(crate) repeat_point: KillPoint,
     pub(crate) evidence: Evidence,
     pub(super) oks: u64,
+    /// The number of operations that the program confirmed.
+    pub(crate) confirmed: u64,
     pub(crate) has_changed_file: bool,
     /// Whether the program acknowledged a write, and did not fail afterwards.
-    has_worked: bool,
+    pub(super) has_worked: bool,
     /// See [`ProgramExecution::is_past_startup`].
     pub(super) is_past_startup: bool,
     /// Whether the user's server, if there is one, came up.
@@ -56,14 +69,21 @@ impl PastExecution {
             // The test must wait for a line that never comes, so that the program exits again.
             None => KillPoint { oks: planned.oks.max(execution.oks + 1), ..planned },
         };
+        let ending = match &execution.site {
+            Some(site) => Ending::Killed(site.clone()),
+            None if execution.has_failed() => Ending::Failed(execution.status),
+            None if runner.server.is_some() => Ending::ServerKilled,
+            None => Ending::Exited,
+        };
         PastExecution {
             round,
             seed,
-            site: execution.site.clone(),
-            is_server_kill: execution.ends_with_server_kill(runner),
+            ending,
+            is_checked: false,
             repeat_point,
             evidence: evidence_of(round, execution),
             oks: execution.oks,
+            confirmed: execution.confirmed(),
             has_changed_file: execution.has_changed_file,
             has_worked: execution.has_started && !execution.has_failed(),
             is_past_startup: execution.is_past_startup(),
@@ -71,13 +91,20 @@ impl PastExecution {
         }
     }
 
+    /// Returns where the program was killed, or `None` if it exited by itself.
+    pub(crate) fn site(&self) -> Option<&KillSite> {
+        let Ending::Killed(site) = &self.ending else { return None };
+        Some(site)
+    }
+
+    /// Whether the program itself was killed.
     pub(crate) fn was_killed(&self) -> bool {
-        self.site.is_some()
+        matches!(self.ending, Ending::Killed(_))
     }
 
     /// Whether the program or its server was killed.
     pub(super) fn ends_with_kill(&self) -> bool {
-        self.was_killed() || self.is_server_kill
+        matches!(self.ending, Ending::Killed(_) | Ending::ServerKilled)
     }
 
     pub(super) fn has_made_progress(&self) -> bool {
@@ -91,6 +118,8 @@ pub(crate) struct History {
     pub(crate) all: Vec<PastExecution>,
     /// The last execution that began with the starting contents.
     pub(super) restored: usize,
+    /// The first execution after the last check.
+    first_unchecked: usize,
     /// The executions that would explain a failure now. They begin after the last passed check.
     pub(super) suspects: Range<usize>,
     /// The first suspect at the last kill of a program that still made progress.
@@ -101,6 +130,19 @@ impl History {
     pub(super) fn push(&mut self, execution: PastExecution) {
         self.all.push(execution);
         self.suspects.end = self.all.len();
+    }
+
+    /// Returns the execution of the present round.
+    pub(super) fn last(&self) -> &PastExecution {
+        self.all.last().expect("a round begins with an execution")
+    }
+
+    pub(super) fn last_mut(&mut self) -> &mut PastExecution {
+        self.all.last_mut().expect("a round begins with an execution")
+    }
+
+    pub(super) fn mark_checked(&mut self) {
+        self.first_unchecked = self.all.len();
     }
 
     pub(crate) fn suspects(&self) -> &[PastExecution] {
@@ -115,10 +157,11 @@ impl History {
     pub(super) fn restore_start(&mut self) {
         self.restored = self.all.len();
         self.last_working = None;
+        self.mark_checked();
         self.clear_suspects();
     }
 
-    pub(crate) fn any(&self, test: impl Fn(&PastExecution) -> bool) -> bool {
+    pub(super) fn any(&self, test: impl Fn(&PastExecution) -> bool) -> bool {
         self.all.iter().any(test)
     }
 
@@ -130,6 +173,21 @@ impl History {
     /// Whether any kill has contributed to the present data.
     pub(super) fn has_kill(&self) -> bool {
         self.since_start().iter().any(PastExecution::ends_with_kill)
+    }
+
+    /// Whether any kill has happened since the last check.
+    pub(super) fn has_unchecked_kill(&self) -> bool {
+        self.all[self.first_unchecked..].iter().any(PastExecution::ends_with_kill)
+    }
+
+    /// Whether the last execution began with the data of a killed program.
+    pub(super) fn was_previous_killed(&self) -> bool {
+        matches!(self.since_start(), [.., previous, _] if previous.was_killed())
+    }
+
+    /// Whether the undisturbed start was still running when the test ended it.
+    pub(crate) fn is_of_service(&self) -> bool {
+        self.all.first().is_some_and(|it| it.round == Round::Learning && it.was_killed())
     }
 
     /// Returns the most `ok` lines that one execution has printed.

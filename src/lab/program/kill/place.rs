@@ -20,6 +20,12 @@ pub(super) struct Place {
     pub(super) dir: Option<Box<dyn OwnDir>>,
 }
 
+/// The directories with the data from before the suspected kills, and from after them.
+pub(crate) struct KeptData {
+    pub(crate) before: PathBuf,
+    pub(crate) after: PathBuf,
+}
+
 /// The directory of `--dir`. Dropping it empties the directory.
 pub(super) trait OwnDir {
     /// Restores the contents that the setup has left.
@@ -43,9 +49,9 @@ pub(super) trait OwnDir {
     /// Remembers the starting contents again.
     fn go_back_to_start(&mut self);
 
-    /// Keeps the remembered and the present contents, and returns their paths in that order. The log of
-    /// the user's server is kept beside the present contents.
-    fn keep(&mut self, server_log: Option<&Path>) -> TestResult<[PathBuf; 2]>;
+    /// Keeps the remembered and the present contents. The log of the user's server
+    /// is kept beside the present contents.
+    fn keep(&mut self, server_log: Option<&Path>) -> TestResult<KeptData>;
 }
 
 impl Place {
@@ -110,6 +116,7 @@ mod linux {
     use std::os::unix::fs::{FileTypeExt, MetadataExt};
     use std::path::{Path, PathBuf};
 
+    use super::KeptData;
     use crate::lab::error::{TestError, TestResult};
     use crate::lab::power_loss::DiskState;
     use crate::lab::program::kept_states::KeptStates;
@@ -195,14 +202,14 @@ mod linux {
             self.remembered.clone_from(&self.starting);
         }
 
-        fn keep(&mut self, server_log: Option<&Path>) -> TestResult<[PathBuf; 2]> {
+        fn keep(&mut self, server_log: Option<&Path>) -> TestResult<KeptData> {
             let present = read_contents(self.workspace.path())?;
             let before = self.kept.keep(1, &self.remembered, &[])?;
             let after = self.kept.keep(2, &present, &[])?;
             if let Some(log) = server_log {
                 self.kept.keep_log(2, log)?;
             }
-            Ok([before, after])
+            Ok(KeptData { before, after })
         }
     }
 }
