@@ -5,6 +5,7 @@
 //! would a script of the user's.
 #![allow(clippy::disallowed_methods, reason = "the server's log is not part of a store")]
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
@@ -49,6 +50,7 @@ pub(super) struct TestServer {
     commands: ServerCommands,
     /// The absolute path of the directory with the log.
     dir: PathBuf,
+    has_run: Cell<bool>,
     _scratch: ScratchDir,
 }
 
@@ -57,7 +59,7 @@ impl TestServer {
         let scratch = ScratchDir::create("server")?;
         let dir =
             std::path::absolute(scratch.path()).map_err(TestError::file("find", scratch.path()))?;
-        Ok(TestServer { commands, dir, _scratch: scratch })
+        Ok(TestServer { commands, dir, has_run: Cell::new(false), _scratch: scratch })
     }
 
     /// Begins a new log, and returns the command that starts the server and then runs `words`.
@@ -84,9 +86,15 @@ impl TestServer {
         self.dir.join(LOG_NAME)
     }
 
+    /// Whether [`TestServer::failure`] has ever found that the server came up.
+    pub(super) fn has_run(&self) -> bool {
+        self.has_run.get()
+    }
+
     /// Returns a message that quotes the log, unless the server came up at its last start.
     pub(super) fn failure(&self) -> Option<String> {
         if !self.dir.join(STARTING_NAME).exists() {
+            self.has_run.set(true);
             return None;
         }
 

@@ -88,10 +88,6 @@ impl DataCheck {
         }
     }
 
-    pub(super) fn has_server_run(&self) -> bool {
-        matches!(self, DataCheck::Keys(keys) if keys.has_server_run)
-    }
-
     /// Whether `--check` has rejected the starting contents, and everything since.
     pub(super) fn lacks_files(&self) -> bool {
         matches!(self, DataCheck::Command(command) if !command.has_accepted_data)

@@ -28,7 +28,7 @@ pub(crate) struct TestFacts {
     pub(crate) has_command_passed: bool,
     /// Whether the check has rejected the starting contents, and everything since.
     pub(crate) check_lacks_files: bool,
-    /// Whether the user's server, if there is one, has come up for a comparison of the keys.
+    /// Whether the user's server has ever come up, for the program or for a check.
     pub(crate) has_server_run: bool,
     pub(crate) key_changes: KeyChanges,
 

@@ -52,8 +52,6 @@ pub(crate) struct PastExecution {
     pub(super) has_worked: bool,
     /// See [`ProgramExecution::is_past_startup`].
     pub(super) is_past_startup: bool,
-    /// Whether the user's server, if there is one, came up.
-    pub(super) has_server_run: bool,
 }
 
 impl PastExecution {
@@ -87,7 +85,6 @@ impl PastExecution {
             has_changed_file: execution.has_changed_file,
             has_worked: execution.has_started && !execution.has_failed(),
             is_past_startup: execution.is_past_startup(),
-            has_server_run: runner.server_failure().is_none(),
         }
     }
 

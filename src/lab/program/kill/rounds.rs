@@ -7,6 +7,7 @@ use super::history::Round;
 use super::verdict::{self, Next, Observation, Outcome, Suspects};
 use crate::lab::error::TestResult;
 use crate::lab::evidence::Verdict;
+use crate::lab::program::server::TestServer;
 
 /// A round that has ended the test. The history names its suspects.
 pub(super) struct Failure {
@@ -61,7 +62,7 @@ impl KillTest<'_> {
             becomes_idle: self.before_idle.is_some(),
             has_command_passed: self.data.has_command_passed(),
             check_lacks_files: self.data.lacks_files(),
-            has_server_run: self.data.has_server_run(),
+            has_server_run: self.runner.server.as_ref().is_some_and(TestServer::has_run),
             key_changes: self.data.key_changes(),
             counts: self.counts,
             first_start: self.first_start,

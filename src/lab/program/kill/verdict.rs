@@ -131,9 +131,8 @@ pub(super) fn after_round(test: &TestFacts, history: &History, round: &RoundFact
 
     // Rule 1: the server must come up, unless a planned kill came first.
     if round.server_failure.is_some() && (round.has_timed_out || !last.was_killed()) {
-        return server_down(
-            history.any(|it| it.has_server_run) && history.any(PastExecution::was_killed),
-        );
+        let executions = history.since_start();
+        return server_down(test, &executions[..executions.len() - 1]);
     }
 
     // Rule 2: a program that worked before a kill must not hang.
@@ -177,8 +176,9 @@ fn may_buffer(test: &TestFacts, history: &History) -> bool {
     test.compares_keys() && history.last().has_changed_file && history.most_oks() == 0
 }
 
-fn server_down(is_after_kill: bool) -> Next {
-    if is_after_kill {
+/// Judges a server that did not come up on the data of these executions.
+fn server_down(test: &TestFacts, earlier: &[PastExecution]) -> Next {
+    if test.has_server_run && earlier.iter().any(PastExecution::ends_with_kill) {
         return Next::violated(Violation::ServerDown, Suspects::Recent);
     }
     Next::no_verdict(Reason::ServerDown, Suspects::Recent)
@@ -202,9 +202,7 @@ fn judge_data(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
             violated(Violation::CorruptStoreAfterKill)
         }
         DataFinding::Unreadable(_) => violated(Violation::CorruptStore),
-        DataFinding::ServerDown(_) => {
-            server_down(test.has_server_run && history.has_unchecked_kill())
-        }
+        DataFinding::ServerDown(_) => server_down(test, history.since_start()),
         DataFinding::Rejected(_) => judge_rejection(test, history, round),
     }
 }

@@ -21,8 +21,6 @@ pub(crate) struct KeyCheck {
     /// Why `--dump` failed before the first cycle. It is `None` once the dump has worked.
     first_error: Option<String>,
     has_seen_key: bool,
-    /// Whether the user's server, if there is one, has come up at least once.
-    pub(super) has_server_run: bool,
     /// Whether any execution has shown that the program flushes its output.
     has_flushed: bool,
     pub(super) changes: KeyChanges,
@@ -53,7 +51,6 @@ impl KeyCheck {
         history.add_contents(&contents);
         Ok(KeyCheck {
             has_seen_key: !contents.pairs.is_empty(),
-            has_server_run: source.is_dump() && first_error.is_none(),
             starting: (contents.clone(), first_error.clone()),
             source,
             contents,
@@ -98,7 +95,6 @@ impl KeyCheck {
 
         self.contents.replay = None;
         let reading = self.read(runner, follows_kill)?;
-        self.has_server_run |= transcript.oks > 0 || !matches!(reading, Reading::ServerDown(_));
         let is_missing = matches!(reading, Reading::NoStore);
         let (found, first_error) = match reading {
             Reading::Contents(found) => (found, self.first_error.take()),

@@ -134,7 +134,6 @@ fn execution(word: &str) -> PastExecution {
         has_changed_file: has_worked || word == "mute",
         has_worked,
         is_past_startup: has_worked,
-        has_server_run: true,
     }
 }
 
@@ -159,7 +158,10 @@ fn a_server_that_does_not_come_up_is_a_violation_only_after_a_kill() {
         ("killed failed", |it| _ = it.loses_server(), violated),
         ("killed idle", |it| it.loses_server().round.has_timed_out = true, violated),
         ("killed idle", |it| _ = it.loses_server(), Next::Continue),
+        ("server-killed failed", |it| _ = it.loses_server(), violated),
         ("failed", |it| _ = it.loses_server(), no_verdict),
+        ("killed failed", |it| it.loses_server().test.has_server_run = false, no_verdict),
+        ("killed restored idle", |it| it.loses_server().round.has_timed_out = true, no_verdict),
         ("server-killed", |it| _ = it.dump().finds(DataFinding::ServerDown(String::new())), violated),
         ("killed", |it| it.dump().finds(DataFinding::ServerDown(String::new())).test.has_server_run = false, no_verdict),
     ]);
