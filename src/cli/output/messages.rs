@@ -31,6 +31,13 @@ impl Output {
         self.write_message("31", "error: ", text);
     }
 
+    /// Writes a command below the error that has introduced it. Unlike a message, it is never shortened.
+    #[cfg(not(target_family = "wasm"))]
+    pub(crate) fn command_after_error(&mut self, command: &str) {
+        // Ignore a write error: if standard error is closed, it cannot be reported.
+        let _ = self.stderr.write_all(format!("  {}\n", escaped(command)).as_bytes());
+    }
+
     /// Writes a fixed text of several lines to standard error, even with `-q`.
     #[cfg(not(target_family = "wasm"))]
     pub(crate) fn usage(&mut self, text: &'static str) {
@@ -42,10 +49,7 @@ impl Output {
     fn write_message(&mut self, style: &str, label: &str, text: impl fmt::Display) {
         let _ = self.flush_stdout();
 
-        let text = shortened(text.to_string());
-        // Escape every line feed that is not followed by an indent, so that a file name cannot
-        // forge a second message.
-        let text = text.split("\n  ").map(printable).collect::<Vec<_>>().join("\n  ");
+        let text = escaped(&shortened(text.to_string()));
         let message = match (self.stderr_color, label) {
             (false, _) => format!("{label}{text}\n"),
             (true, "") => format!("\x1b[{style}m{text}\x1b[0m\n"),
@@ -54,6 +58,12 @@ impl Output {
         // Ignore a write error: if standard error is closed, it cannot be reported.
         let _ = self.stderr.write_all(message.as_bytes());
     }
+}
+
+/// Escapes every control character, except a line feed that is followed by an indent. A file name
+/// therefore cannot forge a second message.
+fn escaped(text: &str) -> String {
+    text.split("\n  ").map(printable).collect::<Vec<_>>().join("\n  ")
 }
 
 /// Removes the middle of a message that quotes a huge input. This keeps the location at the start

@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use super::commands::CommandRunner;
 use super::criterion::Criterion;
+use super::printed::PrintedFile;
 use super::server::{ServerCommands, TestServer};
 use super::transcript::{Transcript, WrongKey};
 use crate::lab::SeededRng;
@@ -51,7 +52,8 @@ use facts::{DataFinding, ProgramCounts, RoundFacts, TestFacts};
 use first_start::{FirstStartCoverage, ProgramKind};
 use history::{History, PastExecution, Round};
 use kill_point::{KillPoint, KillSite, KillTrigger};
-use place::{KeptData, OwnDir, Place};
+pub(crate) use place::KeptData;
+use place::{OwnDir, Place};
 use planner::{KillPlanner, NEXT_CALL};
 use rounds::Failure;
 use steps::StepCoverage;
@@ -129,6 +131,8 @@ pub(crate) struct KillReport {
     pub(crate) round: Option<RoundFacts>,
     /// The data of a violation, if `--dir` holds it.
     pub(crate) kept: Option<KeptData>,
+    /// Whether the check or the dump fails on the data from before the suspects, which lacks its files.
+    pub(crate) rejects_earlier_data: bool,
     /// The number of kinds of step in the cycles.
     pub(crate) step_kinds: u64,
     pub(crate) step_kinds_killed: u64,
@@ -198,7 +202,10 @@ struct KillTest<'a> {
 
 impl<'a> KillTest<'a> {
     fn begin(options: &'a KillOptions<'a>) -> TestResult<KillTest<'a>> {
-        let Place { runner, method, words, mut dir } = Place::prepare(options)?;
+        // The setup may write the lines that belong to its data, as the command that repeats a failure does.
+        let printed = PrintedFile::create(&[])?;
+        let Place { runner, method, words, mut dir } =
+            Place::prepare(options, &[printed.variable()])?;
         let is_tracing = runner.supervisor.is_tracing;
         let names_call =
             options.kill_at.iter().any(|point| !matches!(point.trigger, KillTrigger::Delay(_)));
@@ -208,7 +215,7 @@ impl<'a> KillTest<'a> {
             return Err(TestError::Usage(why.to_owned()));
         }
 
-        let data = DataCheck::begin(method, &runner)?;
+        let data = DataCheck::begin(method, printed.read()?, &runner)?;
         // The check or the dump may have created the data, which is the program's own job.
         if let Some(dir) = &mut dir {
             dir.restore_start()?;
@@ -297,26 +304,31 @@ impl<'a> KillTest<'a> {
             }
         }
 
-        let mut kept = None;
-        if let Outcome::Violated(_) = outcome
-            && let Some(dir) = &mut self.dir
-        {
-            let log = self.runner.server.as_ref().map(TestServer::log_path);
-            kept = Some(dir.keep(log.as_deref())?);
-        }
-
+        let kept = if let Outcome::Violated(_) = outcome { self.keep_data()? } else { None };
+        let suspects_first_start = self.history.suspects.start == self.history.restored;
         Ok(KillReport {
             outcome,
             warnings,
             test,
             round: failure.map(|failure| failure.round),
             kept,
+            rejects_earlier_data: suspects_first_start && self.data.rejects_start(),
             step_kinds: self.planner.coverage.kinds.len() as u64,
             step_kinds_killed: self.planner.coverage.killed_count(),
             skipped_first_steps: self.skipped_first_steps(),
             history: self.history,
             call_names: self.call_names,
         })
+    }
+
+    /// With `--dir`, keeps the data and the lines from before the suspected kills, and from after them.
+    fn keep_data(&mut self) -> TestResult<Option<KeptData>> {
+        let Some(dir) = &mut self.dir else { return Ok(None) };
+        let lines = self.data.lines()?;
+        let suspected_size: usize = self.history.suspects().iter().map(|it| it.printed_size).sum();
+        let earlier_lines = &lines[..lines.len().saturating_sub(suspected_size)];
+        let log = self.runner.server.as_ref().map(TestServer::log_path);
+        dir.keep(earlier_lines, &lines, log.as_deref()).map(Some)
     }
 
     fn plan_from_start(&self, aim: Aim) -> KillPlan {
@@ -368,6 +380,7 @@ impl<'a> KillTest<'a> {
         };
         let execution = ProgramExecution::run(&self.runner, wait, command, plan, output, coverage)?;
 
+        self.data.add_lines(&execution)?;
         self.count(round, &execution);
         self.history.push(PastExecution::new(round, seed, &execution, &self.runner));
         Ok(execution)

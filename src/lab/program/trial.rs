@@ -25,6 +25,8 @@ pub(crate) struct TrialOptions<'a> {
     /// The working directory, as the user named it.
     pub(crate) dir: &'a Path,
     pub(crate) setup: Option<&'a str>,
+    /// The environment variables that only the setup gets.
+    pub(crate) setup_variables: &'a [(&'a str, &'a OsStr)],
     pub(crate) criterion: Criterion<'a>,
     pub(crate) server: Option<ServerCommands>,
     /// The time limit of a command, and of the wait for the program's next call.
@@ -72,7 +74,7 @@ impl<'a> Trial<'a> {
 
         let scripts = ScriptFinder { start_dir: &start_dir, dir };
         if let Some(setup) = options.setup {
-            run_setup(&runner, &scripts, setup)?;
+            run_setup(&runner, &scripts, setup, options.setup_variables)?;
         }
 
         // The setup may have created a link on the way to the store, and scripts in the directory.
@@ -170,9 +172,14 @@ fn store_path(db: &Path, dir: &Path) -> TestResult<PathBuf> {
     Ok(path)
 }
 
-fn run_setup(runner: &CommandRunner, scripts: &ScriptFinder<'_>, text: &str) -> TestResult {
+fn run_setup(
+    runner: &CommandRunner,
+    scripts: &ScriptFinder<'_>,
+    text: &str,
+    variables: &[(&str, &OsStr)],
+) -> TestResult {
     let setup = UserCommand::new("--setup", &scripts.in_shell(text));
-    if let Some(rejection) = runner.rejection(&setup, &[])? {
+    if let Some(rejection) = runner.rejection(&setup, variables)? {
         let reason =
             format!("--setup failed: {}{}", indented(&rejection), scripts.advice(&rejection));
         return Err(TestError::NoVerdict(reason));

@@ -9,6 +9,8 @@ mod generated_jobs;
 #[cfg(target_os = "linux")]
 mod jobs;
 #[cfg(target_os = "linux")]
+mod reports;
+#[cfg(target_os = "linux")]
 mod variants;
 
 use std::fs;
@@ -118,11 +120,10 @@ fn only_an_expired_wait_repeats_a_test() {
     }
 }
 
-/// Returns the command on the last line of an error message.
-fn repeat_command(err: &str) -> &str {
-    let line = err.lines().last().expect("a line").trim();
-    assert!(line.starts_with("beach-crash run "), "{err}");
-    line
+/// Returns the command at the end of an error message.
+pub(super) fn repeat_command(err: &str) -> &str {
+    let start = err.rfind("\n  beach-crash run ").unwrap_or_else(|| panic!("no command: {err}"));
+    err[start..].trim()
 }
 
 /// Each command block in `docs/crash-testing.md` and `docs/disk-faults.md` has the documented result.

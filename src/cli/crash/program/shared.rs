@@ -39,6 +39,7 @@ impl TrialArgs {
         Ok(Trial::begin(TrialOptions {
             dir,
             setup: self.setup.as_deref(),
+            setup_variables: &[],
             criterion,
             server: self.server.commands(),
             wait: self.wait,

@@ -20,12 +20,30 @@ pub(super) enum DataCheck {
 }
 
 impl DataCheck {
-    /// Looks at the starting contents.
-    pub(super) fn begin(method: Method, runner: &CommandRunner) -> TestResult<DataCheck> {
+    /// Looks at the starting contents. The check gets `starting_lines` before the program's own lines.
+    pub(super) fn begin(
+        method: Method,
+        starting_lines: Vec<u8>,
+        runner: &CommandRunner,
+    ) -> TestResult<DataCheck> {
         Ok(match method {
-            Method::Check(command) => DataCheck::Command(CommandCheck::begin(command, runner)?),
+            Method::Check(command) => {
+                DataCheck::Command(CommandCheck::begin(command, starting_lines, runner)?)
+            }
             Method::Compare(source) => DataCheck::Keys(KeyCheck::begin(source, runner)?),
         })
+    }
+
+    /// Adds the lines of an execution to `BEACH_PRINTED`.
+    pub(super) fn add_lines(&mut self, execution: &ProgramExecution) -> TestResult {
+        let DataCheck::Command(command) = self else { return Ok(()) };
+        command.printed.append(execution.whole_lines())
+    }
+
+    /// Returns the contents of `BEACH_PRINTED`.
+    pub(super) fn lines(&self) -> TestResult<Vec<u8>> {
+        let DataCheck::Command(command) = self else { return Ok(Vec::new()) };
+        command.printed.read()
     }
 
     /// Looks at the data after the executions since the last check. `was_killed` is whether one of them
@@ -85,6 +103,14 @@ impl DataCheck {
         match self {
             DataCheck::Keys(keys) => keys.has_dump_passed(),
             DataCheck::Command(command) => command.has_ever_passed(),
+        }
+    }
+
+    /// Whether `--check` or `--dump` fails on the starting contents.
+    pub(super) fn rejects_start(&self) -> bool {
+        match self {
+            DataCheck::Keys(keys) => keys.rejects_start(),
+            DataCheck::Command(command) => !command.accepts_start,
         }
     }
 

@@ -192,6 +192,13 @@ impl ProgramExecution {
         }
     }
 
+    /// Returns the output for `--check`, without an unfinished last line.
+    pub(super) fn whole_lines(&self) -> &[u8] {
+        let ProgramOutput::Text(text) = &self.output else { return &[] };
+        let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+        &text[..end]
+    }
+
     /// The number of operations that the program printed.
     pub(super) fn printed_count(&self) -> u64 {
         self.confirmed() + self.in_flight().unwrap_or(0)

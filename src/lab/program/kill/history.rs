@@ -47,6 +47,8 @@ pub(crate) struct PastExecution {
     pub(super) oks: u64,
     /// The number of operations that the program confirmed.
     pub(crate) confirmed: u64,
+    /// The size of the lines that the execution has added to `BEACH_PRINTED`.
+    pub(super) printed_size: usize,
     pub(crate) has_changed_file: bool,
     /// Whether the program acknowledged a write, and did not fail afterwards.
     pub(super) has_worked: bool,
@@ -82,6 +84,7 @@ impl PastExecution {
             evidence: evidence_of(round, execution),
             oks: execution.oks,
             confirmed: execution.confirmed(),
+            printed_size: execution.whole_lines().len(),
             has_changed_file: execution.has_changed_file,
             has_worked: execution.has_started && !execution.has_failed(),
             is_past_startup: execution.is_past_startup(),

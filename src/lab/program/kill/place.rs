@@ -2,7 +2,7 @@
 //!
 //! The test owns the second, so it can keep the data from before a failing kill.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use super::KillOptions;
@@ -24,6 +24,8 @@ pub(super) struct Place {
 pub(crate) struct KeptData {
     pub(crate) before: PathBuf,
     pub(crate) after: PathBuf,
+    /// Whether the program had printed lines before the kills. They are kept beside `before`.
+    pub(crate) has_earlier_lines: bool,
 }
 
 /// The directory of `--dir`. Dropping it empties the directory.
@@ -49,15 +51,23 @@ pub(super) trait OwnDir {
     /// Remembers the starting contents again.
     fn go_back_to_start(&mut self);
 
-    /// Keeps the remembered and the present contents. The log of the user's server
-    /// is kept beside the present contents.
-    fn keep(&mut self, server_log: Option<&Path>) -> TestResult<KeptData>;
+    /// Keeps the remembered contents with `earlier_lines`, and the present contents with `lines` and
+    /// the log of the user's server.
+    fn keep(
+        &mut self,
+        earlier_lines: &[u8],
+        lines: &[u8],
+        server_log: Option<&Path>,
+    ) -> TestResult<KeptData>;
 }
 
 impl Place {
-    pub(super) fn prepare(options: &KillOptions<'_>) -> TestResult<Place> {
+    pub(super) fn prepare(
+        options: &KillOptions<'_>,
+        setup_variables: &[(&str, &OsStr)],
+    ) -> TestResult<Place> {
         if let Some(dir) = options.dir {
-            return in_own_dir(options, dir);
+            return in_own_dir(options, dir, setup_variables);
         }
 
         let mut runner =
@@ -71,7 +81,8 @@ impl Place {
             }
         };
         if let Some(setup) = options.setup
-            && let Some(rejection) = runner.rejection(&UserCommand::new("--setup", setup), &[])?
+            && let Some(rejection) =
+                runner.rejection(&UserCommand::new("--setup", setup), setup_variables)?
         {
             let rejection = rejection.replace('\n', "\n  ");
             return Err(TestError::NoVerdict(format!("--setup failed: {rejection}")));
@@ -84,19 +95,24 @@ impl Place {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn in_own_dir(_: &KillOptions<'_>, _: &Path) -> TestResult<Place> {
+fn in_own_dir(_: &KillOptions<'_>, _: &Path, _: &[(&str, &OsStr)]) -> TestResult<Place> {
     let why =
         "--dir with a program needs Linux; without it, the program runs in the current directory";
     Err(TestError::Usage(why.to_owned()))
 }
 
 #[cfg(target_os = "linux")]
-fn in_own_dir(options: &KillOptions<'_>, dir: &Path) -> TestResult<Place> {
+fn in_own_dir(
+    options: &KillOptions<'_>,
+    dir: &Path,
+    setup_variables: &[(&str, &OsStr)],
+) -> TestResult<Place> {
     use crate::lab::program::trial::{Trial, TrialOptions};
 
     let Trial { mut runner, workspace, method, kept, words, .. } = Trial::begin(TrialOptions {
         dir,
         setup: options.setup,
+        setup_variables,
         criterion: options.criterion,
         server: options.server.clone(),
         wait: options.command_wait(),
@@ -202,14 +218,19 @@ mod linux {
             self.remembered.clone_from(&self.starting);
         }
 
-        fn keep(&mut self, server_log: Option<&Path>) -> TestResult<KeptData> {
+        fn keep(
+            &mut self,
+            earlier_lines: &[u8],
+            lines: &[u8],
+            server_log: Option<&Path>,
+        ) -> TestResult<KeptData> {
             let present = read_contents(self.workspace.path())?;
-            let before = self.kept.keep(1, &self.remembered, &[])?;
-            let after = self.kept.keep(2, &present, &[])?;
+            let before = self.kept.keep(1, &self.remembered, earlier_lines)?;
+            let after = self.kept.keep(2, &present, lines)?;
             if let Some(log) = server_log {
                 self.kept.keep_log(2, log)?;
             }
-            Ok(KeptData { before, after })
+            Ok(KeptData { before, after, has_earlier_lines: !earlier_lines.is_empty() })
         }
     }
 }

@@ -1,13 +1,12 @@
 //! Builds the command that repeats the suspected kills of a violation.
 
-use std::path::Path;
 use std::time::Duration;
 
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::kill::history::PastExecution;
 use crate::lab::program::kill::kill_point::KillSite;
-use crate::lab::program::kill::{KillOptions, KillReport};
-use crate::shell_command::{ShellCommand, quote, with_suffix};
+use crate::lab::program::kill::{KeptData, KillOptions, KillReport};
+use crate::shell_command::{ShellCommand, quote, quote_lines, with_suffix};
 
 /// The default of `--wait`.
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
@@ -28,14 +27,14 @@ impl Repetition {
 
         // Wrong keys do not stop a new test, but rejected files would.
         let needs_repair = report.wrong_keys().is_empty() && report.kept.is_none();
-        let before = report.kept.as_ref().map(|kept| &*kept.before);
-        let command = with_data(options, before, needs_repair);
+        let command = with_data(options, report.kept.as_ref(), needs_repair);
         let command = with_test(command, options, seed, suspects).to_string();
 
         let mut instructions = String::new();
-        if report.kept.is_none() && !needs_repair {
+        if report.kept.is_none() {
             instructions += "the failure may need the data from before the kill, which only a test with --dir keeps\n  ";
         }
+        instructions += "the command needs the same current directory and environment variables as this test\n  ";
         instructions += "to reproduce, ";
         if needs_repair && options.setup.is_some() {
             instructions += "remove the files that the setup and the program created, and ";
@@ -43,22 +42,37 @@ impl Repetition {
             instructions += "restore or remove the corrupt files, and ";
         }
         instructions += "run";
-        if let Some(why) =
-            suspects.iter().filter_map(PastExecution::site).find_map(KillSite::why_unrepeatable)
-        {
+        if let Some(why) = why_unrepeatable(report) {
             instructions += &format!(" ({why}, so the result may differ)");
         }
         Repetition { seed, command, instructions }
     }
 }
 
-/// Begins the command with the options that provide the data. `before` holds the data from before the
-/// kills, if the test has kept it. If the data needs a repair, the user's setup creates it again.
-fn with_data(options: &KillOptions<'_>, before: Option<&Path>, needs_repair: bool) -> ShellCommand {
+/// Returns the reason why the command may have another result, if there is one.
+fn why_unrepeatable(report: &KillReport) -> Option<&'static str> {
+    if report.rejects_earlier_data && report.wrong_keys().is_empty() {
+        return Some("the data from before the kill is rejected too");
+    }
+    let suspects = report.history.suspects();
+    suspects.iter().filter_map(PastExecution::site).find_map(KillSite::why_unrepeatable)
+}
+
+/// Begins the command with the options that provide the data. If the test has kept no data, and the
+/// present data needs a repair, the user's setup creates it again.
+fn with_data(
+    options: &KillOptions<'_>,
+    kept: Option<&KeptData>,
+    needs_repair: bool,
+) -> ShellCommand {
     let mut command = ShellCommand::new("beach-crash run");
-    if let (Some(dir), Some(before)) = (options.dir, before) {
+    if let (Some(dir), Some(kept)) = (options.dir, kept) {
+        let before = quote(&kept.before);
+        let mut setup = format!("cd \"$BEACH_START_DIR\" && cp -a {before}/. \"$OLDPWD\"");
+        if kept.has_earlier_lines {
+            setup += &format!(" && cp {before}.printed \"$BEACH_PRINTED\"");
+        }
         // A test in the same directory would first remove the kept data.
-        let setup = format!("cd \"$BEACH_START_DIR\" && cp -a {}/. \"$OLDPWD\"", quote(before));
         return command.option("--dir", with_suffix(dir, ".again")).option("--setup", setup);
     }
 
@@ -68,7 +82,7 @@ fn with_data(options: &KillOptions<'_>, before: Option<&Path>, needs_repair: boo
     if let Some(setup) = options.setup
         && (needs_repair || options.dir.is_some())
     {
-        command = command.option("--setup", setup);
+        command = command.script("--setup", setup);
     }
     command
 }
@@ -81,12 +95,12 @@ fn with_test(
     suspects: &[PastExecution],
 ) -> ShellCommand {
     command = match options.criterion {
-        Criterion::Check(text) => command.option("--check", text),
-        Criterion::Dump(text, _) => command.option("--dump", text),
+        Criterion::Check(text) => command.script("--check", text),
+        Criterion::Dump(text, _) => command.script("--dump", text),
         Criterion::Db(db) => command.option("--db", db),
     };
     if let Some(server) = &options.server {
-        command = command.option("--server", &server.start).option("--ready", &server.ready);
+        command = command.script("--server", &server.start).script("--ready", &server.ready);
     }
 
     let points: Vec<String> = suspects.iter().map(|it| it.repeat_point.to_string()).collect();
@@ -100,7 +114,7 @@ fn with_test(
 
     command = command.words("--");
     for word in options.program {
-        command = command.arg(word);
+        command = command.words(quote_lines(word));
     }
     command
 }

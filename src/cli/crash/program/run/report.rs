@@ -4,7 +4,6 @@ use serde::Serialize;
 
 use super::repeat::Repetition;
 use super::wording::Wording;
-use crate::cli::crash::campaign;
 use crate::cli::crash::evidence::dump_commands;
 use crate::cli::crash::run::NOTHING_LOST;
 use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
@@ -60,7 +59,9 @@ fn print_without_violation(
     }
     summarize(options, report, out)?;
 
-    if !report.history.has_exited() && !report.history.is_of_service() {
+    // With `--kill-at`, every start may have been killed on purpose.
+    if !report.history.has_exited() && !report.history.is_of_service() && options.kill_at.is_empty()
+    {
         out.sentence("", "the program never exited: if it is a job, its final result was not checked, so give it a smaller input")?;
     }
     if report.test.kind == ProgramKind::OneTimeJob {
@@ -103,8 +104,10 @@ fn print_violation(
             }
         }
     }
-    lines.push(format!("{instructions}:\n  {command}"));
-    campaign::verdict(Some(format!("{}: {}", describe_all(suspects), lines.join("\n  "))), out)
+    lines.push(instructions);
+    out.error(format_args!("{}: {}:", describe_all(suspects), lines.join("\n  ")));
+    out.command_after_error(&command);
+    Ok(Status::Violated)
 }
 
 fn summarize(options: &KillOptions<'_>, report: &KillReport, out: &mut Output) -> CliResult<()> {

@@ -5,17 +5,17 @@ use std::path::Path;
 use crate::lab::error::TestResult;
 use crate::lab::program::commands::{CommandRunner, UserCommand};
 use crate::lab::program::kill::activity::Activity;
-use crate::lab::program::kill::execution::{
-    Aim, ProgramExecution, ProgramOutput, StartGoal, WholeStart,
-};
+use crate::lab::program::kill::execution::{Aim, ProgramExecution, StartGoal, WholeStart};
 use crate::lab::program::kill::facts::DataFinding;
 use crate::lab::program::printed::PrintedFile;
 
 pub(crate) struct CommandCheck {
     command: UserCommand,
-    /// The whole lines of all executions so far.
-    printed: PrintedFile,
-    accepts_start: bool,
+    /// The lines that the setup has written to `BEACH_PRINTED`.
+    starting_lines: Vec<u8>,
+    /// The starting lines, and the whole lines of all executions since.
+    pub(super) printed: PrintedFile,
+    pub(super) accepts_start: bool,
     /// Whether the check has passed since the directory had its starting contents.
     pub(super) has_accepted_data: bool,
     /// The calls of the first killed start whose data the check has accepted.
@@ -24,11 +24,16 @@ pub(crate) struct CommandCheck {
 
 impl CommandCheck {
     /// Runs the check on the starting contents. It may fail until the program has created its files.
-    pub(super) fn begin(command: UserCommand, runner: &CommandRunner) -> TestResult<CommandCheck> {
-        let printed = PrintedFile::create(&[])?;
+    pub(super) fn begin(
+        command: UserCommand,
+        starting_lines: Vec<u8>,
+        runner: &CommandRunner,
+    ) -> TestResult<CommandCheck> {
+        let printed = PrintedFile::create(&starting_lines)?;
         let accepts_start = runner.rejection(&command, &[printed.variable()])?.is_none();
         Ok(CommandCheck {
             command,
+            starting_lines,
             printed,
             accepts_start,
             has_accepted_data: accepts_start,
@@ -38,7 +43,7 @@ impl CommandCheck {
 
     /// Forgets the executions so far, because the starting contents were restored.
     pub(super) fn reset(&mut self) -> TestResult {
-        self.printed = PrintedFile::create(&[])?;
+        self.printed = PrintedFile::create(&self.starting_lines)?;
         self.has_accepted_data = self.accepts_start;
         Ok(())
     }
@@ -59,8 +64,10 @@ impl CommandCheck {
         runner: &CommandRunner,
         executions: &[ProgramExecution],
     ) -> TestResult<bool> {
-        let lines: Vec<&[u8]> = executions.iter().map(whole_lines).collect();
-        let printed = PrintedFile::create(&lines.concat())?;
+        let mut printed = PrintedFile::create(&self.starting_lines)?;
+        for execution in executions {
+            printed.append(execution.whole_lines())?;
+        }
         Ok(runner.rejection(&self.command, &[printed.variable()])?.is_none())
     }
 
@@ -85,10 +92,6 @@ impl CommandCheck {
         runner: &CommandRunner,
         executions: &[ProgramExecution],
     ) -> TestResult<DataFinding> {
-        for execution in executions {
-            self.printed.append(whole_lines(execution))?;
-        }
-
         let Some(rejection) = self.run(runner)? else {
             self.has_accepted_data = true;
             if self.first_accepted.is_none() {
@@ -123,12 +126,6 @@ impl CommandCheck {
         let rejection = runner.rejection(&self.command, &[self.printed.variable()])?;
         Ok(rejection.map(|text| text.replace('\n', "\n  ")))
     }
-}
-
-fn whole_lines(execution: &ProgramExecution) -> &[u8] {
-    let ProgramOutput::Text(text) = &execution.output else { return &[] };
-    let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
-    &text[..end]
 }
 
 /// Returns a function that tells whether a file has been read since, if the system can tell that.

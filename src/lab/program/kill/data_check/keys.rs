@@ -73,6 +73,11 @@ impl KeyCheck {
         Ok(!Transcript::default().check(starting, &found).wrong.is_empty())
     }
 
+    pub(super) fn rejects_start(&self) -> bool {
+        let (_, first_error) = &self.starting;
+        first_error.is_some()
+    }
+
     pub(super) fn has_dump_passed(&self) -> bool {
         matches!(&self.source, ContentSource::Command(dump, _) if dump.has_passed())
     }

@@ -131,6 +131,7 @@ fn execution(word: &str) -> PastExecution {
         evidence,
         oks: u64::from(has_worked),
         confirmed: u64::from(has_worked),
+        printed_size: 0,
         has_changed_file: has_worked || word == "mute",
         has_worked,
         is_past_startup: has_worked,

@@ -1,0 +1,87 @@
+//! A report explains a failure, and its command reproduces it.
+
+use std::fs;
+
+use super::{Trial, repeat_command};
+use crate::support::by_tier;
+
+/// The check requires each printed line in the file `todo`.
+const HAS_EVERY_LINE: &str = r#"--setup 'touch todo' --check '
+	if grep -vxFf todo "$BEACH_PRINTED"; then echo "it'\''s lost"; exit 1; fi
+'"#;
+
+/// Each program acknowledges one item, and can lose the items of earlier starts in a kill.
+const LOSERS: [&str; 3] = [
+    r#"printf '%s\n' $old $item > todo"#,
+    r#"printf '%s\n' $old $item > new; rm todo; : >> todo; mv new todo"#,
+    r#": > todo; for line in $old $item; do echo $line >> todo; done"#,
+];
+
+/// Jobs and services lose lines that an earlier cycle has printed. The kept lines belong to the kept data.
+#[test]
+fn the_printed_command_fails_again_if_a_kill_has_lost_earlier_lines() {
+    for seed in 0..by_tier(2, 24) {
+        let trial = Trial::empty();
+        let save = LOSERS[seed as usize % LOSERS.len()];
+        // The bug needs the items of an earlier start, so the kills of the first start cannot find it.
+        let add = format!(
+            "old=$(cat todo); item=$BEACH_SEED.$n
+            if [ -z \"$earlier\" ]; then echo $item >> todo; else {save}; fi; echo $item"
+        );
+        let is_service = seed % 2 == 1;
+        let work = if is_service { format!("while n=$((n + 1)); do {add}; done") } else { add };
+        trial.script(&format!("earlier=$(cat todo); {work}"));
+
+        // The first point lets a start acknowledge an item. The others try each call of the next save.
+        let mut failure = None;
+        for call in 1..10 {
+            let points = format!("{}:any:1,0:any:{call}", 1 + seed % 3);
+            let test = format!(
+                "beach-crash run --dir d --seed {seed} --kill-at {points} {HAS_EVERY_LINE} -- sh w.sh"
+            );
+            let ran = trial.shell(&test).output().expect("a shell");
+            if ran.status.code() == Some(7) {
+                failure = Some(String::from_utf8_lossy(&ran.stderr).into_owned());
+                break;
+            }
+        }
+        let err = failure.unwrap_or_else(|| panic!("seed {seed}: no kill has lost an item"));
+        trial.run(repeat_command(&err), 7);
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn the_kept_states_and_the_printed_command_have_the_lines_of_the_earlier_cycles() {
+    for (index, save) in LOSERS.iter().enumerate() {
+        let trial = Trial::empty();
+        trial.script(&format!("old=$(cat todo); item=$BEACH_SEED; {save}; echo $item"));
+        let test = format!(
+            "beach-crash run --dir d --seed {index} --cycles 500 {HAS_EVERY_LINE} -- sh w.sh"
+        );
+        let (_, err) = trial.run(&test, 7);
+
+        let lines = fs::read_to_string(trial.path("d.failed/1.printed")).expect("the lines");
+        let later_lines = fs::read_to_string(trial.path("d.failed/2.printed")).expect("the lines");
+        assert!(!lines.is_empty() && later_lines.starts_with(&lines), "{lines:?}, {later_lines:?}");
+        assert!(err.contains("'if grep -vxFf todo") && !err.contains("\\040"), "{err}");
+        trial.run(repeat_command(&err), 7);
+
+        // The same command passes once the program is repaired.
+        trial.script("echo $BEACH_SEED >> todo; sync todo; sync; echo $BEACH_SEED");
+        let ran = trial.shell(repeat_command(&err)).output().expect("a shell");
+        assert_ne!(ran.status.code(), Some(7));
+    }
+}
+
+#[test]
+fn a_long_check_is_printed_whole() {
+    let trial = Trial::empty();
+    trial.script("echo lost; echo 1 > data");
+    let comments = "# a comment\n".repeat(500);
+    let check = format!("{comments}! grep -q lost $BEACH_PRINTED\n{comments}");
+    let (_, err) = trial
+        .run(&format!("beach-crash run --dir d --kill-at 1:any:1 --check '{check}' -- sh w.sh"), 7);
+    assert_eq!(err.matches("# a comment").count(), 1000);
+    trial.run(repeat_command(&err), 7);
+}
