@@ -22,6 +22,12 @@ pub(crate) fn is_ready_within(input: &impl AsFd, timeout: Duration) -> bool {
     poll(&mut polled, Some(&timeout.try_into().unwrap_or_default())) != Ok(0)
 }
 
+/// Whether a file or a pipe has bytes that nobody has read yet.
+#[cfg(feature = "cli")]
+pub(crate) fn has_unread_bytes(input: &impl AsFd) -> bool {
+    rustix::io::ioctl_fionread(input).is_ok_and(|size| size > 0)
+}
+
 /// Whether the reading end of this pipe or terminal has been closed.
 #[must_use]
 pub fn is_deserted(output: &impl AsFd) -> bool {

@@ -80,10 +80,8 @@ pub(super) fn improve(
     }
 
     let tip = match program.get_name() {
-        _ if error.kind() == clap::error::ErrorKind::ArgumentConflict
-            && typed.starts_with("--") =>
-        {
-            None
+        _ if error.kind() == ErrorKind::ArgumentConflict && typed.starts_with("--") => {
+            conflict_tip(&error, &typed)
         }
         _ if STORE_OPTIONS.contains(&typed.as_str()) && has_db_option(program, words) => {
             Some("`--db DIR` names the store".to_owned())
@@ -104,6 +102,13 @@ pub(super) fn improve(
         error.remove(ContextKind::Usage);
     }
     error
+}
+
+/// Names the way in which `beach-crash` combines a store with `--check`.
+fn conflict_tip(error: &clap::Error, typed: &str) -> Option<String> {
+    let options = format!("{typed} {}", error.get(ContextKind::PriorArg)?);
+    let tip = "--db compares keys instead of running a check; to name the store for the program and its check, set BEACH_DB=DIR";
+    (options.contains("--db ") && options.contains("--check <")).then(|| tip.to_owned())
 }
 
 /// Whether a typed word is probably a typo of a name, or a shorter or longer form of it.

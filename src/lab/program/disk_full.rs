@@ -28,8 +28,11 @@ pub(crate) type FullDiskFailure = Failure<FullDisk>;
 
 impl Trial<'_> {
     /// Runs the program with plenty of space, and lists the calls that need some.
-    pub(crate) fn record_allocations(&self) -> TestResult<Recorded> {
-        self.record_on(Disk::Watched, RunLimits::NONE)
+    pub(crate) fn record_allocations(
+        &self,
+        while_running: &mut dyn FnMut(),
+    ) -> TestResult<Recorded> {
+        self.record_on(Disk::Watched, RunLimits::NONE, while_running)
     }
 }
 

@@ -129,6 +129,8 @@ pub(crate) struct KillReport {
     pub(crate) history: History,
     /// The round that has ended the test early.
     pub(crate) round: Option<RoundFacts>,
+    /// Advice about paths, if the first run in `--dir` has ended the test.
+    pub(crate) advice: String,
     /// The data of a violation, if `--dir` holds it.
     pub(crate) kept: Option<KeptData>,
     /// Whether the check or the dump fails on the data from before the suspects, which lacks its files.
@@ -304,6 +306,13 @@ impl<'a> KillTest<'a> {
             }
         }
 
+        let mut advice = String::new();
+        if let (Some(failure), Some(dir), [_first_run]) =
+            (&failure, &self.dir, &self.history.all[..])
+        {
+            advice = dir.advice(&failure.round.errors, self.options.program);
+        }
+
         let kept = if let Outcome::Violated(_) = outcome { self.keep_data()? } else { None };
         let suspects_first_start = self.history.suspects.start == self.history.restored;
         Ok(KillReport {
@@ -311,6 +320,7 @@ impl<'a> KillTest<'a> {
             warnings,
             test,
             round: failure.map(|failure| failure.round),
+            advice,
             kept,
             rejects_earlier_data: suspects_first_start && self.data.rejects_start(),
             step_kinds: self.planner.coverage.kinds.len() as u64,

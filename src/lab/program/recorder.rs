@@ -86,7 +86,8 @@ pub(crate) struct Recorded {
 }
 
 /// Runs the command until it exits, and records its changes to `dir`, which must be canonical. The
-/// program hangs if it makes no recorded call for the time `runner.wait`.
+/// program hangs if it makes no recorded call for the time `runner.wait`. `while_running` is called
+/// every few milliseconds.
 ///
 /// # Errors
 /// [`TestError::NoVerdict`] if the record is incomplete or too large. No process of the program is
@@ -98,6 +99,7 @@ pub(super) fn record(
     is_ignored: IgnoreRule<'_>,
     disk: Disk,
     limits: RunLimits,
+    while_running: &mut dyn FnMut(),
 ) -> TestResult<Recorded> {
     if NATIVE_ARCHITECTURE.is_none() {
         let why = "recording a program needs an x86-64 or AArch64 processor";
@@ -120,6 +122,7 @@ pub(super) fn record(
     let mut is_late = false;
     let meanwhile = || {
         pipes.wait(runner.wait);
+        while_running();
         let count = call_count.load(Ordering::Relaxed);
         if count != last_count {
             last_count = count;

@@ -75,7 +75,7 @@ impl<'a> Reruns<'a> {
         examine: impl FnOnce(&Recorded) -> Option<(C, DiskState)>,
     ) -> TestResult<Outcome<C>> {
         self.judge.trial.workspace.build(&self.starting)?;
-        let run = self.judge.trial.record_on(disk, self.limits)?;
+        let run = self.judge.trial.record_on(disk, self.limits, &mut || ())?;
         let Some((cause, disk)) = examine(&run) else {
             self.judge.trial.expect_success(&run)?;
             self.judge.trial.expect_change(&run.record)?;

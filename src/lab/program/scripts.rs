@@ -15,6 +15,9 @@ use crate::shell_command;
 const INTERPRETERS: &str = "sh ash bash dash ksh zsh fish python pypy node nodejs deno bun tsx \
     perl ruby php lua luajit tclsh java julia elixir escript Rscript";
 
+/// The commands that only run another command.
+const WRAPPERS: [&str; 3] = ["exec", "env", "stdbuf"];
+
 /// The options of an interpreter that may come before its script.
 const PLAIN_OPTIONS: [&str; 10] =
     ["-jar", "-u", "-B", "-S", "-w", "-e", "-x", "-eu", "-ex", "-eux"];
@@ -80,21 +83,37 @@ impl ScriptFinder<'_> {
         result + rest
     }
 
-    /// Returns advice for the end of an error message, if the message names a file that exists only
-    /// in the starting directory.
+    /// Returns advice for the end of a message about a shell command, if the message names a file that
+    /// exists only in the starting directory.
     pub(super) fn advice(&self, message: &str) -> String {
-        let mut words = message.split(|c: char| c.is_whitespace() || ":'\"`‘’".contains(c));
-        let is_misplaced = |word: &&str| {
-            let name = Path::new(word).strip_prefix(self.dir).unwrap_or(Path::new(word));
+        self.misplaced_file(message).map_or(String::new(), |name| advise(&name, "BEACH_START_DIR"))
+    }
+
+    /// Returns advice for the end of a message about the failure of this program in its first run.
+    pub(super) fn program_advice(&self, message: &str, program: &[OsString]) -> String {
+        let Some(name) = self.misplaced_file(message) else {
+            return "\n  the program runs in --dir, so a file in the current directory needs its full path".to_owned();
+        };
+        // No shell of the test reads the program's words, so the user's own shell must expand the path.
+        let is_the_file = |word: &OsString| {
+            let word = word.to_string_lossy();
+            let value = word.rsplit('=').next().unwrap_or_default();
+            self.start_dir.join(value) == self.start_dir.join(&name)
+        };
+        advise(&name, if program.iter().any(is_the_file) { "PWD" } else { "BEACH_START_DIR" })
+    }
+
+    /// Returns the first file that a message names, and that exists only in the starting directory.
+    fn misplaced_file(&self, message: &str) -> Option<PathBuf> {
+        let words = message.split(|c: char| c.is_whitespace() || ":'\"`‘’".contains(c));
+        let mut names =
+            words.map(Path::new).map(|path| path.strip_prefix(self.dir).unwrap_or(path));
+        let name = names.find(|name| {
             name.is_relative()
                 && self.start_dir.join(name).is_file()
                 && !self.dir.join(name).exists()
-        };
-        let Some(word) = words.find(is_misplaced) else { return String::new() };
-        let name = Path::new(word).strip_prefix(self.dir).unwrap_or(Path::new(word)).display();
-        format!(
-            "\n  the commands run in --dir; to use {name} from the current directory, write \"$BEACH_START_DIR/{name}\""
-        )
+        })?;
+        Some(name.strip_prefix(".").unwrap_or(name).to_owned())
     }
 
     /// Advances `role` past this word. Returns the absolute path if the word names a script.
@@ -102,7 +121,12 @@ impl ScriptFinder<'_> {
         let text = word.to_string_lossy();
         let is_script = match *role {
             _ if text.is_empty() => false,
-            Role::Command if text == "exec" || text == "env" || text.contains('=') => false,
+            // A wrapper, its options and its variables come before the real command.
+            Role::Command
+                if WRAPPERS.contains(&&*text) || text.starts_with('-') || text.contains('=') =>
+            {
+                false
+            }
             Role::Command => {
                 *role = if is_interpreter(&text) { Role::Script } else { Role::Argument };
                 text.contains('/')
@@ -123,6 +147,21 @@ impl ScriptFinder<'_> {
             path.is_file() && self.dir.join(word).symlink_metadata().is_err();
         is_only_in_start_dir.then_some(path)
     }
+}
+
+/// Advises to write the name of a file after the variable that holds the starting directory.
+fn advise(name: &Path, variable: &str) -> String {
+    let quoted = shell_command::quote(name);
+    let is_plain = name.as_os_str() == OsStr::new(&quoted);
+    let path = if is_plain {
+        format!("\"${variable}/{quoted}\"")
+    } else {
+        format!("\"${variable}\"/{quoted}")
+    };
+    format!(
+        "\n  the commands run in --dir; to use {} from the current directory, write {path}",
+        name.display()
+    )
 }
 
 fn is_interpreter(command: &str) -> bool {
@@ -152,6 +191,8 @@ mod tests {
             ("sh a.sh a.sh", "sh '@/a.sh' a.sh"),
             ("./a.sh && N=1  python3.12 -u a.sh", "'@/./a.sh' && N=1  python3.12 -u '@/a.sh'"),
             ("sh a.sh; echo 'x; sh a.sh y'", "sh '@/a.sh'; echo 'x; sh a.sh y'"),
+            ("stdbuf -oL ./a.sh", "stdbuf -oL '@/./a.sh'"),
+            ("stdbuf -oL rm ./a.sh", "stdbuf -oL rm ./a.sh"),
             ("rm a.sh", "rm a.sh"),
             ("python3 -mgzip a.sh", "python3 -mgzip a.sh"),
             ("a.sh", "a.sh"),

@@ -99,11 +99,16 @@ impl<'a> Trial<'a> {
     }
 
     /// Runs the program on the present contents of the directory, with plenty of space.
-    pub(crate) fn record(&self) -> TestResult<Recorded> {
-        self.record_on(Disk::Unlimited, RunLimits::NONE)
+    pub(crate) fn record(&self, while_running: &mut dyn FnMut()) -> TestResult<Recorded> {
+        self.record_on(Disk::Unlimited, RunLimits::NONE, while_running)
     }
 
-    pub(super) fn record_on(&self, disk: Disk, limits: RunLimits) -> TestResult<Recorded> {
+    pub(super) fn record_on(
+        &self,
+        disk: Disk,
+        limits: RunLimits,
+        while_running: &mut dyn FnMut(),
+    ) -> TestResult<Recorded> {
         let command = self.runner.program(&self.words, 1)?;
         let patterns = self.options.ignore;
         recorder::record(
@@ -113,6 +118,7 @@ impl<'a> Trial<'a> {
             &|path| is_ignored(patterns, path),
             disk,
             limits,
+            while_running,
         )
     }
 
@@ -127,7 +133,10 @@ impl<'a> Trial<'a> {
                 "the program was killed because it changed no file and printed no line for {wait} s; if it needs longer, raise --wait{errors}"
             )
         } else if !status.success() {
-            format!("the program failed ({status}){errors}")
+            let advice = self.scripts().program_advice(errors, self.options.program);
+            return Err(TestError::NoVerdict(format!(
+                "the program failed ({status}){errors}{advice}"
+            )));
         } else {
             return Ok(());
         };
@@ -150,9 +159,12 @@ impl<'a> Trial<'a> {
         self.no_verdict(format!("the check {what}: {}", indented(rejection)))
     }
 
+    fn scripts(&self) -> ScriptFinder<'_> {
+        ScriptFinder { start_dir: &self.start_dir, dir: self.workspace.path() }
+    }
+
     fn no_verdict(&self, reason: String) -> TestError {
-        let scripts = ScriptFinder { start_dir: &self.start_dir, dir: self.workspace.path() };
-        let advice = scripts.advice(&reason);
+        let advice = self.scripts().advice(&reason);
         TestError::NoVerdict(reason + &advice)
     }
 }

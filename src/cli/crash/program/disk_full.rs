@@ -6,7 +6,7 @@ use indicatif::HumanCount;
 
 use super::fault_search::{FaultSearch, FaultTest, print_ending};
 use super::shared::{call_line, describe};
-use super::time_limit::TimeLimit;
+use super::time_limit::{TimeLimit, explain_long_run};
 use crate::cli::args::crash::TrialArgs;
 use crate::cli::{ByteString, CliResult, Output, ShutdownGuard, counted, fields, waiting};
 use crate::lab::error::{TestError, TestResult};
@@ -24,7 +24,7 @@ pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> 
     let _shutdown = ShutdownGuard::begin();
     let trial = args.begin()?;
     let started = waiting::now();
-    let first = trial.record_allocations()?;
+    let first = trial.record_allocations(&mut explain_long_run(duration, out))?;
     args.accept(&trial, &first, out)?;
     trial.expect_change(&first.record)?;
     if first.allocations.is_empty() {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::fault_search::{FaultSearch, FaultTest, print_ending};
 use super::shared::{call_line, describe};
-use super::time_limit::TimeLimit;
+use super::time_limit::{TimeLimit, explain_long_run};
 use crate::cli::args::crash::TrialArgs;
 use crate::cli::{ByteString, CliResult, Output, ShutdownGuard, fields, waiting};
 use crate::lab::error::{TestError, TestResult};
@@ -19,7 +19,7 @@ pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> 
     let _shutdown = ShutdownGuard::begin();
     let trial = args.begin()?;
     let started = waiting::now();
-    let first = trial.record()?;
+    let first = trial.record(&mut explain_long_run(duration, out))?;
     args.accept(&trial, &first, out)?;
     trial.expect_change(&first.record)?;
 

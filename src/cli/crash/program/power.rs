@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::power_report::Report;
-use super::time_limit::TimeLimit;
+use super::time_limit::{TimeLimit, explain_long_run};
 use crate::cli::args::crash::PowerLossArgs;
 use crate::cli::{CliResult, CommandError, Output, ProgressBar, ShutdownGuard};
 use crate::lab::error::TestError;
@@ -15,7 +15,7 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
     // The guard is declared first, so that it still defers a signal while the directory is emptied.
     let shutdown = ShutdownGuard::begin();
     let trial = args.trial.begin()?;
-    let run = trial.record()?;
+    let run = trial.record(&mut explain_long_run(duration, out))?;
     args.trial.accept(&trial, &run, out)?;
     let record = &run.record;
     // A server that changes no file may hold confirmed changes in memory, which the search reveals.

@@ -18,7 +18,7 @@ use crate::lab::program::kill::{self, KillOptions};
 use progress::Progress;
 
 /// Runs the test and prints the result.
-pub(crate) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
+pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
     let RunArgs { own, kills, .. } = args;
     let default_db = std::env::var_os("BEACH_DB").map(PathBuf::from);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cli::waiting;
+use crate::cli::{Output, waiting};
 
 /// The default of `--duration`.
 const DEFAULT_DURATION: Duration = Duration::from_secs(60);
@@ -41,5 +41,18 @@ impl TimeLimit {
 
     fn left(&self) -> Duration {
         self.duration.unwrap_or(DEFAULT_DURATION).saturating_sub(self.elapsed())
+    }
+}
+
+/// Returns a function for the first run of the program. Once `--duration` has passed, it says why the
+/// test still waits. It does not end the run, because a slow program can still get its verdict.
+pub(super) fn explain_long_run(seconds: Option<u64>, out: &mut Output) -> impl FnMut() + '_ {
+    let time_limit = TimeLimit::begin(seconds);
+    let mut has_explained = false;
+    move || {
+        if !has_explained && time_limit.is_late() {
+            has_explained = true;
+            out.hint("the program is still running, and this test checks states only after it has exited; if it never exits, press Ctrl-C and give it a fixed amount of work");
+        }
     }
 }

@@ -51,6 +51,9 @@ pub(super) trait OwnDir {
     /// Remembers the starting contents again.
     fn go_back_to_start(&mut self);
 
+    /// Returns advice about paths, for a program that has failed in its first run with these errors.
+    fn advice(&self, errors: &str, program: &[OsString]) -> String;
+
     /// Keeps the remembered contents with `earlier_lines`, and the present contents with `lines` and
     /// the log of the user's server.
     fn keep(
@@ -109,26 +112,28 @@ fn in_own_dir(
 ) -> TestResult<Place> {
     use crate::lab::program::trial::{Trial, TrialOptions};
 
-    let Trial { mut runner, workspace, method, kept, words, .. } = Trial::begin(TrialOptions {
-        dir,
-        setup: options.setup,
-        setup_variables,
-        criterion: options.criterion,
-        server: options.server.clone(),
-        wait: options.command_wait(),
-        ignore: &[],
-        program: options.program,
-        interrupt: options.interrupt,
-    })?;
+    let Trial { mut runner, workspace, method, kept, words, start_dir, .. } =
+        Trial::begin(TrialOptions {
+            dir,
+            setup: options.setup,
+            setup_variables,
+            criterion: options.criterion,
+            server: options.server.clone(),
+            wait: options.command_wait(),
+            ignore: &[],
+            program: options.program,
+            interrupt: options.interrupt,
+        })?;
     if !options.wants_tracing {
         runner.supervisor = runner.supervisor.untraced();
     }
-    let dir = linux::ClaimedDir::new(workspace, kept)?;
+    let dir = linux::ClaimedDir::new(workspace, kept, start_dir)?;
     Ok(Place { runner, method, words, dir: Some(Box::new(dir)) })
 }
 
 #[cfg(target_os = "linux")]
 mod linux {
+    use std::ffi::OsString;
     use std::os::unix::fs::{FileTypeExt, MetadataExt};
     use std::path::{Path, PathBuf};
 
@@ -137,6 +142,7 @@ mod linux {
     use crate::lab::power_loss::DiskState;
     use crate::lab::program::kept_states::KeptStates;
     use crate::lab::program::recorder::read_contents;
+    use crate::lab::program::scripts::ScriptFinder;
     use crate::lab::program::tree;
     use crate::lab::program::workspace::Workspace;
     use crate::runtime::inodes::create_fifo;
@@ -144,6 +150,8 @@ mod linux {
     pub(super) struct ClaimedDir {
         workspace: Workspace,
         kept: KeptStates,
+        /// The directory in which `beach-crash` was started.
+        start_dir: PathBuf,
         starting: DiskState,
         /// The path and mode of each FIFO that the setup has made. A disk state leaves them out.
         fifos: Vec<(PathBuf, u32)>,
@@ -152,7 +160,11 @@ mod linux {
     }
 
     impl ClaimedDir {
-        pub(super) fn new(workspace: Workspace, kept: KeptStates) -> TestResult<ClaimedDir> {
+        pub(super) fn new(
+            workspace: Workspace,
+            kept: KeptStates,
+            start_dir: PathBuf,
+        ) -> TestResult<ClaimedDir> {
             let mut fifos = Vec::new();
             tree::walk(workspace.path(), &mut |path, entry| {
                 if entry.file_type().is_fifo() {
@@ -165,6 +177,7 @@ mod linux {
                 starting: read_contents(workspace.path())?,
                 workspace,
                 kept,
+                start_dir,
                 remembered: DiskState::default(),
                 working: DiskState::default(),
             })
@@ -216,6 +229,11 @@ mod linux {
 
         fn go_back_to_start(&mut self) {
             self.remembered.clone_from(&self.starting);
+        }
+
+        fn advice(&self, errors: &str, program: &[OsString]) -> String {
+            let scripts = ScriptFinder { start_dir: &self.start_dir, dir: self.workspace.path() };
+            scripts.program_advice(errors, program)
         }
 
         fn keep(

@@ -85,3 +85,66 @@ fn a_long_check_is_printed_whole() {
     assert_eq!(err.matches("# a comment").count(), 1000);
     trial.run(repeat_command(&err), 7);
 }
+
+const TESTS: [&str; 4] = ["run --cycles 2", "power", "disk-full", "fsync-fails"];
+
+/// A program that passes every test.
+const SAFE: &str = "#!/bin/sh\necho 1 > new && sync new && mv new data && sync . && echo saved\n";
+
+/// The program cannot exit before the test has explained its wait.
+#[test]
+fn a_simulated_test_says_once_why_it_waits_and_still_gives_its_verdict() {
+    for test in &TESTS[1..] {
+        let trial = Trial::empty();
+        trial.script(&format!("until grep -q 'has exited' ../errors; do sleep 0.01; done\n{SAFE}"));
+        let line = format!(
+            "beach-crash {test} --duration 1 --dir d --check true -- sh w.sh 2> errors; cat errors"
+        );
+        let (out, _) = trial.run(&line, 0);
+        assert_eq!(out.matches("checks states only after it has exited").count(), 1, "{out}");
+        assert!(!out.contains("the program was killed"), "{out}");
+    }
+}
+
+#[test]
+fn the_advice_about_a_path_works_as_it_is_printed() {
+    for test in &TESTS[..2] {
+        let trial = Trial::empty();
+        trial.write("app", SAFE);
+        let test = format!("chmod +x app; beach-crash {test} --dir d --check true --");
+        trial.run(&format!("{test} stdbuf -oL ./app"), 0);
+
+        for (before, after) in [("timeout 60 ", ""), ("sh -c 'timeout 60 ", "'")] {
+            let (_, err) = trial.run(&format!("{test} {before}./app{after}"), 4);
+            let (_, path) =
+                err.trim().split_once("from the current directory, write ").expect("advice");
+            trial.run(&format!("{test} {before}{path}{after}"), 0);
+        }
+        let (_, err) = trial.run(&format!("{test} false"), 4);
+        assert!(err.contains("the program runs in --dir"), "{err}");
+    }
+}
+
+#[test]
+fn an_error_mentions_standard_input_only_if_some_was_redirected() {
+    let trial = Trial::empty();
+    trial.write("FILE", SAFE);
+    for test in TESTS {
+        let test = format!("beach-crash {test} --dir d --check true");
+        let (_, err) = trial.run(&format!("{test} -- sh < /dev/null"), 4);
+        assert!(!err.contains("standard input"), "{err}");
+
+        let (_, err) = trial.run(&format!("{test} -- sh < FILE"), 4);
+        let (_, advice) =
+            err.split_once("gets no standard input; to give it a file, write: ").expect("advice");
+        trial.run(&format!("{test} {}", advice.replace("PROGRAM", "sh")), 0);
+    }
+}
+
+#[test]
+fn the_refusal_of_a_store_with_a_check_names_the_variable() {
+    for options in ["run --db s --check true", "power --dir d --check true --db s"] {
+        let (_, err) = Trial::empty().run(&format!("beach-crash {options} -- true"), 2);
+        assert!(err.contains("set BEACH_DB=DIR"), "{err}");
+    }
+}

@@ -49,7 +49,7 @@ impl Wording<'_> {
         let seconds = self.options.wait.as_secs_f64();
         let errors = self.errors();
         match reason {
-            Reason::ProgramFailed => self.failed_start("the program failed"),
+            Reason::ProgramFailed => self.failed_start("the program failed") + &self.report.advice,
             Reason::ServerDown => self.server_failure(),
             Reason::CommandNeverPassed if test.compares_keys() => {
                 format!("the dump has not worked in this run: {}", self.finding())
