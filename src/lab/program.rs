@@ -14,6 +14,7 @@ pub(crate) mod contents;
 pub(crate) mod criterion;
 #[cfg(target_os = "linux")]
 pub(crate) mod disk_full;
+mod excerpt;
 #[cfg(target_os = "linux")]
 pub(crate) mod fsync_fails;
 #[cfg(target_os = "linux")]

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use super::pipes::{CommandPipes, append_to_tail};
+use super::excerpt::Excerpt;
+use super::pipes::CommandPipes;
 use super::server::{ServerCommands, TestServer};
 use crate::lab::error::{Interrupt, TestError, TestResult};
 use crate::lab::tracer::Supervisor;
@@ -127,15 +128,15 @@ impl CommandRunner {
         command: &UserCommand,
         variables: &[(&str, &OsStr)],
     ) -> TestResult<Option<String>> {
-        let mut tail = Vec::new();
-        let ending = self.run(command, variables, |bytes| append_to_tail(&mut tail, bytes))?;
+        let mut output = Excerpt::default();
+        let ending = self.run(command, variables, |bytes| output.push(bytes))?;
         let (how, has_hung, pipes) = match ending {
             Ending::Passed => return Ok(None),
             Ending::ServerDown(why) => return Ok(Some(why)),
             Ending::Failed { how, has_hung, pipes } => (how, has_hung, pipes),
         };
 
-        let printed = format!("{}\n{}", String::from_utf8_lossy(&tail).trim(), pipes.error_tail());
+        let printed = format!("{}\n{}", output.text(), pipes.error_tail());
         Ok(Some(match printed.trim() {
             "" => how,
             printed if has_hung => format!("{printed}\n{how}"),

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::excerpt::Excerpt;
 use crate::runtime::streams::{await_any, nonblocking_pipe};
 
 /// How often to check for signals and timeouts.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The maximum capacity of a pipe, so that one read empties it.
 const PIPE_SIZE: usize = 1 << 20;
-/// The number of bytes that are kept from the end of a stream for a message.
-const TAIL_SIZE: usize = 2000;
 
 /// Non-blocking pipes for a command's standard output and standard error.
 pub(crate) struct CommandPipes {
@@ -27,8 +26,7 @@ pub(crate) struct CommandPipes {
 struct Buffers {
     /// Receives the bytes of one read.
     read: Vec<u8>,
-    /// The last bytes of standard error.
-    error_tail: Vec<u8>,
+    errors: Excerpt,
 }
 
 impl CommandPipes {
@@ -37,7 +35,7 @@ impl CommandPipes {
         let (output, to_output) = nonblocking_pipe()?;
         let (errors, to_errors) = nonblocking_pipe()?;
         command.stdin(Stdio::null()).stdout(to_output.try_clone()?).stderr(to_errors.try_clone()?);
-        let buffers = Mutex::new(Buffers { read: vec![0; PIPE_SIZE], error_tail: Vec::new() });
+        let buffers = Mutex::new(Buffers { read: vec![0; PIPE_SIZE], errors: Excerpt::default() });
         Ok(CommandPipes { pipes: [output, errors], writers: vec![to_output, to_errors], buffers })
     }
 
@@ -49,9 +47,9 @@ impl CommandPipes {
     /// Waits briefly for output on either pipe, then reads any available standard error.
     pub(crate) fn wait(&self, longest: Duration) {
         await_any(&self.pipes, longest.min(POLL_INTERVAL));
-        let Buffers { read, error_tail } = &mut *self.buffers.lock();
+        let Buffers { read, errors } = &mut *self.buffers.lock();
         let size = (&self.pipes[1]).read(read).unwrap_or(0);
-        append_to_tail(error_tail, &read[..size]);
+        errors.push(&read[..size]);
     }
 
     /// Passes the available bytes of standard output to `consume`.
@@ -70,15 +68,9 @@ impl CommandPipes {
         }
     }
 
-    /// Returns the end of standard error, without surrounding white space.
+    /// Returns the [`Excerpt`] of standard error.
     pub(super) fn error_tail(&self) -> String {
         self.wait(Duration::ZERO);
-        String::from_utf8_lossy(&self.buffers.lock().error_tail).trim().to_owned()
+        self.buffers.lock().errors.text()
     }
-}
-
-/// Appends `bytes` to `tail`, and keeps only as much of its end as fits into a message.
-pub(super) fn append_to_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
-    tail.extend_from_slice(bytes);
-    tail.drain(..tail.len().saturating_sub(TAIL_SIZE));
 }

@@ -8,11 +8,12 @@
 use std::cell::Cell;
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use super::excerpt::Excerpt;
 use crate::lab::error::{TestError, TestResult};
 use crate::runtime::processes::{own_executable, shell_command};
 use crate::runtime::scratch::ScratchDir;
@@ -25,15 +26,6 @@ pub(crate) const SERVER_DOWN: &str = "the server did not come up";
 const LOG_NAME: &str = "log";
 /// This file exists until `--ready` has succeeded.
 const STARTING_NAME: &str = "starting";
-
-/// A message quotes at most this many lines and bytes from the end of the log.
-const LOG_LINES_MAX: usize = 8;
-const LOG_SIZE_MAX: u64 = 4000;
-
-/// A message also quotes the first line with one of these words. "panic" takes precedence, because
-/// PostgreSQL logs "FATAL" for each client that it turns away while it starts.
-const FATAL_WORDS: [&str; 2] = ["panic", "fatal"];
-const FATAL_LINE_LENGTH_MAX: usize = 500;
 
 /// The pause between two runs of `--ready`.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
@@ -98,39 +90,30 @@ impl TestServer {
             return None;
         }
 
-        let log = read_end(&self.log_path()).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
-        let last = &lines[lines.len().saturating_sub(LOG_LINES_MAX)..];
-        if last.is_empty() {
+        let log = read_log(&self.log_path()).unwrap_or_default();
+        let end = log.last_lines();
+        if end.is_empty() {
             return Some(format!("{SERVER_DOWN} within --wait, and it printed nothing"));
         }
-
-        // A long stack trace pushes the message of a panic out of the last lines.
-        let end = last.join("\n");
-        let fatal = FATAL_WORDS.iter().find_map(|word| first_line_with(&self.log_path(), word));
-        Some(match fatal {
-            Some(line) if !end.contains(&line) => {
-                format!("{SERVER_DOWN}; its log says: {line}\nthe end of its log:\n{end}")
+        Some(match log.earlier_error() {
+            Some(error) => {
+                format!("{SERVER_DOWN}; its log says: {error}\nthe end of its log:\n{end}")
             }
-            _ => format!("{SERVER_DOWN}; the end of its log:\n{end}"),
+            None => format!("{SERVER_DOWN}; the end of its log:\n{end}"),
         })
     }
 }
 
-/// Returns the start of the first line of a file that contains `word`, in upper or lower case.
-fn first_line_with(path: &Path, word: &str) -> Option<String> {
-    let lines = BufReader::new(File::open(path).ok()?).split(b'\n').map_while(Result::ok);
-    let mut lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
-    let line = lines.find(|line| line.to_ascii_lowercase().contains(word))?;
-    Some(line.trim().chars().take(FATAL_LINE_LENGTH_MAX).collect())
-}
-
-fn read_end(path: &Path) -> io::Result<String> {
+fn read_log(path: &Path) -> io::Result<Excerpt> {
     let mut file = File::open(path)?;
-    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_SIZE_MAX)))?;
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    let mut excerpt = Excerpt::default();
+    let mut buffer = [0; 8192];
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(excerpt),
+            size => excerpt.push(&buffer[..size]),
+        }
+    }
 }
 
 /// Does the work of `with-server`, and returns the status of `then`, or of the server if it has

@@ -13,9 +13,6 @@ use crate::lab::program::server::SERVER_DOWN;
 use crate::lab::program::trial::{Trial, TrialOptions};
 use crate::text::excerpt;
 
-/// The number of lines that are shown from the end of a rejection.
-const REJECTION_LINES_MAX: usize = 10;
-
 impl TrialArgs {
     /// Claims the directory, and runs the setup.
     pub(super) fn begin(&self) -> CliResult<Trial<'_>> {
@@ -67,7 +64,7 @@ impl TrialArgs {
         Ok(trial.expect_success(run)?)
     }
 
-    /// Prints the end of a rejection. `before` is a sentence for the start of its first line.
+    /// Prints a rejection. `before` is a sentence for the start of its first line.
     pub(super) fn print_rejection(
         &self,
         before: &str,
@@ -76,13 +73,9 @@ impl TrialArgs {
     ) -> CliResult<()> {
         let is_own = self.check.is_some() && !rejection.starts_with(SERVER_DOWN);
         let label = if is_own { "Your check said" } else { "The check found" };
-        let lines: Vec<&str> = rejection.trim().lines().collect();
-        let mut last_lines = lines[lines.len().saturating_sub(REJECTION_LINES_MAX)..].iter();
-        out.line(format_args!(
-            "   {before}{label}: {}",
-            last_lines.next().copied().unwrap_or_default()
-        ))?;
-        for line in last_lines {
+        let mut lines = rejection.trim().lines();
+        out.line(format_args!("   {before}{label}: {}", lines.next().unwrap_or_default()))?;
+        for line in lines {
             out.line(format_args!("      {line}"))?;
         }
         Ok(())

@@ -148,3 +148,21 @@ fn the_refusal_of_a_store_with_a_check_names_the_variable() {
         assert!(err.contains("set BEACH_DB=DIR"), "{err}");
     }
 }
+
+#[test]
+fn every_report_quotes_the_error_that_comes_before_a_long_stack_trace() {
+    let trial = Trial::empty();
+    trial.write("check.sh", "test -s data && exit; { echo 'SyntaxError: cut'; seq -f '    at frame %g' 900; } >&2; exit 1");
+    for test in ["run", "power"] {
+        let line = format!(
+            "beach-crash {test} --dir d --setup 'echo 0 > data' --check 'sh check.sh' -- sh -c 'echo 1 > data' 2>&1"
+        );
+        let (out, _) = trial.run(&line, 7);
+        assert!(
+            out.contains("SyntaxError: cut")
+                && out.contains("at frame 900")
+                && !out.contains("at frame 890"),
+            "{out}"
+        );
+    }
+}
