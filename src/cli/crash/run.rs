@@ -222,6 +222,10 @@ fn kill_and_verify(
     if view.is_shown() && (is_named || violation.is_some()) {
         print_dump_commands(&config.dir.join("store"), out)?;
     }
+    if violation.is_none() && report.kills == 0 {
+        let why = "no verdict: no worker was killed, so recovery was not tested; run more cycles";
+        return Err(CommandError::Vacuous(why.to_owned()));
+    }
     if !missing.is_empty() {
         out.error(format!(
             "no violation, but these required events never occurred: {}",
@@ -359,9 +363,9 @@ fn print_report(
         out.line(line)?;
     }
 
-    match (violations, report.kills) {
-        (0, 0) => out.line("no worker was killed, so recovery was not tested; run more cycles"),
-        (0, _) => out.line(NOTHING_LOST),
-        _ => Ok(()),
+    if violations == 0 && report.kills > 0 {
+        out.line("power loss was not tested: use `beach-crash power` for that")?;
+        out.line(NOTHING_LOST)?;
     }
+    Ok(())
 }

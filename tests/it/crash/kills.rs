@@ -189,3 +189,17 @@ fn a_directory_with_unrelated_files_is_refused() {
     assert!(code == 2 && err.contains("do not belong to a crash test"), "{code} {err}");
     assert_eq!(fs::read_dir(home.path()).expect("the directory").count(), 1);
 }
+
+#[test]
+fn a_test_of_beachdb_has_no_verdict_without_a_kill_and_claims_no_power_loss() {
+    let trial = super::trial::Trial::empty();
+    for test in ["run --cycles 0", "run --duration 0", "bank --dir d --cycles 0"] {
+        let (out, err) = trial.run(&format!("beach-crash {test}"), 4);
+        assert!(
+            err.contains("no worker was killed") && !out.contains("nothing was lost"),
+            "{out}{err}"
+        );
+    }
+    let (out, _) = trial.run("beach-crash run --seed 1 --cycles 8", 0);
+    assert!(out.contains("power loss was not tested"), "{out}");
+}
