@@ -7,13 +7,16 @@
 # TEST is run, power, disk-full or fsync-fails. The test works in ./scratch. docs/disk-faults.md has the verdicts.
 # shellcheck disable=SC2016  # The commands in single quotes are expanded later, when the test runs them.
 set -eu
-[ $# -ge 2 ] || { echo "usage: $0 all|default|none TEST [OPTION...]" >&2; exit 2; }
+usage() { echo "usage: $0 all|default|none TEST [OPTION...]" >&2; exit 2; }
+[ $# -ge 2 ] || usage
+case $1 in all | default | none) ;; *) usage ;; esac
 fsync=$1
 shift
 
 # Git must ignore your own settings. GIT_DIR keeps it out of any repository around ./scratch, even if a crash ruins .git.
+# Each command sets these variables itself, so that the command which reproduces a failure has them too.
 unset "${!GIT_@}"
-export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_DIR=.git
+variables='export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_DIR=.git'
 
 # The setup creates the starting contents, which count as durable.
 setup='
@@ -43,6 +46,11 @@ git rev-parse HEAD'
 check='
 errors=$(git fsck --no-dangling --no-progress 2>&1) || { echo "corrupt: $errors" | head -n 1; exit 1; }
 commits=$(git rev-list HEAD) || exit 1
-if lost=$(grep -vxF -e "$commits" "$BEACH_PRINTED"); then echo "acknowledged but lost:" $lost; exit 1; fi'
+lost=$(echo "$commits" | grep -vxF -f - "$BEACH_PRINTED")
+case $? in
+  0) echo "acknowledged but lost:" $lost; exit 1 ;;
+  1) exit 0 ;;
+  *) echo "grep failed"; exit 1 ;;
+esac'
 
-exec beach-crash "$@" --dir scratch --setup "$setup" --check "$check" -- sh -c "$program"
+exec beach-crash "$@" --dir scratch --setup "$variables$setup" --check "$variables$check" -- sh -c "$variables$program"

@@ -7,25 +7,35 @@
 # TEST is run, power, disk-full or fsync-fails. The test works in ./scratch. docs/disk-faults.md has the verdicts.
 # shellcheck disable=SC2016  # The commands in single quotes are expanded later, when the test runs them.
 set -eu
-[ $# -ge 3 ] || { echo "usage: $0 SETTING=VALUE plain|repair TEST [OPTION...]" >&2; exit 2; }
+usage() { echo "usage: $0 SETTING=VALUE plain|repair TEST [OPTION...]" >&2; exit 2; }
+[ $# -ge 3 ] || usage
+case $1 in *=*) ;; *) usage ;; esac
+case $2 in plain | repair) ;; *) usage ;; esac
 setting=$1
 start=$2
 shift 2
 
 # Debian keeps the server's programs outside PATH.
-for bin in /usr/lib/postgresql/*/bin; do PATH=$bin:$PATH; done
+for bin in /usr/lib/postgresql/*/bin; do :; done
 
 # The server listens only on a socket in a temporary directory, so the clients cannot reach another PostgreSQL.
+# Each command sets these variables itself, so that the command which reproduces a failure has them too.
 unset "${!PG@}"
-PGHOST=$(mktemp -d)
-export PGHOST PGUSER=test PGDATABASE=postgres
+variables="export PATH='$bin':\"\$PATH\" PGHOST='$(mktemp -d)' PGUSER=test PGDATABASE=postgres"
+eval "$variables"
 
 # A killed server leaves a segment of shared memory behind. Remove each unused segment that one of our servers created.
+# After a failure, the temporary directory must stay, because the kept states link to it.
 clean_up() {
+    status=$?
     while read -r pid; do
         awk -v pid="$pid" '$5 == pid && $7 == 0 { print $2 }' /proc/sysvipc/shm | xargs -r -n 1 ipcrm -m
     done < "$PGHOST/pids"
-    rm -rf "$PGHOST"
+    if [ "$status" = 7 ]; then
+        echo "The kept states need $PGHOST. Remove it together with them."
+    else
+        rm -rf "$PGHOST"
+    fi
 }
 touch "$PGHOST/pids"
 trap clean_up EXIT
@@ -36,6 +46,7 @@ seed=$PGHOST/seed
 initdb -D "$seed" -U test -A trust --no-sync --no-locale --wal-segsize=1 > /dev/null
 echo 'create table orders (key text, body text); alter table orders alter body set storage plain' |
     postgres --single -D "$seed" -c log_checkpoints=off postgres > /dev/null
+postgres -D "$seed" -c "$setting" -C port > /dev/null || usage
 rm -rf "$seed/base/1" "$seed/base/4"
 mv "$seed/pg_dynshmem" "$PGHOST"
 ln -s "$PGHOST/pg_dynshmem" "$seed"
@@ -71,7 +82,12 @@ fi
 # The check runs after each crash. It requires every key in the file BEACH_PRINTED.
 check='
 keys=$(psql -XAtc "select key from orders") || exit 1
-if lost=$(grep -vxF -e "$keys" "$BEACH_PRINTED"); then echo "acknowledged but lost:" $lost; exit 1; fi'
+lost=$(echo "$keys" | grep -vxF -f - "$BEACH_PRINTED")
+case $? in
+  0) echo "acknowledged but lost:" $lost; exit 1 ;;
+  1) exit 0 ;;
+  *) echo "grep failed"; exit 1 ;;
+esac'
 
-beach-crash "$@" --dir scratch --setup "$setup" --server "$server -c $setting" --ready 'pg_isready -q' --check "$check" \
-    -- sh -c "$program" sh "$rows"
+beach-crash "$@" --dir scratch --setup "$setup" --server "$variables; $server -c $setting" \
+    --ready "$variables; pg_isready -q" --check "$variables$check" -- sh -c "$variables; $program" sh "$rows"

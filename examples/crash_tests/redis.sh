@@ -7,7 +7,10 @@
 # TEST is run, power, disk-full or fsync-fails. The test works in ./scratch. docs/disk-faults.md has the verdicts.
 # shellcheck disable=SC2016  # The commands in single quotes are expanded later, when the test runs them.
 set -eu
-[ $# -ge 3 ] || { echo "usage: $0 always|everysec|no plain|repair TEST [OPTION...]" >&2; exit 2; }
+usage() { echo "usage: $0 always|everysec|no plain|repair TEST [OPTION...]" >&2; exit 2; }
+[ $# -ge 3 ] || usage
+case $1 in always | everysec | no) ;; *) usage ;; esac
+case $2 in plain | repair) ;; *) usage ;; esac
 appendfsync=$1
 start=$2
 shift 2
@@ -35,6 +38,11 @@ done'
 # The check runs after each crash. It requires every key in the file BEACH_PRINTED.
 check='
 keys=$(redis-cli -e -s redis.sock keys "*") || exit 1
-if lost=$(grep -vxF -e "$keys" "$BEACH_PRINTED"); then echo "acknowledged but lost:" $lost; exit 1; fi'
+lost=$(echo "$keys" | grep -vxF -f - "$BEACH_PRINTED")
+case $? in
+  0) echo "acknowledged but lost:" $lost; exit 1 ;;
+  1) exit 0 ;;
+  *) echo "grep failed"; exit 1 ;;
+esac'
 
 exec beach-crash "$@" --dir scratch --server "$server" --ready "$ready" --check "$check" -- sh -c "$program"

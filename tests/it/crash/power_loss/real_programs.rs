@@ -1,6 +1,8 @@
 //! Real programs get the expected verdicts: gzip, BeachDB, and the four programs of
 //! `examples/crash_tests`.
 
+use std::process::Output;
+
 use super::{JsonReport, Trial, can_trace};
 
 /// Creates a store that has one key in an SSTable and one in its WAL.
@@ -68,27 +70,82 @@ impl Verdict {
             "--require-complete"
         };
 
-        // PostgreSQL refuses to run as root. Another user may be unable to read the repository and
-        // the build, so the test runs copies.
-        let line = format!(
-            r#"set -e
-            cp "$EXAMPLES"/*.sh "$(command -v beach-crash)" .
-            as_user=
-            if [ "$(id -u)" = 0 ]; then
-              chown -R nobody .
-              as_user='setpriv --reuid nobody --regid nogroup --clear-groups'
-            fi
-            PATH=$PWD:$PATH HOME=$PWD $as_user bash {script} {test} {options} 2>&1"#
-        );
-        let trial = Trial::empty();
-        let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/crash_tests");
-        let output = trial.shell(&line).env("EXAMPLES", examples).output().expect("a shell");
+        let output = with_examples(&Trial::empty(), &format!("bash {script} {test} {options}"));
         let report = String::from_utf8_lossy(&output.stdout);
         if output.status.code() == Some(code) && report.contains(reason) {
             return None;
         }
         let errors = String::from_utf8_lossy(&output.stderr);
         Some(format!("{}\n{report}{errors}", output.status))
+    }
+}
+
+/// Runs a shell command in a directory with copies of the example scripts, and merges its two streams.
+///
+/// PostgreSQL refuses to run as root. Another user may be unable to read the repository and the build, so
+/// the command gets a copy of `beach-crash` too.
+fn with_examples(trial: &Trial, command: &str) -> Output {
+    let line = r#"set -e
+        cp "$EXAMPLES"/*.sh "$(command -v beach-crash)" .
+        as_user=
+        if [ "$(id -u)" = 0 ]; then
+          chown -R nobody .
+          as_user='setpriv --reuid nobody --regid nogroup --clear-groups'
+        fi
+        PATH=$PWD:$PATH HOME=$PWD TMPDIR=$PWD $as_user sh -c "$0" 2>&1"#;
+    let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/crash_tests");
+    trial.shell(line).arg(command).env("EXAMPLES", examples).output().expect("a shell")
+}
+
+#[test]
+fn the_example_scripts_refuse_a_misspelt_setting() {
+    for script in [
+        "sqlite.sh wall full",
+        "sqlite.sh wal ful",
+        "redis.sh alway plain",
+        "redis.sh no repiar",
+        "git.sh al",
+        "postgresql.sh fsync repair",
+        "postgresql.sh fsync=on plan",
+    ] {
+        let line = format!(r#"bash "$REPOSITORY"/examples/crash_tests/{script} power"#);
+        let output = Trial::empty()
+            .shell(&line)
+            .env("REPOSITORY", env!("CARGO_MANIFEST_DIR"))
+            .output()
+            .expect("a shell");
+        assert!(
+            output.status.code() == Some(2) && output.stderr.starts_with(b"usage: "),
+            "{script}: {output:?}"
+        );
+    }
+}
+
+/// A copy of each script acknowledges a key that it never writes. The printed command then runs outside
+/// the script. This test needs SQLite, Redis, PostgreSQL and Git, and fails without them.
+#[test]
+#[ignore = "a long run: tests/evidence.py run examples"]
+fn the_example_scripts_print_a_command_that_reproduces_a_lost_write() {
+    for (name, settings) in [
+        ("sqlite", "wal full"),
+        ("redis", "always plain"),
+        ("git", "all"),
+        ("postgresql", "fsync=on repair"),
+    ] {
+        let trial = Trial::empty();
+        trial.write("edit.sed", r"s/^# The check runs.*/program=$'\\necho never\\n'$program/");
+        let test = format!(
+            "sed -f edit.sed {name}.sh > lying.sh; bash lying.sh {settings} run --kill-at 1:any:1"
+        );
+        let report = String::from_utf8(with_examples(&trial, &test).stdout).expect("text");
+        let report = report.split("The kept states need").next().unwrap_or_default();
+
+        let again = with_examples(&trial, crate::crash::programs::repeat_command(report));
+        let text = String::from_utf8_lossy(&again.stdout);
+        assert!(
+            again.status.code() == Some(7) && text.contains("acknowledged but lost: never"),
+            "{report}{text}"
+        );
     }
 }
 
