@@ -24,7 +24,7 @@ fn each_kill_gets_a_row_and_the_last_commands_dump_the_killed_store() {
     let (_, commands) = shown.split_once("run:\n").expect("commands");
     let dumps = printed(&place, &commands.replace("walDump", "walDump --pretty"), 0);
     assert!(dumps.contains("MANIFEST-"), "{dumps}");
-    assert_eq!(printed(&place, "beach-crash run --dir d --cycles 2", 0).lines().count(), 3);
+    assert_eq!(printed(&place, "beach-crash run --dir d --cycles 2", 0).lines().count(), 4);
 }
 
 #[test]

@@ -325,7 +325,7 @@ impl Planner<'_, '_> {
             };
             return Some(Decision::Refuse(format!(
                 "the program writes {path} with Linux AIO (io_submit), which cannot be recorded; \
-                 configure it to use ordinary writes"
+                 configure it to use ordinary writes, as --innodb-use-native-aio=0 does for MariaDB"
             )));
         }
         None

@@ -13,7 +13,7 @@ const HAS_EVERY_LINE: &str = r#"--setup 'touch todo' --check '
 /// Each program acknowledges one item, and can lose the items of earlier starts in a kill.
 const LOSERS: [&str; 3] = [
     r#"printf '%s\n' $old $item > todo"#,
-    r#"printf '%s\n' $old $item > new; rm todo; : >> todo; mv new todo"#,
+    r#"printf '%s\n' $old $item > new; : > todo; mv new todo"#,
     r#": > todo; for line in $old $item; do echo $line >> todo; done"#,
 ];
 
