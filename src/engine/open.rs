@@ -332,7 +332,12 @@ fn resume(
     let writer = StoreWriter::new(reader, manifest, write_state);
     if compression != remembered {
         let now_us = writer.reader.files.runtime.monotonic_us();
-        writer.compactions.state.lock().schedule.retry_at_us = now_us + RECOMPRESSION_DELAY_US;
+        writer
+            .compactions
+            .state
+            .lock()
+            .schedule
+            .postpone_jobs_until(now_us + RECOMPRESSION_DELAY_US);
     }
     Ok(writer)
 }

@@ -37,6 +37,8 @@ pub(crate) enum Pick {
     ReadProperties(BTreeSet<FileNumber>),
     /// Find out whether the store has too much garbage.
     CheckGarbage,
+    /// Find the SSTables whose rewrite frees space on a full disk.
+    SurveyFullDisk,
 }
 
 /// Returns the most urgent job, or `None` if no job is due.

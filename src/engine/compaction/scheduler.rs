@@ -14,9 +14,6 @@ use crate::format::table::TableMeta;
 use crate::format::timeline::Timeline;
 use crate::types::SeqNo;
 
-/// The interval between two checks for garbage, in microseconds.
-const CHECK_INTERVAL_US: u64 = 60_000_000;
-
 /// The release of a snapshot does not wake the worker. While a snapshot keeps expired values, the
 /// worker therefore polls at this interval, in microseconds.
 const POLL_US: u64 = 1_000_000;
@@ -81,32 +78,33 @@ pub(crate) enum Decision {
     Rest(Option<u64>),
 }
 
-/// Whom the worker serves. A full disk overrides the other modes, which continue afterwards.
-enum Mode<'s> {
+/// Whom the worker serves, unless the disk is full.
+#[derive(Clone, Copy)]
+enum Mode {
     /// No caller waits, so the worker does whatever is due.
     Normal,
     /// A caller waits for the jobs that its writes up to `upto` have made due.
     Awaited { upto: SeqNo },
     /// The handle closes. It runs jobs only while `close` waits for them, and only a limited amount.
-    Closing { upto: Option<SeqNo>, work: &'s mut ClosingWork },
-    /// An attempt to free a full disk is in progress, so only work that frees space runs. Its `plan`
-    /// is `None` until a survey has made one. `write::full_disk` requests and ends the attempts.
-    Freeing { plan: &'s mut Option<Vec<TableSample>> },
+    Closing { upto: Option<SeqNo> },
 }
 
 /// Returns the worker's next action. The architecture page lists the same order of priorities.
+///
+/// A function whose name begins with `take` also changes the schedule, and one with `pick` does not.
 pub(crate) fn decide(schedule: &mut Schedule, mut seen: Observed<'_>) -> Decision {
     if seen.is_paused {
         return Decision::Postpone(None);
     }
     let until_freeing = schedule.until_freeing(seen.now_us);
     let until_retry = schedule.retry_at_us.saturating_sub(seen.now_us);
-    let mut mode = Mode::of(&mut schedule.freeing, &mut schedule.closing, &seen);
-    let garbage = &mut schedule.garbage;
 
     // 1. Free space on a full disk. A failed job does not delay that, because it may have lacked space.
-    if let Mode::Freeing { plan } = mode {
-        return pick_on_full_disk(plan, &seen).map_or(Decision::EndFreeing, Decision::Run);
+    if let Some(upto) = seen.deletes_upto {
+        schedule.begin_freeing(upto);
+    }
+    if let Freeing::Running { plan, .. } = &mut schedule.freeing {
+        return take_freeing_work(plan, &seen).map_or(Decision::EndFreeing, Decision::Run);
     }
     if until_retry > 0 {
         return Decision::Postpone(earliest(Some(until_retry), until_freeing));
@@ -118,68 +116,67 @@ pub(crate) fn decide(schedule: &mut Schedule, mut seen: Observed<'_>) -> Decisio
     }
 
     // The remaining work is upkeep, and the mode limits it.
+    let mode = Mode::of(schedule, &seen);
     match mode {
-        Mode::Closing { upto: None, .. } => return Decision::Rest(until_freeing),
-        Mode::Closing { upto: Some(upto), .. } | Mode::Awaited { upto } => {
-            leave_out_later_writes(upto, &mut seen.shape, garbage);
+        Mode::Closing { upto: None } => return Decision::Rest(until_freeing),
+        Mode::Closing { upto: Some(upto) } | Mode::Awaited { upto } => {
+            leave_out_later_writes(upto, &mut seen.shape, &mut schedule.garbage);
         }
-        Mode::Normal | Mode::Freeing { .. } => {}
+        Mode::Normal => {}
     }
     seen.limits.is_awaited = matches!(mode, Mode::Awaited { .. });
 
     // 3. Rewrite the SSTables that the last check for garbage chose.
-    if let Some(job) = pick_reclaiming(garbage, &mut mode, &seen) {
+    if let Some(job) = take_reclaiming_job(schedule, &seen) {
         return Decision::Run(Pick::Job(job));
-    }
-    // A store that has doubled is checked before it merges, so that a fast writer cannot fill the disk.
-    let has_doubled = std::mem::take(&mut garbage.has_doubled) && matches!(mode, Mode::Normal);
-    if has_doubled {
-        return begin_check(garbage, &seen);
     }
 
-    // 4. Run the strategy's next job, and 5. join small SSTables.
-    if let Some(job) = pick_merge(&mut mode, &seen).or_else(|| pick_join(&mut mode, &seen)) {
-        return Decision::Run(Pick::Job(job));
+    // 4. Check a store that has doubled before it merges, so that a fast writer cannot fill the disk.
+    let has_doubled = schedule.garbage.has_doubled;
+    schedule.garbage.has_doubled = false;
+    if has_doubled && matches!(mode, Mode::Normal) {
+        return take_check(schedule, &seen);
     }
-    // 6. Check for garbage.
-    if is_check_due(garbage, &mode, &seen) {
-        return begin_check(garbage, &seen);
+
+    // 5. Run the strategy's next job, and 6. join small SSTables.
+    for pick in [pick_merge, pick_join] {
+        if let Some(job) = pick(&seen)
+            && take_allowance(schedule, &job, &seen)
+        {
+            return Decision::Run(Pick::Job(job));
+        }
     }
-    // 7. Give the bottom level its compression.
-    if let Some(pick) = pick_recompression(&mode, &seen) {
+
+    // 7. Check for garbage.
+    if is_check_due(&schedule.garbage, mode, &seen) {
+        return take_check(schedule, &seen);
+    }
+
+    // 8. Give the bottom level its compression.
+    if let Some(pick) = pick_recompression(mode, &seen) {
         return Decision::Run(pick);
     }
 
     if seen.awaited_upto.is_some() {
         return Decision::EndWait;
     }
-    let until_check = seen.may_have_garbage.then(|| until_check_us(garbage, &seen));
+    let until_check = seen.may_have_garbage.then(|| until_check_us(&schedule.garbage, &seen));
     Decision::Rest(earliest(until_check, until_freeing))
 }
 
-impl<'s> Mode<'s> {
-    /// Returns the present mode, and begins an attempt to free space if it is time for one.
-    fn of(
-        freeing: &'s mut Freeing,
-        closing: &'s mut Option<ClosingWork>,
-        seen: &Observed<'_>,
-    ) -> Mode<'s> {
-        if let (Freeing::Due, Some(upto)) = (&*freeing, seen.deletes_upto) {
-            *freeing = Freeing::Running { upto, plan: None };
+impl Mode {
+    fn of(schedule: &Schedule, seen: &Observed<'_>) -> Mode {
+        if schedule.closing.is_some() {
+            return Mode::Closing { upto: seen.awaited_upto };
         }
-        match (freeing, closing, seen.awaited_upto) {
-            (Freeing::Running { plan, .. }, ..) => Mode::Freeing { plan },
-            (_, Some(work), upto) => Mode::Closing { upto, work },
-            (_, None, Some(upto)) => Mode::Awaited { upto },
-            (_, None, None) => Mode::Normal,
-        }
+        seen.awaited_upto.map_or(Mode::Normal, |upto| Mode::Awaited { upto })
     }
+}
 
-    /// Returns the job if it may run. Only a closing handle has limits.
-    fn admit(&mut self, job: Job, seen: &Observed<'_>) -> Option<Job> {
-        let Mode::Closing { work, .. } = self else { return Some(job) };
-        work.admit(&job, seen).then_some(job)
-    }
+/// Returns whether a job may run. Only a closing handle has limits, and the job counts against them.
+fn take_allowance(schedule: &mut Schedule, job: &Job, seen: &Observed<'_>) -> bool {
+    let Some(work) = &mut schedule.closing else { return true };
+    work.admit(job, seen)
 }
 
 impl ClosingWork {
@@ -210,13 +207,13 @@ impl ClosingWork {
     }
 }
 
-/// Picks the work that frees space on a full disk, or returns `None` if the attempt is over. The jobs
+/// Returns the work that frees space on a full disk, or returns `None` if the attempt is over. The jobs
 /// that need no space come first.
-fn pick_on_full_disk(plan: &mut Option<Vec<TableSample>>, seen: &Observed<'_>) -> Option<Pick> {
+fn take_freeing_work(plan: &mut Option<Vec<TableSample>>, seen: &Observed<'_>) -> Option<Pick> {
     if let Some(job) = delete_only::pick(&seen.shape, &seen.limits) {
         return Some(Pick::Job(job));
     }
-    let Some(tables) = plan else { return Some(Pick::CheckGarbage) };
+    let Some(tables) = plan else { return Some(Pick::SurveyFullDisk) };
     // The last SSTable of the plan needs the least space.
     let has_room = tables.last().is_some_and(|next| next.output_size() <= seen.free_space);
     if !has_room {
@@ -249,27 +246,24 @@ fn leave_out_later_writes(upto: SeqNo, shape: &mut TreeShape<'_>, garbage: &mut 
     garbage.plan.retain(|planned| earlier().any(|table| table.number == planned.number));
 }
 
-fn pick_reclaiming(
-    garbage: &mut GarbageState,
-    mode: &mut Mode<'_>,
-    seen: &Observed<'_>,
-) -> Option<Job> {
-    let job = reclaim::next_job(&mut garbage.plan, &seen.shape, seen.limits.table_size)?;
-    let job = mode.admit(job, seen)?;
+fn take_reclaiming_job(schedule: &mut Schedule, seen: &Observed<'_>) -> Option<Job> {
+    let job = reclaim::next_job(&mut schedule.garbage.plan, &seen.shape, seen.limits.table_size)?;
+    if !take_allowance(schedule, &job, seen) {
+        return None;
+    }
 
     // The tombstones that hid this garbage become garbage themselves. A rough survey finds them if
     // they matter.
-    garbage.check_at_us = 0;
-    garbage.checked_upto = None;
+    schedule.check_now();
+    schedule.garbage.checked_upto = None;
     Some(job)
 }
 
-fn pick_merge(mode: &mut Mode<'_>, seen: &Observed<'_>) -> Option<Job> {
-    let job = picker::pick(seen.strategy, &seen.shape, &seen.limits)?;
-    mode.admit(job, seen)
+fn pick_merge(seen: &Observed<'_>) -> Option<Job> {
+    picker::pick(seen.strategy, &seen.shape, &seen.limits)
 }
 
-fn pick_join(mode: &mut Mode<'_>, seen: &Observed<'_>) -> Option<Job> {
+fn pick_join(seen: &Observed<'_>) -> Option<Job> {
     // An SSTable in the second half of its life is not worth joining, because it can expire whole.
     // If it is still there afterwards, it has lasting data too.
     let is_lasting = |table: &TableMeta| {
@@ -278,11 +272,10 @@ fn pick_join(mode: &mut Mode<'_>, seen: &Observed<'_>) -> Option<Job> {
         let middle_ms = half_ms.midpoint(written.map_or(seen.now_ms, |it| it.from_ms));
         !(middle_ms..half_ms).contains(&seen.now_ms)
     };
-    let job = picker::pick_join(seen.strategy, &seen.shape, &seen.limits, is_lasting)?;
-    mode.admit(job, seen)
+    picker::pick_join(seen.strategy, &seen.shape, &seen.limits, is_lasting)
 }
 
-fn pick_recompression(mode: &Mode<'_>, seen: &Observed<'_>) -> Option<Pick> {
+fn pick_recompression(mode: Mode, seen: &Observed<'_>) -> Option<Pick> {
     let is_closing = matches!(mode, Mode::Closing { .. });
     if is_closing || !seen.reclaims_space || !seen.strategy.moves_tables() {
         return None;
@@ -290,7 +283,7 @@ fn pick_recompression(mode: &Mode<'_>, seen: &Observed<'_>) -> Option<Pick> {
     picker::pick_recompression(&seen.shape, seen.facts)
 }
 
-fn is_check_due(garbage: &GarbageState, mode: &Mode<'_>, seen: &Observed<'_>) -> bool {
+fn is_check_due(garbage: &GarbageState, mode: Mode, seen: &Observed<'_>) -> bool {
     if !seen.may_have_garbage && !garbage.needs_flush {
         return false;
     }
@@ -312,13 +305,8 @@ fn until_check_us(garbage: &GarbageState, seen: &Observed<'_>) -> u64 {
     periodic.min(until_expiry_ms.saturating_mul(1000).max(POLL_US))
 }
 
-fn begin_check(garbage: &mut GarbageState, seen: &Observed<'_>) -> Decision {
-    if seen.now_us < garbage.check_at_us {
-        // Only a whole interval without writes counts as a pause.
-        garbage.checked_upto = None;
-    }
-    garbage.check_at_us = seen.now_us + CHECK_INTERVAL_US;
-    garbage.smallest_size = Some(seen.size);
+fn take_check(schedule: &mut Schedule, seen: &Observed<'_>) -> Decision {
+    schedule.begin_check(seen.now_us, seen.size);
     Decision::Run(Pick::CheckGarbage)
 }
 

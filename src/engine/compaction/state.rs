@@ -55,21 +55,26 @@ impl CompactionState {
         // The wait did not cover later writes, so jobs may still be due. The next caller needs its own check.
         self.up_to_date = false;
         if !self.waits.is_empty() {
-            self.schedule.garbage.check_at_us = 0;
+            self.schedule.check_now();
         }
     }
 }
 
+/// The interval between two checks for garbage, in microseconds.
+const CHECK_INTERVAL_US: u64 = 60_000_000;
+
 /// Everything that the scheduler remembers from one decision to the next.
+///
+/// Its three timers, and the stages of freeing space, change only through the methods below.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     /// After a failed job, no job starts before this time on the monotonic clock.
-    pub(crate) retry_at_us: u64,
+    pub(super) retry_at_us: u64,
     /// This is set when the handle begins to close.
     pub(crate) closing: Option<ClosingWork>,
-    pub(crate) freeing: Freeing,
+    pub(super) freeing: Freeing,
     /// The worker does not try to free space again before this time.
-    pub(crate) free_space_from_us: u64,
+    pub(super) free_space_from_us: u64,
     pub(crate) garbage: GarbageState,
 }
 
@@ -77,6 +82,65 @@ impl Schedule {
     /// Returns the microseconds until the worker must free space, if it must.
     pub(crate) fn until_freeing(&self, now_us: u64) -> Option<u64> {
         self.freeing.is_needed().then(|| self.free_space_from_us.saturating_sub(now_us))
+    }
+
+    pub(crate) fn freeing(&self) -> &Freeing {
+        &self.freeing
+    }
+
+    /// Lets no job start before this time, as after a failed job.
+    pub(crate) fn postpone_jobs_until(&mut self, time_us: u64) {
+        self.retry_at_us = time_us;
+    }
+
+    /// Ends the delay of [`Schedule::postpone_jobs_until`], because a caller waits.
+    pub(crate) fn retry_now(&mut self) {
+        self.retry_at_us = 0;
+    }
+
+    /// Makes the next check for garbage due.
+    pub(crate) fn check_now(&mut self) {
+        self.garbage.check_at_us = 0;
+    }
+
+    /// Notes that a check for garbage begins in a store of this size, and sets the time of the next one.
+    pub(super) fn begin_check(&mut self, now_us: u64, store_size: u64) {
+        if now_us < self.garbage.check_at_us {
+            // Only a whole interval without writes counts as a pause.
+            self.garbage.checked_upto = None;
+        }
+        self.garbage.check_at_us = now_us + CHECK_INTERVAL_US;
+        self.garbage.smallest_size = Some(store_size);
+    }
+
+    /// Asks for an attempt to free a full disk, unless one is due or running.
+    pub(crate) fn request_freeing(&mut self) {
+        if !self.freeing.is_needed() {
+            self.freeing = Freeing::Due;
+        }
+    }
+
+    /// Ends the pause between two attempts, because a caller waits.
+    pub(crate) fn free_space_now(&mut self) {
+        self.free_space_from_us = 0;
+    }
+
+    /// Begins an attempt that applies the deletes up to `upto`, if one is due.
+    pub(super) fn begin_freeing(&mut self, upto: SeqNo) {
+        if let Freeing::Due = self.freeing {
+            self.freeing = Freeing::Running { upto, plan: None };
+        }
+    }
+
+    /// Gives the running attempt the result of its survey.
+    pub(crate) fn set_freeing_plan(&mut self, upto: SeqNo, plan: Vec<TableSample>) {
+        self.freeing = Freeing::Running { upto, plan: Some(plan) };
+    }
+
+    /// Ends an attempt. The next one does not begin before `next_from_us`.
+    pub(crate) fn end_freeing(&mut self, must_repeat: bool, next_from_us: u64) {
+        self.freeing = if must_repeat { Freeing::Due } else { Freeing::NotNeeded };
+        self.free_space_from_us = next_from_us;
     }
 }
 
@@ -118,7 +182,7 @@ pub(crate) struct GarbageState {
     /// Whether the memtable must be flushed, so that the data that it hides can be freed.
     pub(crate) needs_flush: bool,
     /// The time of the next check, on the monotonic clock.
-    pub(crate) check_at_us: u64,
+    pub(super) check_at_us: u64,
     /// The last sequence number at the last check.
     pub(crate) checked_upto: Option<SeqNo>,
     /// The smallest size of the SSTables since the last check.
@@ -208,7 +272,7 @@ impl Compactions {
         state.up_to_date = false;
         if state.schedule.garbage.needs_flush {
             // This may be the flush that the last check has asked for.
-            state.schedule.garbage.check_at_us = 0;
+            state.schedule.check_now();
         }
     }
 

@@ -18,7 +18,6 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
-use crate::engine::compaction::state::Freeing;
 use crate::engine::memtable::Memtable;
 use crate::engine::read::horizon::ReaderHorizon;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
@@ -201,11 +200,7 @@ impl StoreWriter {
         self.reader.end_undo();
         // The FIFO strategy never rewrites an SSTable.
         if !self.reader.options.strategy.is_fifo() {
-            let mut state = self.compactions.state.lock();
-            if !state.schedule.freeing.is_needed() {
-                state.schedule.freeing = Freeing::Due;
-            }
-            drop(state);
+            self.compactions.state.lock().schedule.request_freeing();
             self.wake_compactor();
         }
     }
@@ -235,8 +230,8 @@ impl StoreWriter {
             let has_ended = must_give_up() || self.compactions.is_cancelled();
             let mut state = self.compactions.state.lock();
             // The pause between two attempts would only delay this caller.
-            state.schedule.free_space_from_us = 0;
-            has_ended || state.stopped || !state.schedule.freeing.is_needed()
+            state.schedule.free_space_now();
+            has_ended || state.stopped || !state.schedule.freeing().is_needed()
         });
 
         // Give a pending flush one attempt with the space that is free now.
@@ -267,8 +262,7 @@ impl StoreWriter {
         let mut plan =
             surveyor.survey(|table| table.data_size() / SAMPLE_BLOCKS)?.into_candidates();
         plan.sort_by_key(|table| std::cmp::Reverse(table.output_size()));
-        self.compactions.state.lock().schedule.freeing =
-            Freeing::Running { upto: unflushed.upto, plan: Some(plan) };
+        self.compactions.state.lock().schedule.set_freeing_plan(unflushed.upto, plan);
 
         let survey_us = self.reader.files.runtime.monotonic_us() - began_us;
         self.full_disk.survey_us.store(survey_us, Ordering::Relaxed);
@@ -292,14 +286,13 @@ impl StoreWriter {
         let durable_upto = filter.deletes.upto;
         let now_us = self.reader.files.runtime.monotonic_us();
         let mut state = self.compactions.state.lock();
-        let applied_upto = state.schedule.freeing.applied_upto();
+        let applied_upto = state.schedule.freeing().applied_upto();
         let has_later_deletes = applied_upto.is_some_and(|applied| applied < durable_upto)
             || self.full_disk.awaits_sync();
         let must_repeat = has_later_deletes && self.full_disk.was_full();
-        state.schedule.freeing = if must_repeat { Freeing::Due } else { Freeing::NotNeeded };
         let spent_us = now_us - began_us + self.full_disk.survey_us.load(Ordering::Relaxed);
-        state.schedule.free_space_from_us =
-            now_us + FREEING_PAUSE_US + FREEING_TIME_SHARE * spent_us;
+        let next_from_us = now_us + FREEING_PAUSE_US + FREEING_TIME_SHARE * spent_us;
+        state.schedule.end_freeing(must_repeat, next_from_us);
         drop(state);
         self.notify_waiting();
         Step::Worked

@@ -138,7 +138,9 @@ fn the_examples_for_testing_your_program_work() {
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
     // The last block runs an example script, which `tests/evidence.py` checks.
-    let [honest, hasty, sqlite, redis, initialized_redis, _] = blocks[..] else { panic!("{blocks:?}") };
+    let [honest, hasty, sqlite, redis, initialized_redis, _] = blocks[..] else {
+        panic!("{blocks:?}")
+    };
     let (out, _) = yard.run(honest, 0);
     assert!(out.starts_with("12 cycles, ") && out.contains("power loss was not tested"), "{out}");
     let (out, err) = yard.run(hasty, 7);

@@ -162,7 +162,7 @@ fn describe(decision: &Decision) -> String {
         Decision::Run(Pick::Job(job)) if job.action == Action::Merge => {
             format!("merge: {}", job.cause)
         }
-        Decision::Run(Pick::CheckGarbage) => "check".to_owned(),
+        Decision::Run(Pick::CheckGarbage | Pick::SurveyFullDisk) => "check".to_owned(),
         Decision::Run(other) => format!("{other:?}"),
         Decision::EndFreeing => "end freeing".to_owned(),
         Decision::EndManual => "end manual".to_owned(),

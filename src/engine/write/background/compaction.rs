@@ -72,10 +72,11 @@ impl StoreWriter {
             Pick::ReadProperties(tables) => {
                 self.read_facts(&version, tables).map_err(WriteFailure::Refused)
             }
-            Pick::CheckGarbage => match &unflushed {
-                Some(unflushed) => self.plan_freeing(unflushed).map_err(WriteFailure::Refused),
-                None => self.check_garbage().map_err(WriteFailure::Refused),
-            },
+            Pick::CheckGarbage => self.check_garbage().map_err(WriteFailure::Refused),
+            Pick::SurveyFullDisk => {
+                let deletes = unflushed.as_ref().expect("an attempt to free space has its deletes");
+                self.plan_freeing(deletes).map_err(WriteFailure::Refused)
+            }
         };
         // Drop the version before removing obsolete files: it may hold the last references to the
         // job's inputs.
@@ -83,7 +84,8 @@ impl StoreWriter {
         self.reader.tables.collect_garbage();
         drop(running_job);
 
-        if unflushed.is_none() {
+        let is_disk_full = unflushed.is_some();
+        if !is_disk_full {
             return self.job_ended(done);
         }
         // On a full disk, a lack of space is no news, and other work must not lose its retry delay.
@@ -128,7 +130,8 @@ impl StoreWriter {
         let damaged = matches!(&failure, WriteFailure::Refused(Error::Corruption(_)));
         state.failures = state.failures.saturating_add(1);
         let wait = retry_us(state.failures);
-        state.schedule.retry_at_us = self.reader.files.runtime.monotonic_us().saturating_add(wait);
+        let now_us = self.reader.files.runtime.monotonic_us();
+        state.schedule.postpone_jobs_until(now_us.saturating_add(wait));
         drop(state);
 
         self.background_failed(failure);
@@ -372,7 +375,7 @@ impl StoreWriter {
         {
             let mut state = self.compactions.state.lock();
             state.up_to_date = false;
-            state.schedule.retry_at_us = 0;
+            state.schedule.retry_now();
             state.manual.push_back(Arc::clone(&manual));
         }
 
@@ -408,8 +411,8 @@ impl StoreWriter {
         let wait = Arc::new(CompactionWait { upto, done: AtomicBool::new(false) });
         {
             let mut state = self.compactions.state.lock();
-            state.schedule.retry_at_us = 0;
-            state.schedule.garbage.check_at_us = 0;
+            state.schedule.retry_now();
+            state.schedule.check_now();
             state.waits.push_back(Arc::clone(&wait));
         }
 

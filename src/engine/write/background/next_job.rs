@@ -42,13 +42,16 @@ impl StoreWriter {
         let mut state = self.compactions.state.lock();
         let version = Arc::clone(&self.reader.superversion.load().version);
         let sleep = |us: Option<u64>| NextWork::Wait(us.map_or(Step::Idle, Step::After));
+
+        // The scheduler decides again after a manual compaction has ended. The two decisions that other
+        // threads wait for leave the loop, so that those threads are woken without the lock.
         loop {
             match self.decide(&mut state, &version, deletes_upto, now_us) {
                 Decision::Run(pick) => {
                     if let Pick::Job(job) = &pick {
                         state.running = Some(job_range(job, &version));
                     }
-                    let attempt = unflushed.zip(state.schedule.freeing.applied_upto());
+                    let attempt = unflushed.zip(state.schedule.freeing().applied_upto());
                     let unflushed =
                         attempt.map(|(deletes, upto)| UnflushedDeletes { upto, ..deletes });
                     return NextWork::Run(Work { pick, version, unflushed });
@@ -59,6 +62,8 @@ impl StoreWriter {
                     state.end_wait();
                     break;
                 }
+                // `up_to_date` tells stalled writers and other waiters that no job is due. A postponed
+                // job is still due, so only a rest sets that flag.
                 Decision::Postpone(us) => return sleep(us),
                 Decision::Rest(us) if state.up_to_date => return sleep(us),
                 Decision::Rest(_) => {
