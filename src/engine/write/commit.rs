@@ -148,26 +148,9 @@ impl StoreWriter {
         local: LocalWork<'_>,
         time_source: TimeSource,
     ) -> Result<SeqNo> {
-        self.poison.check()?;
-        let prepared = self.prepare(&mut write_state, group);
-        // A full disk does not keep deletes out, but a transaction must run to show what it writes.
-        let lack_of_space = match prepared {
-            Ok(()) => None,
-            Err(error) if is_retryable_with_space(&error) && !self.poison.is_set() => Some(error),
-            Err(error) => return Err(error),
-        };
-
-        // Turn each transaction into a batch. The final size of the group is known only afterwards.
+        // Before the steps: run the transactions, and make sure that the group has room.
         let first_transaction = group.iter().position(|request| request.evaluate.is_some());
-        if first_transaction.is_some() {
-            self.run_transactions(&mut write_state, group, local);
-        }
-        let size = wal_size(group);
-        let needs_space = !write_state.wal.has_room_for(size + TIME_MARK_SIZE);
-        if lack_of_space.is_some() || needs_space || self.full_disk.was_full() {
-            self.check_space(&mut write_state, group, lack_of_space)?;
-        }
-        self.make_room(size as usize)?;
+        self.prepare_group(&mut write_state, group, local)?;
 
         let count: u64 = group.iter().map(|request| request.batch.len() as u64).sum();
         if count > SeqNo::MAX.0 - write_state.last_seqno.0 {
@@ -215,6 +198,36 @@ impl StoreWriter {
             self.notifier.notify_all();
         }
         Ok(first)
+    }
+
+    /// Turns the group's transactions into batches, and makes room for the group in the WAL and in memory.
+    /// On a full disk, only its deletes may remain.
+    #[inline]
+    fn prepare_group(
+        &self,
+        write_state: &mut WriteState,
+        group: &mut [&mut Request],
+        local: LocalWork<'_>,
+    ) -> Result<()> {
+        self.poison.check()?;
+        let prepared = self.prepare(write_state, group);
+        // A full disk does not keep deletes out, but a transaction must run to show what it writes.
+        let lack_of_space = match prepared {
+            Ok(()) => None,
+            Err(error) if is_retryable_with_space(&error) && !self.poison.is_set() => Some(error),
+            Err(error) => return Err(error),
+        };
+
+        // Turn each transaction into a batch. The final size of the group is known only afterwards.
+        if group.iter().any(|request| request.evaluate.is_some()) {
+            self.run_transactions(write_state, group, local);
+        }
+        let size = wal_size(group);
+        let needs_space = !write_state.wal.has_room_for(size + TIME_MARK_SIZE);
+        if lack_of_space.is_some() || needs_space || self.full_disk.was_full() {
+            self.check_space(write_state, group, lack_of_space)?;
+        }
+        self.make_room(size as usize)
     }
 
     /// Reports the error of a background job, which then retries, and rotates a full memtable.

@@ -7,6 +7,23 @@
 //!
 //! A flush may need the very space that its deletes would free. On a full disk, jobs therefore apply
 //! the deletes in the memtables too, once the WAL has made them durable.
+//!
+//! A handle is in one of three states, which two flags of [`FullDisk`] record:
+//!
+//! | State | Flags | Meaning | It ends when |
+//! |---|---|---|---|
+//! | Normal | none | The store has its reserve, if it needs one. | A write lacks space, or the store is opened on a full disk (`notice_full_disk`). |
+//! | Full | `was_full`, `is_tight` | Deletes are accepted, and each put first tries to restore the reserve. | The reserve is back (`restore_reserve`). |
+//! | Tight | `is_tight` | Puts are accepted, but the disk may soon be full again. | The disk is full again, or has plenty of room (`restore_reserve`). |
+//!
+//! Each entry into the state Full, and each delete in it, asks the compaction worker for an *attempt* to
+//! free space. The scheduler's `Freeing` has the stages of that attempt:
+//!
+//! | Stage | It ends when | Next stage |
+//! |---|---|---|
+//! | `NotNeeded` | `begin_freeing` asks for an attempt. | `Due` |
+//! | `Due` | The pause since the last attempt is over. | `Running` |
+//! | `Running` | No job frees more space, or a job fails (`end_freeing`). | `Due` if later deletes wait on a disk that is still full, and otherwise `NotNeeded` |
 
 use std::path::Path;
 use std::sync::Arc;
@@ -142,7 +159,7 @@ impl StoreWriter {
             && (self.plenty_of_space()..u64::MAX).contains(&self.free_space())
             && self.restore_reserve(0).is_ok()
         {
-            self.has_freed_space();
+            self.clear_space_error();
         }
     }
 
@@ -245,7 +262,7 @@ impl StoreWriter {
 
     /// Forgets the error of a job that lacked space, so that the next write need not fail. A failed
     /// fsync is still reported.
-    pub(super) fn has_freed_space(&self) {
+    pub(super) fn clear_space_error(&self) {
         self.background_error.lock().take_if(|error| is_retryable_with_space(error));
         self.update_pressure();
     }
@@ -315,8 +332,8 @@ impl StoreWriter {
         Ok(())
     }
 
-    /// Returns the deletes in the memtables that are durable.
-    pub(super) fn unflushed_deletes(&self) -> UnflushedDeletes {
+    /// Fsyncs the WAL if the write lock is free, and returns the deletes in the memtables that are durable.
+    pub(super) fn sync_and_list_deletes(&self) -> UnflushedDeletes {
         // A writer that holds the write lock may be waiting for this worker. The next commit then makes
         // the deletes durable. A failed sync has poisoned the store.
         self.full_disk.awaits_sync.store(true, Ordering::Relaxed);
@@ -330,7 +347,7 @@ impl StoreWriter {
 
     pub(super) fn full_disk_filter(&self) -> FullDiskFilter {
         // Read the snapshots after the deletes, so that every later snapshot sees those deletes.
-        let deletes = self.unflushed_deletes();
+        let deletes = self.sync_and_list_deletes();
         FullDiskFilter { deletes, horizon: self.reader.horizon() }
     }
 }

@@ -93,7 +93,7 @@ impl StoreWriter {
             Ok(()) => {
                 self.compactions.end_job();
                 if matches!(pick, Pick::Job(_)) {
-                    self.has_freed_space();
+                    self.clear_space_error();
                 }
                 Step::Worked
             }

@@ -77,7 +77,7 @@ impl StoreWriter {
             Ok(()) => {
                 self.failed_flushes.store(0, Ordering::Relaxed);
                 if self.full_disk.was_full() {
-                    self.has_freed_space();
+                    self.clear_space_error();
                 }
                 Step::Worked
             }

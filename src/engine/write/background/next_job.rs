@@ -36,7 +36,7 @@ impl StoreWriter {
         let now_us = self.reader.files.runtime.monotonic_us();
         let must_free = self.compactions.state.lock().schedule.until_freeing(now_us) == Some(0);
         // This may take the write lock, so it comes before the lock on the state.
-        let unflushed = must_free.then(|| self.unflushed_deletes());
+        let unflushed = must_free.then(|| self.sync_and_list_deletes());
         let deletes_upto = unflushed.as_ref().map(|deletes| deletes.upto);
 
         let mut state = self.compactions.state.lock();
