@@ -231,7 +231,11 @@ fn create(
         store: Some(StoreInfo {
             id: store,
             comparator: STORE_ORDER.to_owned(),
-            format_version: options.chosen.bottom_compression.unwrap_or_default().format_version(),
+            format_version: options
+                .settings
+                .bottom_compression
+                .unwrap_or_default()
+                .format_version(),
         }),
         last_seqno: Some(SeqNo::ZERO),
         logs_added: vec![log],
@@ -281,7 +285,7 @@ fn resume(
     // Resume the manifest, in a new format if the store is old or its compression changes.
     let mut state = loaded.state.clone();
     let remembered = BottomCompression::of(&state);
-    let compression = options.chosen.bottom_compression.unwrap_or(remembered);
+    let compression = options.settings.bottom_compression.unwrap_or(remembered);
     let changes_format = loaded.is_of_older_format() || compression != remembered;
     if changes_format && let Some(store) = &mut state.store {
         store.comparator = STORE_ORDER.to_owned();
@@ -472,7 +476,7 @@ fn start_workers(writer: &Arc<StoreWriter>) {
     // Even without new writes, the store may have garbage to reclaim or SSTables to recompress. A
     // short-lived process leaves the garbage to its `close`, and saves starting a thread.
     let options = &writer.reader.options;
-    let may_recompress = options.chosen.bottom_compression == Some(BottomCompression::Zstd);
+    let may_recompress = options.settings.bottom_compression == Some(BottomCompression::Zstd);
     let may_reclaim = !options.is_short_lived && writer.may_have_garbage();
     if may_recompress || may_reclaim {
         writer.wake_compactor();
@@ -506,7 +510,8 @@ impl StoreWriter {
         let mut write_state = self.write_state.lock();
         let has_many_logs =
             !self.reader.recovery.clean && write_state.memtable_logs.len() > LIVE_LOGS_MAX;
-        let size_max = self.reader.options.memtable_size.max(self.reader.options.memory_size / 2);
+        let size_max =
+            self.reader.options.memtable_size_max().max(self.reader.options.memory_size / 2);
         if !has_many_logs && write_state.memtable.memtable().size_bytes() <= size_max {
             return;
         }

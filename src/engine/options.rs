@@ -45,19 +45,15 @@ fn default_table_size(memory_size: u64) -> u64 {
 #[doc(alias("Config", "Builder", "settings", "tuning"))]
 pub struct Options {
     pub(crate) create: bool,
-    /// The settings that the program has chosen. Opening a store adds its saved settings. The fields
-    /// below hold the resulting values.
-    pub(crate) chosen: Settings,
-    pub(crate) memtable_size: u64,
+    /// The settings that the program has chosen, and after opening also the store's saved settings.
+    /// Methods such as [`Options::table_size_max`] supply the defaults.
+    pub(crate) settings: Settings,
     pub(crate) memory_size: u64,
     /// The limit that a chosen memory budget puts on a saved memtable size.
     saved_memtable_max: u64,
     pub(crate) cache_size: Option<u64>,
     pub(crate) open_files_max: usize,
     pub(crate) compression: Compression,
-    pub(crate) strategy: Strategy,
-    pub(crate) table_size: u64,
-    pub(crate) bloom_bits: u32,
     pub(crate) filters: bool,
     pub(crate) manifest_size: u64,
     pub(crate) log_size: u64,
@@ -89,16 +85,12 @@ impl Options {
     pub(crate) fn with_memory(memory_size: u64) -> Options {
         Options {
             create: true,
-            chosen: Settings::default(),
-            memtable_size: default_memtable_size(memory_size),
+            settings: Settings::default(),
             memory_size,
             saved_memtable_max: u64::MAX,
             cache_size: None,
             open_files_max: 1000,
             compression: Compression::Lz4,
-            strategy: Strategy::default(),
-            table_size: default_table_size(memory_size),
-            bloom_bits: WriterOptions::default().filter_bits_per_key,
             filters: true,
             manifest_size: 64 << 10,
             log_size: 64 << 10,
@@ -119,11 +111,7 @@ impl Options {
             Probe::UsedSavedSettings.hit();
         }
         saved.memtable_size = saved.memtable_size.map(|size| size.min(self.saved_memtable_max));
-        self.chosen = self.chosen.or(saved);
-        self.strategy = self.chosen.strategy.unwrap_or(self.strategy);
-        self.memtable_size = self.chosen.memtable_size.unwrap_or(self.memtable_size);
-        self.table_size = self.chosen.table_size.unwrap_or(self.table_size);
-        self.bloom_bits = self.chosen.bloom_bits.unwrap_or(self.bloom_bits);
+        self.settings = self.settings.or(saved);
         self
     }
 
@@ -132,10 +120,10 @@ impl Options {
     pub(crate) fn default_settings() -> Settings {
         let options = Options::default();
         Settings {
-            strategy: Some(options.strategy),
-            memtable_size: Some(options.memtable_size),
-            table_size: Some(options.table_size),
-            bloom_bits: Some(options.bloom_bits),
+            strategy: Some(options.compaction_strategy()),
+            memtable_size: Some(options.memtable_size_max()),
+            table_size: Some(options.table_size_max()),
+            bloom_bits: Some(options.bloom_bits()),
             bottom_compression: Some(BottomCompression::default()),
             old_logs_size: Some(options.default_old_logs_size),
         }
@@ -176,9 +164,8 @@ impl Options {
     #[must_use]
     #[doc(alias("write_buffer_size"))]
     pub fn memtable_size(mut self, bytes: u64) -> Options {
-        self.memtable_size = bytes.max(1);
-        self.chosen.memtable_size = Some(self.memtable_size);
-        self.default_old_logs_size = self.memtable_size;
+        self.settings.memtable_size = Some(bytes.max(1));
+        self.default_old_logs_size = bytes.max(1);
         self
     }
 
@@ -193,12 +180,6 @@ impl Options {
     pub fn memory_size(mut self, bytes: u64) -> Options {
         self.memory_size = bytes;
         self.saved_memtable_max = default_memtable_size(bytes).max(bytes / 4);
-        if self.chosen.memtable_size.is_none() {
-            self.memtable_size = default_memtable_size(bytes);
-        }
-        if self.chosen.table_size.is_none() {
-            self.table_size = default_table_size(bytes);
-        }
         self
     }
 
@@ -244,15 +225,14 @@ impl Options {
     #[must_use]
     #[doc(alias("bottommost_compression", "zstd", "zstandard"))]
     pub fn bottom_compression(mut self, compression: BottomCompression) -> Options {
-        self.chosen.bottom_compression = Some(compression);
+        self.settings.bottom_compression = Some(compression);
         self
     }
 
     /// The compaction strategy. Default: [`Strategy::Hybrid`].
     #[must_use]
     pub fn strategy(mut self, strategy: Strategy) -> Options {
-        self.strategy = strategy;
-        self.chosen.strategy = Some(strategy);
+        self.settings.strategy = Some(strategy);
         self
     }
 
@@ -262,8 +242,7 @@ impl Options {
     /// A larger size gives fewer files, but longer compactions.
     #[must_use]
     pub fn table_size(mut self, bytes: u64) -> Options {
-        self.table_size = bytes.max(1);
-        self.chosen.table_size = Some(self.table_size);
+        self.settings.table_size = Some(bytes.max(1));
         self
     }
 
@@ -308,7 +287,7 @@ impl Options {
     #[must_use]
     #[doc(alias("wal_size_limit", "retained WAL"))]
     pub fn old_logs_size(mut self, bytes: u64) -> Options {
-        self.chosen.old_logs_size = Some(bytes);
+        self.settings.old_logs_size = Some(bytes);
         self
     }
 
@@ -356,14 +335,33 @@ impl Options {
         self
     }
 
+    pub(crate) fn compaction_strategy(&self) -> Strategy {
+        self.settings.strategy.unwrap_or_default()
+    }
+
+    /// The bytes of a memtable that trigger its flush.
+    #[inline]
+    pub(crate) fn memtable_size_max(&self) -> u64 {
+        self.settings.memtable_size.unwrap_or_else(|| default_memtable_size(self.memory_size))
+    }
+
+    /// The size at which a compaction begins its next SSTable.
+    pub(crate) fn table_size_max(&self) -> u64 {
+        self.settings.table_size.unwrap_or_else(|| default_table_size(self.memory_size))
+    }
+
+    pub(crate) fn bloom_bits(&self) -> u32 {
+        self.settings.bloom_bits.unwrap_or_else(|| WriterOptions::default().filter_bits_per_key)
+    }
+
     /// Returns the limit on retained WALs, in bytes.
     pub(crate) fn retained_size(&self) -> u64 {
-        self.chosen.old_logs_size.unwrap_or(self.default_old_logs_size)
+        self.settings.old_logs_size.unwrap_or(self.default_old_logs_size)
     }
 
     /// Whether the store rewrites SSTables only to save space.
     pub(crate) fn reclaims_space(&self) -> bool {
-        self.may_reclaim_space && !self.strategy.is_fifo()
+        self.may_reclaim_space && !self.compaction_strategy().is_fifo()
     }
 
     /// Gives a new store the same file permissions as the store in `dir`.

@@ -147,7 +147,7 @@ impl Snapshot {
         }
 
         // On a read-only handle and with FIFO compaction, a pin does not keep the SSTables.
-        if reader.lock.is_none() || reader.options.strategy.is_fifo() {
+        if reader.lock.is_none() || reader.options.compaction_strategy().is_fifo() {
             let (superversion, at, _pin) = reader.current_read_point();
             return of(reader.snapshots.pin(|| at), Some(superversion), Vec::new());
         }

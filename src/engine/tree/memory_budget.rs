@@ -50,7 +50,7 @@ impl MemoryBudget {
         let files_max = usize::try_from(share).unwrap_or(usize::MAX);
         MemoryBudget {
             memory_size: options.memory_size,
-            memtable_size: if read_only { 0 } else { options.memtable_size },
+            memtable_size: if read_only { 0 } else { options.memtable_size_max() },
             cache_size: options.cache_size,
             cache: Arc::new(BlockCache::new(0)),
             stats: Arc::default(),

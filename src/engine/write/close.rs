@@ -117,8 +117,12 @@ impl StoreWriter {
         let superversion = self.reader.superversion.load();
         let shape = superversion.version.shape();
         shape.total_run_count() > CLOSING_RUNS_MAX
-            && picker::pick(self.reader.options.strategy, &shape, &self.reader.picker_inputs())
-                .is_some()
+            && picker::pick(
+                self.reader.options.compaction_strategy(),
+                &shape,
+                &self.reader.picker_inputs(),
+            )
+            .is_some()
     }
 
     /// Closes without a sync: durable writes stay durable, and buffered ones stay buffered. On a full

@@ -247,7 +247,7 @@ impl StoreWriter {
     /// Rotates the memtable if it is full.
     #[inline]
     fn rotate_if_full(&self, write_state: &mut WriteState) -> Result<()> {
-        if write_state.memtable.memtable().size_bytes() < self.reader.options.memtable_size {
+        if write_state.memtable.memtable().size_bytes() < self.reader.options.memtable_size_max() {
             return Ok(());
         }
         // Growing a WAL forces a sync, even if all writes are buffered. To avoid growing the new
@@ -338,7 +338,7 @@ impl StoreWriter {
         group: &mut [&mut Request],
     ) -> Result<()> {
         let memtable = &mut write_state.memtable;
-        memtable.expect_size(self.reader.options.memtable_size);
+        memtable.expect_size(self.reader.options.memtable_size_max());
 
         let mut next = first;
         for request in group {

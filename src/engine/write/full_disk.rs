@@ -167,7 +167,7 @@ impl StoreWriter {
     fn plenty_of_space(&self) -> u64 {
         let superversion = self.reader.superversion.load();
         let unflushed: u64 = superversion.memtables().map(|it| it.size_bytes()).sum();
-        self.reader.options.table_size.saturating_add(unflushed + RESERVE_SIZE_MAX)
+        self.reader.options.table_size_max().saturating_add(unflushed + RESERVE_SIZE_MAX)
     }
 
     /// Returns the size of the reserve in bytes, or `None` if the store needs no reserve.
@@ -216,7 +216,7 @@ impl StoreWriter {
         self.full_disk.is_tight.store(true, Ordering::Relaxed);
         self.reader.end_undo();
         // The FIFO strategy never rewrites an SSTable.
-        if !self.reader.options.strategy.is_fifo() {
+        if !self.reader.options.compaction_strategy().is_fifo() {
             self.compactions.state.lock().schedule.request_freeing();
             self.wake_compactor();
         }

@@ -222,7 +222,7 @@ impl<'a> IngestWriter<'a> {
 
     fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         let size_max =
-            if self.uses_levels() { self.store.reader.options.table_size } else { RUN_SIZE };
+            if self.uses_levels() { self.store.reader.options.table_size_max() } else { RUN_SIZE };
         if self.open.as_ref().is_some_and(|(_, writer)| writer.counted_bytes() >= size_max) {
             self.finish_table()?;
         }
@@ -236,7 +236,10 @@ impl<'a> IngestWriter<'a> {
 
     /// Whether the strategy uses levels below L0.
     fn uses_levels(&self) -> bool {
-        matches!(self.store.reader.options.strategy, Strategy::Hybrid | Strategy::Leveled)
+        matches!(
+            self.store.reader.options.compaction_strategy(),
+            Strategy::Hybrid | Strategy::Leveled
+        )
     }
 
     fn finish_table(&mut self) -> Result<()> {

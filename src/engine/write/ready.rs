@@ -44,7 +44,7 @@ impl StoreWriter {
             return None;
         }
         let write_state = self.write_state.try_lock()?;
-        if write_state.memtable.memtable().size_bytes() >= self.reader.options.memtable_size {
+        if write_state.memtable.memtable().size_bytes() >= self.reader.options.memtable_size_max() {
             return None;
         }
 

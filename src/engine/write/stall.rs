@@ -156,7 +156,8 @@ impl StoreWriter {
 
         // One immutable memtable causes no pressure, a second one does.
         let waiting = superversion.immutables.iter().map(|it| it.memtable.size_bytes()).sum();
-        self.throttle.set_memory(waiting, self.reader.options.memtable_size.saturating_mul(7) / 2);
+        self.throttle
+            .set_memory(waiting, self.reader.options.memtable_size_max().saturating_mul(7) / 2);
 
         let slowed = self.throttle.is_slowing();
         if slowed != before {

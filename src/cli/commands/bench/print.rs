@@ -18,7 +18,7 @@ use crate::{Options, Setting};
 pub(super) fn setup(settings: &Settings, dir: &Path) -> impl Serialize + use<> {
     let names: Vec<&str> = settings.workloads.iter().map(|workload| workload.name()).collect();
     let name = |value: &dyn std::fmt::Debug| format!("{value:?}").to_lowercase();
-    let chosen = settings.options().chosen;
+    let chosen = settings.options().settings;
     let saved = crate::Settings::read(&OsVfs, dir).unwrap_or_default();
     let effective = chosen.or(saved).or(Options::default_settings());
     fields!(

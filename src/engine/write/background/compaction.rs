@@ -185,7 +185,10 @@ impl StoreWriter {
             (None, Action::Move) => {
                 inputs.iter().map(|file| TableMeta::clone(&file.meta)).collect()
             }
-            (None, _) if job.cause == Cause::Expired && self.reader.options.strategy.is_fifo() => {
+            (None, _)
+                if job.cause == Cause::Expired
+                    && self.reader.options.compaction_strategy().is_fifo() =>
+            {
                 self.manifest.lock().roll_over_after_failure()?;
                 let kept = self.copy_own_records(id, job, &inputs, version);
                 Vec::from_iter(kept.map_err(WriteFailure::Refused)?)
@@ -309,7 +312,7 @@ impl StoreWriter {
             if job.output == Level::MAX
                 && version.bottom_compression == crate::format::BottomCompression::Zstd
             {
-                writer.use_zstd(self.reader.options.table_size);
+                writer.use_zstd(self.reader.options.table_size_max());
             }
             outputs.push(number);
             Ok(writer)
@@ -347,7 +350,11 @@ impl StoreWriter {
             ranges: version.ranges(),
             is_needed: &|tombstone| version.is_needed(tombstone),
             below: &boundaries,
-            table_size: if is_single_output { u64::MAX } else { self.reader.options.table_size },
+            table_size: if is_single_output {
+                u64::MAX
+            } else {
+                self.reader.options.table_size_max()
+            },
         };
         let neighbours =
             job.is_reclaiming().then(|| Neighbours::of(version, job.output, inputs[0], unflushed));

@@ -203,11 +203,11 @@ impl StoreWriter {
 
     fn plan_series(&self, immutable: &Immutable) -> SeriesPlan {
         let options = &self.reader.options;
-        if !options.strategy.moves_tables() {
+        if !options.compaction_strategy().moves_tables() {
             return SeriesPlan::default();
         }
         let version = Arc::clone(&self.reader.superversion.load().version);
-        series::plan(&immutable.memtable, &version.shape(), options.memtable_size)
+        series::plan(&immutable.memtable, &version.shape(), options.memtable_size_max())
     }
 
     /// Writes the SSTables, and makes the files and their names durable.
@@ -258,7 +258,12 @@ impl StoreWriter {
 
         let superversion = self.reader.superversion.load();
         let shape = superversion.version.shape();
-        if picker::flush_compresses(self.reader.options.strategy, &shape, &smallest, largest) {
+        if picker::flush_compresses(
+            self.reader.options.compaction_strategy(),
+            &shape,
+            &smallest,
+            largest,
+        ) {
             self.reader.options.compression
         } else {
             Compression::None
@@ -372,7 +377,8 @@ impl StoreWriter {
             return Ok(());
         }
 
-        let budget = self.reader.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
+        let budget =
+            self.reader.options.memtable_size_max().saturating_mul(IMMUTABLES_MAX as u64 + 1);
         self.stall_until(|| {
             let superversion = self.reader.superversion.load();
             let taken: u64 = superversion.memtables().map(|memtable| memtable.size_bytes()).sum();

@@ -79,7 +79,7 @@ impl StoreWriter {
             limits: &limits,
             unflushed: None,
         };
-        let limit = GarbageLimit::of(self.reader.options.strategy);
+        let limit = GarbageLimit::of(self.reader.options.compaction_strategy());
         let survey = self.survey(&surveyor, limit, is_exact)?;
         let suspects_max = self.suspects_max(&superversion.version, is_exact);
         let mut dense = dense_garbage::search(&surveyor, &survey, suspects_max)?;
@@ -136,7 +136,7 @@ impl StoreWriter {
 
     fn suspects_max(&self, version: &Version, is_exact: bool) -> usize {
         // `SizeTiered` is chosen for its few writes, so only its limit for the whole store applies.
-        let is_tiered = self.reader.options.strategy == Strategy::SizeTiered;
+        let is_tiered = self.reader.options.compaction_strategy() == Strategy::SizeTiered;
         if is_tiered || !self.reclaims_space(version) || self.compactions.is_cancelled() {
             return 0;
         }
@@ -233,7 +233,7 @@ impl StoreWriter {
 
         // The sampled writes stand for all writes in the memtable.
         let stride = writes.div_ceil(CLOSING_LOOKUPS);
-        let table_size = self.reader.options.table_size;
+        let table_size = self.reader.options.table_size_max();
         let limit = (version.size() / 16).clamp(table_size / 4, table_size);
         let limit = limit / (memtable.entries() * stride / writes).max(1);
         Ok(hidden_at_most(&superversion, at_open, stride, limit)? >= limit)
@@ -266,7 +266,7 @@ impl StoreWriter {
 
     /// Returns the constant of guarantee S69, in bytes.
     pub(crate) fn negligible_size(&self) -> u64 {
-        self.reader.options.table_size / 32
+        self.reader.options.table_size_max() / 32
     }
 }
 

@@ -98,7 +98,7 @@ impl StoreWriter {
             timeline: &version.timeline,
             facts,
             may_have_garbage: self.may_have_garbage(),
-            strategy: self.reader.options.strategy,
+            strategy: self.reader.options.compaction_strategy(),
             limits: self.reader.picker_inputs(),
             reclaims_space: self.reader.options.reclaims_space(),
             is_paused: *pauses > 0 || *stopped,

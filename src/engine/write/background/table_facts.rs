@@ -31,7 +31,7 @@ impl StoreWriter {
 
     fn facts_of(&self, file: &Arc<TableFile>, version: &Version) -> Result<TableFacts> {
         let properties = file.properties()?;
-        let bloom_bits = self.reader.options.bloom_bits;
+        let bloom_bits = self.reader.options.bloom_bits();
         let filter_size = bloom_filter::content_size(properties.distinct_keys, bloom_bits);
         let has_other_filter =
             u64::from(file.meta.filter.size) != filter_size + TRAILER_SIZE as u64;
@@ -45,7 +45,7 @@ impl StoreWriter {
     /// Whether an SSTable is larger than a compaction would make it with the chosen `table_size`. Its
     /// last key does not count, because an SSTable can end only between two keys.
     fn is_too_large(&self, file: &Arc<TableFile>) -> Result<bool> {
-        let Some(target) = self.reader.options.chosen.table_size else { return Ok(false) };
+        let Some(target) = self.reader.options.settings.table_size else { return Ok(false) };
         let size_max = target.saturating_add(target / 2);
         if file.meta.data_size() <= size_max {
             return Ok(false);
