@@ -243,11 +243,16 @@ impl TableWriter {
         let is_huge = value.len() >= HUGE_SIZE;
         if is_huge {
             self.finish_pending_blocks()?;
-        } else if !self.block.add_within(target, user_key, trailer, value)
-            && !self.block.add_within(self.block_size_before(user_key), user_key, trailer, value)
-        {
-            self.finish_block()?;
-            self.block.add(user_key, trailer, value);
+        } else {
+            let mut has_joined = self.block.add_within(target, user_key, trailer, value);
+            if !has_joined {
+                let limit = self.block_size_before(user_key);
+                has_joined = self.block.add_within(limit, user_key, trailer, value);
+            }
+            if !has_joined {
+                self.finish_block()?;
+                self.block.add(user_key, trailer, value);
+            }
         }
 
         self.count(user_key.len(), trailer, value);

@@ -139,6 +139,14 @@ impl RangeDeleteSkipper {
     }
 }
 
+/// What the newest visible version of a key means for a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Liveness {
+    Live,
+    Deleted,
+    Expired,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CursorState {
     Unpositioned,
@@ -434,15 +442,15 @@ impl Cursor {
 
             let is_usual = trailer.kind() == Some(ValueKind::Put) && self.ranges.is_none();
             self.has_attributes = false;
-            if is_usual || self.has_value(trailer)? {
+            let liveness = if is_usual { Liveness::Live } else { self.liveness(trailer)? };
+            if liveness == Liveness::Live {
                 self.prefix_size = if is_plain { 0 } else { self.bounds.prefix_size(&self.key) };
                 self.state = CursorState::Forward;
                 return Ok(());
             }
 
-            // The key is deleted or has expired. Only in the second case are there attributes.
             skip_key = true;
-            let has_expired = self.has_attributes;
+            let has_expired = liveness == Liveness::Expired;
             if self.skip_dead(trailer, has_expired)? {
                 continue;
             }
@@ -483,22 +491,22 @@ impl Cursor {
         Ok(is_unexpired)
     }
 
-    /// Whether the merging iterator's current entry is a value that is neither deleted nor expired.
+    /// Examines the merging iterator's current entry, and notes whether it has attributes.
     #[inline(never)]
-    fn has_value(&mut self, trailer: Trailer) -> Result<bool> {
+    fn liveness(&mut self, trailer: Trailer) -> Result<Liveness> {
         let kind = known_kind(trailer)?;
         if let Some(ranges) = &mut self.ranges
             && ranges.deletes(&self.key, trailer, self.read_point.seqno)
         {
-            return Ok(false);
+            return Ok(Liveness::Deleted);
         }
 
         self.has_attributes = kind == ValueKind::PutWith;
         if !self.has_attributes {
-            return Ok(!kind.is_tombstone());
+            return Ok(if kind.is_tombstone() { Liveness::Deleted } else { Liveness::Live });
         }
         let (attributes, _) = Attributes::of(kind, self.merge.value());
-        self.is_unexpired(attributes)
+        Ok(if self.is_unexpired(attributes)? { Liveness::Live } else { Liveness::Expired })
     }
 
     /// Moves back to the nearest pair whose newest visible version is not a tombstone. The merging

@@ -132,14 +132,18 @@ impl Poison {
     }
 }
 
-/// A guard that poisons the store when dropped. It is dropped only if a worker's step panics. The
-/// worker is then gone, and without the poisoning, threads that wait for it would wait forever.
-pub(crate) struct PoisonOnPanic<'a>(pub(super) &'a StoreWriter);
+/// Poisons the store if it is dropped before the worker's step has returned.
+struct PanicGuard<'a> {
+    writer: &'a StoreWriter,
+    has_returned: bool,
+}
 
-impl Drop for PoisonOnPanic<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
-        self.0.poison.set(&Error::Poisoned("the background worker panicked".to_owned()));
-        self.0.notify_waiting();
+        if !self.has_returned {
+            self.writer.poison.set(&Error::Poisoned("the background worker panicked".to_owned()));
+            self.writer.notify_waiting();
+        }
     }
 }
 
@@ -365,6 +369,15 @@ impl StoreWriter {
                 result => return self.handle_failure(result),
             }
         }
+    }
+
+    /// Runs a worker's step, and poisons the store if it panics. The worker is then gone, and threads
+    /// that wait for it would otherwise wait for ever.
+    pub(super) fn poison_on_panic<T>(&self, step: impl FnOnce() -> T) -> T {
+        let mut guard = PanicGuard { writer: self, has_returned: false };
+        let result = step();
+        guard.has_returned = true;
+        result
     }
 
     /// Returns the result of a WAL sync or write, and poisons the store if it failed.

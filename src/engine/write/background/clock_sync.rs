@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use crate::engine::read::clock::TimeSource;
 use crate::engine::tree::files::WriteFailure;
 use crate::engine::write::request::{Durability, LocalWork, Request};
-use crate::engine::write::writer::{PoisonOnPanic, StoreWriter};
+use crate::engine::write::writer::StoreWriter;
 use crate::error::Result;
 use crate::format::batch::WriteBatch;
 use crate::runtime::Step;
@@ -44,10 +44,7 @@ impl StoreWriter {
 
     /// One step of the clock worker: persists the store's time, if that is due.
     pub(crate) fn clock_step(&self) -> Step {
-        let panic_guard = PoisonOnPanic(self);
-        let step = self.time_step();
-        std::mem::forget(panic_guard);
-        step
+        self.poison_on_panic(|| self.time_step())
     }
 
     fn time_step(&self) -> Step {

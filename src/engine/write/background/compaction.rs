@@ -20,7 +20,7 @@ use crate::engine::events::Event;
 use crate::engine::tree::files::WriteFailure;
 use crate::engine::tree::table_cache::TableFile;
 use crate::engine::tree::version::Version;
-use crate::engine::write::writer::{PoisonOnPanic, StoreWriter, retry_us};
+use crate::engine::write::writer::{StoreWriter, retry_us};
 use crate::error::{Error, Result};
 use crate::format::edit::{Counters, Edit, Reason};
 use crate::format::table::{Origin, TableMeta};
@@ -47,10 +47,7 @@ impl StoreWriter {
             return Step::Idle;
         }
 
-        let panic_guard = PoisonOnPanic(self);
-        let step = self.do_next_work();
-        std::mem::forget(panic_guard);
-        step
+        self.poison_on_panic(|| self.do_next_work())
     }
 
     fn do_next_work(&self) -> Step {

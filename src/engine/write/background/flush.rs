@@ -17,7 +17,7 @@ use crate::engine::tree::files::WriteFailure;
 use crate::engine::tree::superversion::Immutable;
 use crate::engine::write::full_disk::FullDiskFilter;
 use crate::engine::write::memtable_output::MemtableOutput;
-use crate::engine::write::writer::{Flushed, PoisonOnPanic, StoreWriter, WriteState, retry_us};
+use crate::engine::write::writer::{Flushed, StoreWriter, WriteState, retry_us};
 use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;
 use crate::format::edit::{Counters, Edit, Reason};
@@ -72,8 +72,7 @@ impl StoreWriter {
         drop(superversion);
 
         let _running_job = self.full_disk.begin_job();
-        let panic_guard = PoisonOnPanic(self);
-        let step = match self.flush_one(&oldest) {
+        self.poison_on_panic(|| match self.flush_one(&oldest) {
             Ok(()) => {
                 self.failed_flushes.store(0, Ordering::Relaxed);
                 if self.full_disk.was_full() {
@@ -86,9 +85,7 @@ impl StoreWriter {
                 self.background_failed(failure);
                 Step::After(retry_us(before.saturating_add(1)))
             }
-        };
-        std::mem::forget(panic_guard);
-        step
+        })
     }
 
     pub(super) fn background_failed(&self, failure: WriteFailure) {
