@@ -5,17 +5,18 @@
 //! another sync would succeed without writing them. So such records are not synced in place, but
 //! rewritten to the new WAL. Likewise, a manifest with such a tail is replaced by a new manifest.
 //!
-//! The steps, in order:
-//! 1. Add the new WAL to the manifest.
-//! 2. Write and sync the records in the new WAL. Do not record that sync yet, since that would
-//!    imply that the old WALs are fully synced too.
-//! 3. Append the edit that ends each old WAL at its durable offset.
-//! 4. Write the sync mark, the frame that records the sync of step 2.
+//! This is step 4 of "Recovery" in docs/internals/architecture.md. Its parts, in order:
 //!
-//! After a crash before step 3, the old WALs are unchanged, and the new WAL is ignored.
+//! - 4a. Add the new WAL to the manifest.
+//! - 4b. Write and sync the records in the new WAL. Do not record that sync yet, since that would
+//!   imply that the old WALs are fully synced too.
+//! - 4c. Append the edit that ends each old WAL at its durable offset.
+//! - 4d. Write the sync mark, the frame that records the sync of step 4b.
+//!
+//! After a crash before step 4c, the old WALs are unchanged, and the new WAL is ignored.
 //!
 //! A full disk has no room for the copy. The records are then written again where they are, which
-//! also makes their pages dirty, and the old WALs are synced. Steps 1 and 2 are left out.
+//! also makes their pages dirty, and the old WALs are synced. Steps 4a and 4b are left out.
 
 use std::sync::Arc;
 
@@ -70,23 +71,23 @@ pub(super) fn recover(
     let reason = if loaded.is_clean() { Reason::Rotate } else { Reason::Recovery };
     let mut edit = Edit { reason, ..Edit::default() };
     if unsynced > 0 {
-        // Steps 1 and 2: add the new WAL to the manifest, and rewrite the records in it.
+        // Steps 4a and 4b: add the new WAL to the manifest, and rewrite the records in it.
         let edit = Edit { logs_added: vec![log], ..edit.clone() };
         manifest.append(edit).map_err(WriteFailure::into_error)?;
         rewrite_unsynced(&mut wal, loaded)?;
         // Rule 7 in docs/internals/durability.md: replayed writes are durable before they can be read.
         wal.sync_written()?;
     } else {
-        // There is nothing to rewrite, so the edit of step 3 also adds the new WAL.
+        // There is nothing to rewrite, so the edit of step 4c also adds the new WAL.
         edit.logs_added = vec![log];
     }
 
-    // Step 3: end the old WALs.
+    // Step 4c: end the old WALs.
     // Rule 4 in docs/internals/durability.md: the edit that adds the next WAL records where the old WALs end.
     end_logs(&mut edit, loaded, is_in_place);
     manifest.append(edit).map_err(WriteFailure::into_error)?;
 
-    // Step 4: write the sync mark.
+    // Step 4d: write the sync mark.
     if unsynced > 0 {
         wal.record_synced();
     }

@@ -4,15 +4,21 @@
 //!
 //! 1. `queue`, inside [`super::queue`];
 //! 2. `write_state`, which is the write lock;
-//! 3. the lock inside `retained_wals`;
-//! 4. `installing`;
-//! 5. `manifest`;
-//! 6. `superversion_lock`;
-//! 7. the state of `compactions`;
-//! 8. the undo points, or the list of `snapshots`;
-//! 9. the locks of the synced offsets, one at a time.
+//! 3. `jobs`, inside `full_disk`;
+//! 4. the locks inside `retained_wals`;
+//! 5. `installing`;
+//! 6. `manifest`;
+//! 7. the lock of the `clock`;
+//! 8. `superversion_lock`;
+//! 9. the state of `compactions`;
+//! 10. the undo points, or the list of `snapshots`;
+//! 11. the locks of the synced offsets, one at a time.
 //!
-//! Readers take none of these locks. They load `superversion`, and then `visible`.
+//! A running flush or compaction holds `jobs`, so it may only try the write lock, and never wait for it.
+//! `saving_settings` comes before all of these, and is held only while the file `SETTINGS` is replaced.
+//!
+//! An ordinary get takes none of these locks. It loads `superversion`, and then `visible`. A read takes
+//! the clock's lock only with `Clock::Written`, or if the saved time has yet to be read.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

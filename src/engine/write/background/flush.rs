@@ -164,7 +164,7 @@ impl StoreWriter {
             reason: Reason::Flush,
             timeline,
             job,
-            // Rule 6: sequence numbers are never reused, so the manifest records the last one.
+            // Guarantee S7: sequence numbers are never reused, so the manifest records the last one.
             last_seqno: Some(immutable.last_seqno),
             logs_dropped: immutable.logs.clone(),
             tables_added: tables.iter().map(|table| (Level(0), table.clone())).collect(),
