@@ -328,5 +328,12 @@ fn recap(guide: &mut Guide<'_>, kept: Option<&Path>) -> CliResult<()> {
     ] {
         guide.show(&format!("{command:18}  # {purpose}"), "")?;
     }
+
+    // Without pauses, the earlier steps have scrolled off the screen.
+    if guide.out.is_terminal() && !guide.out.is_json() && guide.keyboard.is_none() {
+        guide.say(
+            "The tour began further up. To take it one step at a time, run: beach tour --pause",
+        )?;
+    }
     Ok(())
 }
