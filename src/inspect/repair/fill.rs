@@ -128,7 +128,8 @@ impl RepairPlan {
         let mut filled = Filled { made, doubts: sources.doubts, ..filler.filled };
         for (index, loss) in std::mem::take(&mut self.losses).into_iter().enumerate() {
             if indexes.contains(&index) {
-                filled.recovered.push(loss)
+                let what = loss.what.trim_end_matches(super::survey::OLDER_VERSIONS).to_owned();
+                filled.recovered.push(Loss { what, ..loss })
             } else {
                 self.losses.push(loss)
             }

@@ -219,16 +219,19 @@ fn truncation_loss(
         ));
     };
     let keys = (Some(left.largest.user.clone()), whole.largest.user.clone());
-    let what = "the end of the SSTable; older versions of its keys may reappear";
+    let what = &format!("the end of the SSTable{OLDER_VERSIONS}");
     let ops = is_only_loss.then(|| whole.entries.saturating_sub(left.entries));
     let loss = Loss { keys: Some(keys), ops, ..Loss::new(table.path(), what) };
     (left.largest != whole.largest).then_some(loss)
 }
 
+/// Ends the description of a lost part of an SSTable. It no longer applies once that part is recovered.
+pub(super) const OLDER_VERSIONS: &str = "; older versions of its keys may reappear";
+
 /// Returns the loss of a data block. The first block has no lower key bound.
 fn block_loss(lost: &Finding) -> Loss {
     let keys = lost.keys.clone();
     let keys = keys.map(|(first, last)| ((lost.offset != Some(0)).then_some(first), last));
-    let what = "a data block; older versions of its keys may reappear";
+    let what = &format!("a data block{OLDER_VERSIONS}");
     Loss { keys, offset: lost.offset, size: lost.size, ..Loss::new(&lost.path, what) }
 }

@@ -84,7 +84,9 @@ fn a_backup_and_the_retained_wals_together_recover_a_newer_sstable() {
     place.overwrite("sst", |_| 8);
     let (report, dump) = place.repair_into("saved", &["--with", "far"]);
     assert_eq!(dump, expected.text());
-    assert!(report.expect(0).text().contains(r#""t":"recovered""#));
+    let report = report.expect(0);
+    assert!(report.text().contains(r#""t":"recovered""#));
+    assert!(!report.text().contains("may reappear"), "{}", report.text());
 }
 
 /// The delete of `b` survives nowhere. The repair cannot know about it, so it must list the key.
