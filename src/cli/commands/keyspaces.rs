@@ -14,7 +14,9 @@ use crate::shell_command::ShellCommand;
 
 /// Lists the keyspaces that have keys, or all column families of another engine.
 pub(super) fn list(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult {
-    let (found, status) = match foreign::open(args, kind, out)? {
+    let foreign = foreign::open(args, kind, out)?;
+    let is_foreign = foreign.is_some();
+    let (found, status) = match foreign {
         Some(OpenedStore { store, .. }) => {
             (store.keyspaces(), foreign::report_damage(store.findings(), out)?)
         }
@@ -24,7 +26,14 @@ pub(super) fn list(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult 
         out.report(fields!("keyspace", name, number: keyspace.0))?;
         out.name_line(name)?;
     }
-    hint_nameless(args.store.dir()?, &found, out);
+    if !is_foreign {
+        hint_nameless(args.store.dir()?, &found, out);
+    } else if let Some((number, _)) = found.iter().find(|(name, _)| name.starts_with('#')) {
+        let number = crate::shell_command::quote(number);
+        out.hint(format_args!(
+            "the name of a column family is lost; use its number, as in --in {number}"
+        ));
+    }
     out.end(status, fields!(keyspaces: found.len()))
 }
 

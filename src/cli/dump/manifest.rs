@@ -52,7 +52,7 @@ impl ManifestVerb {
     }
 }
 
-/// What the command line asks for.
+/// The work that the command line asks for.
 enum Mode<'a> {
     /// Lists the edits of the manifests at these paths.
     List(Vec<PathBuf>),

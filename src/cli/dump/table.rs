@@ -29,7 +29,7 @@ use crate::vfs::File;
 use filter::EntryFilter;
 use print::Printer;
 
-/// What the command line asks for, if it has no subcommand.
+/// The work that the command line asks for, if it has no subcommand.
 enum Mode {
     /// The terminal view: a summary of each file, or a row for each SSTable of a store.
     Summary,

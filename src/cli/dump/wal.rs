@@ -35,7 +35,7 @@ use reader::{LogReader, read_ingests};
 use stats::OpStats;
 use view::Summary;
 
-/// What the command line asks for.
+/// The work that the command line asks for.
 enum Mode<'a> {
     List(Vec<PathBuf>),
     Follow(PathBuf),

@@ -143,3 +143,22 @@ fn a_wrong_guess_gets_no_advice_that_cannot_work() {
     }
     shell(&place, "beach-sstDump get s -x").expect(2).stderr_has("use '-- -x'");
 }
+
+#[test]
+fn a_column_family_without_a_name_is_shown_as_it_is_selected() {
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/rocksdb/families");
+    let place = prepared(&format!("cp -R '{fixture}' r; rm -f r/MANIFEST-* r/*.sst"));
+    let ran = shell(&place, "beach --db r keyspaces; true");
+    assert!(
+        ran.text().contains('#') && ran.err.contains("--in '#") && !ran.err.contains("--set-name"),
+        "{}",
+        ran.err
+    );
+
+    let shown = shell(&place, "beach-walDump --pretty r/*.log --in '#2'").expect(0);
+    assert!(
+        shown.text().contains(" #2 ") && !shown.text().contains("family 1"),
+        "{}",
+        shown.text()
+    );
+}

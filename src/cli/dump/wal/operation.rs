@@ -20,7 +20,7 @@ pub(super) struct Operation<'a> {
     pub(super) keyspace: Keyspace,
     /// The user key. Another engine's key may end with a timestamp.
     pub(super) key: &'a [u8],
-    /// The value, unless the operation is a delete.
+    /// The value, unless the operation is a delete. For a blob or wide columns, it is their stored encoding.
     pub(super) value: Option<&'a [u8]>,
     pub(super) attributes: Attributes,
     /// The exclusive end of a range delete, unless it reaches the end of the keyspace.
@@ -118,5 +118,13 @@ impl<'a> Operation<'a> {
             (_, Some(family)) => Some(family.name.clone()),
             (number, None) => Some(format!("family {number}")),
         }
+    }
+
+    /// Like [`Operation::keyspace_name`], but a column family without a name gets the number that `--in` takes.
+    pub(super) fn selectable_name(&self, names: &mut KeyspaceNames) -> Option<String> {
+        let name = self.keyspace_name(names)?;
+        let is_nameless =
+            matches!(self.source, Source::Foreign(resolved) if resolved.family.is_none());
+        Some(if is_nameless { format!("#{}", self.keyspace.0) } else { name })
     }
 }

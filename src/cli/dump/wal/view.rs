@@ -1,4 +1,6 @@
-//! The views of a WAL. A new column is one addition to `operation` in each of them.
+//! The views of a WAL. Each prints the operations of all engines in its method `operation`.
+//!
+//! The terminal view has two tables: `rows` for operations, and `raft_rows` for the entries of a Raft log.
 
 mod json;
 mod physical;

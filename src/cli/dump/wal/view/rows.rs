@@ -78,7 +78,7 @@ impl Row {
             seqno: op.seqno,
             written_ms: op.written_ms,
             op: if op.kind == OpKind::DelRange { "del range" } else { op.kind.into() },
-            keyspace: op.keyspace_name(names),
+            keyspace: op.selectable_name(names),
             key: key_text(out, op.key),
             range_end: op.end.map(|end| ("up to", key_text(out, end))),
             is_secondary: op.keyspace == Keyspace::SYSTEM,
