@@ -93,7 +93,11 @@ pub(crate) fn quote(word: impl AsRef<OsStr>) -> String {
 /// `printf`, on an indented line of its own.
 pub(crate) fn quote_lines(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref();
-    let Some(text) = word.to_str().filter(|_| !cfg!(windows)) else { return quote(word) };
+    let Some(text) = word.to_str() else { return quote(word) };
+    if cfg!(windows) {
+        return quote(word);
+    }
+
     let body = text.trim_end_matches('\n');
     let ending = quoted_line_feeds(text.len() - body.len());
     if !body.contains('\n') {

@@ -139,7 +139,7 @@ impl RangeDeleteSkipper {
     }
 }
 
-/// What the newest visible version of a key means for a read.
+/// Says whether the newest visible version of a key gives a read a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Liveness {
     Live,

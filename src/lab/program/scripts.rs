@@ -113,7 +113,7 @@ impl ScriptFinder<'_> {
                 && self.start_dir.join(name).is_file()
                 && !self.dir.join(name).exists()
         })?;
-        Some(name.strip_prefix(".").unwrap_or(name).to_owned())
+        Some(name.to_owned())
     }
 
     /// Advances `role` past this word. Returns the absolute path if the word names a script.

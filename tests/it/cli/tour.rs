@@ -106,3 +106,15 @@ fn the_tour_pauses_between_its_steps() {
         2
     );
 }
+
+#[test]
+fn on_a_terminal_the_tour_ends_without_a_key_and_names_the_pause() {
+    if !super::terminal::is_available() {
+        return;
+    }
+    let mut command = crate::support::process::Command::new("beach");
+    command.arg("tour");
+    let (_, shown) = super::terminal::run(command);
+    let (_, recap) = shown.split_once("Recap").expect("the last step");
+    assert!(recap.contains("began further up") && recap.contains("--pause"), "{recap}");
+}

@@ -62,8 +62,8 @@ impl StoreWriter {
                     state.end_wait();
                     break;
                 }
-                // `up_to_date` tells stalled writers and other waiters that no job is due. A postponed
-                // job is still due, so only a rest sets that flag.
+                // `up_to_date` tells a stalled ingest that no job is due. A postponed job is
+                // still due, so only a rest sets that flag.
                 Decision::Postpone(us) => return sleep(us),
                 Decision::Rest(us) if state.up_to_date => return sleep(us),
                 Decision::Rest(_) => {

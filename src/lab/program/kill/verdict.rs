@@ -82,7 +82,7 @@ pub(crate) enum Warning {
     BlindCheck,
 }
 
-/// What the test does next in a round.
+/// The next step of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Observe(Observation),
