@@ -31,9 +31,11 @@ use crate::inspect::view::StoreView;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 use filter::{Criteria, Quota, RecordFilter};
+use last::Counted;
 use reader::{LogReader, read_ingests};
 use stats::OpStats;
 use view::Summary;
+use window::StoreHistory;
 
 /// The work that the command line asks for.
 enum Mode<'a> {
@@ -130,9 +132,9 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
 /// Dumps the selected operations of the WALs at the paths.
 fn list(args: &WalArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
     let mut filter = args.filter(out)?;
-    let counts = match args.last {
+    let mut counted = match args.last {
         Some(count) => last::keep_last(&mut filter, paths, count),
-        None => Vec::new(),
+        None => Counted::default(),
     };
     let view = view::choose(args, &filter, out);
     let mut reader = LogReader::new(filter, view);
@@ -154,7 +156,7 @@ fn list(args: &WalArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
 
         let is_store = live_files::is_dir(&dump.vfs, path);
         if is_store && with_old {
-            let missing = dump_history(args, path, &counts, &mut dump, &mut reader)?;
+            let missing = dump_history(args, path, &mut counted, &mut dump, &mut reader)?;
             missing_upto = missing_upto.max(missing);
             continue;
         }
@@ -177,16 +179,21 @@ fn list(args: &WalArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
 fn dump_history(
     args: &WalArgs,
     dir: &Path,
-    counts: &[(PathBuf, u64)],
+    counted: &mut Counted,
     dump: &mut Dump<'_>,
     reader: &mut LogReader,
 ) -> CliResult<Option<SeqNo>> {
     let needs_oldest = !reader.filter.quota.is_skipping;
-    let history = args.window.logs(dir, needs_oldest, dump)?;
+    let store = match counted.stores.remove(dir) {
+        Some(store) => store,
+        None => StoreHistory::read(dir)?,
+    };
+    let history = args.window.logs(dir, store, needs_oldest, dump)?;
     reader.begin_store(history.ingests, /* with_old */ true);
     for past in history.logs {
         // With `--last`, an intact WAL whose operations are all skipped need not be read again.
-        if past.is_whole && skips_all_of(past.log.file.path(), counts, &reader.filter.quota) {
+        if past.is_whole && skips_all_of(past.log.file.path(), &counted.files, &reader.filter.quota)
+        {
             continue;
         }
         let target = (Ok(past.log.file), past.log.expect);

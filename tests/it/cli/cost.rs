@@ -244,6 +244,9 @@ fn a_command_reads_the_manifest_history_at_most_three_times() {
     }
     let place = prepared("beach load --sorted rows; beach backup b");
     age(&place.path("s"), 40, 16 << 10);
+    // The WALs of these flushes are retained, so the dump needs their manifests too.
+    shell(&place, r#"seq -f 'put %01000g 1' 150 | awk '{ print; print "flush" }' | beach -q"#)
+        .expect(0);
     let size = shell(&place, "beach backup b >&2; cat s/MANIFEST-*").expect(0).out.len();
 
     let lines = "wal; wal --last 2; wal --old; wal --since 1h; check; find order:00001; repair; \

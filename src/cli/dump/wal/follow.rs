@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::reader::{LogReader, read_ingests};
 use super::view::Summary;
+use super::window::StoreHistory;
 use crate::cli::args::WalArgs;
 use crate::cli::{CliResult, CommandError, Dump, Output, fields};
 use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
@@ -69,7 +70,7 @@ impl Following<'_, '_> {
 
         let manifest = live.manifest.as_deref().map(live_files::number_of).unwrap_or_default();
         if args.wants_old_logs() {
-            let history = args.window.logs(dir, true, &mut self.dump)?;
+            let history = args.window.logs(dir, StoreHistory::read(dir)?, true, &mut self.dump)?;
             self.reader.follow_store(
                 dir,
                 manifest,

@@ -1,32 +1,34 @@
 //! `beach-walDump --last N`: counts the selected operations first, so that the dump can skip the
 //! earlier ones without holding any in memory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use super::filter::{Quota, RecordFilter, Shown};
 use super::operation::Operation;
-use super::reader::read_ingests;
+use super::window::StoreHistory;
 use crate::inspect::foreign::journal::{ForeignBatch, ForeignJournals};
 use crate::inspect::foreign::records::ForeignPart;
 use crate::inspect::foreign::resolve::{LogResolver, OpenTransactions};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::live_files;
-use crate::inspect::log_history::old_logs;
-use crate::inspect::view::StoreView;
 use crate::inspect::wal::{LogItem, read_log};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Result, SeqNo};
 
-/// Makes the filter show only the last `count` operations that it selects. Returns the number of
-/// selected operations in each file.
-pub(super) fn keep_last(
-    filter: &mut RecordFilter,
-    paths: &[PathBuf],
-    count: u64,
-) -> Vec<(PathBuf, u64)> {
+/// The results of the count that the dump can use again.
+#[derive(Default)]
+pub(super) struct Counted {
+    /// The number of selected operations in each file.
+    pub(super) files: Vec<(PathBuf, u64)>,
+    /// The history of each store, by its directory.
+    pub(super) stores: BTreeMap<PathBuf, StoreHistory>,
+}
+
+/// Makes the filter show only the last `count` operations that it selects.
+pub(super) fn keep_last(filter: &mut RecordFilter, paths: &[PathBuf], count: u64) -> Counted {
     let mut criteria = filter.criteria.clone();
     criteria.selection.limit = None;
     let mut counter = Counter { filter: RecordFilter::new(criteria), ..Counter::default() };
@@ -47,13 +49,14 @@ pub(super) fn keep_last(
         filter.quota.skips.insert(name.clone(), skip);
         surplus -= skip;
     }
-    counter.files
+    Counted { files: counter.files, stores: counter.stores }
 }
 
 #[derive(Default)]
 struct Counter {
     filter: RecordFilter,
     files: Vec<(PathBuf, u64)>,
+    stores: BTreeMap<PathBuf, StoreHistory>,
     /// The ingests of the current store that are newer than the operations so far.
     ingests: VecDeque<Ingest>,
     /// The position of each selected ingest among all selected operations.
@@ -80,13 +83,13 @@ impl Counter {
         if !live_files::is_dir(&OsVfs, path) {
             return self.native(&*OsVfs.open(path, Access::Read)?, &FileExpectation::default());
         }
-        let view = StoreView::take(&OsVfs, path)?;
-        let logs = old_logs(&OsVfs, &view)?;
-        self.ingests = read_ingests(path).into();
-        for log in logs.iter().chain(&view.logs) {
-            self.native(&*log.file, &log.expect)?;
+        let store = StoreHistory::read(path)?;
+        self.ingests = store.ingests.clone().into();
+        for past in &store.history.logs {
+            self.native(&*past.log.file, &past.log.expect)?;
         }
         self.ingests_before(SeqNo::MAX);
+        self.stores.insert(path.to_owned(), store);
         Ok(())
     }
 

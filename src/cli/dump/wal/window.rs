@@ -13,6 +13,24 @@ use crate::inspect::view::StoreView;
 use crate::inspect::{Period, Timeline, utc};
 use crate::vfs::os::OsVfs;
 
+/// A store's live and retained WALs, and its ingests. Finding them reads the old manifests.
+pub(super) struct StoreHistory {
+    view: StoreView,
+    pub(super) history: LogHistory,
+    pub(super) ingests: Vec<Ingest>,
+}
+
+impl StoreHistory {
+    pub(super) fn read(dir: &Path) -> crate::Result<StoreHistory> {
+        let (view, history) = waiting::retry_while_moved(|| {
+            let view = StoreView::take(&OsVfs, dir)?;
+            LogHistory::of(&OsVfs, &view).map(|history| (view, history))
+        })?;
+        // The ingests are read after the view, so that no ingest in the view counts as a missing write.
+        Ok(StoreHistory { view, history, ingests: read_ingests(dir) })
+    }
+}
+
 /// The part of a store's history that a window selects.
 pub(super) struct SelectedHistory {
     /// The live and retained WAL files that may overlap the window.
@@ -51,21 +69,17 @@ impl LogWindow {
     pub(super) fn logs(
         &self,
         dir: &Path,
+        store: StoreHistory,
         needs_oldest: bool,
         dump: &mut Dump<'_>,
     ) -> CliResult<SelectedHistory> {
-        let (view, history) = waiting::retry_while_moved(|| {
-            let view = StoreView::take(&OsVfs, dir)?;
-            LogHistory::of(&OsVfs, &view).map(|history| (view, history))
-        })?;
+        let StoreHistory { view, history, ingests } = store;
         for found in view.findings.iter().filter(|found| found.is_damage()) {
             dump.add_status(finding::status(found));
             dump.out.error(found);
             dump.finding(Some(found))?;
         }
 
-        // The ingests are read after the view, so that no ingest in the view counts as a missing write.
-        let ingests = read_ingests(dir);
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         let logged = history.logs.iter().filter_map(|log| log.seqnos.clone());
         let mut known: Vec<_> =
