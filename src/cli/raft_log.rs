@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use serde::Serialize;
+
 use crate::cli::dump::attributes_text;
 use crate::cli::waiting::retry_while_moved;
-use crate::cli::{CliResult, Output, fields};
+use crate::cli::{ByteString, CliResult, Output, fields};
 use crate::cluster::record::{EntryContent, RaftEntry};
 use crate::inspect::Op;
 use crate::{Attributes, Db, Keyspace};
@@ -92,8 +94,21 @@ pub(crate) fn report(entry: &RaftEntry, out: &mut Output) -> CliResult<()> {
     let RaftEntry { index, leader, term, content } = entry;
     let EntryContent::Write { batch } = content else { return Ok(()) };
     for op in batch.ops() {
-        let op = out.data.op_fields(op);
+        let op = op_fields(out, op);
         out.report(fields!("proposed", index, term, leader, ..op))?;
     }
     Ok(())
+}
+
+/// Returns the JSON fields of an operation in an entry.
+fn op_fields<'a>(out: &Output, op: Op<'a>) -> impl Serialize + use<'a> {
+    let (attributes, value) = Attributes::of(op.kind(), op.value());
+    let (value, to) = match op {
+        Op::Put { .. } | Op::PutWith { .. } => (Some(ByteString(value)), None),
+        Op::Delete { .. } => (None, None),
+        Op::DeleteRange { from, to } => (None, Keyspace::split_end(from, to).map(ByteString)),
+    };
+    let kind = op.kind();
+    let key = out.data.key_fields(op.key());
+    fields!(kind, ..key, value, ..attributes, to)
 }

@@ -4,13 +4,11 @@ mod browser_storage;
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::cli::{ByteString, Common, Decoder, Encoding, KeyFields, ValueDecoder, fields};
-use crate::inspect::Op;
+use crate::Keyspace;
+use crate::cli::{ByteString, Common, Decoder, Encoding, KeyFields, ValueDecoder};
 use crate::text::encode::printable;
-use crate::{Attributes, Keyspace};
 use browser_storage::RowDecoding;
 
 /// How a command shows keys and values.
@@ -112,19 +110,6 @@ impl DataFormat {
         let name = self.keyspaces.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string());
         let keyspace_name = self.legend.get(&keyspace).cloned();
         KeyFields { keyspace: Some(name), keyspace_name, key: ByteString(key) }
-    }
-
-    /// An operation of a batch, for JSON output.
-    pub(crate) fn op_fields<'a>(&self, op: Op<'a>) -> impl Serialize + use<'a> {
-        let (attributes, value) = Attributes::of(op.kind(), op.value());
-        let (value, to) = match op {
-            Op::Put { .. } | Op::PutWith { .. } => (Some(ByteString(value)), None),
-            Op::Delete { .. } => (None, None),
-            Op::DeleteRange { from, to } => (None, Keyspace::split_end(from, to).map(ByteString)),
-        };
-        let kind = op.kind();
-        let key = self.key_fields(op.key());
-        fields!(kind, ..key, value, ..attributes, to)
     }
 
     /// Formats a stored key for text output: `[users] ada`, or `ada` in the default keyspace.
