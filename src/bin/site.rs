@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "this program writes build output, not a store")]
 
 use std::ffi::OsString;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::{env, fs};
@@ -12,8 +13,8 @@ const FAILED: u8 = 5;
 
 const TARGET: &str = "wasm32-unknown-unknown";
 
-/// The level of deflate that gives the smallest module.
-const COMPRESSION_LEVEL: u8 = 10;
+/// Further passes of the compressor would take seconds each, and save almost nothing.
+const COMPRESSION_PASSES: NonZeroU64 = NonZeroU64::MIN;
 
 const USAGE: &str = "Usage: cargo site [DIR]
 
@@ -51,8 +52,7 @@ fn build(dir: Option<PathBuf>) -> Result<(), String> {
         ));
     }
 
-    let module =
-        miniz_oxide::deflate::compress_to_vec_zlib(&compile(target_dir)?, COMPRESSION_LEVEL);
+    let module = compress(&compile(target_dir)?)?;
 
     let could_not = |error| format!("could not write into {}: {error}", dir.display());
     fs::create_dir_all(&dir).map_err(could_not)?;
@@ -105,4 +105,14 @@ fn compile(target_dir: &Path) -> Result<Vec<u8>, String> {
 
     let module = target_dir.join(TARGET).join("browser/beachdb.wasm");
     fs::read(&module).map_err(|error| format!("could not read {}: {error}", module.display()))
+}
+
+/// Returns the module as a zlib stream. Zopfli makes that stream smaller than an ordinary compressor does.
+fn compress(module: &[u8]) -> Result<Vec<u8>, String> {
+    let options =
+        zopfli::Options { iteration_count: COMPRESSION_PASSES, ..zopfli::Options::default() };
+    let mut compressed = Vec::new();
+    zopfli::compress(options, zopfli::Format::Zlib, module, &mut compressed)
+        .map_err(|error| format!("could not compress the WebAssembly module: {error}"))?;
+    Ok(compressed)
 }
