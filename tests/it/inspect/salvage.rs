@@ -115,7 +115,7 @@ fn corruption_of_a_salvaged_wal_is_detected() {
     let bad = format!("sand/{}", log(&beach));
     assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
 
-    let sound = beach.run(WAL, &["--json", "good.wal"]);
+    let sound = beach.run(WAL, &["--json", "--ops", "good.wal"]);
     assert_eq!((sound.code, sound.err.as_str()), (0, ""));
     let frames = sound.of_kind("frame");
     assert!(sound.of_kind("hole").is_empty() && sound.of_kind("unused").is_empty());

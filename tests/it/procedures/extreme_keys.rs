@@ -9,14 +9,15 @@ use crate::engine::history::{Content, DIR, content_of};
 use crate::engine::model::extreme_keys::{ExtremeStore, run_history};
 use crate::support::{by_tier, chosen_seeds};
 
-/// Each line makes the store `copy`. Only the last line changes `shop`.
+/// Each line makes the store `copy`. Only the last line changes `shop`. Its repair may be unable to
+/// prove that nothing is lost, which is status 6, but its copy must be exact all the same.
 const COPIES: [&str; 6] = [
     "beach --db shop checkpoint copy",
     "beach --db shop backup backups; beach --db copy restore backups",
     "beach --db shop changes > feed; beach --db copy apply --require-commit feed",
     "beach --db shop dump -o shop.ndjson; beach --db copy load shop.ndjson",
     "beach --db shop dump --format tsv -o shop.tsv; beach --db copy load --sorted shop.tsv",
-    "rm shop/CURRENT; beach repair shop -o copy",
+    "rm shop/CURRENT; beach repair shop -o copy || [ $? = 6 ]",
 ];
 
 /// Describes the keys briefly enough for a failure's message.
