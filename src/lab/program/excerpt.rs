@@ -96,6 +96,7 @@ impl Excerpt {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lab::SeededRng;
 
     /// Each row has the text before the error, the error, and a frame of the stack trace after it.
     #[test]
@@ -143,6 +144,55 @@ mod tests {
             let mut short = Excerpt::default();
             short.push(error.as_bytes());
             assert_eq!(short.text(), error);
+        }
+    }
+
+    /// Returns output with weaker marks, long lines, Windows line ends and bytes that are not UTF-8.
+    fn noise(rng: &mut SeededRng) -> Vec<u8> {
+        let long_word = [b'x'; LINE_SIZE_MAX - 1];
+        let pieces: [&[u8]; 10] = [
+            b"\n",
+            b"\r\n",
+            b" ",
+            b":",
+            b"FATAL",
+            b"error",
+            b"\0",
+            b"\xff",
+            b"\xc3\xa9",
+            &long_word,
+        ];
+
+        let mut output = Vec::new();
+        for _ in 0..rng.below(200) {
+            output.extend(rng.one_of(&pieces));
+        }
+        output
+    }
+
+    /// The error is placed between two stretches of noise, and the output arrives in random chunks.
+    #[test]
+    fn any_output_is_quoted_with_its_error_and_in_constant_memory() {
+        let error = "panic: bad page";
+        for seed in 0..500 {
+            let mut rng = SeededRng::new(seed, 0);
+            let mut output = noise(&mut rng);
+            output.extend(format!("\n{error}\n").bytes());
+            output.extend(noise(&mut rng));
+
+            let mut chunked = Excerpt::default();
+            for chunk in output.chunks(1 + rng.below(700) as usize) {
+                chunked.push(chunk);
+                assert!(chunked.tail.len() <= TAIL_SIZE, "seed {seed}");
+                assert!(chunked.line.len() <= LINE_SIZE_MAX, "seed {seed}");
+            }
+            let mut whole = Excerpt::default();
+            whole.push(&output);
+
+            let text = chunked.text();
+            assert_eq!(text, whole.text(), "seed {seed}");
+            assert_eq!(text.matches(error).count(), 1, "seed {seed}: {text}");
+            assert!(text.lines().count() <= LAST_LINES_MAX + 2, "seed {seed}: {text}");
         }
     }
 }
