@@ -49,8 +49,10 @@ fn every_copy_of_a_store_with_extreme_keys_is_exact_and_can_be_compacted() {
             shop.run(&format!("rm -rf copy; {line}; beach --db copy compact; beach check copy"));
             let copy = Db::open_read_only(shop.path("copy")).expect("the copy");
             let mut found = content_of(&copy);
-            // The change feed also names a keyspace whose keys have all been deleted.
-            found.remove(b"\xff\xff\x01keyspace lost 2".as_slice());
+            if line.contains("changes") {
+                // The change feed also names a keyspace whose keys have all been deleted.
+                found.remove(b"\xff\xff\x01keyspace lost 2".as_slice());
+            }
             assert_eq!(outline(&found), outline(&content), "seed {seed}: {line}");
             assert!(found == content, "seed {seed}: {line}");
         }
