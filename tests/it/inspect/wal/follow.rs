@@ -18,6 +18,7 @@ use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 
 use crate::inspect::stores::{Beach, WAL};
 use crate::support::process::{Child, Command};
+use crate::support::until;
 
 /// A running `beach-walDump --follow` process, and the lines of its output.
 struct FollowProcess {
@@ -294,6 +295,9 @@ fn a_follower_warns_of_removed_wals_and_of_nothing_else() {
         db.flush().expect("flush");
         put_buffered(&db, key);
     }
+    // A flush can return before the flush worker has removed its WAL.
+    until("the removal of the flushed WALs", || (beach.names(".wal").len() == 1).then_some(()));
+
     following.child.signal(Signal::CONT);
     let text = following.read_until("\"sixth\"#6,PUT").join("\n");
     assert!(text.contains("warning: the writes with seqno 4 to 5 are not shown"), "{text}");
