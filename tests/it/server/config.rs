@@ -16,6 +16,7 @@ use serde_json::Value;
 use super::{ServerProcess, beach_as_nobody, chown_to_nobody, request, served};
 use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
+use crate::support::until;
 
 fn beach(words: &[&str], dir: &Path) -> Command {
     let mut command = Command::new("beach");
@@ -203,7 +204,12 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     }
 
     client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
-    client.call(&["KEYS", "*"]);
+    // On a busy machine, a reply can wait longer for a processor than its scan takes.
+    until("a slow reply whose reason is its scan", || {
+        client.call(&["KEYS", "*"]);
+        let log = fs::read_to_string(home.path().join("log")).expect("a log");
+        log.contains(r#""why":"scan""#).then_some(())
+    });
     client.call(&["SHUTDOWN"]);
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
 
@@ -230,9 +236,12 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     assert_eq!(refused.len() as u64 + left_out, 200);
     assert!(refused.len() < 200);
 
-    let keys = of("slow").into_iter().find(|line| line["command"] == "keys").expect("a line");
-    assert_eq!(keys["why"], "scan", "{keys}");
-    assert!(keys["wait_us"].as_u64() <= keys["took_us"].as_u64());
+    for line in of("slow") {
+        if line["why"] != "others" {
+            assert_eq!(line["why"] == "scan", line["command"] == "keys", "{line}");
+        }
+        assert!(line["wait_us"].as_u64() <= line["took_us"].as_u64(), "{line}");
+    }
 }
 
 /// The server keeps running after the pipe that it logs to is closed.
