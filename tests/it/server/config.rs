@@ -236,7 +236,9 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     assert_eq!(refused.len() as u64 + left_out, 200);
     assert!(refused.len() < 200);
 
-    for line in of("slow") {
+    let slow = of("slow");
+    assert!(slow.iter().any(|line| line["command"] == "keys" && line["why"] == "scan"), "{log}");
+    for line in slow {
         if line["why"] != "others" {
             assert_eq!(line["why"] == "scan", line["command"] == "keys", "{line}");
         }
