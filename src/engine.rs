@@ -17,7 +17,7 @@
 //! A comment that starts with "Rule" and a number refers to that rule in
 //! `docs/internals/durability.md`. `docs/glossary.md` defines terms such as promise and mark.
 
-pub mod compaction;
+pub(crate) mod compaction;
 mod counters;
 mod db;
 mod events;

@@ -4,7 +4,7 @@
 pub(crate) mod changes;
 pub(crate) mod charset;
 pub(crate) mod datetime;
-pub mod decoded;
+pub(crate) mod decoded;
 pub mod encode;
 pub(crate) mod expiry;
 pub(crate) mod glob;

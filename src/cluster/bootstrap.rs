@@ -99,7 +99,7 @@ fn log_dir(store: &Path) -> PathBuf {
 
 /// Whether a store belongs to a server of a cluster, or is such a server's Raft log.
 #[must_use]
-pub fn is_of_cluster(store: &Path) -> bool {
+pub(crate) fn is_of_cluster(store: &Path) -> bool {
     let is_log = |of: &Path| log_dir(of) == store && of.join(CURRENT).exists();
     is_member_store(store) || store.parent().is_some_and(is_log)
 }
@@ -114,7 +114,7 @@ pub(crate) fn is_member_store(store: &Path) -> bool {
 ///
 /// # Errors
 /// The reason why the server could not start.
-pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
+pub(crate) fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     let log = options.log_options.clone().open_read_only(log_dir(dir));
     let log = existing_log(log, dir, options)?;
     let mut known = None;
@@ -391,7 +391,7 @@ async fn join(
 /// # Errors
 /// [`Error::InvalidArgument`] when the store belongs to no cluster, or when the Raft log or the
 /// store cannot be read.
-pub fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
+pub(crate) fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
     let log_path = log_dir(dir);
     let log = match RaftLog::open(&log_path, Options::new().create(false)) {
         Err(Error::NoStore { .. }) => {

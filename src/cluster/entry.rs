@@ -45,7 +45,7 @@ pub struct ClusterNode {
 
 /// The identity of the server that owns a Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeIdentity {
+pub(crate) struct NodeIdentity {
     /// The cluster's random id; empty until the server has joined.
     pub cluster: String,
     /// The server's node number in the cluster.

@@ -26,7 +26,7 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
 /// How long a client waits for a leader. A longer election timeout than the default extends it.
-pub const LEADERLESS_MAX: Duration = Duration::from_secs(10);
+pub(crate) const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 
 /// How long a former leader that has failed may still send pending replies.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -38,12 +38,12 @@ pub(super) const HANDBACK_MAX: Duration = Duration::from_secs(60);
 const BUFFER_SIZE: usize = 8 << 10;
 
 /// The error that a client gets if there is still no leader after [`LEADERLESS_MAX`].
-pub const NO_LEADER_ERROR: &str =
+pub(crate) const NO_LEADER_ERROR: &str =
     "CLUSTERDOWN there is no leader: a majority of the servers must be reachable";
 
 /// A client to be forwarded to the leader.
 #[derive(Debug)]
-pub struct ForwardedClient {
+pub(crate) struct ForwardedClient {
     /// The client's connection.
     pub socket: OwnedFd,
     /// The client's session state, which is sent to the leader.

@@ -49,7 +49,7 @@ fn key(index: u64) -> String {
 
 /// Whether a store is the Raft log of a server in a cluster.
 #[must_use]
-pub fn is_raft_log(db: &Db) -> bool {
+pub(crate) fn is_raft_log(db: &Db) -> bool {
     owner_in(db).is_ok_and(|owner| owner.is_some())
 }
 
@@ -76,7 +76,7 @@ pub(super) fn origin_in(db: &Db) -> Result<Option<Origin>> {
 
 /// A node's Raft log. Clones refer to the same log.
 #[derive(Clone)]
-pub struct RaftLog {
+pub(crate) struct RaftLog {
     db: Arc<Db>,
     shared: Arc<SharedLog>,
     /// See [`RaftLog::without_streamed_batches`].
@@ -161,7 +161,7 @@ impl RaftLog {
     ///
     /// # Errors
     /// As [`Options::open`]; [`Error::InvalidArgument`] when that store is not a Raft log.
-    pub fn open(dir: &Path, options: Options) -> Result<RaftLog> {
+    pub(crate) fn open(dir: &Path, options: Options) -> Result<RaftLog> {
         // A store that follows the system clock writes its time when that clock goes back. `submit`
         // would take that write for a sign of an earlier failure.
         let db = options.clock(Clock::Written).open(dir)?;
@@ -213,7 +213,7 @@ impl RaftLog {
     ///
     /// # Errors
     /// When the identity cannot be read.
-    pub fn owner(&self) -> Result<Option<NodeIdentity>> {
+    pub(crate) fn owner(&self) -> Result<Option<NodeIdentity>> {
         owner_in(&self.db)
     }
 
@@ -221,7 +221,7 @@ impl RaftLog {
     ///
     /// # Errors
     /// As [`Db::put`].
-    pub fn set_owner(&self, owner: &NodeIdentity) -> io::Result<()> {
+    pub(crate) fn set_owner(&self, owner: &NodeIdentity) -> io::Result<()> {
         self.put_synced(NODE, owner)
     }
 

@@ -33,7 +33,7 @@ const CHANGE_MAX: Duration = Duration::from_secs(10);
 
 /// A change to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberChange {
+pub(crate) enum MemberChange {
     /// Make the server with this node number a voter now.
     Promote(u64),
     /// Remove the server with this node number.

@@ -180,19 +180,17 @@ impl PeerClient {
 }
 
 impl Prober for PeerClient {
-    /// An older server accepts the connection, but closes it at the unknown request.
-    async fn probe(&mut self) -> io::Result<Option<PeerReport>> {
+    async fn probe(&mut self) -> io::Result<PeerReport> {
         if let Some(connection) = self.connection.take()
             && let Ok((connection, report)) = request_report(connection).await
         {
             self.connection = Some(connection);
-            return Ok(Some(report));
+            return Ok(report);
         }
 
-        let connection = self.connect().await?;
-        let Ok((connection, report)) = request_report(connection).await else { return Ok(None) };
+        let (connection, report) = request_report(self.connect().await?).await?;
         self.connection = Some(connection);
-        Ok(Some(report))
+        Ok(report)
     }
 }
 

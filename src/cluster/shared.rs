@@ -29,7 +29,7 @@ pub(super) type RaftHandle = Raft<RaftTypes, StateMachine>;
 
 /// An event that the cluster module reports to the server.
 #[derive(Debug)]
-pub enum ClusterEvent {
+pub(crate) enum ClusterEvent {
     /// The leader has changed: to another server, to this one, or to none.
     Leader,
     /// Raft has stopped for the given reason, and this server cannot continue.
@@ -39,7 +39,7 @@ pub enum ClusterEvent {
 }
 
 /// The callback that receives cluster events. It may be called from any thread.
-pub type ClusterEventSink = Box<dyn Fn(ClusterEvent) + Send + Sync>;
+pub(crate) type ClusterEventSink = Box<dyn Fn(ClusterEvent) + Send + Sync>;
 
 /// The parts from which a [`NodeShared`] is built.
 pub(super) struct NodeParts<'a> {

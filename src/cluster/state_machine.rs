@@ -43,7 +43,7 @@ struct AppliedUpto {
 
 /// A snapshot of a store.
 #[derive(Debug)]
-pub struct StoreSnapshot(pub Snapshot);
+pub(crate) struct StoreSnapshot(pub Snapshot);
 
 impl StoreSnapshot {
     fn applied(&self) -> io::Result<Option<AppliedUpto>> {
@@ -67,7 +67,7 @@ impl StoreSnapshot {
 ///
 /// # Errors
 /// When the index cannot be read.
-pub fn last_proposal(tx: &mut Transaction) -> Result<u64> {
+pub(crate) fn last_proposal(tx: &mut Transaction) -> Result<u64> {
     let Some(stored) = tx.get(Keyspace::SYSTEM.key(APPLIED))? else { return Ok(0) };
     let applied: AppliedUpto = from_json(&stored).map_err(invalid_argument)?;
     Ok(applied.proposal)
@@ -75,7 +75,7 @@ pub fn last_proposal(tx: &mut Transaction) -> Result<u64> {
 
 /// Applies committed entries. Clones share the store.
 #[derive(Clone, Debug)]
-pub struct StateMachine {
+pub(crate) struct StateMachine {
     db: Arc<Db>,
     applied: Option<AppliedUpto>,
     /// The index of the last applied entry, shared with the Raft log.
@@ -89,7 +89,7 @@ impl StateMachine {
     ///
     /// # Errors
     /// When the store's progress cannot be read.
-    pub fn new(db: Arc<Db>) -> io::Result<StateMachine> {
+    pub(crate) fn new(db: Arc<Db>) -> io::Result<StateMachine> {
         let applied = StoreSnapshot(db.snapshot()).applied()?;
         Ok(StateMachine { db, applied, applied_index: Arc::default(), log: None })
     }
@@ -123,8 +123,8 @@ impl StateMachine {
     }
 
     /// The store, with everything applied so far.
-    #[must_use]
-    pub fn store(&self) -> &Db {
+    #[cfg(test)]
+    pub(super) fn store(&self) -> &Db {
         &self.db
     }
 

@@ -18,10 +18,12 @@ use openraft::type_config::alias::{EntryOf, VoteOf};
 use openraft::{AsyncRuntime, EntryPayload, Membership, RaftLogReader, StorageError};
 use parking_lot::Mutex;
 
-use super::entry::{ClusterNode, Members, StoredLogId};
+use super::Proposal;
+use super::entry::{ClusterNode, Members, RaftTypes, StoredLogId};
+use super::log::RaftLog;
 use super::simulation::runtime::SimRuntime;
 use super::simulation::world::run_threads;
-use super::{Proposal, RaftLog, RaftTypes, StateMachine};
+use super::state_machine::StateMachine;
 use crate::runtime::inline::InlineRuntime;
 use crate::runtime::wrong_clock::WrongClock;
 use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};

@@ -18,7 +18,7 @@ pub(crate) mod garbage;
 pub(crate) mod neighbours;
 pub(crate) mod output_splitter;
 pub(crate) mod picker;
-pub mod run;
+pub(crate) mod run;
 pub(crate) mod scheduler;
 pub(crate) mod series;
 pub(crate) mod state;

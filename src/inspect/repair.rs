@@ -73,8 +73,6 @@ use survey::SurveyedTable;
 pub struct RepairPlan {
     /// The directory of the corrupt store.
     pub dir: PathBuf,
-    /// The store's id, if it can be determined.
-    pub store: Option<StoreId>,
     /// All problems found.
     pub findings: Vec<Finding>,
     /// The action for each file.
@@ -289,7 +287,6 @@ pub(crate) fn plan_with_backups(
     let mut inventory = inventory::take(vfs, dir)?;
     let mut plan = RepairPlan {
         dir: dir.to_owned(),
-        store: inventory.store,
         findings: inventory.view.findings.clone(),
         steps: Vec::new(),
         losses: inventory.losses(),

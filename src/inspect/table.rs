@@ -24,19 +24,15 @@ mod walk;
 
 use super::finding::Finding;
 use crate::error::Result;
-use crate::format::block::{Compression, stated_size};
 use crate::format::bloom_filter::Filter;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;
-use crate::vfs::File;
 
 #[cfg(feature = "cli")]
 pub(crate) use block::WindowReader;
 pub use footer::FooterReport;
 pub(super) use get::filter_of;
-#[cfg(feature = "cli")]
-pub(crate) use get::get_with_covering_tombstones;
 pub use get::{FilterAnswer, GetItem, GetTotals, get};
 pub use histogram::{Histogram, Sizes};
 pub use layout::{BytePlace, PartBytes, at, layout, part};
@@ -87,29 +83,15 @@ pub struct BlockReport {
     pub position: u64,
     /// The block's location.
     pub handle: Handle,
-    /// The block's compression and uncompressed size. It is `None` if the checksum is wrong, and
-    /// for Zstandard, which [`Compression`] cannot express; see [`BlockReport::storage`].
-    pub stored: Option<(Compression, u32)>,
+    /// The name of the block's compression, and its uncompressed size. It is `None` if the checksum
+    /// is wrong.
+    pub stored: Option<(&'static str, u32)>,
     /// Number of entries; 0 if it is unreadable.
     pub entries: u64,
     /// Its first and last key, if it is readable.
     pub bounds: Option<(InternalKey, InternalKey)>,
     /// The problem with the block, if any.
     pub damage: Option<Finding>,
-}
-
-impl BlockReport {
-    /// Returns the name of the block's compression and its uncompressed size, if the block is
-    /// readable. `file` is the SSTable that the report is about.
-    ///
-    /// # Errors
-    /// [`crate::Error::Io`].
-    pub fn storage(&self, file: &dyn File) -> Result<Option<(String, u32)>> {
-        if self.stored.is_some() || self.bounds.is_none() {
-            return Ok(self.stored.map(|(compression, size)| (compression.to_string(), size)));
-        }
-        Ok(Some(("zstd".to_owned(), stated_size(&block::read_part(file, self.handle)?))))
-    }
 }
 
 /// An entry.

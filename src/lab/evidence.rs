@@ -5,8 +5,9 @@ use serde::Serialize;
 
 use crate::Db;
 
+/// The facts about one process.
 #[derive(Clone, Debug)]
-pub(crate) struct Evidence {
+pub struct Evidence {
     /// The number of the cycle, or a word for a start that is not a cycle.
     pub(crate) label: String,
     pub(crate) pid: u32,

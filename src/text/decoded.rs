@@ -17,7 +17,7 @@ use crate::inspect::utc;
 
 /// The format in which a program stored a key or value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum ValueDecoder {
+pub(crate) enum ValueDecoder {
     /// An unsigned big-endian integer of up to 8 bytes.
     UintBe,
     /// An unsigned little-endian integer of up to 8 bytes.
@@ -47,7 +47,7 @@ pub enum ValueDecoder {
 impl ValueDecoder {
     /// Decodes the bytes to JSON. Returns `None` if they are not valid for this decoder.
     #[must_use]
-    pub fn decode(self, bytes: &[u8]) -> Option<Box<RawValue>> {
+    pub(crate) fn decode(self, bytes: &[u8]) -> Option<Box<RawValue>> {
         match self {
             // Keep numbers as they were written, because they may not fit any numeric type.
             ValueDecoder::Json => {
@@ -88,7 +88,7 @@ impl ValueDecoder {
 
     /// Like [`ValueDecoder::decode`], but returns a single line of text for display.
     #[must_use]
-    pub fn show(self, bytes: &[u8]) -> Option<String> {
+    pub(crate) fn show(self, bytes: &[u8]) -> Option<String> {
         let json = self.decode(bytes)?;
         // A stored JSON string keeps its quotes, so that it is not confused with plain text.
         Some(if self == ValueDecoder::Json { shown(&json) } else { shown_unquoted(&json) })

@@ -11,7 +11,7 @@ use crate::cli::store;
 use crate::cli::store::connection;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
 use crate::cluster::split_address;
-use crate::cluster::{DetailedStatus, MemberHealth, leave};
+use crate::cluster::{ClusterStatus, MemberHealth, leave};
 use crate::server::RespValue;
 use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::shell_command::ShellCommand;
@@ -47,7 +47,7 @@ fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
     }
 }
 
-fn fetch_status(args: &Args) -> CliResult<DetailedStatus> {
+fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
     let answer = call_server(args, &["RAFT", "STATUS"])?;
     let no_status = || {
         CommandError::trying("read the cluster status")(io::Error::other(
@@ -174,11 +174,9 @@ fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
         }
     }
     let log_bytes = status.log_bytes;
-    if let Some(bytes) = log_bytes {
-        out.line(format_args!("the Raft log of server {} takes {}", status.node, size(bytes)))?;
-    }
+    out.line(format_args!("the Raft log of server {} takes {}", status.node, size(log_bytes)))?;
 
-    let DetailedStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
+    let ClusterStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
     let lead = leader.map_or_else(|| "no leader".to_owned(), |it| format!("server {it} leads"));
     out.line(format_args!(
         "as seen by server {node}: {lead} in term {term}; {committed} of {last} entries committed, {applied} applied"

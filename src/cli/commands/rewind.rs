@@ -18,9 +18,7 @@ use crate::cli::{
     signals, waiting,
 };
 use crate::inspect::log_history::LogHistory;
-use crate::inspect::rewind::{
-    CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound, rewind_selected,
-};
+use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreView;
 use crate::text::{datetime, expiry, glob};
@@ -200,7 +198,7 @@ fn compare(
         |key: &[u8]| pattern.as_ref().is_none_or(|it| glob::matches(it, Keyspace::split(key).1));
     let mut print = |item: RewindItem<'_>| printer.print(item, out);
     let Rewound { totals, replaces_values } =
-        rewind_selected(&OsVfs, (&view, &history), &copies, &query, &is_selected, &mut print)?;
+        rewind::rewind(&OsVfs, (&view, &history), &copies, &query, &is_selected, &mut print)?;
     Ok(Comparison { totals, status: printer.inspection.end(), replaces_values })
 }
 

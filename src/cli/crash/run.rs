@@ -185,7 +185,7 @@ fn kill_and_verify(
         ));
     };
     let (report, ended) =
-        controller::run_prepared(&config, &ThreadRuntime::default(), &stopping, &mut on_worker);
+        controller::run(&config, &ThreadRuntime::default(), &stopping, &mut on_worker);
     drop(progress);
     drop(lock);
     let printed = printed.and_then(|()| view.end(out));

@@ -160,7 +160,6 @@ fn read_history(
                 is_truncated |= gap.last.is_none();
                 self::gap(dump, *gap)?;
             }
-            HistoryEvent::Manifest(_) => {}
             HistoryEvent::Edit(_) => {
                 edits += 1;
                 progress.set(edits);

@@ -174,7 +174,7 @@ fn parts(
         let totals = if let Some(file) = foreign::open(dump, file) {
             foreign::parts(dump, &file, level, with_entries, &mut filter)?
         } else {
-            let mut printer = Printer::new(file, level);
+            let mut printer = Printer::new(level);
             let mut progress = dump.out.reading_bar("read", Some(file.size()?));
             filter.read(file, with_entries, &mut |item| {
                 if let TableItem::Block(report) = &item {

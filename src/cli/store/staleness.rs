@@ -5,9 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::Db;
 use crate::cli::{CliResult, CommandError, Output, waiting};
-use crate::cluster::{
-    AWAITS_SNAPSHOT, CUT_OFF, DetailedStatus, Staleness, awaits_snapshot, is_member_store,
-};
+use crate::cluster::{AWAITS_SNAPSHOT, CUT_OFF, ClusterStatus, awaits_snapshot, is_member_store};
 use crate::server::cluster_client::query_status;
 use crate::server::{RespClient, RespValue};
 
@@ -21,7 +19,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The minimum interval between two checks of a [`FeedMonitor`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-fn member_status(dir: &Path) -> Option<DetailedStatus> {
+fn member_status(dir: &Path) -> Option<ClusterStatus> {
     query_status(&mut RespClient::connect_local_with_timeout(dir, STATUS_TIMEOUT)?)
 }
 
@@ -34,19 +32,7 @@ pub(super) fn wait_for_member(dir: &Path, wait: Duration) -> Result<(), String> 
     let mut server = server.ok_or_else(silent)?;
     let reply = server.call(&["RAFT", "CATCHUP", &wait.as_millis().to_string()]);
     let RespValue::Refusal(error) = reply.map_err(|_| silent())? else { return Ok(()) };
-    if let Some(why) = error.strip_prefix("STALE ") {
-        return Err(why.to_owned());
-    }
-
-    // The server does not support the request, so only a leader is known to be current.
-    let status = query_status(&mut server).ok_or_else(silent)?;
-    match status.leader {
-        Some(leader) if leader == status.node => Ok(()),
-        Some(_) => {
-            Err("its server is an older version, which cannot wait for the leader".to_owned())
-        }
-        None => Err(Staleness::NoLeader.to_string()),
-    }
+    Err(error.strip_prefix("STALE ").unwrap_or(&error).to_owned())
 }
 
 /// If `dir` belongs to a cluster member, waits up to `wait` until it has every acknowledged write.

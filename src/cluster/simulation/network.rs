@@ -14,9 +14,11 @@ use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use tokio::time::{sleep, timeout};
 
 use super::world::{SimNode, World, ms};
+use crate::cluster::entry::{ClusterNode, RaftTypes};
 use crate::cluster::health::{PeerReport, Prober};
+use crate::cluster::io_error;
 use crate::cluster::messages::{AppendReply, VoteMessage};
-use crate::cluster::{ClusterNode, RaftTypes, StoreSnapshot, io_error};
+use crate::cluster::state_machine::StoreSnapshot;
 
 /// How long a server waits for a reply from a peer whose disk has stalled.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -88,8 +90,8 @@ impl RaftNetworkFactory<RaftTypes> for SimNetwork {
 }
 
 impl Prober for SimPeer {
-    async fn probe(&mut self) -> io::Result<Option<PeerReport>> {
-        self.call(async |node| node.shared.report()).await.map(Some).map_err(io_error)
+    async fn probe(&mut self) -> io::Result<PeerReport> {
+        self.call(async |node| node.shared.report()).await.map_err(io_error)
     }
 }
 

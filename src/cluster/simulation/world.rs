@@ -13,15 +13,14 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::network::SimNetwork;
-use crate::cluster::entry::{Members, StoredLogId};
+use crate::cluster::entry::{ClusterNode, Members, NodeIdentity, StoredLogId};
+use crate::cluster::log::RaftLog;
 use crate::cluster::shared::{NodeParts, NodeShared, RaftHandle};
+use crate::cluster::state_machine::StateMachine;
 use crate::cluster::tests::TestEnv;
 use crate::cluster::timing::Timing;
 use crate::cluster::transport::PeerTransport;
-use crate::cluster::{
-    ClusterEvent, ClusterNode, ELECTION_TIMEOUT, Impairment, NodeIdentity, RaftLog, StateMachine,
-    io_error,
-};
+use crate::cluster::{ClusterEvent, ELECTION_TIMEOUT, Impairment, io_error};
 use crate::format::filename::CLUSTER_LOG;
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::ClientAction;

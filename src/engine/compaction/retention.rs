@@ -103,7 +103,7 @@ impl<'a> RetentionPolicy<'a> {
 ///
 /// Keys must be checked in ascending order.
 #[derive(Clone, Debug, Default)]
-pub struct OlderTables<'a> {
+pub(crate) struct OlderTables<'a> {
     /// SSTables that may overlap each other.
     loose: Vec<&'a TableMeta>,
     /// Sorted runs of non-overlapping SSTables. An SSTable is removed from its run once the checked
@@ -115,7 +115,10 @@ impl<'a> OlderTables<'a> {
     /// Creates the set. The SSTables in `loose` may overlap. Each of `runs` must be sorted by key,
     /// without overlap.
     #[must_use]
-    pub fn new(loose: Vec<&'a TableMeta>, runs: Vec<&'a [&'a TableMeta]>) -> OlderTables<'a> {
+    pub(crate) fn new(
+        loose: Vec<&'a TableMeta>,
+        runs: Vec<&'a [&'a TableMeta]>,
+    ) -> OlderTables<'a> {
         OlderTables { loose, runs }
     }
 

@@ -34,6 +34,15 @@ impl Codec {
         !matches!(self, Codec::None | Codec::Lz4)
     }
 
+    /// The name of the compression algorithm, as the dumps print it.
+    pub(crate) fn algorithm(self) -> &'static str {
+        match self {
+            Codec::None => "none",
+            Codec::Lz4 | Codec::Lz4Columns => "lz4",
+            Codec::Zstd | Codec::ZstdDictionary | Codec::ZstdCarrier => "zstd",
+        }
+    }
+
     /// Returns `None` for Zstandard, which [`Compression`] cannot express.
     pub(crate) fn compression(self) -> Option<Compression> {
         match self {

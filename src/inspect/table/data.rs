@@ -7,7 +7,7 @@ use super::block::{StoredBlock, WindowReader, explain};
 use super::dictionary::LazyDictionary;
 use super::parts::check_data_block;
 use crate::error::Result;
-use crate::format::block::{Block, BlockKind, Compression, verify_kind};
+use crate::format::block::{Block, BlockKind, verify_kind};
 use crate::format::key::InternalKey;
 use crate::format::table::Handle;
 use crate::inspect::finding::{Code, Finding};
@@ -30,7 +30,7 @@ pub(super) struct DataReader<F> {
 #[derive(Debug)]
 pub(super) struct DataBlock {
     /// See [`BlockReport::stored`](super::BlockReport::stored).
-    pub(super) stored: Option<(Compression, u32)>,
+    pub(super) stored: Option<(&'static str, u32)>,
     pub(super) block: Option<Block>,
     pub(super) findings: Vec<Finding>,
 }
@@ -81,7 +81,7 @@ impl<'f, F: Deref<Target = dyn File + 'f> + Clone> DataReader<F> {
             }
         };
 
-        let stored = codec.compression().map(|it| (it, content.len() as u32));
+        let stored = Some((codec.algorithm(), content.len() as u32));
         Ok(match Block::new(content) {
             Ok(block) => {
                 let findings =

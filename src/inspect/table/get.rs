@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::format::block::{Block, Codec};
 use crate::format::bloom_filter;
 use crate::format::key::Trailer;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::Handle;
 use crate::inspect::finding::Finding;
 use crate::table::Index;
@@ -66,22 +67,14 @@ pub struct GetTotals {
 
 /// Looks up a user key and visits each step. The data blocks are searched even if the Bloom filter
 /// excludes the key.
+///
+/// The result includes the range tombstones that start before the key and cover it. Those that start
+/// at the key are among the visited versions.
 pub fn get<E: From<Error>>(
     file: &dyn File,
     user: &[u8],
     visit: &mut dyn FnMut(GetItem<'_>) -> Result<(), E>,
-) -> Result<GetTotals, E> {
-    get_in(&Parts::read(file)?, user, visit)
-}
-
-/// Like [`get`], but also returns the range tombstones that start before the key and cover it.
-/// Those that start at the key are among the visited versions.
-#[cfg(feature = "cli")]
-pub(crate) fn get_with_covering_tombstones<E: From<Error>>(
-    file: &dyn File,
-    user: &[u8],
-    visit: &mut dyn FnMut(GetItem<'_>) -> Result<(), E>,
-) -> Result<(GetTotals, Vec<crate::format::range_tombstone::RangeTombstone>), E> {
+) -> Result<(GetTotals, Vec<RangeTombstone>), E> {
     let parts = Parts::read(file)?;
     let totals = get_in(&parts, user, visit)?;
 

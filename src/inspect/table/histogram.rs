@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::{TableItem, TableTotals, TableVisitor, read_table};
 use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
-use crate::inspect::finding::Finding;
 use crate::vfs::File;
 
 /// The maximum number of distinct prefixes that get their own counter. All other prefixes share one
@@ -67,22 +66,9 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Adds the entries of an SSTable. Their prefixes are the first `prefix_size` bytes of their
-    /// keys.
+    /// Adds the entries of an SSTable, and passes every part of it to `visit`. The prefix of an entry
+    /// is the first `prefix_size` bytes of its key.
     pub fn add<E: From<Error>>(
-        &mut self,
-        file: &dyn File,
-        prefix_size: usize,
-        damage: &mut dyn FnMut(&Finding) -> Result<(), E>,
-    ) -> Result<TableTotals, E> {
-        self.add_and_visit(file, prefix_size, &mut |item| match item.finding() {
-            Some(finding) => damage(finding),
-            None => Ok(()),
-        })
-    }
-
-    /// Like [`Histogram::add`], but passes every part of the SSTable to `visit`.
-    pub(crate) fn add_and_visit<E: From<Error>>(
         &mut self,
         file: &dyn File,
         prefix_size: usize,

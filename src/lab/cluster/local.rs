@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::cluster::DetailedStatus;
+use crate::cluster::ClusterStatus;
 use crate::runtime::processes::{ChildProcess, ProcessSignal, own_executable};
 use crate::runtime::waiting;
 use crate::server::RespClient;
@@ -143,9 +143,9 @@ impl LocalCluster {
         };
 
         loop {
-            let all: Option<Vec<DetailedStatus>> = self.members.iter().map(query).collect();
+            let all: Option<Vec<ClusterStatus>> = self.members.iter().map(query).collect();
             let all = all.unwrap_or_default();
-            let votes = |it: &DetailedStatus| it.members.iter().filter(|it| it.votes).count();
+            let votes = |it: &ClusterStatus| it.members.iter().filter(|it| it.votes).count();
             let last = all.iter().map(|it| it.last).max();
             let is_done = |status| {
                 votes(status) == self.members.len()
@@ -156,7 +156,7 @@ impl LocalCluster {
             }
 
             if began.elapsed() > timeout {
-                let progress = |it: &DetailedStatus| {
+                let progress = |it: &ClusterStatus| {
                     format!(
                         "; server {} knows {} voters and has applied {} of {} entries",
                         it.node,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::ClusterTestError;
 use super::local::LocalCluster;
 use super::servers::http_address;
-use crate::cluster::DetailedStatus;
+use crate::cluster::ClusterStatus;
 use crate::runtime::waiting;
 use crate::server::RespClient;
 use crate::server::cluster_client::{query_status, status_from_leader};
@@ -132,7 +132,7 @@ pub(super) fn wait_until(what: &str, mut is_done: impl FnMut() -> bool) -> Resul
 }
 
 /// Asks a server for the status from which `beach cluster status` derives its exit status.
-pub(super) fn status(cluster: &LocalCluster, number: u64) -> Option<DetailedStatus> {
+pub(super) fn status(cluster: &LocalCluster, number: u64) -> Option<ClusterStatus> {
     let address = cluster.addresses()[number as usize];
     query_status(&mut RespClient::connect_with_timeout(address, REPLY_TIMEOUT).ok()?)
 }

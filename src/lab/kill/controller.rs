@@ -35,7 +35,7 @@ const FAILPOINT_US: u64 = 250_000;
 const OPENING_CALLS_MAX: u64 = 16;
 
 /// Receives the evidence of each worker, and its cycle unless the check has failed.
-type OnWorker<'a> = &'a mut dyn FnMut(&Evidence, Option<&Cycle>);
+pub(crate) type OnWorker<'a> = &'a mut dyn FnMut(&Evidence, Option<&Cycle>);
 
 /// The settings of a run.
 #[derive(Clone, Debug)]
@@ -134,33 +134,8 @@ impl From<Error> for EarlyEnd {
     }
 }
 
-/// Runs cycles until the cycle limit or the time limit is reached, or `stopping` returns true.
-/// Calls `on_cycle` after each cycle.
-///
-/// # Errors
-/// If the run ended early, the second returned value is the reason. After a violation, the `store`
-/// subdirectory stays as the last kill left it, and `artifact.json` next to it records the
-/// acknowledged operations.
-pub fn run(
-    config: &Config,
-    runtime: &dyn Runtime,
-    stopping: &dyn Fn() -> bool,
-    on_cycle: &mut dyn FnMut(&Cycle),
-) -> (Report, Result<(), EarlyEnd>) {
-    let _lock = match prepare(&config.dir, None) {
-        Ok(lock) => lock,
-        Err(error) => return (Report { stores: 1, ..Report::default() }, Err(error.into())),
-    };
-    let (report, ended) = run_prepared(config, runtime, stopping, &mut |_, cycle| {
-        if let Some(cycle) = cycle {
-            on_cycle(cycle);
-        }
-    });
-    (report, ended.map(drop))
-}
-
 /// Claims the directory of a test, and copies the user's store into it if there is one.
-pub(crate) fn prepare(dir: &Path, source: Option<&Db>) -> Result<Box<dyn Lock>> {
+pub fn prepare(dir: &Path, source: Option<&Db>) -> Result<Box<dyn Lock>> {
     let test_dir = TestDir::new(dir);
     let lock = test_dir.begin()?;
     if let Some(source) = source {
@@ -169,8 +144,14 @@ pub(crate) fn prepare(dir: &Path, source: Option<&Db>) -> Result<Box<dyn Lock>> 
     Ok(lock)
 }
 
-/// Like [`run`], after [`prepare`]. For a copy, also returns the number of unchanged earlier keys.
-pub(crate) fn run_prepared(
+/// Runs cycles in a directory that [`prepare`] has claimed, until the cycle limit or the time limit is
+/// reached, or `stopping` returns true. For a copy, also returns the number of unchanged earlier keys.
+///
+/// # Errors
+/// If the run ended early, the second returned value is the reason. After a violation, the `store`
+/// subdirectory stays as the last kill left it, and `artifact.json` next to it records the
+/// acknowledged operations.
+pub fn run(
     config: &Config,
     runtime: &dyn Runtime,
     stopping: &dyn Fn() -> bool,

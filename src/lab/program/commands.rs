@@ -10,7 +10,7 @@ use super::excerpt::Excerpt;
 use super::pipes::CommandPipes;
 use super::server::{ServerCommands, TestServer};
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::lab::tracer::Supervisor;
+use crate::lab::tracer::{Reply, Supervisor};
 use crate::runtime::processes::{own_executable, shell_command};
 use crate::runtime::waiting;
 
@@ -179,7 +179,11 @@ impl CommandRunner {
             is_late = began.elapsed() >= self.wait;
             !is_late && self.interrupt.check().is_ok()
         };
-        let status = self.supervisor.untraced().run(command, |_| true, listen).map_err(&failed)?;
+        let status = self
+            .supervisor
+            .untraced()
+            .run(command, |_| (), |_| Reply::Continue, listen)
+            .map_err(&failed)?;
         self.interrupt.check()?;
         pipes.take(consume);
 

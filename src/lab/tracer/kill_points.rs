@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::calls::{Operation, RawCall, WriteRequest, WriteSource};
 use super::tracee::Tracee;
-use super::{Action, CallEvent, FileChange, Observer, Reply, SystemCall, TracedCall};
+use super::{Action, CallEvent, FileChange, Observer, Reply, SystemCall};
 
 /// Linux looks for a kill only between two pages of a write.
 const PAGE_SIZE: u64 = 4096;
@@ -35,7 +35,7 @@ impl<F> KillPoints<F> {
         thread: Tracee,
         name: &'static str,
         operation: Operation,
-    ) -> Option<TracedCall> {
+    ) -> Option<SystemCall> {
         let file = match operation {
             Operation::Write(WriteRequest { descriptor, .. })
             | Operation::Send(descriptor)
@@ -75,8 +75,7 @@ impl<F> KillPoints<F> {
             Operation::Write(request) => torn_size(thread, request),
             _ => None,
         };
-        let call = SystemCall { name, file };
-        Some(TracedCall { call, thread: thread.0, is_standard_output, torn_size })
+        Some(SystemCall { name, file, thread: thread.0, is_standard_output, torn_size })
     }
 }
 
@@ -143,7 +142,7 @@ fn file_change(thread: Tracee, operation: Operation) -> Option<FileChange> {
     is_changed.then_some(FileChange::Changed)
 }
 
-/// Computes [`TracedCall::torn_size`].
+/// Computes [`SystemCall::torn_size`].
 fn torn_size(thread: Tracee, request: WriteRequest) -> Option<u64> {
     let size = match request.source {
         WriteSource::Buffer(size) => size,

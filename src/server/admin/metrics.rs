@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
-use crate::cluster::{DetailedStatus, Impairment, MemberHealth, Replica};
+use crate::cluster::{ClusterStatus, Impairment, MemberHealth, Replica};
 use crate::runtime::limits;
 use crate::runtime::usage::{self, Usage};
 use crate::server::state::ServerState;
@@ -144,7 +144,7 @@ pub(crate) fn render(server: &ServerState) -> String {
     process_metrics(&mut out, server);
     server_metrics(&mut out, server);
     store_metrics(&mut out, server);
-    if let Some(status) = server.node.get().and_then(Replica::detailed_status) {
+    if let Some(status) = server.node.get().and_then(Replica::status) {
         cluster_metrics(&mut out, &status);
     }
     out.0
@@ -222,7 +222,7 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.metric("beachdb_last_checkpoint_timestamp_seconds", help, saved_s);
 }
 
-fn cluster_metrics(out: &mut PrometheusText, status: &DetailedStatus) {
+fn cluster_metrics(out: &mut PrometheusText, status: &ClusterStatus) {
     let leads = f64::from(u8::from(status.leader == Some(status.node)));
     out.metric("beachdb_raft_leads", "Whether this server leads its cluster.", leads);
     let is_led = f64::from(u8::from(status.leader.is_some()));
@@ -252,11 +252,7 @@ fn cluster_metrics(out: &mut PrometheusText, status: &DetailedStatus) {
     let help = "How far another server's clock is ahead of this server's.";
     out.labelled("beachdb_raft_clock_ahead_seconds", help, "node", clocks);
 
-    out.metric(
-        "beachdb_raft_log_bytes",
-        "Disk space of the Raft log.",
-        status.log_bytes.unwrap_or(0) as f64,
-    );
+    out.metric("beachdb_raft_log_bytes", "Disk space of the Raft log.", status.log_bytes as f64);
     out.metric("beachdb_raft_term", "Current term.", status.term as f64);
     let entries = [
         ("last", status.last as f64),

@@ -60,7 +60,7 @@ impl Failure {
             RequestError::Store(Error::InvalidArgument(why)) => {
                 FailureKind::InvalidArgument { why }
             }
-            RequestError::Store(error @ Error::Corruption(_)) if session.is_forwarded => {
+            RequestError::Store(error @ Error::Corruption(_)) if session.is_forwarded() => {
                 FailureKind::LeaderCorruption { why: error.to_string() }
             }
             RequestError::Store(Error::Corruption(found)) => FailureKind::Corruption {

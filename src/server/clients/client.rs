@@ -275,9 +275,7 @@ pub(crate) struct ClientSession {
     /// The size of the watched keys, in bytes.
     watched_size: usize,
     pub(crate) reply_mode: ReplyMode,
-    /// Whether another server of the cluster forwarded this client.
-    pub(crate) is_forwarded: bool,
-    /// The marker with which a forwarded client is handed back. Older servers send none.
+    /// The marker with which a forwarded client is handed back. Only such a client has one.
     pub(crate) handback_marker: Option<String>,
     /// Whether to close the connection once the pending replies are sent.
     pub(crate) close_after_reply: bool,
@@ -338,8 +336,12 @@ impl ClientSession {
         }
     }
 
-    /// Whether the client cannot move to another server, because it has local state or was
-    /// forwarded by a server that cannot take it back.
+    /// Whether another member of the cluster has forwarded the client.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.handback_marker.is_some()
+    }
+
+    /// Whether the client cannot move to another server, because it has local state.
     pub(crate) fn is_pinned(&self) -> bool {
         let is_unrepeatable = |queue: &QueuedRequests| {
             queue.is_aborted || queue.uses_script_cache || self.reply_mode != ReplyMode::All
@@ -348,7 +350,6 @@ impl ClientSession {
             || !self.watched.is_empty()
             || self.is_monitor
             || self.is_observer
-            || (self.is_forwarded && self.handback_marker.is_none())
     }
 
     /// Copies the session's state into the client's `CLIENT LIST` entry.
@@ -427,7 +428,6 @@ impl ClientSession {
             claim: std::mem::take(&mut self.claim),
             // The current transaction may have written to these databases.
             held_databases: std::mem::take(&mut self.held_databases),
-            is_forwarded: self.is_forwarded,
             handback_marker: self.handback_marker.take(),
             ..ClientSession::default()
         };

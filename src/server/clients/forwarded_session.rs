@@ -26,7 +26,7 @@ pub(crate) struct ForwardedSession {
     is_resp3: bool,
     answers: ReplyMode,
     /// The marker with which the leader may hand the client back.
-    pub(crate) handback_marker: Option<String>,
+    pub(crate) handback_marker: String,
 }
 
 impl ForwardedSession {
@@ -59,9 +59,7 @@ impl ForwardedSession {
             keyspace,
             is_resp3: session.is_resp3,
             answers: session.reply_mode,
-            handback_marker: Some(
-                session.handback_marker.clone().unwrap_or_else(Handback::new_marker),
-            ),
+            handback_marker: session.handback_marker.clone().unwrap_or_else(Handback::new_marker),
         })
     }
 
@@ -104,7 +102,6 @@ impl ForwardedSession {
         session.select(database, self.keyspace.as_deref());
         session.is_resp3 = self.is_resp3;
         session.reply_mode = self.answers;
-        session.is_forwarded = true;
-        session.handback_marker = self.handback_marker;
+        session.handback_marker = Some(self.handback_marker);
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::cluster::{DetailedStatus, MemberChange, Replica};
+use crate::cluster::{ClusterStatus, MemberChange, Replica};
 use crate::runtime::Runtime;
 use crate::server::admin::handover::HANDOVER_PAUSE_MS;
 
@@ -35,9 +35,9 @@ fn node<'d>(call: &CommandContext<'_, 'd>) -> Result<&'d Replica, RequestError> 
 
 fn status(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let server = call.server();
-    let status = node(call)?.detailed_status().and_then(|status| {
+    let status = node(call)?.status().and_then(|status| {
         let shared_options = server.shared_options.get().cloned().unwrap_or_default();
-        let status = DetailedStatus { listen: Some(server.address), shared_options, ..status };
+        let status = ClusterStatus { listen: Some(server.address), shared_options, ..status };
         serde_json::to_string(&status).ok()
     });
     call.reply.bulk_or_null(status).finish()

@@ -111,7 +111,8 @@ impl EventLoop {
         self.state.leader_changes.fetch_add(1, Ordering::AcqRel);
         for index in 0..self.connections.len() {
             let Some(connection) = &self.connections[index] else { continue };
-            let is_forwarded = connection.client.as_ref().is_some_and(|it| it.session.is_forwarded);
+            let is_forwarded =
+                connection.client.as_ref().is_some_and(|it| it.session.is_forwarded());
             if connection.block_reason == BlockReason::Leader || is_forwarded {
                 self.schedule(index);
             }
@@ -260,7 +261,7 @@ impl EventLoop {
         let client = self.connections[index].as_ref().and_then(|it| it.client.as_ref());
         let can_return = client.is_some_and(|client| {
             let session = &client.session;
-            session.is_forwarded && !session.is_pinned() && !session.close_after_reply
+            session.is_forwarded() && !session.is_pinned() && !session.close_after_reply
         });
         match reason {
             BlockReason::Leader => {
@@ -284,7 +285,7 @@ impl EventLoop {
 
         // During a shutdown, an error reply tells a forwarded client that its request did not run.
         if session.is_none()
-            && client.session.is_forwarded
+            && client.session.is_forwarded()
             && state.is_stopping.load(Ordering::Acquire)
         {
             reject_next(client, &state, LEADER_CHANGED);
@@ -294,14 +295,14 @@ impl EventLoop {
         if let Ok(socket) = socket
             && let Some(session) = session
             && let Ok(introduction) = serde_json::to_string(&session)
-            && let Some(marker) = session.handback_marker
         {
             let queue = client.session.queue.as_ref();
             let mut input = queue.map(QueuedRequests::requests).unwrap_or_default();
             input.extend_from_slice(client.input.unread());
+            let marker = session.handback_marker;
             let handback = Handback { marker, repeated: queue.map_or(0, |it| 1 + it.count) };
             let moved = ForwardedClient { socket, introduction, output, input };
-            if client.session.is_forwarded {
+            if client.session.is_forwarded() {
                 node.hand_back(moved, handback);
             } else {
                 let revoked = state.users.revocation(client.session.user.as_ref());

@@ -156,7 +156,7 @@ impl EventLoop {
         // tell whether that request ran.
         self.serve_while(events, stopped_ms, HAND_BACK_MS, |this| {
             let mut connections = this.connections.iter().flatten();
-            connections.any(|it| it.client.as_ref().is_none_or(|it| it.session.is_forwarded))
+            connections.any(|it| it.client.as_ref().is_none_or(|it| it.session.is_forwarded()))
                 || this.state.node.get().is_some_and(Replica::is_handing_back)
         })
     }

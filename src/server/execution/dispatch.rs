@@ -389,7 +389,7 @@ pub(crate) fn check_allowed(
         None => {}
     }
 
-    if session.is_forwarded && command.is(ADMIN) && !command.needs_leader() {
+    if session.is_forwarded() && command.is(ADMIN) && !command.needs_leader() {
         let why = "ERR this connection is forwarded to the leader; to run this command on a specific server, reconnect and send it before any command that uses keys";
         return refuse(why);
     }

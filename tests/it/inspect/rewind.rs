@@ -218,20 +218,21 @@ impl ModelledStore {
         let past = LogHistory::of(&self.vfs, &view).expect("the past");
         let query = RewindQuery { range, upto, now_ms: self.db().now_ms() };
         let mut output = RewindOutput::default();
-        let totals = rewind::<Error>(&self.vfs, (&view, &past), &copies, &query, &mut |item| {
-            match item {
-                RewindItem::Change(key, value) => {
-                    output.changes.insert(key.to_vec(), value.map(|it| (it.0.to_vec(), it.1)));
+        let rewound =
+            rewind::<Error>(&self.vfs, (&view, &past), &copies, &query, &|_| true, &mut |item| {
+                match item {
+                    RewindItem::Change(key, value) => {
+                        output.changes.insert(key.to_vec(), value.map(|it| (it.0.to_vec(), it.1)));
+                    }
+                    RewindItem::UnknownKey(key, ..) => drop(output.unknown.insert(key.to_vec())),
+                    RewindItem::UnknownRange(from, to, _) => {
+                        output.ranges.push((from.into(), to.into()))
+                    }
+                    _ => {}
                 }
-                RewindItem::UnknownKey(key, ..) => drop(output.unknown.insert(key.to_vec())),
-                RewindItem::UnknownRange(from, to, _) => {
-                    output.ranges.push((from.into(), to.into()))
-                }
-                _ => {}
-            }
-            Ok(())
-        });
-        RewindOutput { totals: totals.expect("a rewind"), ..output }
+                Ok(())
+            });
+        RewindOutput { totals: rewound.expect("a rewind").totals, ..output }
     }
 
     /// Checks a rewind against every state in the interval `upto`. Returns how many keys differ

@@ -110,7 +110,7 @@ impl Animation {
         match event {
             HistoryEvent::Edit(applied) => self.edit(applied),
             HistoryEvent::MissingEdits(gap) => self.gap = Some(*gap),
-            HistoryEvent::Manifest(_) | HistoryEvent::Finding(_) => {}
+            HistoryEvent::Finding(_) => {}
         }
     }
 

@@ -120,8 +120,7 @@ fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResult<GetT
 }
 
 fn in_native_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResult<GetTotals> {
-    let (mut totals, covering) =
-        table::get_with_covering_tombstones(file, user, &mut |item| print(dump, &item))?;
+    let (mut totals, covering) = table::get(file, user, &mut |item| print(dump, &item))?;
     for range in covering {
         totals.versions += 1;
         let found = EntryReport { key: &range.from, trailer: range.trailer(), value: &range.to };

@@ -75,7 +75,7 @@ fn count(
     largest: &mut LargestValues,
     prefix_size: usize,
 ) -> CliResult<TableTotals> {
-    counts.add_and_visit(file, prefix_size, &mut |item| {
+    counts.add(file, prefix_size, &mut |item| {
         if let TableItem::Entry(entry) = &item
             && !entry.trailer.is_tombstone()
         {

@@ -7,22 +7,20 @@ use crate::cli::dump::finding_text::verdict;
 use crate::cli::{ByteString, CliResult, Dump, fields, finding, plural};
 use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, Properties, utc};
-use crate::vfs::File;
 use crate::{Attributes, FileNumber, Level, ValueKind};
 
 /// Prints the parts of one SSTable.
 #[derive(Debug)]
-pub(super) struct Printer<'f> {
-    file: &'f dyn File,
+pub(super) struct Printer {
     level: Option<Level>,
     /// The offset of the last reported corruption. If the next part starts at the same offset, it
     /// is the corrupt part, which the reader has corrected in memory.
     last_damage_offset: Option<u64>,
 }
 
-impl<'f> Printer<'f> {
-    pub(super) fn new(file: &'f dyn File, level: Option<Level>) -> Printer<'f> {
-        Printer { file, level, last_damage_offset: None }
+impl Printer {
+    pub(super) fn new(level: Option<Level>) -> Printer {
+        Printer { level, last_damage_offset: None }
     }
 
     /// Prints one part of an SSTable. In NDJSON mode, also prints the part's finding, if it has
@@ -62,7 +60,7 @@ impl<'f> Printer<'f> {
                 let parts = plural(*leaves, "part");
                 dump.out.line(format!("{place}  {parts} of the index"))
             }
-            TableItem::Block(report) => block(dump, report, report.storage(self.file)?),
+            TableItem::Block(report) => block(dump, report),
             TableItem::Entry(_) => Ok(()),
             TableItem::Damage(damage) => {
                 self.last_damage_offset = damage.offset;
@@ -177,18 +175,14 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
     dump.out.line(format!("{offset:#010x} {:>8} footer      {verdict}", report.end - offset))
 }
 
-fn block(
-    dump: &mut Dump<'_>,
-    report: &BlockReport,
-    storage: Option<(String, u32)>,
-) -> CliResult<()> {
+fn block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
     if dump.out.is_json() {
-        return report_block(dump, report, storage);
+        return report_block(dump, report);
     }
 
     let word = if report.damage.is_some() { "DAMAGED" } else { "ok" };
     let mut line = place(report.handle, &format!("block {}", report.position), word);
-    if let Some((compression, size)) = storage {
+    if let Some((compression, size)) = report.stored {
         line += &format!("  {compression}, {size} bytes of content");
     }
     if let Some((first, last)) = &report.bounds {
@@ -204,18 +198,14 @@ fn block(
     dump.out.line(line)
 }
 
-fn report_block(
-    dump: &mut Dump<'_>,
-    report: &BlockReport,
-    storage: Option<(String, u32)>,
-) -> CliResult<()> {
+fn report_block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
     let bounds = report.bounds.as_ref();
     dump.out.report(fields!(
         "block",
         block: report.position,
         ..handle: report.handle,
-        compression: storage.as_ref().map(|(compression, _)| compression),
-        content_size: storage.as_ref().map(|(_, size)| size),
+        compression: report.stored.map(|(compression, _)| compression),
+        content_size: report.stored.map(|(_, size)| size),
         entries: bounds.map(|_| report.entries),
         first: bounds.map(|(first, _)| first),
         last: bounds.map(|(_, last)| last),

@@ -113,7 +113,8 @@ impl TableSummary {
                 }
                 TableItem::Root(handle, _) => self.index_size += u64::from(handle.size),
                 TableItem::Block(block) => {
-                    let content = block.storage(file)?.map(|(name, size)| (name, u64::from(size)));
+                    let content =
+                        block.stored.map(|(name, size)| (name.to_owned(), u64::from(size)));
                     self.add_block(u64::from(block.handle.size), content);
                     if let Some((first, last)) = &block.bounds {
                         self.extend_keys(

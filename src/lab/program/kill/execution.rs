@@ -178,7 +178,7 @@ impl ProgramExecution {
         };
 
         let on_start = |pid| monitor.lock().pid = pid;
-        let ended = runner.supervisor.run_detailed(command, on_start, at_call, meanwhile);
+        let ended = runner.supervisor.run(command, on_start, at_call, meanwhile);
         let status = ended.map_err(&failed)?;
         runner.interrupt.check()?;
         monitor.into_inner().finish(&pipes, status)

@@ -15,7 +15,7 @@ use super::steps::{Step, StepCoverage, StepEvent, StepId};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::commands::CommandRunner;
 use crate::lab::program::pipes::CommandPipes;
-use crate::lab::tracer::{CallEvent, FileChange, Reply, TracedCall};
+use crate::lab::tracer::{CallEvent, FileChange, Reply, SystemCall};
 use crate::runtime::processes::was_killed;
 use crate::runtime::waiting;
 
@@ -413,14 +413,14 @@ impl<'c> Monitor<'c> {
 
     /// Counts a system call, and sets `site` if the program is to be killed at this call. Returns
     /// the number of bytes that the call may still write, if the kill comes halfway through it.
-    fn count(&mut self, traced: &TracedCall) -> Option<u64> {
+    fn count(&mut self, traced: &SystemCall) -> Option<u64> {
         self.calling_threads.insert(traced.thread);
-        let name = traced.call.name;
+        let name = traced.name;
         let (call, event) = if traced.is_standard_output {
             self.printing_threads.insert(traced.thread);
             (ShownCall { name, file: Some("standard output".to_owned()) }, StepEvent::Output)
         } else {
-            let file = traced.call.file.as_deref().map(|file| self.show_file(file));
+            let file = traced.file.as_deref().map(|file| self.show_file(file));
             let call = ShownCall { name, file };
             let event = StepEvent::of(&call);
             (call, event)
@@ -450,7 +450,7 @@ impl<'c> Monitor<'c> {
         }
 
         // The call will run.
-        if let (Some(file), Some(dir)) = (&traced.call.file, &self.own_dir) {
+        if let (Some(file), Some(dir)) = (&traced.file, &self.own_dir) {
             let is_inside = dir.join(file).strip_prefix(dir).is_ok_and(|it| !it.starts_with(".."));
             self.activity.has_used_dir |= is_inside && event.is_on_file();
         }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::{ClusterDemo, SERVERS};
 use crate::cli::{fields, waiting};
-use crate::cluster::{DetailedStatus, RaftRole};
+use crate::cluster::{ClusterStatus, RaftRole};
 use crate::lab::cluster::local::{LocalCluster, ServerCondition};
 use crate::server::RespClient;
 use crate::server::cluster_client::query_status;
@@ -24,7 +24,7 @@ pub(super) struct ClusterMonitor {
 
 #[derive(Clone, Debug, Default)]
 struct PolledState {
-    status: Option<DetailedStatus>,
+    status: Option<ClusterStatus>,
     at: Option<Instant>,
     /// Whether the status is from the latest round. An older status cannot be compared with others.
     is_fresh: bool,
@@ -49,7 +49,7 @@ impl ClusterMonitor {
     }
 
     /// Publishes a round. A server that did not reply keeps its previous status.
-    fn publish(&self, round: Vec<Option<DetailedStatus>>) {
+    fn publish(&self, round: Vec<Option<ClusterStatus>>) {
         let now = waiting::now();
         for (polled, status) in self.servers.lock().iter_mut().zip(round) {
             polled.is_fresh = status.is_some();
@@ -77,7 +77,7 @@ impl ClusterDemo {
         &self,
         number: u64,
         caller: &mut Option<RespClient>,
-    ) -> Option<DetailedStatus> {
+    ) -> Option<ClusterStatus> {
         // A paused server would not answer.
         if self.cluster.condition(number) != ServerCondition::Up {
             *caller = None;
@@ -95,7 +95,7 @@ impl ClusterDemo {
 }
 
 /// Polls every server, and then the leader again, which is known only from those replies.
-fn poll_round(mut poll: impl FnMut(u64) -> Option<DetailedStatus>) -> Vec<Option<DetailedStatus>> {
+fn poll_round(mut poll: impl FnMut(u64) -> Option<ClusterStatus>) -> Vec<Option<ClusterStatus>> {
     let mut round: Vec<_> = (0..SERVERS).map(&mut poll).collect();
 
     // A stale leader may still be running, so the highest term decides.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::ClusterDemo;
 use super::status::POLL_INTERVAL;
 use crate::cli::waiting;
-use crate::cluster::DetailedStatus;
+use crate::cluster::ClusterStatus;
 
 const FAST_POLL_INTERVAL: Duration = Duration::from_micros(300);
 
@@ -51,7 +51,7 @@ impl ServerTracer {
     }
 
     /// Records a status and returns how long to wait before the next poll.
-    fn record(&self, status: Option<DetailedStatus>) -> Duration {
+    fn record(&self, status: Option<ClusterStatus>) -> Duration {
         let now = waiting::now();
         let mut polled = self.polled.lock();
         let (_, until) = polled.poller.get_or_insert_with(|| (current(), now));
