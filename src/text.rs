@@ -20,6 +20,12 @@ pub(crate) use json::{ByteString, fields};
 
 pub(crate) use crate::types::parse_size;
 
+/// Splits a file of settings into its lines, which end with LF, CR LF or CR.
+#[cfg(all(feature = "server", unix))]
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'))
+}
+
 /// Parses a duration: a number of seconds, or numbers with units, like `90s` or `1h30m`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok().or_else(|| seconds_with_units(text));

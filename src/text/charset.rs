@@ -1,12 +1,11 @@
-//! Converts text files from other programs to UTF-8 with lines that end in a line feed.
+//! Converts text files from other programs to UTF-8.
 //!
-//! Notepad and `PowerShell` begin a file with a byte order mark or write UTF-16. Spreadsheets use
-//! the character set of their locale, and some end lines with a carriage return alone. All other
-//! bytes pass through unchanged.
+//! Notepad and `PowerShell` begin a file with a byte order mark or write UTF-16, and spreadsheets use
+//! the character set of their locale. An input without a mark or a named character set keeps its bytes.
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, Cursor, Read};
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16LE};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 /// Text is decoded in chunks of this many bytes.
 const CHUNK_SIZE: usize = 64 << 10;
@@ -27,56 +26,67 @@ impl Charset {
 /// Returns a reader that converts `input` from `charset` (UTF-8 by default) to UTF-8. A byte order
 /// mark overrides `charset`.
 pub(crate) fn utf8(
-    mut input: Box<dyn BufRead>,
+    input: Box<dyn BufRead>,
     charset: Option<Charset>,
 ) -> io::Result<Box<dyn BufRead>> {
+    let mut input = read_past_mark(input)?;
     let mut encoding = charset.map_or(UTF_8, |charset| charset.0);
     if let Some((marked, mark_size)) = Encoding::for_bom(input.fill_buf()?) {
         encoding = marked;
         input.consume(mark_size);
     }
-    if encoding != UTF_8 {
-        let decoder = encoding.new_decoder_without_bom_handling();
-        input = Box::new(Transcoded {
-            input,
-            encoding,
-            decoder,
-            text: Vec::new(),
-            at: 0,
-            is_over: false,
-            last: [0; 4],
-        });
+    if encoding == UTF_8 {
+        return Ok(input);
     }
 
-    // The first line end shows which convention the file uses.
-    let head = input.fill_buf()?;
-    let first_end = head.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
-    Ok(match first_end.map(|end| &head[end..]).unwrap_or_default() {
-        // Python's csv module ends lines with CR CR LF on Windows, unless the file was opened with
-        // `newline=""`.
-        [b'\r', b'\r', b'\n', ..] => Box::new(BufReader::new(WithoutReturns(input))),
-        [b'\r', next, ..] if *next != b'\n' => Box::new(BufReader::new(LineFeeds(input))),
-        _ => input,
-    })
+    let decoder = encoding.new_decoder_without_bom_handling();
+    Ok(Box::new(Transcoded { input, decoder, text: Vec::new(), at: 0, is_over: false }))
 }
 
 /// Reads all of `input` and converts it to UTF-8.
 #[cfg(all(feature = "server", unix))]
 pub(crate) fn read(input: impl Read + 'static) -> io::Result<String> {
-    io::read_to_string(utf8(Box::new(BufReader::new(input)), None)?)
+    io::read_to_string(utf8(Box::new(io::BufReader::new(input)), None)?)
 }
 
-/// A reader that converts to UTF-8, and fails on input that is invalid in its character set.
+/// Returns the same input, whose buffer now holds the whole byte order mark if there is one.
+pub(crate) fn read_past_mark(input: Box<dyn BufRead>) -> io::Result<Box<dyn BufRead>> {
+    // The longest mark has four bytes, and no mark contains a line feed.
+    read_ahead(input, |head| head.len() >= 4 || head.contains(&b'\n'))
+}
+
+/// Returns the same input, whose buffer now satisfies `is_enough` or holds the rest of the input. A
+/// decision about the first bytes then does not depend on the sizes of the reads.
+pub(crate) fn read_ahead(
+    mut input: Box<dyn BufRead>,
+    is_enough: impl Fn(&[u8]) -> bool,
+) -> io::Result<Box<dyn BufRead>> {
+    if is_enough(input.fill_buf()?) {
+        return Ok(input);
+    }
+
+    let mut head = Vec::new();
+    while !is_enough(&head) {
+        let bytes = input.fill_buf()?;
+        let size = bytes.len();
+        if size == 0 {
+            return Ok(Box::new(Cursor::new(head)));
+        }
+        head.extend_from_slice(bytes);
+        input.consume(size);
+    }
+    Ok(Box::new(Cursor::new(head).chain(input)))
+}
+
+/// A reader that converts to UTF-8, and fails on input that is invalid in its character set. The
+/// crate `encoding_rs_io` would silently replace such input with U+FFFD.
 struct Transcoded {
     input: Box<dyn BufRead>,
-    encoding: &'static Encoding,
     decoder: Decoder,
     text: Vec<u8>,
     /// The number of bytes of `text` that have been consumed.
     at: usize,
     is_over: bool,
-    /// The last bytes of the input so far.
-    last: [u8; 4],
 }
 
 impl BufRead for Transcoded {
@@ -87,27 +97,12 @@ impl BufRead for Transcoded {
             self.text.resize(CHUNK_SIZE, 0);
             let (result, read, written) =
                 self.decoder.decode_to_utf8_without_replacement(bytes, &mut self.text, is_last);
-            for byte in &bytes[read.saturating_sub(self.last.len())..read] {
-                self.last.rotate_left(1);
-                self.last[3] = *byte;
-            }
             self.input.consume(read);
             self.text.truncate(written);
             self.at = 0;
 
             if matches!(result, DecoderResult::Malformed(..)) {
-                let what = format!("it is not {}", self.encoding.name());
-                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
-            }
-            // Detect a UTF-8 line appended to a UTF-16 file, which would decode to Chinese
-            // characters. Such a line ends in the byte 0x0a. Real UTF-16LE text ends in this byte
-            // only if its last character is Gurmukhi. To allow such text, report no error if the
-            // character before the last is Gurmukhi or Latin-1.
-            if is_last
-                && self.encoding == UTF_16LE
-                && matches!(self.last, [_, 1..=9 | 11.., _, b'\n'])
-            {
-                let what = "it ends with UTF-8 text that was appended to UTF-16";
+                let what = format!("it is not {}", self.decoder.encoding().name());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             self.is_over = is_last && result == DecoderResult::InputEmpty;
@@ -128,46 +123,20 @@ impl Read for Transcoded {
     }
 }
 
-/// Turns carriage returns into line feeds.
-struct LineFeeds(Box<dyn BufRead>);
-
-impl Read for LineFeeds {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let size = self.0.read(out)?;
-        for byte in &mut out[..size] {
-            if *byte == b'\r' {
-                *byte = b'\n';
-            }
-        }
-        Ok(size)
-    }
-}
-
-/// Leaves out all carriage returns.
-struct WithoutReturns(Box<dyn BufRead>);
-
-impl Read for WithoutReturns {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.0.fill_buf()?.starts_with(b"\r") {
-            self.0.consume(1);
-        }
-        let bytes = self.0.fill_buf()?;
-        let wanted = &bytes[..bytes.len().min(out.len())];
-        let mut before = wanted.split(|byte| *byte == b'\r').next().unwrap_or_default();
-        let size = before.read(out)?;
-        self.0.consume(size);
-        Ok(size)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn decoded(bytes: &[u8], charset: Option<&str>) -> Result<String, String> {
         let charset = charset.map(Charset::named).transpose()?;
-        let input = Box::new(io::Cursor::new(bytes.to_vec()));
-        utf8(input, charset).and_then(io::read_to_string).map_err(|error| error.to_string())
+        let decode = |read_size| {
+            let input = io::BufReader::with_capacity(read_size, Cursor::new(bytes.to_vec()));
+            let text = utf8(Box::new(input), charset).and_then(io::read_to_string);
+            text.map_err(|error| error.to_string())
+        };
+        let text = decode(CHUNK_SIZE);
+        assert!(decode(1) == text, "the size of the reads changed the text");
+        text
     }
 
     /// Decodes `Grüße` and a clef, which is outside the Basic Multilingual Plane, from the
@@ -189,9 +158,7 @@ mod tests {
             assert_eq!(decoded(&bytes, charset).as_deref(), Ok(text), "{bytes:x?}");
         }
         assert_eq!(decoded(b"5 \x80 f\xfcr", Some("windows-1252")).as_deref(), Ok("5 € für"));
-        assert_eq!(decoded(b"a\rb\r", None).as_deref(), Ok("a\nb\n"));
-        assert_eq!(decoded(b"a\nb\rc\n", None).as_deref(), Ok("a\nb\rc\n"));
-        assert_eq!(decoded(b"a\r\r\n\"b\r\nc\"\r\r\n", None).as_deref(), Ok("a\n\"b\nc\"\n"));
+        assert_eq!(decoded(b"a\rb\r\r\n", None).as_deref(), Ok("a\rb\r\r\n"));
         assert_eq!(decoded(b"", Some("utf-16")).as_deref(), Ok(""));
     }
 
@@ -200,10 +167,7 @@ mod tests {
     fn what_is_not_of_its_character_set_is_refused() {
         assert_eq!(decoded(b"\xff\xfea\0b", None), Err("it is not UTF-16LE".to_owned()));
         assert_eq!(decoded(b"\xff\xfe\0\xd8a\0", None), Err("it is not UTF-16LE".to_owned()));
-        assert!(
-            decoded(b"\xff\xfea\0\n\x002,Bob\n", None).is_err_and(|why| why.contains("appended"))
-        );
-        assert_eq!(decoded(b"\xff\xfe,\0\x2a\n\x70\n", None).as_deref(), Ok(",ਪੰ"));
+        assert_eq!(decoded(b"\xff\xfe\x19\x20\x2a\n", None).as_deref(), Ok("’ਪ"));
         assert!(Charset::named("klingon").is_err());
     }
 

@@ -16,7 +16,7 @@ use clap::{Arg, ArgMatches, Command};
 
 use super::spellings::STORE_DIR;
 use super::{Args, ClapResult, definition};
-use crate::text::charset;
+use crate::text::{self, charset};
 
 /// Appends the options from the configuration file, except those that are already set on the
 /// command line or in the environment.
@@ -31,7 +31,7 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
 
     let options = options();
     let mut seen = Vec::new();
-    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+    for (number, line) in (1..).zip(text::lines(&text).map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }

@@ -50,7 +50,7 @@ impl Documents {
                 (true, Some(b'{')) => break,
                 (true, _) => {
                     // Skip the rest of the line, which would only repeat this error.
-                    lines.read_through(&mut text, |byte| byte == b'\n')?;
+                    lines.skip_rest_of_line()?;
                     let what = "expected a JSON object; the input must be an array of objects, or one object per line, as jq -c '.[]' prints them";
                     return Err(InputError::in_line(self.first_line, what));
                 }

@@ -1,4 +1,8 @@
 //! Reads numbered lines from an input, and can peek at the first one.
+//!
+//! A line ends with LF, CR LF or CR alone. The exception is an input whose first row ends with LF or
+//! CR LF: a CR alone is then a byte of its line. A line ending within a quoted cell ends no row, so it
+//! decides nothing.
 
 use std::io::{self, BufRead, Cursor, Read};
 
@@ -14,6 +18,13 @@ pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
 /// sequence as one byte, whereas this limit counts every byte. The largest value fits even if each
 /// of its bytes is written as `\u0000`.
 const ESCAPED_SIZE_MAX: usize = 2_000_000_000;
+
+/// The format of an input is detected from at most this many bytes of its first line.
+const HEAD_SIZE: usize = 256 << 10;
+
+/// The line endings, longest first. Python's csv module writes CR CR LF on Windows, unless the file
+/// was opened with `newline=""`.
+const ENDINGS: [&[u8]; 4] = [b"\r\r\n", b"\r\n", b"\n", b"\r"];
 
 const DOES_NOT_FIT: &str = "does not fit into memory";
 
@@ -37,7 +48,10 @@ pub(crate) struct Lines {
     /// Text that was read and then pushed back. It is read again before the rest of the input.
     pushed_back: Cursor<Vec<u8>>,
     line: Vec<u8>,
+    /// The ending of the last line read.
     ending: &'static [u8],
+    /// The ending of the first row, once a second row has begun.
+    first_row_ending: &'static [u8],
     peeked: bool,
     /// Whether the rest of an overlong line has yet to be skipped.
     is_in_overlong_line: bool,
@@ -53,23 +67,29 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// Starts reading the input and converts it to UTF-8 if necessary. Blocks until the first bytes
-    /// arrive.
+    /// Starts reading the input and converts it to UTF-8 if necessary. Blocks until the first line
+    /// has arrived.
     pub(crate) fn open(
-        mut input: Box<dyn BufRead>,
+        input: Box<dyn BufRead>,
         charset: Option<Charset>,
     ) -> Result<Lines, InputError> {
+        let mut input = charset::read_past_mark(input).map_err(InputError::Io)?;
         if let [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] =
             input.fill_buf().map_err(InputError::Io)?
         {
             return Err(InputError::in_line(1, UTF_32));
         }
 
+        let input = charset::utf8(input, charset).map_err(InputError::Io)?;
+        let has_first_line = |head: &[u8]| {
+            head.len() >= HEAD_SIZE || find_line_ending(head.trim_ascii_start()).is_some()
+        };
         Ok(Lines {
-            input: charset::utf8(input, charset).map_err(InputError::Io)?,
+            input: charset::read_ahead(input, has_first_line).map_err(InputError::Io)?,
             pushed_back: Cursor::default(),
             line: Vec::new(),
             ending: b"",
+            first_row_ending: b"",
             peeked: false,
             is_in_overlong_line: false,
             is_unterminated: false,
@@ -136,18 +156,18 @@ impl Lines {
         self.input.fill_buf().map_err(InputError::Io)
     }
 
-    /// The first line that is not blank, or as much of it as has arrived.
+    /// The first line that is not blank, or its start if it is very long.
     pub(super) fn head(&mut self) -> Result<&[u8], InputError> {
-        let mut lines = self.buffered()?.split(|byte| *byte == b'\n');
-        Ok(lines.find(|line| line.iter().any(|byte| !b" \r".contains(byte))).unwrap_or_default())
+        let mut lines = self.buffered()?.split(|byte| matches!(byte, b'\r' | b'\n'));
+        let line = lines.find(|line| line.iter().any(|byte| *byte != b' ')).unwrap_or_default();
+        Ok(&line[..line.len().min(HEAD_SIZE)])
     }
 
     /// Skips the first `count` lines, including blank lines.
     pub(super) fn skip(&mut self, count: u64) -> Result<(), InputError> {
         self.peeked &= self.number > count;
         while self.number < count {
-            self.line.clear();
-            if !self.append_line()? {
+            if !self.start_row()? {
                 break;
             }
         }
@@ -164,8 +184,10 @@ impl Lines {
     /// `continuations` is the concatenated output of all [`Lines::continue_line`] calls for that
     /// row.
     pub(super) fn reread_row(&mut self, mut continuations: Vec<u8>) {
-        let Some(first_end) = continuations.iter().position(|byte| *byte == b'\n') else { return };
-        continuations.drain(..=first_end);
+        let Some(first_ending) = ENDINGS.iter().find(|it| continuations.starts_with(it)) else {
+            return;
+        };
+        continuations.drain(..first_ending.len());
         // The last line read does not count as reread, because its quote may open a valid cell. The
         // exception is an input that ended before another quote was found.
         self.reread_below = self.number + u64::from(self.is_unterminated);
@@ -175,13 +197,18 @@ impl Lines {
     /// Pushes back `text`, which holds the lines after line `number` without the final line ending.
     fn push_back(&mut self, mut text: Vec<u8>, number: u64) {
         text.extend_from_slice(self.ending);
+        self.unread(text);
+        self.number = number;
+        self.peeked = false;
+        self.is_unterminated = false;
+    }
+
+    /// Makes `text` the next bytes of the input.
+    fn unread(&mut self, mut text: Vec<u8>) {
         self.position -= text.len() as u64;
         // Reading from memory does not fail.
         let _ = self.pushed_back.read_to_end(&mut text);
         self.pushed_back = Cursor::new(text);
-        self.number = number;
-        self.peeked = false;
-        self.is_unterminated = false;
     }
 
     /// Appends input to `text`, up to and including the first byte for which `is_last` is true.
@@ -197,7 +224,7 @@ impl Lines {
         let first = self.number;
         let found = self.read_until(text, |bytes| bytes.iter().position(|byte| is_last(*byte)));
         let found = found.map(|found| if_parser_has_memory(found, text));
-        self.number += text[start..].iter().filter(|byte| **byte == b'\n').count() as u64;
+        self.number += count_line_endings(&text[start..]);
         match found.map_err(InputError::Io)? {
             Ok(is_found) => Ok(is_found),
             // The start of the next object cannot be found, so reading cannot continue.
@@ -221,12 +248,9 @@ impl Lines {
             return Ok(Some(&self.line));
         }
         loop {
-            self.line.clear();
-            self.row_first_line = self.number + 1;
-            if !self.append_line()? {
+            if !self.start_row()? {
                 return Ok(None);
             }
-            self.ending = split_line_ending(&mut self.line);
             if self.line.iter().any(|byte| *byte != b' ') {
                 return Ok(Some(&self.line));
             }
@@ -252,23 +276,50 @@ impl Lines {
         self.line.clear();
         self.line.extend_from_slice(self.ending);
         let found = self.append_line()?;
-        self.ending = split_line_ending(&mut self.line);
         Ok(found.then_some(&self.line[..]))
     }
 
+    /// Discards the rest of the line in which [`Lines::read_through`] has stopped.
+    pub(super) fn skip_rest_of_line(&mut self) -> Result<(), InputError> {
+        self.line.clear();
+        self.append_line().map(drop)
+    }
+
+    /// Reads a line that does not continue a quoted cell. Returns false at the end of the input.
+    fn start_row(&mut self) -> Result<bool, InputError> {
+        if self.first_row_ending.is_empty() {
+            self.first_row_ending = self.ending;
+        }
+        self.line.clear();
+        self.row_first_line = self.number + 1;
+        self.append_line()
+    }
+
+    /// Appends the next line to `line`, and sets `ending`. Returns false at the end of the input.
     fn append_line(&mut self) -> Result<bool, InputError> {
-        if std::mem::take(&mut self.is_in_overlong_line) {
-            self.position += self.source().skip_until(b'\n').map_err(InputError::Io)? as u64;
+        let only_line_feeds = self.first_row_ending.ends_with(b"\n");
+        let line_end = |bytes: &[u8]| {
+            if only_line_feeds { memchr::memchr(b'\n', bytes) } else { find_line_ending(bytes) }
+        };
+        while self.is_in_overlong_line {
+            let bytes = self.source().fill_buf().map_err(InputError::Io)?;
+            let end = line_end(bytes);
+            let size = end.map_or(bytes.len(), |end| end + 1);
+            self.source().consume(size);
+            self.position += size as u64;
+            self.is_in_overlong_line = end.is_none() && size > 0;
         }
 
         let mut line = std::mem::take(&mut self.line);
+        let line_start = line.len();
         let start = self.position;
-        // Use `skip_until` to find the line feed, because it searches many bytes at a time.
-        let line_end = |bytes: &[u8]| {
-            let last = { bytes }.skip_until(b'\n').ok()?.checked_sub(1)?;
-            (bytes[last] == b'\n').then_some(last)
-        };
         let found = self.read_until(&mut line, line_end).map_err(InputError::Io)?;
+        if found == Ok(true) && line.ends_with(b"\r") {
+            self.read_rest_of_ending(&mut line).map_err(InputError::Io)?;
+        }
+        let ending = ENDINGS.into_iter().find(|it| line[line_start..].ends_with(it));
+        self.ending = ending.unwrap_or_default();
+        line.truncate(line.len() - self.ending.len());
         self.line = line;
 
         self.is_unterminated = found == Ok(false);
@@ -277,6 +328,27 @@ impl Lines {
         let has_line = self.position > start || found.is_err();
         self.number += u64::from(has_line);
         found.map(|_| has_line).map_err(|why| self.error(format!("the line {why}")))
+    }
+
+    /// Appends the LF or CR LF that follows the CR at the end of `line`, if there is one.
+    fn read_rest_of_ending(&mut self, line: &mut Vec<u8>) -> io::Result<()> {
+        let has_second_return = self.accept(b'\r')?;
+        if self.accept(b'\n')? {
+            line.extend_from_slice(if has_second_return { b"\r\n" } else { b"\n" });
+        } else if has_second_return {
+            self.unread(vec![b'\r']);
+        }
+        Ok(())
+    }
+
+    /// Consumes the next byte if it is `expected`.
+    fn accept(&mut self, expected: u8) -> io::Result<bool> {
+        let is_next = self.source().fill_buf()?.first() == Some(&expected);
+        if is_next {
+            self.source().consume(1);
+            self.position += 1;
+        }
+        Ok(is_next)
     }
 
     /// Appends input to `text`, up to and including the byte at the index that `find` returns.
@@ -332,14 +404,12 @@ fn escape_overhead(text: &[u8]) -> usize {
     5 * count(b'\\') + count(b'"') / 2
 }
 
-/// Removes and returns the line ending.
-fn split_line_ending(line: &mut Vec<u8>) -> &'static [u8] {
-    let ending: &[u8] = match line.as_slice() {
-        [.., b'\r', b'\n'] => b"\r\n",
-        [.., b'\n'] => b"\n",
-        [.., b'\r'] => b"\r",
-        _ => b"",
-    };
-    line.truncate(line.len() - ending.len());
-    ending
+fn find_line_ending(bytes: &[u8]) -> Option<usize> {
+    memchr::memchr2(b'\r', b'\n', bytes)
+}
+
+/// Counts the LFs in a text, or its CRs if it has no LF.
+fn count_line_endings(text: &[u8]) -> u64 {
+    let ending = if text.contains(&b'\n') { b'\n' } else { b'\r' };
+    memchr::memchr_iter(ending, text).count() as u64
 }

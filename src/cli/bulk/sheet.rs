@@ -23,8 +23,6 @@ const HEADER_SIZE_MAX: usize = 64 << 20;
 
 pub(super) const NOT_UTF8: &str = "the text is not UTF-8; if the file was saved on Windows, add --charset windows-1252 or the code page of its region";
 
-const BARE_RETURN: &str = "the header contains a carriage return; if carriage returns end the lines, pipe the file through tr '\\r' '\\n'";
-
 /// Reads another program's CSV or TSV file row by row.
 pub(super) struct Sheet {
     separator: u8,
@@ -346,11 +344,6 @@ fn read_header(
         }
         if str::from_utf8(line).is_err() {
             return Err(lines.error(NOT_UTF8));
-        }
-        // Lines that end in a bare carriage return may not have been converted: the line ending is
-        // detected from the input's first bytes only, and a pipe may deliver less than a line.
-        if number == 0 && line.contains(&b'\r') {
-            return Err(lines.error(BARE_RETURN));
         }
 
         // Rule out each separator with which the line does not parse.

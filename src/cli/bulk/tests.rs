@@ -323,3 +323,30 @@ fn sizes_are_checked_with_the_line() {
     assert_eq!(found.len(), 1);
     assert_eq!(problems, ["line 2: the key has 65536 bytes, limit is 65535"]);
 }
+
+/// Returns the records and the errors of an input that arrives in reads of `read_size` bytes.
+fn read_in_pieces(input: &[u8], key: Option<&str>, read_size: usize) -> Vec<String> {
+    let input = io::BufReader::with_capacity(read_size, io::Cursor::new(input.to_vec()));
+    let options = SheetArgs { key: key.map(str::to_owned), ..SheetArgs::default() };
+    match DumpReader::open(Box::new(input), None, options) {
+        Ok(reader) => reader.map(|item| format!("{item:?}")).collect(),
+        Err(error) => vec![error.to_string()],
+    }
+}
+
+proptest! {
+    #[test]
+    fn the_sizes_of_the_reads_do_not_change_the_result(
+        mark in prop::sample::select(vec!["", "\u{feff}"]),
+        header in prop::sample::select(vec!["key,value", "key\tb", "[a]\tb", r#"[{"key":"a"}"#]),
+        rest in "[\r\n]{1,3}[a,\t\"\r\n]{0,24}",
+        is_wide: bool,
+        key in prop::option::of(Just("key")),
+        read_size in 1..4_usize,
+    ) {
+        let text = format!("{mark}{header}{rest}");
+        let wide = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let input = if is_wide { wide } else { text.into_bytes() };
+        prop_assert_eq!(read_in_pieces(&input, key, read_size), read_in_pieces(&input, key, 4096));
+    }
+}

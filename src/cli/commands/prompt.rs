@@ -6,10 +6,11 @@
 //! long as more input is ready.
 
 mod session;
+mod syntax;
 
 use std::env;
 use std::ffi::OsString;
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io::{self, BufRead, IsTerminal};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -30,12 +31,10 @@ use crate::inspect::versions::KeyRange;
 use crate::runtime::processes::own_executable;
 use crate::text::charset;
 use session::Session;
+use syntax::{CommandReader, ScriptCommand, script_read_error, split};
 
 /// The most keys that completion offers.
 const KEYS_MAX: usize = 200;
-
-/// The longest command in a script, in bytes.
-const COMMAND_SIZE_MAX: usize = 64 << 20;
 
 /// Reads and runs commands until the input ends. Without a store, shows how to begin instead.
 pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
@@ -59,140 +58,18 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
     Ok(status)
 }
 
-/// Converts an error from reading the script. The reader releases the store while it waits for
-/// input, so the I/O error may wrap an error from closing the store.
-fn script_read_error(error: io::Error) -> CommandError {
-    error.downcast().unwrap_or_else(CommandError::trying("read standard input"))
-}
-
-/// Converts a word of a script. On Windows, `run_script` has checked that the word is UTF-8.
-fn to_argument(word: Vec<u8>) -> OsString {
-    cfg_select! {
-        unix => std::os::unix::ffi::OsStringExt::from_vec(word),
-        _ => String::from_utf8_lossy(&word).into_owned().into(),
-    }
-}
-
-/// Splits a line into words like a shell; `None` if a quote is still open.
-fn split(line: &[u8]) -> Option<Vec<OsString>> {
-    if cfg!(windows) { split_posix(&protect_path_separators(line)) } else { split_posix(line) }
-}
-
-fn split_posix(line: &[u8]) -> Option<Vec<OsString>> {
-    let mut words = shlex::bytes::Shlex::new(line);
-    let found = words.by_ref().map(to_argument).collect();
-    (!words.had_error).then_some(found)
-}
-
-/// Doubles each unquoted backslash before an ordinary character, so that a Windows path such as
-/// `D:\backups` keeps it. A backslash still escapes white space, a quote, `#` or another backslash.
-fn protect_path_separators(line: &[u8]) -> Vec<u8> {
-    let mut protected = Vec::with_capacity(line.len());
-    let mut quote = None;
-    let mut bytes = line.iter().copied();
-    while let Some(byte) = bytes.next() {
-        protected.push(byte);
-        match (quote, byte) {
-            (None, b'\'' | b'"') => quote = Some(byte),
-            (Some(open), _) if byte == open => quote = None,
-            (None | Some(b'"'), b'\\') => {
-                let Some(next) = bytes.next() else { break };
-                if quote.is_none() && !next.is_ascii_whitespace() && !b"\\'\"#".contains(&next) {
-                    protected.push(b'\\');
-                }
-                protected.push(next);
-            }
-            _ => {}
-        }
-    }
-    protected
-}
-
-/// Returns the quote that is still open at the end of `text`, or an empty string if `text` ends
-/// with a backslash. Returns `None` if the command is complete.
-fn open_quote(text: &[u8]) -> Option<&'static str> {
-    let closes = |end: &str| split(&[text, end.as_bytes()].concat()).is_some();
-    if split(text).is_some() {
-        return None;
-    }
-    // Try each possible ending to see which completes the command. Every ending starts with a line
-    // feed, which completes the escape sequence if `text` ends with a backslash.
-    if closes("\n") {
-        Some("")
-    } else if closes("\n'") {
-        Some("'")
-    } else {
-        Some("\"")
-    }
-}
-
-fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResult {
+fn run_script(args: &Args, input: impl BufRead, out: &mut Output) -> CliResult {
     let mut session = Session::new(args);
     let mut status = Status::Done;
     let mut has_run = false;
-    // The current command: its text so far, its first line, and the quote that is still open.
-    let mut text = Vec::new();
-    let mut began = 1;
-    let mut open = "";
-
-    for number in 1.. {
-        let start = text.len();
-        let room = (COMMAND_SIZE_MAX + 1).saturating_sub(text.len());
-        let size = input
-            .by_ref()
-            .take(room as u64)
-            .read_until(b'\n', &mut text)
-            .map_err(script_read_error)?;
-        if text.len() > COMMAND_SIZE_MAX {
-            let limit = COMMAND_SIZE_MAX >> 20;
-            return Err(CommandError::Usage(format!(
-                "line {began}: the command is longer than {limit} MiB; close its quote, or use --value-file"
-            )));
-        }
-        if size == 0 {
-            break;
-        }
-
-        // Strip Windows line endings too, including those inside a multi-line command.
-        for ending in [b'\n', b'\r'] {
-            if text[start..].ends_with(&[ending]) {
-                text.pop();
-            }
-        }
-        if cfg!(windows) && str::from_utf8(&text[start..]).is_err() {
-            let why = "a script must be UTF-8 on Windows; give other bytes with --enc hex";
-            return Err(CommandError::Usage(format!("line {number}: {why}")));
-        }
-
-        // Only the new line is examined, so that an unclosed quote does not make the cost quadratic.
-        let unclosed = open_quote(&[open.as_bytes(), &text[start..]].concat());
-        let words = if unclosed.is_none() { split(&text) } else { None };
-        let Some(words) = words else {
-            open = unclosed.or_else(|| open_quote(&text)).unwrap_or_default();
-            // Outside quotes, a backslash joins the next line. Remove it here, because `split`
-            // would turn it into an empty word.
-            if open.is_empty() {
-                text.pop();
-            } else {
-                text.push(b'\n');
-            }
-            continue;
-        };
-
-        open = "";
-        let at = std::mem::replace(&mut began, number + 1);
-        text.clear();
-        has_run |= !words.is_empty();
+    let mut commands = CommandReader::new(input);
+    while let Some(ScriptCommand { line, words }) = commands.next()? {
+        has_run = true;
         let ended = run_line(&mut session, words, out)
-            .map_err(CommandError::during(format!("line {at}")))?;
+            .map_err(CommandError::during(format!("line {line}")))?;
         status = status.combine(ended);
     }
 
-    if !text.is_empty() {
-        return Err(CommandError::Usage(format!(
-            "line {began}: a quote is not closed, or the last line ends with a backslash"
-        )));
-    }
     if !has_run {
         let what = "no command given, as an argument or on standard input; see: beach --help";
         return Err(CommandError::Usage(what.to_owned()));
@@ -376,24 +253,3 @@ impl Hinter for LineHelper {
 }
 impl Highlighter for LineHelper {}
 impl Helper for LineHelper {}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_windows_path_keeps_its_backslashes_and_escapes_still_work() {
-        for (line, expected) in [
-            (r"backup D:\backups\shop", &["backup", r"D:\backups\shop"][..]),
-            (r"put a\ b C:\\temp\new", &["put", "a b", r"C:\temp\new"]),
-            (
-                r#"'\\host\share' "C:\a \"b\" \c" \'d\e"#,
-                &[r"\\host\share", r#"C:\a "b" \c"#, r"'d\e"],
-            ),
-            ("put \\\nk \\#v", &["put", "k", "#v"]),
-        ] {
-            let words = split_posix(&protect_path_separators(line.as_bytes()));
-            assert_eq!(words.expect(line), expected);
-        }
-    }
-}

@@ -12,7 +12,7 @@ use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::server::{Role, User};
-use crate::text::charset;
+use crate::text::{self, charset};
 
 /// Adds a user to the file, replacing one with the same name, or removes it.
 pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResult {
@@ -31,7 +31,8 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
         read => read.map_err(CommandError::file("read", &options.file))?,
     };
     let is_other = |line: &&str| line.split_ascii_whitespace().next() != Some(&options.name);
-    let old = before.lines().find(|line| !is_other(line)).and_then(|line| User::parse(line).ok());
+    let old =
+        text::lines(&before).find(|line| !is_other(line)).and_then(|line| User::parse(line).ok());
     let role = options.role.or(old.as_ref().map(|old| old.role)).unwrap_or(Role::Write);
     let prefixes = match old {
         Some(old) if prefixes.is_empty() => old.prefixes,
@@ -40,8 +41,9 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
     let user = User::new(&options.name, role, prefixes, password.as_bytes());
     let line = user.map_err(CommandError::Usage)?.line() + "\n";
 
-    let others: String = before.lines().filter(is_other).flat_map(|line| [line, "\n"]).collect();
-    if options.remove && before.lines().all(|line| is_other(&line)) {
+    let others: String =
+        text::lines(&before).filter(is_other).flat_map(|line| [line, "\n"]).collect();
+    if options.remove && text::lines(&before).all(|line| is_other(&line)) {
         return out.end(Status::Negative, fields!(user: &options.name));
     }
     write_secret(&options.file, &(others + if options.remove { "" } else { &line }))?;
@@ -58,7 +60,7 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
 pub(super) fn read_password(file: &Path) -> CliResult<String> {
     let bytes = input::read(file, 4096)?;
     let text = charset::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
-    let text = text.split(['\r', '\n']).next().unwrap_or_default().to_owned();
+    let text = text::lines(&text).next().unwrap_or_default().to_owned();
     let why = match &*text {
         "" => "has no password",
         _ if text.contains('\0') => {

@@ -237,7 +237,7 @@ type Users = BTreeMap<String, Arc<User>>;
 
 fn parse(text: &str) -> std::result::Result<Users, String> {
     let mut users = Users::new();
-    for (number, line) in (1..).zip(text.lines()) {
+    for (number, line) in (1..).zip(crate::text::lines(text)) {
         if line.trim().is_empty() || line.starts_with('#') {
             continue;
         }

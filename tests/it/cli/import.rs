@@ -53,6 +53,24 @@ fn the_same_rows_are_loaded_from_every_csv_dialect() {
     assert_eq!(loaded(&["--key", "sku", "--charset", "utf-16be"], bare), rows);
 }
 
+/// A line break in a column's name must not decide how the other lines end.
+#[test]
+fn the_bytes_of_a_quoted_cell_stay_whatever_ends_the_rows() {
+    let breaks = ["\n", "\r", "\r\n", "\r\r\n", "\r\r"];
+    for ending in ["\n", "\r", "\r\n", "\r\r\n"] {
+        for in_name in breaks {
+            let mut input = format!("id,\"unit{in_name}price\",note{ending}");
+            let mut expected = String::new();
+            for (id, in_cell) in breaks.iter().enumerate() {
+                input += &format!("{id},5,\"x{in_cell}y\"{ending}");
+                let escaped = in_cell.replace('\r', r"\x0d").replace('\n', r"\n");
+                expected += &format!("{id}\tx{escaped}y\n");
+            }
+            assert_eq!(loaded(&["--key", "id", "--value", "note"], &input), expected, "{input:?}");
+        }
+    }
+}
+
 #[test]
 fn duplicate_keys_and_a_missing_key_option_are_reported() {
     let (place, rows) = (TestDir::new(), "id\tname\tfee\n1\ta\t5\n2\tb\t5\n2\tc\t5\n1\td\t5\n");
@@ -259,7 +277,7 @@ fn commands_and_options_saved_on_windows_mean_the_same() {
     for bytes in [
         script.as_bytes().to_vec(),
         format!("\u{feff}{script}").into_bytes(),
-        script.replace("\r\n", "\r").into_bytes(),
+        script.replace("\r\n", "\r").replace("walks\r", "walks\n").into_bytes(),
         utf16(&format!("\u{feff}{script}"), u16::to_le_bytes),
     ] {
         TestDir::new().feed(&[], bytes).expect(0).prints(rows);

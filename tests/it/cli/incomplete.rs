@@ -84,10 +84,7 @@ fn text_that_was_appended_in_another_encoding_is_refused() {
     let by_key = ["load", "--key", "id", "-"];
     for (words, input) in [
         (&by_key[..], [b"id,name\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
-        (
-            &by_key,
-            [utf16("\u{feff}id,name\r\n1,Ada\r\n"), b"2,Bob\r\n3,Cy\r\n4,Di\r\n5,Eve\r\n".to_vec()],
-        ),
+        (&by_key, [utf16("\u{feff}id,name\r\n1,Ada\r\n"), b"2,Bob\r\n".to_vec()]),
         (&["load", "-"], [b"key,value\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
         (&["load", "-"], [b"1\tAda\r\n".to_vec(), utf16("2\tBob\r\n")]),
     ] {
