@@ -130,6 +130,8 @@ mod tests {
                     "term": if is_stale { 1 } else { 2 },
                     "leader": if is_stale { node } else { leader },
                     "last": last, "committed": last, "applied": last,
+                    "is_cut_off": false, "leader_changes": 0, "proposals_failed": 0,
+                    "election_timeout_ms": 1000, "log_bytes": 0, "shared_options": [],
                 });
                 Some(serde_json::from_value(status).expect("a status"))
             });
