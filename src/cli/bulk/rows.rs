@@ -205,7 +205,10 @@ impl Row {
             Quotes::Lenient if cell.trim_ascii_start().starts_with(b"\"") => {
                 return Err(QUOTE_AFTER_SPACE);
             }
-            Quotes::Strict | Quotes::Lenient if cell.contains(&b'\r') => return Err(BARE_RETURN),
+            // With a NUL byte, the cause is probably UTF-16, which `check_not_utf16` names.
+            Quotes::Strict | Quotes::Lenient if cell.contains(&b'\r') && !cell.contains(&0) => {
+                return Err(BARE_RETURN);
+            }
             _ => {}
         }
         self.check_room(cell.len())?;

@@ -107,7 +107,7 @@ impl Scanner {
         // values when it is saved on Windows.
         if is_line_end && follows_return {
             if self.is_continued || !self.text.ends_with(b"\r") {
-                return false;
+                return self.text.is_empty() && !self.is_continued;
             }
             if byte == b'\n' {
                 self.text.pop();
