@@ -25,7 +25,6 @@ pub(crate) mod help;
 mod hyphens;
 pub(crate) mod ignored;
 mod manifest_dump;
-mod optional_kind;
 mod selectors;
 #[cfg(all(feature = "server", unix))]
 mod server;
@@ -119,12 +118,11 @@ pub(crate) struct Common {
     /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's storage
     ///
     /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack, text (embedded
-    /// in other bytes), tuple (a typed key of the Rust library) or chromium. If KIND is omitted, it
-    /// is chromium, which decodes the keys and values of local storage, session storage and
-    /// IndexedDB. A value that is not of this KIND is shown as usual. With --json, `get`, `scan` and
-    /// `find` still print the original bytes, and add the fields `decoded` and `decoded_key`.
+    /// in other bytes), tuple (a typed key of the Rust library) or chromium. The last one decodes the keys and
+    /// values of local storage, session storage and IndexedDB. A value that is not of this KIND is
+    /// shown as usual. With --json, `get`, `scan` and `find` still print the original bytes, and add
+    /// the fields `decoded` and `decoded_key`.
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
-    #[arg(num_args = 0..=1, default_missing_value = "chromium")]
     pub decode: Option<Decoder>,
     /// Decode keys, with the same kinds as --decode. --match then also matches the decoded text
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
@@ -250,8 +248,8 @@ impl StoreArgs {
 /// pages are generated from it.
 pub(crate) fn definition<A: CommandFactory>() -> clap::Command {
     let mut command = A::command().version(version()).disable_help_subcommand(true);
-    if let Some(width) = preferred_width().filter(|width| *width > 0) {
-        command = command.term_width(width.into());
+    if let Some(width) = preferred_width() {
+        command = command.term_width(width);
     }
     command
 }
@@ -262,10 +260,6 @@ pub(crate) fn parse<A: Parser>(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> ClapResult<Parsed<A>> {
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
-    spellings::parse_in_any_case(&words, parse_exactly)
-}
-
-fn parse_exactly<A: Parser>(words: Vec<OsString>) -> ClapResult<Parsed<A>> {
     apply_color(&words);
     let matches = parse_matches(definition::<A>, &words)?;
     hyphens::check_option_values(definition::<A>, &words)?;
@@ -293,7 +287,6 @@ fn apply_color(words: &[OsString]) {
 
 /// Matches a command line against a definition, to which it adds the command `help`.
 fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResult<ArgMatches> {
-    let words = &optional_kind::with_default_kind(define, words.to_vec())[..];
     let program = || {
         let program = define();
         // For a dump program, an existing file named `help` takes precedence over the command.
@@ -314,13 +307,8 @@ fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResul
 /// Parses the command line of `beach`, where keys and values may look like options.
 pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResult<Args> {
     let words: Vec<OsString> = words.into_iter().collect();
-    spellings::parse_in_any_case(&words, parse_beach_exactly)
-}
-
-fn parse_beach_exactly(words: Vec<OsString>) -> ClapResult<Args> {
     #[cfg(all(feature = "server", unix))]
     let words = config::with_config_file(words)?;
-    let words = optional_kind::with_default_kind(definition::<Args>, words);
     // The browser build lacks the commands that write, which only the complete definition reflects.
     let short = if cfg!(target_family = "wasm") { None } else { short_commands::parse(&words) };
     let args = match short {

@@ -96,7 +96,7 @@ fn command(kind: DataKind, path: &Path) -> ShellCommand {
         DataKind::Store
             if path.ends_with("Local Storage/leveldb") || path.ends_with("Session Storage") =>
         {
-            ShellCommand::beach(path).words("scan --decode")
+            ShellCommand::beach(path).words("scan --decode chromium")
         }
         DataKind::Store => ShellCommand::beach(path).words("scan"),
         DataKind::Table => ShellCommand::new("beach-sstDump --entries").path(path),

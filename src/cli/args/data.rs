@@ -195,7 +195,7 @@ pub(crate) struct ScanArgs {
     /// List the records of a browser's IndexedDB: database, object store, key and value
     ///
     /// Indexes, bookkeeping and uncommitted changes are left out. --prefix and --match apply to the
-    /// decoded key. On a terminal, --decode selects this view too.
+    /// decoded key. On a terminal, --decode chromium selects this view too.
     #[arg(long, hide_short_help = true, conflicts_with_all = ["from", "to", "ttl"])]
     pub records: bool,
 }

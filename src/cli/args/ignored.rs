@@ -42,7 +42,7 @@ impl Common {
         }
     }
 
-    /// Returns the option through which `option` takes effect on keys. Without a kind, `--decode`
+    /// Returns the option through which `option` takes effect on keys. `--decode chromium`
     /// applies to keys too.
     fn for_keys(&self, option: GlobalOption) -> GlobalOption {
         let decodes_keys = self.decode == Some(Decoder::Value(ValueDecoder::Chromium));

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, FromArgMatches as _, value_parser};
 
@@ -87,35 +87,4 @@ pub(super) fn parse_find_value(words: &[OsString]) -> Option<Args> {
     tried.extend(["--", key].map(OsString::from));
     let matches = definition::<Args>().try_get_matches_from(tried).ok()?;
     Args::from_arg_matches(&matches).ok().filter(|args| matches!(args.verb, Some(Verb::Find(_))))
-}
-
-/// Parses a command line, whatever the letter case of its commands.
-pub(super) fn parse_in_any_case<A>(
-    words: &[OsString],
-    parse: fn(Vec<OsString>) -> ClapResult<A>,
-) -> ClapResult<A> {
-    let parsed = parse(words.to_vec());
-    let Some(name) = unknown_command(&parsed) else { return parsed };
-    let lowercase = name.to_ascii_lowercase();
-    if lowercase == name {
-        return parsed;
-    }
-
-    // The value of an earlier option may be the same word.
-    let is_command = |at: &usize| {
-        words[*at] == name && unknown_command(&parse(words[..=*at].to_vec())).is_some()
-    };
-    let Some(at) = (1..words.len()).find(is_command) else { return parsed };
-    let mut words = words.to_vec();
-    words[at].make_ascii_lowercase();
-
-    let retried = parse_in_any_case(&words, parse);
-    if unknown_command(&retried) == Some(&lowercase) { parsed } else { retried }
-}
-
-fn unknown_command<A>(parsed: &ClapResult<A>) -> Option<&str> {
-    match parsed.as_ref().err()?.get(ContextKind::InvalidSubcommand)? {
-        ContextValue::String(name) => Some(name),
-        _ => None,
-    }
 }

@@ -301,7 +301,7 @@ pub(crate) struct FindArgs {
     pub values: bool,
     /// Find records of a browser's IndexedDB by their decoded keys, and print their values
     ///
-    /// On a terminal, --decode selects this view too.
+    /// On a terminal, --decode chromium selects this view too.
     #[arg(long)]
     pub records: bool,
     #[command(flatten)]

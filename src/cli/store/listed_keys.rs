@@ -1,4 +1,4 @@
-//! Finds the keys of a browser's storage by the text that `scan --decode` lists for them.
+//! Finds the keys of a browser's storage by the text that `scan --decode chromium` lists for them.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -34,7 +34,7 @@ impl ListedKeys {
         let Some(keys) = self.0.get(text) else { return };
         if keys.len() > 1 {
             out.hint(
-                "several keys are listed with that name; `scan --decode --match` shows them all",
+                "several keys are listed with that name; `scan --decode chromium --match` shows them all",
             );
         } else if let Some(key) = keys.first() {
             text.clone_from(key);

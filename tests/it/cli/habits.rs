@@ -118,10 +118,12 @@ fn serve_accepts_bare_ports_and_warns_of_too_little_memory() {
 }
 
 #[test]
-fn commands_ignore_letter_case_but_keys_do_not() {
-    let place = TestDir::new();
-    place.run(["--in", "SET", "SET", "SET", "-5"]).expect(0);
-    place.run(["--in", "SET", "Scan"]).expect(0).prints("SET\t-5\n");
+fn an_unknown_decoder_is_never_taken_for_another_argument() {
+    let place = TestDir::with(&[("order:1", "open")]);
+    for decoder in ["order.proto", "application/json", "proto", "."] {
+        place.run(["scan", "--decode", decoder]).expect(2).stderr_has("chromium");
+    }
+    place.run(["scan", "--decode"]).expect(2).stderr_has("chromium");
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn records_and_rows_have_the_values_that_chromium_stored() {
         text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
     };
 
-    let (records, rows) = (scan("--records"), scan("--decode"));
+    let (records, rows) = (scan("--records"), scan("--decode=chromium"));
     let [control, _, long, random, russian, _, _summary] = &records[..] else {
         panic!("six records")
     };
@@ -153,7 +153,7 @@ fn a_terminal_shows_records_unless_an_option_refers_to_rows() {
         ("find --match ru --values --physical", false),
     ] {
         let mut command = Command::new("beach");
-        command.args(["--db", CHAT, "--decode"]).args(line.split(' '));
+        command.args(["--db", CHAT, "--decode", "chromium"]).args(line.split(' '));
         let (is_success, shown) = terminal::run(command);
         assert!(is_success && shown.contains("Привет"), "{shown}");
         assert_eq!(shown.contains("\"ru\""), has_records, "{shown}");
@@ -185,7 +185,7 @@ fn keys_of_every_type_are_decoded_sorted_and_matched() {
 fn a_version_number_is_not_taken_for_a_header() {
     let store =
         indexeddb(&[2303, 2431, 2559, 2687].map(|it| row(&number(it as f64), &value(it, "ok"))));
-    assert_eq!(columns(&store, "scan --decode --match 2???", 0, &[1]), "ok; ok; ok; ok");
+    assert_eq!(columns(&store, "scan --decode chromium --match 2???", 0, &[1]), "ok; ok; ok; ok");
 }
 
 /// The transaction deletes 1 and 5, overwrites 2 twice, and creates 3.
@@ -207,7 +207,7 @@ fn an_open_transaction_is_undone() {
         columns(&store, "find --records 2", 0, &[6]),
         format!("{pending}; {pending}; returned")
     );
-    let (status, _, warning) = store.beach("scan --decode");
+    let (status, _, warning) = store.beach("scan --decode chromium");
     assert!(status == 6 && warning.contains("1 uncommitted transaction"), "{warning}");
 
     rows.push(row(&undo_key(5), b"invalid"));
@@ -257,7 +257,10 @@ fn each_version_of_a_deleted_record_gets_its_own_blob() {
         columns(&store, "find --records k", 0, &[4, 5]),
         r#"DEL ; PUT "new"; PUT "original""#
     );
-    assert!(columns(&store, "find --decode --values --match k", 0, &[3]).contains("new; original"));
+    assert!(
+        columns(&store, "find --decode chromium --values --match k", 0, &[3])
+            .contains("new; original")
+    );
     store.change("../db.blob/1/00/2", |blob| blob.push(0));
     assert!(columns(&store, "find --records k", 6, &[5]).contains("the expected 14 bytes"));
 }
@@ -273,7 +276,7 @@ fn records_that_cannot_be_decoded_are_counted() {
     let values = columns(&store, "scan --records", 6, &[3]);
     assert!(["intact", "some text", "deep"].iter().all(|it| values.contains(it)), "{values}");
     assert!(store.beach("scan --records").2.contains("could not fully decode 3 records"));
-    for line in ["scan --records", "scan --decode", "find --records rand"] {
+    for line in ["scan --records", "scan --decode chromium", "find --records rand"] {
         let (status, json, _) = chat().beach(&format!("{line} --json"));
         assert!(
             status == 6 && json.contains("1/00/2 is missing") && json.contains(r#""undecoded":1"#)
@@ -288,9 +291,9 @@ fn a_single_file_is_decoded() {
         fs::remove_file(store.path(name)).expect("a file");
     }
     for (tool, line) in [
-        ("beach-walDump", "--ops --decode db/000003.log"),
-        ("beach-walDump", "--ops --json --decode db/000003.log"),
-        ("beach", "wal --decode db/000003.log --ops"),
+        ("beach-walDump", "--ops --decode chromium db/000003.log"),
+        ("beach-walDump", "--ops --json --decode chromium db/000003.log"),
+        ("beach", "wal --decode chromium db/000003.log --ops"),
     ] {
         let (status, listed, warning) = store.tool(tool, line, "");
         assert!(status == 6 && warning.contains("1 record;"), "{line}: {warning}");
@@ -306,8 +309,8 @@ fn session_storage_is_decoded() {
         "leveldb.BytewiseComparator",
         &[row(b"map-12-tab", &text), row(b"next-map-id", b"13")],
     );
-    assert_eq!(columns(&store, "scan --decode", 0, &[1]), "一 Привет; 13");
-    assert_eq!(store.beach("get --decode map-12-tab").1, "一 Привет\n");
+    assert_eq!(columns(&store, "scan --decode chromium", 0, &[1]), "一 Привет; 13");
+    assert_eq!(store.beach("get --decode chromium map-12-tab").1, "一 Привет\n");
     for mistake in ["scan --records", "scan --decode jsno", "get map-12-tab --decode jsno"] {
         assert_eq!(store.beach(mistake).0, 2, "{mistake}");
     }
@@ -330,19 +333,29 @@ fn a_value_of_local_storage_reaches_a_script_unescaped() {
     );
 
     let mut get = Command::new("beach");
-    get.arg("--db").arg(store.path("")).args(["get", "--raw", "--decode", "--", "site state"]);
+    get.arg("--db").arg(store.path("")).args([
+        "get",
+        "--raw",
+        "--decode",
+        "chromium",
+        "--",
+        "site state",
+    ]);
     assert_eq!(get.output().expect("it runs").stdout, state.as_bytes());
 
-    assert_eq!(store.beach("scan --decode -0 --match *state").1, format!("site state\t{state}\0"));
-    assert_eq!(store.beach("scan --decode --values-only --match *draft").1, "П\u{fffd}\n");
+    assert_eq!(
+        store.beach("scan --decode chromium -0 --match *state").1,
+        format!("site state\t{state}\0")
+    );
+    assert_eq!(store.beach("scan --decode chromium --values-only --match *draft").1, "П\u{fffd}\n");
 
-    let metadata = store.beach("scan --decode --values-only META").1;
+    let metadata = store.beach("scan --decode chromium --values-only META").1;
     assert!(
         metadata.starts_with(r#"{"modified":"2026-12-29T"#) && metadata.contains(r#""size":62"#),
         "{metadata}"
     );
 
-    assert!(store.beach("scan site --decode").2.contains("use --match"));
+    assert!(store.beach("scan site --decode chromium").2.contains("use --match"));
 }
 
 #[test]

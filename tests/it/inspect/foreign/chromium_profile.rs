@@ -42,7 +42,8 @@ fn a_new_profile_is_read_as_the_page_stored_it() {
     assert_eq!(values, json!([null, {"text": "удалено"}, null, {"text": "удалено"}]));
 
     // Chromium deletes the session when it exits, but the items remain in the WAL.
-    let session = beach(&profile.join("Session Storage"), "find --match map-* --values --decode");
+    let session =
+        beach(&profile.join("Session Storage"), "find --match map-* --values --decode chromium");
     for (name, value) in stored["session"].as_object().unwrap() {
         let has_item = |line: &str| line.contains(name) && line.contains(value.as_str().unwrap());
         assert!(session.lines().any(has_item), "{name} is missing from {session}");

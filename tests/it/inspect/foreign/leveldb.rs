@@ -355,14 +355,14 @@ fn a_flipped_bit_is_repaired_in_a_copy() {
 #[test]
 fn local_storage_is_decoded() {
     let store = StoreCopy::of("chromium");
-    let listed = store.beach("scan --prefix _ --decode").1;
+    let listed = store.beach("scan --prefix _ --decode chromium").1;
     let is_text = |it: &&str| it.starts_with("http://127.0.0.1:8571 ") && !it.contains(r"\x0");
     assert_eq!(listed.lines().filter(is_text).count(), 81, "{listed}");
     let key = r"_http://127.0.0.1:8571\x00\x01note1";
     let decoded = r#""decoded_key":"http://127.0.0.1:8571 note1","decoded":"Ebbe und Flut 1""#;
     for (command, flag) in [("get", "-q"), ("scan", "--prefix"), ("find", "--values")] {
         let printed =
-            store.beach(&format!("--json --enc escape {command} {flag} {key} --decode")).1;
+            store.beach(&format!("--json --enc escape {command} {flag} {key} --decode chromium")).1;
         assert_valid(command, &printed);
         assert!(printed.contains(decoded) && printed.contains(r"\u0000\u0001note1"), "{printed}");
     }

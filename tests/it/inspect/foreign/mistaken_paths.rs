@@ -64,7 +64,7 @@ fn every_store_in_a_profile_is_listed() {
     symlink(".", store.path("../profile/loop")).expect("a link");
     let expected = "it contains 5 stores
 run one of these commands:
-  beach --db 'profile/Local Storage/leveldb' scan --decode
+  beach --db 'profile/Local Storage/leveldb' scan --decode chromium
   beach --db profile/a/b/c/d/e scan
   beach --db profile/chaindata scan
   beach --db profile/proto scan

@@ -110,10 +110,10 @@ fn unverified_says_that_it_cannot_decode_a_columnar_block() {
 fn a_listed_browser_key_is_found_even_if_it_is_deleted() {
     let store = StoreCopy::of("chromium-deleted");
     for (name, value) in [("notes", "first draft"), ("gone", "deleted text")] {
-        let (_, out, err) =
-            store.beach(&format!(r"find --decode --values --enc escape file://\x20{name}"));
+        let (_, out, err) = store
+            .beach(&format!(r"find --decode chromium --values --enc escape file://\x20{name}"));
         assert!(out.contains(value), "{out}{err}");
     }
-    let (status, _, err) = store.beach(r"exists --decode --enc escape file://\x20notes");
+    let (status, _, err) = store.beach(r"exists --decode chromium --enc escape file://\x20notes");
     assert_eq!((status, &*err), (0, ""));
 }

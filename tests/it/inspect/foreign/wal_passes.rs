@@ -38,7 +38,7 @@ fn many_keys_and_many_column_families_share_one_pass() {
         return;
     }
     let store = store_with_large_wal(100);
-    for line in ["get z00001 z00050 z00099", "get --decode --default none a b c", "dump"] {
+    for line in ["get z00001 z00050 z00099", "get --decode chromium --default none a b c", "dump"] {
         assert_eq!(bytes_read(&store, line) / (100 * BLOCK_SIZE), 1, "{line}");
     }
 }
