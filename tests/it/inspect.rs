@@ -20,6 +20,7 @@ mod find;
 mod foreign;
 #[cfg(unix)]
 mod histories;
+#[cfg(feature = "fuzz")]
 mod hostile;
 #[cfg(unix)]
 mod live;

@@ -301,9 +301,11 @@ impl Index<usize> for Arguments<'_> {
 }
 
 /// The arguments of several requests, or a protocol error.
+#[cfg(any(test, feature = "fuzz"))]
 pub(crate) type ReadRequests = Result<Vec<Vec<Vec<u8>>>, String>;
 
 /// Parses all requests of an input that arrives `step` bytes at a time.
+#[cfg(any(test, feature = "fuzz"))]
 pub(crate) fn read_all(input: &[u8], step: usize, limits: RequestLimits) -> ReadRequests {
     let mut parser = RequestParser::default();
     let mut requests = Vec::new();
