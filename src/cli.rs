@@ -89,6 +89,7 @@ fn run_parsed<A>(
     common: impl Fn(&A) -> &args::Common,
     work: impl FnOnce(&A, &mut Output) -> CliResult,
 ) -> ExitCode {
+    output::terminal::enable_escape_sequences();
     let args = match parsed {
         Ok(args) => args,
         Err(error) => {

@@ -1,4 +1,6 @@
 //! Builds the commands that messages suggest, so that they can be pasted into a shell.
+//!
+//! shlex cannot do the quoting, because it leaves control characters raw and supports no Windows shell.
 #![cfg_attr(not(feature = "cli"), allow(dead_code, reason = "the programs suggest most commands"))]
 
 use std::ffi::OsStr;

@@ -28,34 +28,16 @@ pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
 
 /// Parses a duration: a number of seconds, or numbers with units, like `90s` or `1h30m`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().or_else(|| seconds_with_units(text));
-    seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).ok_or_else(|| {
+    let duration = match text.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        // humantime reads `10M` as ten months, although minutes were probably meant.
+        Err(_) if text.contains('M') => None,
+        Err(_) => humantime::parse_duration(text).ok(),
+    };
+    duration.ok_or_else(|| {
         let text = excerpt(text);
         format!("invalid duration \"{text}\": use the units ms, s, m, h and d, as in 90s or 1h30m")
     })
-}
-
-/// Adds up one or more numbers that each have a unit, as in `1h30m`.
-fn seconds_with_units(text: &str) -> Option<f64> {
-    const UNITS: [(&str, f64); 6] =
-        [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("min", 60.0), ("h", 3600.0), ("d", 86_400.0)];
-    // `e` is not a unit letter, because it is the exponent in a number like 1e3.
-    let is_unit = |c: char| c.is_ascii_alphabetic() && !matches!(c, 'e' | 'E');
-    if text.is_empty() {
-        return None;
-    }
-
-    let mut rest = text;
-    let mut seconds = 0.0;
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(is_unit)?);
-        let unit_size = after.find(|c| !is_unit(c)).unwrap_or(after.len());
-        let (_, factor) = UNITS.iter().find(|(name, _)| *name == &after[..unit_size])?;
-        let number = number.parse::<f64>().ok().filter(|number| *number >= 0.0)?;
-        seconds += number * factor;
-        rest = &after[unit_size..];
-    }
-    Some(seconds)
 }
 
 #[cfg(test)]
@@ -70,8 +52,8 @@ mod tests {
         {
             assert_eq!(ms(text), Ok(expected));
         }
-        assert_eq!(ms("1h30m"), Ok(5_400_000));
-        let invalid = ["", "s", "-1s", "1w", "1e99d", "x", "1h30", "1h-5m", "nan", "inf"];
+        assert_eq!([ms("1h30m"), ms("1.5h"), ms("90min")], [const { Ok(5_400_000) }; 3]);
+        let invalid = ["", "s", "-1s", "10M", "1e99d", "x", "1h30", "1h-5m", "nan", "inf"];
         assert!(invalid.into_iter().all(|text| ms(text).is_err()));
     }
 }

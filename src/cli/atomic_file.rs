@@ -1,4 +1,6 @@
 //! Writes a file outside a store, so that its name never refers to partial content.
+//!
+//! tempfile does the work, and this module adds the fsyncs and the permissions.
 #![allow(clippy::disallowed_methods, reason = "the user's files are not part of a store")]
 
 use std::fs::{self, File, OpenOptions};

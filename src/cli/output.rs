@@ -25,6 +25,8 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::time::Duration;
 
 use anstream::ColorChoice;
+use anstyle::AnsiColor;
+pub(crate) use anstyle::Style;
 use serde::Serialize;
 
 use crate::cli::args::Color;
@@ -37,16 +39,16 @@ use data_format::DataFormat;
 
 pub(super) use messages::print_help;
 
-// The ANSI codes of the styles that `Output::colored_line` and `Output::spans` take.
-pub(crate) const PLAIN: &str = "";
-pub(crate) const BOLD: &str = "1";
-pub(crate) const DIM: &str = "2";
-pub(crate) const RED: &str = "31";
-pub(crate) const GREEN: &str = "32";
-pub(crate) const YELLOW: &str = "33";
-pub(crate) const BLUE: &str = "34";
-pub(crate) const MAGENTA: &str = "35";
-pub(crate) const CYAN: &str = "36";
+// The styles that `Output::colored_line` and `Output::spans` take.
+pub(crate) const PLAIN: Style = Style::new();
+pub(crate) const BOLD: Style = Style::new().bold();
+pub(crate) const DIM: Style = Style::new().dimmed();
+pub(crate) const RED: Style = AnsiColor::Red.on_default();
+pub(crate) const GREEN: Style = AnsiColor::Green.on_default();
+pub(crate) const YELLOW: Style = AnsiColor::Yellow.on_default();
+pub(crate) const BLUE: Style = AnsiColor::Blue.on_default();
+pub(crate) const MAGENTA: Style = AnsiColor::Magenta.on_default();
+pub(crate) const CYAN: Style = AnsiColor::Cyan.on_default();
 
 /// Most lines of text fit into this many bytes.
 const USUAL_LINE_SIZE: usize = 256;
@@ -159,11 +161,11 @@ impl Output {
     }
 
     /// Colors text for standard output, if colors are on.
-    fn painted(&self, color: &str, text: impl fmt::Display) -> String {
-        if !self.stdout_color || color == PLAIN {
+    fn painted(&self, color: Style, text: impl fmt::Display) -> String {
+        if !self.stdout_color {
             return text.to_string();
         }
-        format!("\x1b[{color}m{text}\x1b[0m")
+        format!("{color}{text}{color:#}")
     }
 
     /// Writes bytes unchanged.
@@ -203,23 +205,23 @@ impl Output {
     }
 
     /// Like [`Output::line`], with the start of the line in a color.
-    pub(crate) fn colored_line(&mut self, color: &str, start: &str, rest: &str) -> CliResult<()> {
+    pub(crate) fn colored_line(&mut self, color: Style, start: &str, rest: &str) -> CliResult<()> {
         self.spans(&[(color, start), (PLAIN, rest)])
     }
 
     /// Like [`Output::line`], for a line whose parts each have a color.
-    pub(crate) fn spans(&mut self, spans: &[(&str, &str)]) -> CliResult<()> {
+    pub(crate) fn spans(&mut self, spans: &[(Style, &str)]) -> CliResult<()> {
         if self.options.json {
             return Ok(());
         }
         for (color, text) in spans {
-            self.span(color, &printable(text))?;
+            self.span(*color, &printable(text))?;
         }
         self.bytes(b"\n")
     }
 
     /// Writes a part of a line in a color. The text must be printable.
-    pub(super) fn span(&mut self, color: &str, text: &str) -> CliResult<()> {
+    pub(super) fn span(&mut self, color: Style, text: &str) -> CliResult<()> {
         if self.stdout_color {
             return self.bytes(self.painted(color, text).as_bytes());
         }

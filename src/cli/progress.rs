@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressDrawTarget, ProgressStyle};
 
-use crate::cli::output::terminal::has_unicode;
 use crate::cli::{Output, waiting};
 
 /// How long work runs before its bar appears.
@@ -110,9 +109,7 @@ impl Drop for ProgressBar {
 }
 
 fn style(template: &str) -> ProgressStyle {
-    let style =
-        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
-    if has_unicode() { style } else { style.progress_chars("#-") }
+    ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
 #[cfg(test)]

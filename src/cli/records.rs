@@ -34,7 +34,7 @@ pub(crate) struct RecordView {
 
 impl RecordView {
     /// Opens the view if `--records` requests it, or if it is the default. It is the default of
-    /// `--decode` on a terminal, unless another option refers to the stored rows.
+    /// `--decode chromium` on a terminal, unless another option refers to the stored rows.
     pub(crate) fn open(
         args: &Args,
         kind: StoreKind,
@@ -62,7 +62,7 @@ impl RecordView {
             // The error for a path that is no store at all is more helpful.
             PairSource::open(args, kind, out)?;
             return Err(CommandError::Usage(format!(
-                "--records needs a browser's IndexedDB, but {} is not one; for local storage and session storage, use --decode",
+                "--records needs a browser's IndexedDB, but {} is not one; for local storage and session storage, use --decode chromium",
                 args.store.dir()?.display()
             )));
         }

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use comfy_table::{Cell, CellAlignment, ColumnConstraint, ContentArrangement, Width, presets};
+use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, Width, presets};
 
+use crate::cli::output::BOLD;
 use crate::text::encode::printable;
 
 /// The minimum width of a wrapped column, in characters.
@@ -64,18 +65,8 @@ impl TextTable {
 
         let mut table = comfy_table::Table::new();
         table.load_style(presets::NOTHING);
-        #[cfg(not(target_family = "wasm"))]
-        table.force_no_tty();
         table.set_content_arrangement(ContentArrangement::Disabled);
-        let header = |index: &usize| {
-            let cell = Cell::new(self.header[*index].name.as_str());
-            match color {
-                #[cfg(not(target_family = "wasm"))]
-                true => cell.add_attribute(comfy_table::Attribute::Bold),
-                _ => cell,
-            }
-        };
-        table.set_header(shown.iter().map(header).collect::<Vec<_>>());
+        table.set_header(shown.iter().map(|index| &self.header[*index].name));
         for row in &self.rows {
             table.add_row(shown.iter().filter_map(|index| row.get(*index)));
         }
@@ -102,11 +93,12 @@ impl TextTable {
             }
         }
 
-        #[cfg(not(target_family = "wasm"))]
+        let mut text = table.trim_fmt();
         if color {
-            table.enforce_styling();
+            let (header, rows) = text.split_at(text.find('\n').unwrap_or(text.len()));
+            text = format!("{BOLD}{header}{BOLD:#}{rows}");
         }
-        (table.trim_fmt(), hidden)
+        (text, hidden)
     }
 
     /// Returns the position in `shown` of the optional column that is hidden next.

@@ -16,8 +16,8 @@ use std::path::Path;
 use textwrap::core::display_width;
 
 use crate::cli::args::ViewArgs;
-use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
 use crate::cli::output::{BOLD, PLAIN};
+use crate::cli::output::{Style, terminal::HAS_TERMINAL_VIEW};
 use crate::cli::{CliResult, Output, store, waiting};
 use crate::inspect::live_files;
 use crate::shell_command::BEFORE_COMMAND;
@@ -62,7 +62,6 @@ pub(crate) enum Width {
 pub(crate) struct Rows {
     columns: Vec<(&'static str, Width)>,
     width: usize,
-    ellipsis: String,
 }
 
 impl Rows {
@@ -70,7 +69,7 @@ impl Rows {
     const REST_MIN: usize = 6;
 
     pub(crate) fn new(out: &Output, columns: Vec<(&'static str, Width)>) -> Rows {
-        Rows { columns, width: out.view_width(), ellipsis: ellipsis(out) }
+        Rows { columns, width: out.view_width() }
     }
 
     pub(crate) fn print_headings(&self, out: &mut Output) -> CliResult<()> {
@@ -79,7 +78,7 @@ impl Rows {
     }
 
     /// Prints a row. Each cell has a color, or [`PLAIN`], and a text.
-    pub(crate) fn print(&self, out: &mut Output, cells: &[(&str, &str)]) -> CliResult<()> {
+    pub(crate) fn print(&self, out: &mut Output, cells: &[(Style, &str)]) -> CliResult<()> {
         if out.is_json() {
             return Ok(());
         }
@@ -95,18 +94,15 @@ impl Rows {
                 Width::Number(width) => width.max(text.len()),
                 Width::Rest => self.width.saturating_sub(column_start).max(Rows::REST_MIN),
             };
-            let fitted = if out.is_unabridged() {
-                Cow::Borrowed(&*text)
-            } else {
-                shorten(&text, width, &self.ellipsis)
-            };
+            let fitted =
+                if out.is_unabridged() { Cow::Borrowed(&*text) } else { shorten(&text, width) };
 
             let spare = width.saturating_sub(width_of(&fitted));
             let indent = if matches!(column, Width::Number(_)) { spare } else { 0 };
             for _ in 0..padding + indent {
                 out.bytes(b" ")?;
             }
-            out.span(color, &fitted)?;
+            out.span(*color, &fitted)?;
             padding = spare - indent + GAP.len();
             column_start += width + GAP.len();
         }
@@ -128,7 +124,7 @@ pub(crate) fn wrapping(width: usize) -> textwrap::Options<'static> {
 }
 
 /// Prints a sentence in a color, wrapped at the view's width. Continuation lines are indented.
-pub(crate) fn print_wrapped(out: &mut Output, color: &str, text: &str) -> CliResult<()> {
+pub(crate) fn print_wrapped(out: &mut Output, color: Style, text: &str) -> CliResult<()> {
     let text = printable(text);
     // A suggested command gets a line of its own, because a wrapped command cannot be pasted.
     let (text, command) = match text.split_once(BEFORE_COMMAND) {
@@ -188,29 +184,31 @@ pub(crate) fn keyspace_names(dir: &Path) -> BTreeMap<Keyspace, String> {
 }
 
 /// The mark for omitted text.
-pub(crate) fn ellipsis(out: &Output) -> String {
-    out.ascii_fallback("…").replace('.', "..")
-}
+pub(crate) const ELLIPSIS: &str = "…";
 
-/// Shortens text to at most `width` terminal columns, and marks the omission with `ellipsis`.
-pub(crate) fn shorten<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a, str> {
-    if text.len() <= width {
+/// Shortens text to at most `width` terminal columns, and marks the omission.
+pub(crate) fn shorten(text: &str, width: usize) -> Cow<'_, str> {
+    if start_within(text, width).len() == text.len() {
         return text.into();
     }
+    let kept = start_within(text, width.saturating_sub(display_width(ELLIPSIS)));
+    format!("{kept}{ELLIPSIS}").into()
+}
 
-    let kept_width = width.saturating_sub(display_width(ellipsis));
+/// Returns the longest start of a text that fits into `width` terminal columns.
+fn start_within(text: &str, width: usize) -> &str {
+    if text.len() <= width {
+        return text;
+    }
+
     let mut used = 0;
-    let mut kept_size = 0;
     for (index, character) in text.char_indices() {
         used += display_width(character.encode_utf8(&mut [0; 4]));
         if used > width {
-            return format!("{}{ellipsis}", &text[..kept_size]).into();
-        }
-        if used <= kept_width {
-            kept_size = index + character.len_utf8();
+            return &text[..index];
         }
     }
-    text.into()
+    text
 }
 
 #[cfg(test)]
@@ -219,7 +217,7 @@ mod tests {
 
     fn row(cells: [&str; 3]) -> String {
         let columns = vec![("n", Width::Number(3)), ("key", Width::Text(7)), ("v", Width::Rest)];
-        let rows = Rows { columns, width: 28, ellipsis: "…".to_owned() };
+        let rows = Rows { columns, width: 28 };
         let (reader, writer) = std::io::pipe().unwrap();
         let mut out = Output::into(Box::new(writer), Box::new(std::io::sink()), false, false);
         rows.print(&mut out, &cells.map(|text| (PLAIN, text))).unwrap();

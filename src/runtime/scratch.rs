@@ -1,4 +1,6 @@
 //! The temporary directories and files that a program creates for its own use.
+//!
+//! tempfile does the work, and this module adds the names, the permissions and the errors.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};

@@ -1,4 +1,7 @@
 //! Glob patterns for keys: `*`, `?`, `[a-z]`, `[^a]`, `\*`.
+//!
+//! No glob crate fits, because a pattern must match bytes exactly as Redis does, and give a scan its
+//! literal prefix.
 
 use super::decoded::Decoder;
 use crate::shell_command;

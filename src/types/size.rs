@@ -1,6 +1,8 @@
 //! Sizes in bytes, as people type them.
 
 /// Parses a size with an optional unit: `4096`, `64k`, `64KiB`, `1.5 GiB`.
+///
+/// The crate bytesize would read `4K` as 4,000, whereas the manual means 4,096.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
     let (number, unit) = text.split_at(digits);

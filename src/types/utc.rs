@@ -1,4 +1,6 @@
 //! Formats times in UTC, as ISO 8601.
+//!
+//! The engine does not depend on chrono, and a corrupt time must print without a panic.
 
 /// Formats milliseconds since 1970 like `2023-11-14T22:13:20.000Z`.
 #[must_use]

@@ -7,7 +7,7 @@ use clap::{Arg, Command};
 
 use super::groups::{self, OTHER_PROGRAMS};
 use crate::cli::Status;
-use crate::cli::output::terminal::preferred_width;
+use crate::cli::output::terminal::width_of;
 
 /// The heading of the global options for other engines' stores. Few users need these options, so
 /// only the long help of a command that reads such stores describes them.
@@ -217,8 +217,7 @@ fn hang(label: &str, indent: usize, text: &str, width: usize) -> String {
 
 /// Returns the width at which clap wraps its own parts of the help.
 fn width() -> usize {
-    let width = preferred_width().or_else(|| comfy_table::Table::new().width());
-    width.filter(|width| *width > 0).map_or(100, usize::from)
+    width_of(std::io::stdout()).unwrap_or(100)
 }
 
 /// Returns a command's block of examples, including any notes that follow them.

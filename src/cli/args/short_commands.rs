@@ -1,7 +1,9 @@
 //! Parses the commands that scripts run in loops, with a clap definition of only that command.
 //!
-//! Building the definitions and the help of all commands takes longer than a `put`. Both kinds of
-//! definition derive from the same argument types, and a test compares their results.
+//! Building the definitions and the help of all commands takes longer than a `put`. clap's own
+//! `Command::defer` would make a `get` about a sixth slower, because it still copies every global
+//! option into every command. Both kinds of definition
+//! derive from the same argument types, and a test compares their results.
 
 use std::ffi::OsString;
 

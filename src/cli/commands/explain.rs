@@ -31,7 +31,7 @@ fn unknown(why: String) -> CommandError {
 
 fn page(code: Code, out: &mut Output) -> CliResult {
     let title = format!("{code} · {} ({})", code.title(), code.severity());
-    out.colored_line(BOLD, &out.ascii_fallback(&title), "")?;
+    out.colored_line(BOLD, &title, "")?;
     out.line("")?;
     out.page(code.page())?;
     out.report(fields!("code", ..code, page: code.page()))?;
@@ -69,7 +69,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     // If the get failed, return its error only now, after printing the steps that led to it.
     let value = value?;
     let place = if is_served { " in the server" } else { "" };
-    out.sentence("", &(out.ascii_fallback(&verdict(&trace, value)) + place))?;
+    out.sentence("", &(verdict(&trace, value) + place))?;
     if is_served && !out.is_json() {
         let dir = args.store.dir()?;
         out.hint(format_args!(
@@ -98,7 +98,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
 
 fn print_steps(trace: &Trace, out: &mut Output) -> CliResult<()> {
     // A narrow terminal hides the times first, because the last line gives their total.
-    let header = out.ascii_fallback("step\twhere\toutcome\tblock?\tfrom?\tread\tµs?");
+    let header = "step\twhere\toutcome\tblock?\tfrom?\tread\tµs?";
     let mut table = TextTable::new(&header).hiding_from_right();
     for (number, step) in (1..).zip(&trace.steps) {
         report_step(number, step, out)?;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::cli::args::crash::KillArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, YELLOW};
-use crate::cli::view::{Rows, Width, ellipsis, print_wrapped};
+use crate::cli::view::{ELLIPSIS, Rows, Width, print_wrapped};
 use crate::cli::{CliResult, Output, ProgressBar, plural, size};
 use crate::lab::evidence::{Evidence, Verdict};
 use crate::lab::program::criterion::Criterion;
@@ -101,7 +101,7 @@ impl EvidenceView {
         }
 
         let place = evidence.background_work.or(evidence.killed_at.as_deref());
-        let place = place.map(|text| keep_end_of_name(text, self.killed_width, &ellipsis(out)));
+        let place = place.map(|text| keep_end_of_name(text, self.killed_width));
         let pid = evidence.pid.to_string();
         let numbers = [
             Some(evidence.acknowledged.to_string()),
@@ -141,12 +141,12 @@ impl EvidenceView {
 }
 
 /// Shortens a text such as `at write 000012.wal`. The end of the file's name tells most, so it stays.
-fn keep_end_of_name(place: &str, width: usize, ellipsis: &str) -> String {
+fn keep_end_of_name(place: &str, width: usize) -> String {
     let excess = place.chars().count().saturating_sub(width);
     match place.splitn(3, ' ').collect::<Vec<_>>()[..] {
         [when, call, name] if excess > 0 => {
-            let end: String = name.chars().skip(excess + ellipsis.chars().count()).collect();
-            format!("{when} {call} {ellipsis}{end}")
+            let end: String = name.chars().skip(excess + ELLIPSIS.chars().count()).collect();
+            format!("{when} {call} {ELLIPSIS}{end}")
         }
         _ => place.to_owned(),
     }

@@ -1,6 +1,6 @@
 //! The text of a finding in each view of the dump programs.
 
-use crate::cli::output::{RED, YELLOW};
+use crate::cli::output::{RED, Style, YELLOW};
 use crate::cli::{Output, finding, plural, size};
 use crate::inspect::Finding;
 use crate::inspect::frames::Hole;
@@ -19,7 +19,7 @@ pub(super) fn missing_ops(hole: &Hole) -> String {
 
 /// A finding as a terminal view shows it: corruption in red, or a notice in yellow.
 pub(super) struct FindingText {
-    pub(super) color: &'static str,
+    pub(super) color: Style,
     pub(super) text: String,
 }
 

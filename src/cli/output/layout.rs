@@ -1,7 +1,9 @@
 //! Fits pages and tables to the terminal.
 
-use super::terminal::{has_unicode, preferred_width, stderr_width};
-use super::{BOLD, CYAN, Output};
+use std::io;
+
+use super::terminal::{preferred_width, width_of};
+use super::{BOLD, CYAN, Output, Style};
 use crate::cli::args::ViewArgs;
 use crate::cli::{CliResult, TextTable, fields, size, view};
 use crate::{Level, LevelStats};
@@ -19,13 +21,12 @@ impl Output {
         if !self.is_terminal {
             return None;
         }
-        let width = preferred_width().or_else(|| comfy_table::Table::new().width())?;
-        (width > 0).then_some(usize::from(width))
+        width_of(io::stdout())
     }
 
     /// Makes `--pretty` in a pipe unabridged, unless `COLUMNS` is set.
     pub(crate) fn select_view(&mut self, view: ViewArgs) {
-        let has_width = self.is_terminal || preferred_width().is_some_and(|width| width > 0);
+        let has_width = self.is_terminal || preferred_width().is_some();
         self.is_unabridged = view.pretty && !has_width;
     }
 
@@ -40,25 +41,7 @@ impl Output {
         if self.is_unabridged {
             return UNLIMITED_WIDTH;
         }
-        let piped = || preferred_width().or_else(stderr_width).filter(|width| *width > 0);
-        self.width().or_else(|| piped().map(usize::from)).unwrap_or(80)
-    }
-
-    /// Replaces the symbols and bar characters in `text` with ASCII if the output is a terminal
-    /// whose locale is not UTF-8. Do not use this for keys and values.
-    pub(crate) fn ascii_fallback(&self, text: &str) -> String {
-        if !self.is_terminal || has_unicode() {
-            return text.to_owned();
-        }
-        let ascii = |c| match c {
-            'µ' => 'u',
-            '…' => '.',
-            '·' => '-',
-            '→' => '>',
-            c if c.is_ascii() => c,
-            _ => '#',
-        };
-        text.chars().map(ascii).collect()
+        self.width().or_else(|| width_of(io::stderr())).unwrap_or(80)
     }
 
     /// Writes a page of Markdown: unchanged to a file or pipe, formatted on a terminal.
@@ -66,7 +49,7 @@ impl Output {
         let Some(width) = self.width() else { return self.lines(markdown) };
         // After splitting at the delimiter, the parts with an odd index are inside a pair of
         // delimiters, so color those parts.
-        let styled = |text: String, mark: &str, color: &str| -> String {
+        let styled = |text: String, mark: &str, color: Style| -> String {
             let paint = |(at, part): (usize, &str)| match at % 2 {
                 1 => self.painted(color, part),
                 _ => part.to_owned(),

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::io::{self, Write};
 
-use super::{Output, RED, terminal};
+use super::{DIM, Output, RED, Style, YELLOW, terminal};
 use crate::runtime::streams;
 use crate::text::encode::printable;
 
@@ -17,18 +17,18 @@ impl Output {
     /// Writes a hint to standard error, unless `-q` is given or the reader of the output has left.
     pub(crate) fn hint(&mut self, text: impl fmt::Display) {
         if !self.options.quiet && self.flush_stdout().is_ok() {
-            self.write_message("2", "", text);
+            self.write_message(DIM, "", text);
         }
     }
 
     /// Writes a warning to standard error, even with `-q`.
     pub(crate) fn warn(&mut self, text: impl fmt::Display) {
-        self.write_message("33", "warning: ", text);
+        self.write_message(YELLOW.bold(), "warning: ", text);
     }
 
     /// Writes to standard error why the command failed.
     pub(crate) fn error(&mut self, text: impl fmt::Display) {
-        self.write_message("31", "error: ", text);
+        self.write_message(RED.bold(), "error: ", text);
     }
 
     /// Writes a command below the error that has introduced it. Unlike a message, it is never shortened.
@@ -46,14 +46,14 @@ impl Output {
     }
 
     /// Writes a message with a single call, so that the messages of parallel jobs do not mix within a line.
-    fn write_message(&mut self, style: &str, label: &str, text: impl fmt::Display) {
+    fn write_message(&mut self, style: Style, label: &str, text: impl fmt::Display) {
         let _ = self.flush_stdout();
 
         let text = escaped(&shortened(text.to_string()));
         let message = match (self.stderr_color, label) {
             (false, _) => format!("{label}{text}\n"),
-            (true, "") => format!("\x1b[{style}m{text}\x1b[0m\n"),
-            (true, _) => format!("\x1b[1;{style}m{label}\x1b[0m{text}\n"),
+            (true, "") => format!("{style}{text}{style:#}\n"),
+            (true, _) => format!("{style}{label}{style:#}{text}\n"),
         };
         // Ignore a write error: if standard error is closed, it cannot be reported.
         let _ = self.stderr.write_all(message.as_bytes());
@@ -95,7 +95,8 @@ pub(crate) fn print_help(help: &clap::Error) -> io::Result<()> {
     if terminal::has_color(&io::stderr())
         && let Some(rest) = text.strip_prefix("error:")
     {
-        text = format!("\x1b[1;{RED}merror:\x1b[0m{rest}");
+        let style = RED.bold();
+        text = format!("{style}error:{style:#}{rest}");
     }
     if cfg!(target_family = "wasm") && help.kind() == clap::error::ErrorKind::InvalidSubcommand {
         text += "Commands that write or repair need the installed program.\n";

@@ -8,44 +8,36 @@ use anstream::{AutoStream, ColorChoice};
 /// The browser build has no terminal, and leaves out the terminal views to keep its download small.
 pub(crate) const HAS_TERMINAL_VIEW: bool = cfg!(not(target_family = "wasm"));
 
-/// Whether a standard stream gets colors. On Windows, this also prepares the console for them.
+/// Makes a console on Windows interpret ANSI escape sequences, which a classic console does not do at
+/// first.
+pub(crate) fn enable_escape_sequences() {
+    // The result is also false if a stream is redirected, so it must not turn colors off.
+    anstyle_query::windows::enable_ansi_colors();
+}
+
+/// Whether a standard stream gets colors.
 pub(super) fn has_color(stream: &impl RawStream) -> bool {
     AutoStream::choice(stream) != ColorChoice::Never
-        && (!stream.is_terminal() || enable_escape_sequences())
 }
 
 /// Whether the terminal on standard output can move its cursor.
 pub(crate) fn can_redraw() -> bool {
-    // A console on Windows does not set `TERM`.
-    env::var_os("TERM").map_or(cfg!(windows), |term| term != "dumb") && enable_escape_sequences()
-}
-
-/// Whether the terminal shows Unicode. On Unix, that depends on the locale. A console on Windows
-/// always receives UTF-16.
-pub(crate) fn has_unicode() -> bool {
-    let set = |name| env::var(name).ok().filter(|value| !value.is_empty());
-    let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(set);
-    locale.map_or(cfg!(windows), |it| it.to_ascii_lowercase().replace('-', "").contains("utf8"))
+    anstyle_query::term_supports_color()
 }
 
 /// Returns the width set in `COLUMNS`.
-pub(crate) fn preferred_width() -> Option<u16> {
-    env::var("COLUMNS").ok()?.parse().ok()
+pub(crate) fn preferred_width() -> Option<usize> {
+    let width: u16 = env::var("COLUMNS").ok()?.parse().ok()?;
+    (width > 0).then_some(width.into())
 }
 
-/// Returns the width of the terminal on standard error.
-pub(super) fn stderr_width() -> Option<u16> {
-    cfg_select! {
-        target_family = "wasm" => None,
-        _ => comfy_table::Table::new().use_stderr().width(),
-    }
+/// Returns the width set in `COLUMNS`, or else that of the terminal on a standard stream.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) fn width_of(stream: impl crate::runtime::streams::AsStream) -> Option<usize> {
+    preferred_width().or_else(|| Some(terminal_size::terminal_size_of(stream)?.0.0.into()))
 }
 
-/// Returns whether the terminal interprets ANSI escape sequences, after asking it to do so.
-fn enable_escape_sequences() -> bool {
-    #[cfg(windows)]
-    return crate::runtime::streams::enable_escape_sequences(&std::io::stdout())
-        && crate::runtime::streams::enable_escape_sequences(&std::io::stderr());
-    #[cfg(not(windows))]
-    true
+#[cfg(target_family = "wasm")]
+pub(crate) fn width_of<S>(_stream: S) -> Option<usize> {
+    preferred_width()
 }

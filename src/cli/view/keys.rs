@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use textwrap::core::display_width;
 
-use super::shorten;
+use super::{ELLIPSIS, shorten, start_within};
 
 /// A shared part is left out only if that saves this many columns.
 const SAVING_MIN: usize = 6;
@@ -61,9 +61,8 @@ struct Group {
 }
 
 /// Shortens the keys of a view. A view that streams calls it once for each page.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct KeyShortener {
-    ellipsis: String,
     /// The groups, by the start of their keys.
     groups: BTreeMap<String, Group>,
     /// The key behind each cell that was shown since the last legend.
@@ -72,14 +71,10 @@ pub(crate) struct KeyShortener {
 }
 
 impl KeyShortener {
-    pub(crate) fn new(ellipsis: String) -> KeyShortener {
-        KeyShortener { ellipsis, groups: BTreeMap::new(), shown: HashMap::new(), remembered: 0 }
-    }
-
     /// Shortens keys that are already formatted and printable.
     pub(crate) fn shorten(&mut self, keys: &[&str], room: KeyRoom) -> ShortKeys {
         if self.remembered > REMEMBERED_MAX {
-            *self = KeyShortener::new(std::mem::take(&mut self.ellipsis));
+            *self = KeyShortener::default();
         }
         let mut distinct = keys.to_vec();
         distinct.sort_unstable();
@@ -105,18 +100,18 @@ impl KeyShortener {
             let before = self.groups.remove(head).unwrap_or_default();
             let last = keys[keys.len() - 1].to_owned();
             let fits = |key: &&str| {
-                let text = before.shared.apply(key, head, &self.ellipsis);
+                let text = before.shared.apply(key, head);
                 text.is_some_and(|text| display_width(&text) <= room.limit)
             };
             let shared = if before.shared != SharedParts::default() && keys.iter().all(fits) {
                 before.shared.clone()
             } else if keys.len() == 1 && ![keys[0], ""].contains(&before.last.as_str()) {
-                SharedParts::of(&[keys[0], &before.last], head, room, &self.ellipsis)
+                SharedParts::of(&[keys[0], &before.last], head, room)
             } else {
-                SharedParts::of(&keys, head, room, &self.ellipsis)
+                SharedParts::of(&keys, head, room)
             };
             if shared != before.shared && shared != SharedParts::default() {
-                legend.push(shared.describe(head, &self.ellipsis));
+                legend.push(shared.describe(head));
                 self.shown.clear();
             }
             self.remembered += last.len().saturating_sub(before.last.len());
@@ -129,13 +124,13 @@ impl KeyShortener {
     fn reduced(&self, key: &str, room: KeyRoom) -> String {
         let head = head(key, room);
         let group = self.groups.get(head);
-        let text = group.and_then(|group| group.shared.apply(key, head, &self.ellipsis));
+        let text = group.and_then(|group| group.shared.apply(key, head));
         text.unwrap_or_else(|| key.to_owned())
     }
 
     /// Cuts the reduced text of each sorted key to `limit` columns, so that no two cells are equal.
     fn distinct_cells(&mut self, keys: &[&str], texts: &[String], limit: usize) -> Vec<String> {
-        let cut = |text: &String| without_middle(text, limit, &self.ellipsis);
+        let cut = |text: &String| without_middle(text, limit);
         let mut cells: Vec<String> = texts.iter().map(cut).collect();
 
         // Where cuts made two cells equal, cut again around the place at which the keys differ.
@@ -149,7 +144,7 @@ impl KeyShortener {
                 let others = around.iter().filter(|other| **other != index);
                 let shared = others.map(|other| common_prefix(&texts[index], &texts[*other]).len());
                 let focus = shared.max().unwrap_or(0);
-                cells[index] = around_focus(&texts[index], focus, limit, &self.ellipsis);
+                cells[index] = around_focus(&texts[index], focus, limit);
             }
         }
 
@@ -169,7 +164,7 @@ impl KeyShortener {
         while cell != key && self.shown.get(&claimed).is_some_and(|other| other != key) {
             number += 1;
             let tag = format!("~{number}");
-            claimed = without_middle(cell, limit.saturating_sub(tag.len()), &self.ellipsis) + &tag;
+            claimed = without_middle(cell, limit.saturating_sub(tag.len())) + &tag;
         }
         if self.shown.insert(claimed.clone(), key.to_owned()).is_none() {
             self.remembered += key.len() + claimed.len();
@@ -179,10 +174,10 @@ impl KeyShortener {
 }
 
 impl SharedParts {
-    fn of(keys: &[&str], head: &str, room: KeyRoom, ellipsis: &str) -> SharedParts {
+    fn of(keys: &[&str], head: &str, room: KeyRoom) -> SharedParts {
         let [first, _, ..] = *keys else { return SharedParts::default() };
         let widest = keys.iter().map(|key| display_width(key)).max().unwrap_or(0);
-        let mark = display_width(ellipsis);
+        let mark = display_width(ELLIPSIS);
         let useful = |part: &str, kept: usize| match display_width(part).saturating_sub(kept) {
             saving @ SAVING_MIN.. => (part.to_owned(), saving),
             _ => (String::new(), 0),
@@ -212,19 +207,19 @@ impl SharedParts {
     }
 
     /// Replaces the shared parts of a key, or returns `None` if the key lacks them.
-    fn apply(&self, key: &str, head: &str, ellipsis: &str) -> Option<String> {
+    fn apply(&self, key: &str, head: &str) -> Option<String> {
         let rest = key.strip_prefix(&self.prefix)?.strip_suffix(&self.suffix)?;
-        let (head, start) = if self.prefix.is_empty() { ("", "") } else { (head, ellipsis) };
-        let end = if self.suffix.is_empty() { "" } else { ellipsis };
+        let (head, start) = if self.prefix.is_empty() { ("", "") } else { (head, ELLIPSIS) };
+        let end = if self.suffix.is_empty() { "" } else { ELLIPSIS };
         Some([head, start, rest, end].concat())
     }
 
     /// Describes the parts, as in `tenant/…*… stands for tenant/acme/orders/*/document`.
-    fn describe(&self, head: &str, ellipsis: &str) -> String {
+    fn describe(&self, head: &str) -> String {
         let start = if self.prefix.is_empty() { head } else { &self.prefix };
         let pattern = format!("{start}*{}", self.suffix);
-        let short = self.apply(&pattern, head, ellipsis).unwrap_or_default();
-        format!("{short} stands for {}", without_middle(&pattern, LEGEND_WIDTH_MAX, ellipsis))
+        let short = self.apply(&pattern, head).unwrap_or_default();
+        format!("{short} stands for {}", without_middle(&pattern, LEGEND_WIDTH_MAX))
     }
 }
 
@@ -236,7 +231,7 @@ fn is_separator(character: char) -> bool {
 /// that starts with its keyspace, as in `[users] ada`, may take half of the room.
 fn head(key: &str, room: KeyRoom) -> &str {
     let width = room.limit / if key.starts_with('[') { 2 } else { 3 };
-    let start = &key[..shorten(key, width, "").len()];
+    let start = start_within(key, width);
     start.find(is_separator).map_or(start, |at| &start[..=at])
 }
 
@@ -265,19 +260,19 @@ fn tail(text: &str, width: usize) -> &str {
 }
 
 /// Shortens a text to `width` columns, of which its end gets half.
-fn without_middle(text: &str, width: usize, ellipsis: &str) -> String {
+fn without_middle(text: &str, width: usize) -> String {
     if display_width(text) <= width {
         return text.to_owned();
     }
     let end = tail(text, width / 2);
-    format!("{}{end}", shorten(text, width - display_width(end), ellipsis))
+    format!("{}{end}", shorten(text, width - display_width(end)))
 }
 
 /// Shortens a text to `width` columns, and keeps the bytes just before and after `focus`.
-fn around_focus(text: &str, focus: usize, width: usize, ellipsis: &str) -> String {
+fn around_focus(text: &str, focus: usize, width: usize) -> String {
     let (before, after) = text.split_at(focus);
-    let after = shorten(after, width / 4 + display_width(ellipsis), ellipsis);
-    without_middle(before, width.saturating_sub(display_width(&after)), ellipsis) + &after
+    let after = shorten(after, width / 4 + display_width(ELLIPSIS));
+    without_middle(before, width.saturating_sub(display_width(&after))) + &after
 }
 
 #[cfg(test)]
@@ -289,7 +284,7 @@ mod tests {
     use super::*;
 
     fn shortened(keys: &[&str], width: usize) -> ShortKeys {
-        KeyShortener::new("…".to_owned()).shorten(keys, KeyRoom::of(width))
+        KeyShortener::default().shorten(keys, KeyRoom::of(width))
     }
 
     const ORDERS: [&str; 2] = [
@@ -299,7 +294,7 @@ mod tests {
 
     #[test]
     fn the_shared_parts_are_left_out_and_stated_once() {
-        let mut shortener = KeyShortener::new("…".to_owned());
+        let mut shortener = KeyShortener::default();
         let first = shortener.shorten(&[ORDERS[1], "tide", ORDERS[0]], KeyRoom::of(24));
         assert_eq!(first.cells, ["tenant/…00000018…", "tide", "tenant/…00000017…"]);
         let legend = "tenant/…*… stands for tenant/acme-industries/orders/2026/*/document";
@@ -334,9 +329,8 @@ mod tests {
             keys in prop::collection::vec(key(), 1..40),
             page in 1usize..40,
             width in 8usize..60,
-            ellipsis in prop::sample::select(vec!["…", ".."]),
         ) {
-            let mut shortener = KeyShortener::new(ellipsis.to_owned());
+            let mut shortener = KeyShortener::default();
             let mut shown = HashMap::new();
             for keys in keys.chunks(page) {
                 let keys: Vec<&str> = keys.iter().map(String::as_str).collect();

@@ -6,11 +6,9 @@
 
 use std::borrow::Cow;
 
-use super::{
-    GAP, KeyRoom, KeyShortener, Rows, Width, ellipsis, print_labelled, print_wrapped, width_of,
-};
+use super::{GAP, KeyRoom, KeyShortener, Rows, Width, print_labelled, print_wrapped, width_of};
 use crate::DEFAULT_NAME;
-use crate::cli::output::DIM;
+use crate::cli::output::{DIM, Style};
 use crate::cli::{CliResult, Output};
 use crate::text::encode::printable;
 
@@ -50,7 +48,7 @@ pub(crate) enum Column {
 #[derive(Debug, Default)]
 pub(crate) struct PagedRow {
     /// The color and the text of each cell.
-    pub(crate) cells: Vec<(&'static str, String)>,
+    pub(crate) cells: Vec<(Style, String)>,
     /// A text above the row's optional cell, such as a date. It is printed only when it changes.
     pub(crate) caption: String,
     /// A label, such as "to", and the last key of the row's range. Both replace the value, or follow
@@ -61,7 +59,7 @@ pub(crate) struct PagedRow {
 #[derive(Debug)]
 enum Line {
     /// A sentence and its color.
-    Text(&'static str, String),
+    Text(Style, String),
     /// A sentence about the preceding row.
     Note(String),
     Row(PagedRow),
@@ -95,7 +93,7 @@ impl PagedTable {
             page: Vec::new(),
             page_size: 0,
             width: out.view_width(),
-            keys: KeyShortener::new(ellipsis(out)),
+            keys: KeyShortener::default(),
             key_width: 0,
             headed: None,
             caption: String::new(),
@@ -123,12 +121,7 @@ impl PagedTable {
         Ok(())
     }
 
-    pub(crate) fn text(
-        &mut self,
-        out: &mut Output,
-        color: &'static str,
-        text: String,
-    ) -> CliResult<()> {
+    pub(crate) fn text(&mut self, out: &mut Output, color: Style, text: String) -> CliResult<()> {
         self.page_size += text.len();
         self.push(out, Line::Text(color, text))
     }

@@ -1,8 +1,8 @@
 //! The list of SSTables in every terminal view.
 
-use super::{GAP, KeyRoom, KeyShortener, Rows, Width, ellipsis, print_wrapped, width_of};
+use super::{GAP, KeyRoom, KeyShortener, Rows, Width, print_wrapped, width_of};
 use crate::SeqNo;
-use crate::cli::output::{DIM, PLAIN, RED};
+use crate::cli::output::{DIM, PLAIN, RED, Style};
 use crate::cli::{CliResult, Output, size};
 use crate::text::encode::printable;
 
@@ -34,7 +34,7 @@ pub(crate) struct SstableRow {
     pub(crate) keys: [String; 2],
     pub(crate) is_corrupt: bool,
     /// The sentences below the row, each with its color.
-    pub(crate) notes: Vec<(&'static str, String)>,
+    pub(crate) notes: Vec<(Style, String)>,
 }
 
 impl SstableRow {
@@ -71,7 +71,7 @@ pub(crate) fn print_sstables(out: &mut Output, tables: &[SstableRow]) -> CliResu
     let keys: Vec<_> = tables.iter().flat_map(|it| &it.keys).map(|key| printable(key)).collect();
     let keys: Vec<&str> = keys.iter().map(|key| &**key).collect();
     let (is_inline, key_width) = place_keys(&keys, room, out.view_width());
-    let short = KeyShortener::new(ellipsis(out)).shorten(&keys, KeyRoom::of(key_width));
+    let short = KeyShortener::default().shorten(&keys, KeyRoom::of(key_width));
     for line in &short.legend {
         print_wrapped(out, DIM, line)?;
     }
@@ -94,7 +94,7 @@ pub(crate) fn print_sstables(out: &mut Output, tables: &[SstableRow]) -> CliResu
             out.spans(&[(color, &format!("{INDENT}{}", keys.join(BETWEEN)))])?;
         }
         for (color, text) in &table.notes {
-            print_wrapped(out, color, text)?;
+            print_wrapped(out, *color, text)?;
         }
     }
     Ok(short.is_lossy)

@@ -11,9 +11,7 @@ use std::{fs, ptr, thread};
 
 use windows_sys::Win32::Foundation::WAIT_TIMEOUT;
 use windows_sys::Win32::Storage::FileSystem::{FILE_TYPE_CHAR, FILE_TYPE_PIPE, GetFileType};
-use windows_sys::Win32::System::Console::{
-    ENABLE_VIRTUAL_TERMINAL_PROCESSING, GetConsoleMode, SetConsoleMode,
-};
+use windows_sys::Win32::System::Console::GetConsoleMode;
 use windows_sys::Win32::System::Pipes::{
     CreatePipe, PIPE_NOWAIT, PeekNamedPipe, SetNamedPipeHandleState,
 };
@@ -63,19 +61,6 @@ pub fn is_ready_within(input: &impl AsStream, timeout: Duration) -> bool {
 #[must_use]
 pub fn is_deserted(_output: &impl AsStream) -> bool {
     false
-}
-
-/// Makes a console interpret ANSI escape sequences, which a classic console does not do at first.
-/// Returns false if the stream is a console that cannot interpret them.
-#[cfg(feature = "cli")]
-pub(crate) fn enable_escape_sequences(output: &impl AsStream) -> bool {
-    let handle = output.as_handle().as_raw_handle();
-    let mut mode = 0;
-    // SAFETY: the handle is open, and the calls write only to `mode`.
-    unsafe {
-        GetConsoleMode(handle, &raw mut mode) == 0
-            || SetConsoleMode(handle, mode | ENABLE_VIRTUAL_TERMINAL_PROCESSING) != 0
-    }
 }
 
 /// Opens standard input without its buffer.

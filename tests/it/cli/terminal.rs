@@ -148,17 +148,14 @@ fn a_narrow_terminal_hides_the_times_of_a_get_first() {
 
 /// Keys are printed as they are, in any locale.
 #[test]
-fn output_falls_back_to_ascii_without_a_utf8_locale() {
+fn the_locale_does_not_change_the_output() {
     if !is_available() {
         return;
     }
     let (_place, db) = store();
     let lsm = |locale: &str| shown(&["--db", &db, "lsm"], &[("LC_ALL", locale)]);
-    assert!(lsm("").contains('█') && !lsm("C").contains('█') && lsm("C").contains("##"));
-    assert!(lsm("C").contains("µ"), "the key of the table");
-    let why = shown(&["--db", &db, "explain", "get", "apple"], &[("LC_ALL", "POSIX")]);
-    assert!(why.contains(" us") && !why.contains('µ'), "{why}");
-    assert!(shown(&["explain", "BT005"], &[("LC_ALL", "C")]).is_ascii());
+    assert!(lsm("C").contains('█'));
+    assert_eq!(lsm("C"), lsm("C.UTF-8"));
 }
 
 /// This matches the behavior of `tail -f FILE | head -n 1`.

@@ -252,8 +252,7 @@ fn print_level_rows(
     let largest = levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
     let mut table = TextTable::new(&format!("{header}\t{}", if has_keys { "\tkeys" } else { "" }));
     for (index, row) in rows.iter().enumerate() {
-        let bar =
-            levels.get(index).map(|it| out.ascii_fallback(&bar(it.sums.bytes, largest, width)));
+        let bar = levels.get(index).map(|it| bar(it.sums.bytes, largest, width));
         let keys = ranges.get(index).map_or("", String::as_str);
         table.row(format_args!("{row}\t{}\t{keys}", bar.unwrap_or_default()));
     }

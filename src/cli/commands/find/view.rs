@@ -3,7 +3,7 @@
 use super::{PrintContext, details, written};
 use crate::Keyspace;
 use crate::cli::args::FindArgs;
-use crate::cli::output::{DIM, GREEN, PLAIN, RED};
+use crate::cli::output::{DIM, GREEN, PLAIN, RED, Style};
 use crate::cli::view::{Column, PagedRow, PagedTable, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
 use crate::inspect::Period;
@@ -131,7 +131,7 @@ impl FindView {
 }
 
 /// Returns the color and the word for what a read does with a version.
-fn status(state: VersionFate) -> (&'static str, &'static str) {
+fn status(state: VersionFate) -> (Style, &'static str) {
     match state {
         VersionFate::Returned => (GREEN, "returned"),
         VersionFate::Deletes => (PLAIN, "deletes"),

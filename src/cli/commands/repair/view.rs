@@ -10,7 +10,7 @@ use super::{
     losses_text, next_repair, step_line,
 };
 use crate::cli::args::RepairArgs;
-use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
+use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style, YELLOW};
 use crate::cli::view::{print_labelled, print_wrapped};
 use crate::cli::{CliResult, Output, finding, plural, size};
 use crate::inspect::repair::{Filled, Loss, RepairAction, RepairPlan, Repaired};
@@ -195,7 +195,7 @@ fn print_plan(out: &mut Output, plan: &RepairPlan, recovered: &[Loss]) -> CliRes
 }
 
 /// Prints the first lines of a section, each in its color. Returns whether it showed all of them.
-fn print_section(out: &mut Output, heading: &str, lines: Vec<(&str, String)>) -> CliResult<bool> {
+fn print_section(out: &mut Output, heading: &str, lines: Vec<(Style, String)>) -> CliResult<bool> {
     if !lines.is_empty() {
         print_heading(out, heading)?;
     }

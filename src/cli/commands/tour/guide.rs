@@ -118,8 +118,7 @@ impl Guide<'_> {
     }
 
     fn print_wrapped(&mut self, text: &str) -> CliResult<()> {
-        let text = self.out.ascii_fallback(text);
-        for line in textwrap::wrap(&text, wrapping(self.text_width())) {
+        for line in textwrap::wrap(text, wrapping(self.text_width())) {
             self.out.line(format!("{INDENT}{line}").trim_end())?;
         }
         Ok(())

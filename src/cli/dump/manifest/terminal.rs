@@ -10,7 +10,7 @@ use super::view::{ForeignEditReport, ForeignVersion, ManifestView};
 use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::foreign_log::engines;
 use crate::cli::dump::view::FrameView;
-use crate::cli::output::{BOLD, DIM, PLAIN, RED};
+use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style};
 use crate::cli::view::{Rows, Width, keyspace_names, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, Status, plural, size};
 use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
@@ -263,7 +263,7 @@ impl TerminalView {
         self.is_summarized |= !is_added_whole || !is_removed_whole;
         self.is_shortened |= !fits(&added, room) || !fits(&removed, room);
 
-        let cells: [(&str, &str); 5] = [
+        let cells: [(Style, &str); 5] = [
             (PLAIN, &number),
             (DIM, engine_cells[0].text),
             (PLAIN, engine_cells[1].text),

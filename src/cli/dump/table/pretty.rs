@@ -9,9 +9,9 @@ use super::size_bar;
 use super::summary::TableSummary;
 use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::selection::Selection;
-use crate::cli::output::{BOLD, DIM, PLAIN, RED};
+use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style};
 use crate::cli::view::{
-    KeyRoom, KeyShortener, SstableRow, ellipsis, keyspace_names, print_labelled, print_sstables,
+    KeyRoom, KeyShortener, SstableRow, keyspace_names, print_labelled, print_sstables,
     print_wrapped, store_of,
 };
 use crate::cli::{CliResult, Dump, Output, finding, plural, size};
@@ -188,8 +188,7 @@ impl View {
         if let Some([first, last]) = &summary.keys {
             let width = out.view_width().saturating_sub(LABEL_WIDTH + GAP_WIDTH);
             let keys = [first, last].map(|key| printable(key));
-            let keys =
-                KeyShortener::new(ellipsis(out)).shorten(&[&keys[0], &keys[1]], KeyRoom::of(width));
+            let keys = KeyShortener::default().shorten(&[&keys[0], &keys[1]], KeyRoom::of(width));
             for line in &keys.legend {
                 print_wrapped(out, DIM, line)?;
             }
@@ -219,11 +218,7 @@ impl View {
     }
 
     /// Returns the color and the text of each line about an SSTable's findings.
-    fn finding_lines(
-        &mut self,
-        out: &Output,
-        summary: &TableSummary,
-    ) -> Vec<(&'static str, String)> {
+    fn finding_lines(&mut self, out: &Output, summary: &TableSummary) -> Vec<(Style, String)> {
         let mut lines = Vec::new();
         for found in &summary.findings {
             let FindingText { color, text } = FindingText::in_table(out, found);

@@ -1,16 +1,16 @@
 //! Draws the bar that shows how an SSTable's bytes are divided among its parts.
 
 use super::summary::TableSummary;
-use crate::cli::output::{BLUE, CYAN, DIM, MAGENTA, PLAIN};
+use crate::cli::output::{BLUE, CYAN, DIM, MAGENTA, PLAIN, Style};
 use crate::cli::{CliResult, Output, size};
 
-/// The name, color, symbol and ASCII symbol of each part. The symbols differ, so that the bar can
+/// The name, color and symbol of each part. The symbols differ, so that the bar can
 /// be read without color.
-const PARTS: [(&str, &str, &str, &str); 4] = [
-    ("data blocks", BLUE, "█", "#"),
-    ("index", CYAN, "▓", "="),
-    ("Bloom filter", MAGENTA, "▒", "+"),
-    ("other", DIM, "░", "."),
+const PARTS: [(&str, Style, &str); 4] = [
+    ("data blocks", BLUE, "█"),
+    ("index", CYAN, "▓"),
+    ("Bloom filter", MAGENTA, "▒"),
+    ("other", DIM, "░"),
 ];
 
 /// The maximum width of the bar, in terminal columns.
@@ -27,18 +27,14 @@ pub(super) fn print(out: &mut Output, summary: &TableSummary) -> CliResult<()> {
             part
         });
 
-    let has_unicode = out.ascii_fallback("█") == "█";
-    let parts = PARTS.map(|(name, color, symbol, ascii)| {
-        (name, color, if has_unicode { symbol } else { ascii })
-    });
     let widths = widths(sizes, out.view_width().min(WIDTH_MAX));
     let runs: Vec<String> =
-        parts.iter().zip(widths).map(|((_, _, symbol), width)| symbol.repeat(width)).collect();
+        PARTS.iter().zip(widths).map(|((_, _, symbol), width)| symbol.repeat(width)).collect();
     let bar: Vec<_> =
-        parts.iter().zip(&runs).map(|((_, color, _), run)| (*color, run.as_str())).collect();
+        PARTS.iter().zip(&runs).map(|((_, color, _), run)| (*color, run.as_str())).collect();
     out.spans(&bar)?;
 
-    for ((name, color, symbol), part) in parts.into_iter().zip(sizes) {
+    for ((name, color, symbol), part) in PARTS.into_iter().zip(sizes) {
         if part == 0 {
             continue;
         }

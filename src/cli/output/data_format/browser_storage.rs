@@ -28,7 +28,7 @@ pub(super) struct RowDecoding {
 }
 
 impl DataFormat {
-    /// Whether `--decode` has its default kind.
+    /// Whether `--decode chromium` was given.
     pub(crate) fn decodes_browser_storage(&self) -> bool {
         self.options.decode == Some(Decoder::Value(ValueDecoder::Chromium))
     }

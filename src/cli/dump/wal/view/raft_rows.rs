@@ -2,7 +2,7 @@
 
 use super::rows::{split_date, time_column};
 use crate::cli::Output;
-use crate::cli::output::{DIM, PLAIN, YELLOW};
+use crate::cli::output::{DIM, PLAIN, Style, YELLOW};
 use crate::cli::raft_log::{describe_members, describe_ops};
 use crate::cli::view::{Column, PagedRow, PagedTable};
 use crate::cluster::record::{EntryContent, RaftEntry, RaftRecord, index_of};
@@ -24,7 +24,7 @@ struct Event {
     index: Option<u64>,
     term: Option<u64>,
     name: &'static str,
-    color: &'static str,
+    color: Style,
     /// Each part gets a row.
     details: Vec<String>,
 }

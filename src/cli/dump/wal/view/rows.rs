@@ -44,12 +44,6 @@ pub(super) fn split_date(written_ms: Option<u64>, is_unabridged: bool) -> (Strin
     }
 }
 
-/// Returns the brackets for the only, first, middle and last row of a batch.
-pub(super) fn brackets(out: &Output) -> [&'static str; 4] {
-    let has_unicode = out.ascii_fallback("│") == "│";
-    if has_unicode { ["─", "┌", "│", "└"] } else { ["-", "/", "|", "\\"] }
-}
-
 /// An operation, an ingest, or a transaction marker of another engine.
 #[derive(Debug, Default)]
 pub(super) struct Row {
@@ -154,12 +148,12 @@ impl Row {
         }
     }
 
-    pub(super) fn into_cells(self, brackets: [&str; 4], is_unabridged: bool) -> PagedRow {
+    pub(super) fn into_cells(self, is_unabridged: bool) -> PagedRow {
         let bracket = match self.batch_edges {
-            (true, true) => brackets[0],
-            (true, false) => brackets[1],
-            (false, false) => brackets[2],
-            (false, true) => brackets[3],
+            (true, true) => "─",
+            (true, false) => "┌",
+            (false, false) => "│",
+            (false, true) => "└",
         };
         let (date, time) = split_date(self.written_ms, is_unabridged);
         let keyspace = if self.is_secondary { "" } else { DEFAULT_NAME };

@@ -32,7 +32,6 @@ pub(super) struct TerminalView {
     table: PagedTable,
     /// Whether `table` has the columns for a Raft log.
     has_raft_columns: bool,
-    brackets: [&'static str; 4],
     is_following: bool,
     is_filtered: bool,
     /// The title of the current file, until it is printed.
@@ -260,7 +259,6 @@ impl TerminalView {
         TerminalView {
             table: rows::table(out),
             has_raft_columns: false,
-            brackets: rows::brackets(out),
             is_following,
             is_filtered,
             title: None,
@@ -298,7 +296,7 @@ impl TerminalView {
         if self.is_record_skipped && matches!(row.state, "" | rows::PREPARED) {
             row.state = "skipped";
         }
-        self.table.row(out, row.into_cells(self.brackets, out.is_unabridged()))
+        self.table.row(out, row.into_cells(out.is_unabridged()))
     }
 
     /// Switches between the ordinary columns and those for a Raft log.
