@@ -94,9 +94,6 @@ pub(crate) struct Args {
     /// The dump program that `wal`, `sst` or `manifest` runs.
     #[arg(skip)]
     pub dump_program: Option<Parsed<DumpProgram>>,
-    /// A warning about a surprising interpretation of the command line.
-    #[arg(skip)]
-    pub warning: Option<String>,
     /// The global options that have no effect on the command.
     #[arg(skip)]
     pub ignored: Vec<ignored::IgnoredOption>,
@@ -334,13 +331,16 @@ fn parse_any_command(words: &[OsString]) -> ClapResult<Args> {
         }
         Err(error) => error,
     };
-    hyphens::parse_put_value(words).unwrap_or_else(|| match error.kind() {
+    if let Some(error) = hyphens::missing_put_value(words) {
+        return Err(error);
+    }
+    match error.kind() {
         ErrorKind::TooManyValues => spellings::parse_find_value(words).ok_or(error),
         ErrorKind::DisplayHelp | ErrorKind::InvalidSubcommand => {
             Err(dump_programs::forwarded_help(words).unwrap_or(error))
         }
         _ => Err(error),
-    })
+    }
 }
 
 /// The version of the program and the format versions it supports.
@@ -418,23 +418,24 @@ mod tests {
         assert_eq!(args.common.decode("KEY", &put.key).unwrap(), [0xff, b'\\', 0x80]);
     }
 
-    /// A value that equals the name of a global option is still a value, wherever the other options
-    /// are placed.
+    /// The name of a global option is a value only after `--` or `=`, wherever the other options are
+    /// placed.
     #[test]
-    fn values_that_look_like_known_options_are_values() {
+    fn a_known_option_is_a_value_only_after_two_hyphens_or_an_equals_sign() {
         for value in ["-q", "-h", "--help", "--json", "--db"] {
             for line in [
                 &["put", "k", value][..],
                 &["--db", "d", "put", "k", value],
                 &["put", "k", value, "--db", "d"],
                 &["put", "-q", "k", value],
+                &["scan", "--from", value],
             ] {
-                let args = parsed(line);
-                let Some(Verb::Put(put)) = args.verb else { panic!("not put") };
-                assert_eq!((put.key, put.value), ("k".into(), Some(value.into())), "{line:?}");
-                assert!(args.warning.is_some());
+                assert_eq!(error_code(line), 2, "{line:?}");
             }
-            let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
+            let Some(Verb::Put(put)) = parsed(&["put", "--", "k", value]).verb else { panic!() };
+            assert_eq!(put.value.unwrap(), value);
+            let from = format!("--from={value}");
+            let Some(Verb::Scan(scan)) = parsed(&["scan", &from]).verb else { panic!() };
             assert_eq!(scan.keys.range.from.unwrap(), value);
         }
 
@@ -442,7 +443,6 @@ mod tests {
         assert_eq!(error_code(&["put", "k", "v", "--help"]), 0);
         assert_eq!(error_code(&["put", "-q", "k"]), 2);
         assert_eq!(error_code(&["put", "k", "--db", "d"]), 2);
-        assert!(parsed(&["put", "k", "v", "-q"]).warning.is_none());
     }
 
     /// Checks the exit statuses that a script gets. The parser reads variables such as `BEACH_DB`,

@@ -45,9 +45,6 @@ use crate::cli::{Args, CliResult, CommandError, Output, dump, store};
 
 /// Runs one command.
 pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
-    if let Some(warning) = &args.warning {
-        out.warn(warning);
-    }
     let Some(verb) = &args.verb else {
         #[cfg(not(target_family = "wasm"))]
         return prompt::prompt(args, out);

@@ -1,6 +1,6 @@
 //! Builds key ranges from command-line options.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::ops::Bound;
 
 use crate::cli::args::{KeyFilterArgs, RangeArgs};
@@ -23,10 +23,10 @@ impl KeyFilter {
     pub(crate) fn new(
         common: &Common,
         options: &KeyFilterArgs,
-        out: &mut Output,
+        out: &Output,
     ) -> CliResult<KeyFilter> {
         let mut range = of(common, &options.range, options.prefix.as_ref())?;
-        let pattern = pattern(common, options.pattern.as_ref(), out)?;
+        let pattern = pattern(common, options.pattern.as_ref())?;
         let decoder = out.data.key_decoder();
         // A pattern may match the decoded form of a key, which says nothing about the key's bytes.
         if let Some(pattern) = &pattern
@@ -68,22 +68,18 @@ pub(crate) fn of_pattern(pattern: &[u8]) -> KeyRange {
     if head.is_empty() { KeyRange::default() } else { KeyRange::prefix(&head) }
 }
 
-/// Decodes the argument of `--match`, and warns if the pattern is ambiguous.
-pub(crate) fn pattern(
-    common: &Common,
-    argument: Option<&OsString>,
-    out: &mut Output,
-) -> CliResult<Option<Vec<u8>>> {
-    let Some(argument) = argument else { return Ok(None) };
-    let pattern = common.decode("--match", argument)?;
-    warn_if_ambiguous(&pattern, out);
-    Ok(Some(pattern))
+/// Decodes the argument of `--match`, if there is one.
+pub(crate) fn pattern(common: &Common, argument: Option<&OsString>) -> CliResult<Option<Vec<u8>>> {
+    argument.map(|argument| decode_pattern(common, "--match", argument)).transpose()
 }
 
-/// Warns if a pattern has a set that a shell would read differently.
-pub(crate) fn warn_if_ambiguous(pattern: &[u8], out: &mut Output) {
-    if let Some(why) = glob::ambiguity(pattern) {
-        out.warn(why);
+/// Decodes a pattern. Fails if it has a set that a shell would read differently, because it would then
+/// select other keys than its author expects.
+pub(crate) fn decode_pattern(common: &Common, name: &str, argument: &OsStr) -> CliResult<Vec<u8>> {
+    let pattern = common.decode(name, argument)?;
+    match glob::ambiguity(&pattern) {
+        Some(why) => Err(CommandError::Usage(why)),
+        None => Ok(pattern),
     }
 }
 

@@ -248,9 +248,9 @@ pub(crate) fn warn_of_leftovers(store: &Path, out: &mut Output) {
 
 /// Says how to discard or finish the undo in a complete file.
 pub(crate) fn advice(store: &Path, file: &Path) -> String {
-    let apply = ShellCommand::beach(store).words("apply --batch 0").path(file);
+    let apply = ShellCommand::beach(store).words("apply").path(file);
     format!(
-        "{} has the values of an interrupted undo; remove the file to discard them; to restore them, which overwrites any later writes to their keys, remove it only after you run: {apply}",
+        "{} has the values of an interrupted undo; remove the file to discard them; to restore them, which may overwrite later writes to their keys, remove it only after you run: {apply}",
         file.display()
     )
 }

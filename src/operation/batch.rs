@@ -63,6 +63,9 @@ impl PendingBatch {
     pub(crate) fn push(&mut self, line: u64, operation: Operation) -> Result<(), String> {
         match operation {
             Operation::Put(record, ttl) => self.push_value(line, execute::PUT, record, ttl),
+            Operation::PutIfAbsent(record, ttl) => {
+                self.push_value(line, execute::PUT_IF_ABSENT, record, ttl)
+            }
             Operation::Append(record, ttl) => self.push_value(line, execute::APPEND, record, ttl),
             Operation::Increment { keyspace, key, by, ttl, expires_ms } => {
                 let value = by.to_string().into_bytes();

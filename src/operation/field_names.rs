@@ -11,6 +11,7 @@ use crate::text::json::RawFields;
 /// The fields that each operation takes besides `op` and `keyspace`.
 const FIELDS: &[(&str, &[&str])] = &[
     ("put", &["key", "value", "ttl", "expires_ms", "tag"]),
+    ("put_if_absent", &["key", "value", "ttl", "expires_ms", "tag"]),
     ("append", &["prefix", "value", "ttl", "expires_ms", "tag"]),
     ("incr", &["key", "by", "ttl", "expires_ms"]),
     ("expect", &["key", "value", "absent"]),

@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde_json::value::RawValue;
 
 use super::{AppendCounter, Commit, Operation, Record, check_sizes, field_names};
+use crate::Attributes;
 use crate::inspect::versions::KeyRange;
 use crate::text::encode::decode_base64;
 use crate::text::json::{self, RawFields};
 use crate::text::{excerpt, parse_duration};
-use crate::{Attributes, ChangePosition};
 
 /// Parses a line of `apply`'s input, or returns what is wrong with it; the caller adds the line number.
 pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
@@ -38,6 +38,7 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
     field_names::check(&name, fields)?;
     match &*name {
         "put" => Ok(Operation::Put(stored_under("key")?, ttl(fields)?)),
+        "put_if_absent" => Ok(Operation::PutIfAbsent(stored_under("key")?, ttl(fields)?)),
         "append" => Ok(Operation::Append(stored_under("prefix")?, ttl(fields)?)),
         "incr" => {
             let by = match fields.get("by") {
@@ -72,7 +73,7 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
         }
         "commit" => commit(fields).map(Operation::Commit),
         other => {
-            let known = "put, del, del_range, append, incr, expect, commit";
+            let known = "put, put_if_absent, del, del_range, append, incr, expect, commit";
             Err(format!("unknown operation \"{}\"; valid operations are {known}", excerpt(other)))
         }
     }
@@ -95,8 +96,6 @@ fn record_under(fields: &RawFields<'_>, key: &str) -> Result<Record, String> {
 }
 
 fn commit(fields: &RawFields<'_>) -> Result<Commit, String> {
-    let position = fields.text("position").ok().flatten();
-    let has_position = position.is_some_and(|it| it.parse::<ChangePosition>().is_ok());
     let is_partial = fields.is_true("partial");
 
     let counter = |fields: &RawFields<'_>| {
@@ -110,7 +109,7 @@ fn commit(fields: &RawFields<'_>) -> Result<Commit, String> {
         .map_err(|_| "expected a list of objects".to_owned())
         .and_then(|list| list.iter().map(counter).collect())
         .map_err(|why| format!("\"append_counters\": {why}"))?;
-    Ok(Commit { is_from_feed: has_position || is_partial, is_partial, append_counters })
+    Ok(Commit { is_partial, append_counters })
 }
 
 /// A double represents every integer up to this value exactly.

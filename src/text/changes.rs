@@ -13,6 +13,8 @@ pub(crate) const SERVER_KEYSPACE: &str = "beach server";
 
 /// Turns each change into JSON lines: one for each operation, and then a `commit` line with the
 /// change feed position.
+///
+/// The feed begins with an empty `commit`. `apply` then discards the first batch too if it is cut short.
 #[derive(Debug)]
 pub(crate) struct ChangeLines {
     pub(crate) changes: Changes,
@@ -20,6 +22,10 @@ pub(crate) struct ChangeLines {
     pub(crate) kind: Option<&'static str>,
     /// The change feed position in the last `commit` line that was emitted.
     pub(crate) last_emitted: Option<ChangePosition>,
+    /// The position at which the feed starts, or `None` before an initial copy.
+    start: Option<ChangePosition>,
+    /// Whether any `commit` has been emitted.
+    has_begun: bool,
     /// Whether the last `commit` was marked as partial.
     is_partial: bool,
     names: BTreeMap<Keyspace, String>,
@@ -33,10 +39,14 @@ impl ChangeLines {
     /// Starts the feed after `since`, which is a position or `now`. With `None`, the feed starts
     /// with a full copy, for a consumer that has no data yet.
     pub(crate) fn since(db: &Db, since: Option<&str>) -> Result<ChangeLines> {
-        let changes = match since {
+        let start = match since {
+            None => None,
+            Some("now") => Some(db.position()?),
+            Some(position) => Some(position.parse()?),
+        };
+        let changes = match start {
             None => db.changes()?,
-            Some("now") => db.changes_since(db.position()?)?,
-            Some(position) => db.changes_since(position.parse()?)?,
+            Some(position) => db.changes_since(position)?,
         };
 
         // Choose the start position before reading the keyspace names, so that no name is missed.
@@ -51,6 +61,8 @@ impl ChangeLines {
             changes,
             kind: None,
             last_emitted: None,
+            start,
+            has_begun: false,
             is_partial: false,
             names,
             ahead_ms,
@@ -61,6 +73,9 @@ impl ChangeLines {
     /// Appends the lines for a change. Operations on the internal keyspaces of the store and the
     /// server are omitted.
     pub(crate) fn add(&mut self, change: &Change, lines: &mut Vec<u8>) {
+        if !self.has_begun {
+            self.commit(self.start, &[], lines);
+        }
         let t = self.kind;
         let size_before = lines.len();
 
@@ -123,6 +138,7 @@ impl ChangeLines {
         counters: &[(&[u8], u64)],
         lines: &mut Vec<u8>,
     ) {
+        self.has_begun = true;
         self.last_emitted = position;
         self.is_partial = position.is_none();
 

@@ -15,10 +15,10 @@ pub(crate) struct PutArgs {
     ///
     /// The limit is slightly lower with --keyspace, and 65,519 bytes through a server.
     pub key: OsString,
-    /// The value; `-` reads its exact bytes from standard input
+    /// The value; if it is `-` or looks like an option, write `--` before the key
     #[arg(allow_hyphen_values = true, required_unless_present = "value_file")]
     pub value: Option<OsString>,
-    /// Read the value's exact bytes from a file
+    /// Read the value's exact bytes from a file; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     pub value_file: Option<PathBuf>,
     /// Write only if the key is absent, or else exit with 1
@@ -128,6 +128,7 @@ pub(crate) struct TtlArgs {
 pub(crate) struct DelArgs {
     /// The keys; they are deleted atomically
     #[arg(value_name = "KEY", required_unless_present_any = ["prefix", "from", "to", "pattern"])]
+    #[arg(conflicts_with_all = ["prefix", "from", "to"])]
     pub keys: Vec<OsString>,
     /// Delete only if the value is OLD, or else exit with 1
     ///
@@ -202,26 +203,27 @@ pub(crate) struct ScanArgs {
 
 /// `apply`.
 #[derive(Clone, Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("batching").args(["batch", "require_commit"]).multiple(true))]
 pub(crate) struct ApplyArgs {
     /// A file of NDJSON operations; `-` is standard input
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// Commit every N operations as one batch
+    /// Commit every N operations as one batch, until the input's first `commit`
     ///
-    /// With 0, only a `commit` operation or the end of the input ends a batch. The end of the input
-    /// commits the last batch, even if the program that wrote the input has died. Use
-    /// --require-commit to prevent that.
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub batch: u64,
-    /// Commit only at `commit` operations; if the input ends with uncommitted operations, discard
-    /// them and exit with 3
+    /// By default, and with 0, a batch ends only at a `commit`, and an input without any `commit` is
+    /// one batch. If operations follow the last `commit`, they are discarded, and the exit status is 3.
+    #[arg(long, value_name = "N")]
+    pub batch: Option<u64>,
+    /// Commit only at `commit` operations, even if the input has none
     ///
-    /// This overrides --batch. If the input is a change feed, this option is enabled automatically
-    /// after the first `commit`.
+    /// Use this if the program that writes the input may die before its first `commit`. It overrides
+    /// --batch.
     #[arg(long)]
     pub require_commit: bool,
     /// Print a line for each batch once it is durable; with --no-sync, once it is written
-    #[arg(long)]
+    ///
+    /// This needs --batch or --require-commit, because a client could otherwise wait for ever.
+    #[arg(long, requires = "batching")]
     pub ack: bool,
     /// Skip fsync; a power loss may lose the write
     ///

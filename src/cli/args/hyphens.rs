@@ -2,14 +2,13 @@
 //!
 //! Keys and values may start with a hyphen. But a shell drops an empty, unquoted variable, and the
 //! next option then moves into its place: `put lock $owner --if-absent` would overwrite the lock.
-//! So a command's own options are accepted as values only after `--` or `=`.
+//! So an option's name is accepted as a value only after `--` or `=`.
 
 use std::ffi::{OsStr, OsString};
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgMatches, Command, FromArgMatches as _};
+use clap::{Arg, Command, FromArgMatches as _};
 
-use super::spellings::STORE_DIR;
 use super::{Args, ClapResult, Verb, definition};
 
 /// The options whose values may start with a hyphen. Command lines without these options need no
@@ -28,38 +27,31 @@ const TAKE_ANY_VALUE: [&str; 11] = [
     "--shell",
 ];
 
-/// Parses `put KEY --json`, where the value looks like an existing option. Returns `None` for any other command line.
+/// Returns the error for `put KEY --json`, where an option has the place of the value. Returns `None`
+/// for any other command line.
 ///
 /// A script that stores arbitrary input must not get a help page and status 0 because the value was
 /// `-h`. So when a command line does not parse, each word that starts with a hyphen is tried as the
-/// value: the line is parsed again with that word replaced by a NUL placeholder, which no real
-/// argument can equal.
-pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
-    let mut candidates = (1..words.len()).filter(|index| has_hyphen(&words[*index]));
-    candidates.find_map(|index| parse_with_value_at(words, index))
+/// value.
+pub(super) fn missing_put_value(words: &[OsString]) -> Option<clap::Error> {
+    let index = (1..words.len()).find(|it| has_hyphen(&words[*it]) && is_put_value(words, *it))?;
+    let word = words[index].display();
+    Some(missing_value_error(format!(
+        "put has no value: {word} is an option. Is a variable empty? To store that text, write: put -- KEY {word}"
+    )))
 }
 
-/// Parses a command line on the assumption that the word at `index` is the value of `put`.
-fn parse_with_value_at(words: &[OsString], index: usize) -> Option<ClapResult<Args>> {
-    let word = &words[index];
+/// Whether the word at `index` would be the value of `put` if it had no hyphen.
+fn is_put_value(words: &[OsString], index: usize) -> bool {
+    // No real argument can equal this placeholder.
+    let placeholder = OsString::from("\0");
     let mut tried = words.to_vec();
-    tried[index] = OsString::from("\0");
-    // Do not call `parse`: with this word replaced, it might apply a different `--color`
-    // setting to the error.
-    let matches = definition::<Args>().try_get_matches_from(&tried).ok()?;
-    let mut args = Args::from_arg_matches(&matches).ok()?;
-    let Some(Verb::Put(put)) = &mut args.verb else { return None };
-    let value = put.value.as_mut().filter(|value| **value == tried[index])?;
-    value.clone_from(word);
-
-    if option_named(definition::<Args>().find_subcommand("put")?, word).is_some() {
-        let word = word.display();
-        return Some(Err(missing_value_error(format!(
-            "put has no value: {word} is one of its options. Is a variable empty? To store that text, write: put KEY -- {word}"
-        ))));
+    tried[index].clone_from(&placeholder);
+    let Ok(matches) = definition::<Args>().try_get_matches_from(&tried) else { return false };
+    match Args::from_arg_matches(&matches) {
+        Ok(Args { verb: Some(Verb::Put(put)), .. }) => put.value == Some(placeholder),
+        _ => false,
     }
-    args.warning = Some(format!("treating {} as the value, not as an option", word.display()));
-    Some(Ok(args))
 }
 
 /// Rejects command lines such as `del --from --to z`, where an option has consumed the next option
@@ -70,16 +62,16 @@ pub(super) fn check_option_values(define: fn() -> Command, words: &[OsString]) -
         TAKE_ANY_VALUE.iter().any(|it| option == it) && has_hyphen(value)
     };
     for [option, value] in words[..end].array_windows().filter(is_suspect) {
-        let program = define();
+        let mut program = define();
         let Ok(matches) = program.clone().try_get_matches_from(words) else { continue };
+        // Building gives each command the global options and `--help`.
+        program.build();
         let subcommand = matches.subcommand_name().and_then(|name| program.find_subcommand(name));
         let command = subcommand.unwrap_or(&program);
 
         let takes_value =
             option_named(command, option).is_some_and(Arg::is_allow_hyphen_values_set);
-        let is_refused_global =
-            option_named(&program, value).is_some() && !accepts_global_option(&matches, option);
-        if takes_value && (is_refused_global || option_named(command, value).is_some()) {
+        if takes_value && option_named(command, value).is_some() {
             let option = option.display();
             let value = value.display();
             return Err(missing_value_error(format!(
@@ -88,21 +80,6 @@ pub(super) fn check_option_values(define: fn() -> Command, words: &[OsString]) -
         }
     }
     Ok(())
-}
-
-/// Whether a global option may be the value of `option`, as in `beach scan --from -q`. It may not
-/// where the mistake would lose data or go unnoticed: `del --from -q` would delete nearly every key.
-fn accepts_global_option(matches: &ArgMatches, option: &OsStr) -> bool {
-    let Some((name, inner)) = matches.subcommand() else { return false };
-    // In `scan --from --db shop`, the global option's own value would become the argument.
-    if ["selector", STORE_DIR].iter().any(|id| inner.try_contains_id(id).unwrap_or(false)) {
-        return false;
-    }
-    match name {
-        "del" | "dump" | "get" => false,
-        "rewind" => option == "--prefix",
-        _ => option != "--server" && option != "--ready",
-    }
 }
 
 fn has_hyphen(word: &OsStr) -> bool {
@@ -144,6 +121,12 @@ mod tests {
             "put lock --if-absent",
             "-q set lock --if-absent --ttl 10m",
             "put k --no-sync",
+            "put k -q",
+            "put k --help",
+            "put k --db=x",
+            "scan --prefix --json",
+            "scan --from -h",
+            "rewind --to-seq 1 --prefix -q",
             "put k --ttl=1h",
             "put k --if-equals=old",
             "put k v --if-equals --ttl=1h",

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,7 +12,9 @@ use super::data::{
     RenameArgs, ScanArgs, TtlArgs,
 };
 use super::dump_programs::ForwardedArgs;
-use crate::text::{datetime, parse_duration};
+use crate::SeqNo;
+use crate::text::datetime::{self, GivenTime};
+use crate::text::parse_duration;
 
 /// The subcommands of `beach`. The browser build has only the read-only subcommands, except those
 /// that prepare writes.
@@ -42,8 +45,7 @@ pub(crate) enum Verb {
     /// Delete keys; absent keys are not an error
     ///
     /// After deleting a prefix, a range or a pattern, `del` prints an undo command on standard error.
-    /// That command also reverts any later writes to the selected keys. If you need it, run it soon,
-    /// because compactions remove the deleted values.
+    /// That command leaves later writes alone. The store keeps the deleted values for ten minutes.
     #[cfg_attr(not(target_family = "wasm"), command(visible_aliases = ["rm", "delete", "remove"]))]
     #[cfg_attr(target_family = "wasm", command(skip))]
     Del(DelArgs),
@@ -180,15 +182,14 @@ pub(crate) enum Verb {
     /// Print operations that restore keys to an earlier point in time
     ///
     /// This is point-in-time recovery. The command changes the store only with --apply, which also
-    /// works while a server is running. The operations undo all writes to
-    /// the selected keys since the given time, and delete the keys that were created since then.
+    /// works while a server is running. With --to-time or --to-seq, the operations undo all writes to
+    /// the selected keys since then, and delete the keys that were created since then.
     /// Restored keys keep their original expiry times.
     ///
     /// A key is restored only if its earlier state can be determined for certain from the WALs, the
     /// SSTables and any copies named by --with. A compaction may have dropped a key's old value, or
     /// whole keys in a range. Such keys and ranges are reported as unknown, with exit status 6.
-    /// Act quickly, and do not run `compact` first: compactions remove old values, and only the
-    /// most recent WALs are retained.
+    /// Act quickly, because only the most recent WALs are retained.
     #[cfg_attr(not(target_family = "wasm"), command(visible_alias = "undo"))]
     #[cfg_attr(target_family = "wasm", command(skip))]
     Rewind(RewindArgs),
@@ -334,12 +335,18 @@ pub(crate) struct RewindArgs {
     /// Rewind to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time),
     /// 2026-03-01T13:30:05Z
     #[arg(long = "to-time", visible_alias = "to", value_name = "TIME", group = "moment")]
-    #[arg(value_parser = |text: &str| datetime::parse(text).map(|time| time.ms))]
-    pub to: Option<u64>,
+    #[arg(value_parser = datetime::parse)]
+    pub to: Option<GivenTime>,
     /// Rewind to just after sequence number N; to undo a write, subtract 1 from the number that
     /// `beach find` shows for it
     #[arg(long, value_name = "N", group = "moment")]
     pub to_seq: Option<u64>,
+    /// Undo only the delete with this sequence number, or with those from FIRST to LAST, as `del`
+    /// prints them
+    ///
+    /// A key that has been written since the delete is left alone, and no key is deleted.
+    #[arg(long, value_name = "FIRST[..LAST]", group = "moment", value_parser = parse_seqnos)]
+    pub undo_delete: Option<RangeInclusive<SeqNo>>,
     /// Also read this checkpoint, backup, or directory of backups; may be repeated
     #[arg(long, value_name = "DIR")]
     pub with: Vec<PathBuf>,
@@ -357,6 +364,14 @@ pub(crate) struct RewindArgs {
     /// With --apply, keep the undo file in this directory, for example on another disk
     #[arg(long, value_name = "DIR", requires = "apply")]
     pub undo_dir: Option<PathBuf>,
+}
+
+fn parse_seqnos(text: &str) -> Result<RangeInclusive<SeqNo>, String> {
+    let (first, last) = text.split_once("..").unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first @ 1..), Ok(last)) if first <= last => Ok(SeqNo(first)..=SeqNo(last)),
+        _ => Err("expected a sequence number like 7, or an ascending range like 7..12".to_owned()),
+    }
 }
 
 /// `explain`.

@@ -46,13 +46,14 @@ pub(super) fn apply_file(
         writer,
         batch,
         conditions,
+        needs_commit: options.require_commit,
         needs_undo_point,
         operations: 0,
         batches: 0,
         unmet: 0,
     };
 
-    let applied = applier.run(input, store::OtherKeyspaces::new(args), out);
+    let applied = applier.run(input, args, out);
     let has_undo_point = needs_undo_point && !applier.needs_undo_point;
     let Applier { writer, operations, batches, unmet, .. } = applier;
     let closed = writer.close(applied.is_err(), options.no_sync, out);
@@ -74,6 +75,8 @@ struct Applier<'a> {
     /// The conditions read since the last `commit` line, which must hold for the batch to be
     /// written.
     conditions: Conditions,
+    /// Whether only a `commit` ends a batch.
+    needs_commit: bool,
     needs_undo_point: bool,
     operations: u64,
     batches: u64,
@@ -83,25 +86,19 @@ struct Applier<'a> {
 
 impl Applier<'_> {
     /// Applies the whole input, and returns the store's last sequence number.
-    fn run(
-        &mut self,
-        input: Box<dyn BufRead>,
-        mut other_keyspaces: store::OtherKeyspaces,
-        out: &mut Output,
-    ) -> CliResult<SeqNo> {
+    fn run(&mut self, input: Box<dyn BufRead>, args: &Args, out: &mut Output) -> CliResult<SeqNo> {
         let options = self.options;
         let input_error = |why| to_command_error(&options.file, why);
         let mut lines = Lines::open(input, None).map_err(input_error)?;
         lines.expect_text("list of operations in NDJSON").map_err(input_error)?;
 
-        let mut needs_commit = options.require_commit;
         let mut is_partial = false;
         while let Some(operation) = lines.next_parsed(parse_operation) {
             let operation = operation.map_err(input_error)?;
             let line = lines.number();
             let is_commit = matches!(operation, Operation::Commit(_));
             if let Operation::Commit(commit) = &operation {
-                needs_commit |= commit.is_from_feed;
+                self.needs_commit = true;
                 is_partial = commit.is_partial;
             }
 
@@ -109,19 +106,20 @@ impl Applier<'_> {
                 let why = format!("{why}: put it first, or right after {{\"op\":\"commit\"}}");
                 return Err(input_error(lines.error(why)));
             }
-            other_keyspaces.check(operation.keyspace(), out);
+            store::check_named_keyspace(args, operation.keyspace())
+                .map_err(|why| self.line_error(line, &why))?;
             if self.needs_undo_point
                 && let Some(tombstone) = undo_point_for(&operation)
             {
-                self.batch.push(line, tombstone).map_err(|why| line_error(line, &why))?;
+                self.batch.push(line, tombstone).map_err(|why| self.line_error(line, &why))?;
                 self.needs_undo_point = false;
             }
-            self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;
+            self.batch.push(line, operation).map_err(|why| self.line_error(line, &why))?;
 
             // Conditions guard all operations up to the next commit, so such a batch must not be
             // split.
-            let may_split = self.conditions.is_empty() && !needs_commit;
-            let is_full = options.batch > 0 && self.batch.count() >= options.batch;
+            let may_split = self.conditions.is_empty() && !self.needs_commit;
+            let is_full = options.batch.is_some_and(|max| max > 0 && self.batch.count() >= max);
             if is_commit || (may_split && is_full) {
                 self.commit(line, out)?;
             }
@@ -137,7 +135,7 @@ impl Applier<'_> {
                 return truncated(why.to_owned());
             }
             0 => {}
-            count if needs_commit => {
+            count if self.needs_commit => {
                 let count = plural(count, "operation");
                 let line = lines.number();
                 return truncated(format!(
@@ -183,9 +181,17 @@ impl Applier<'_> {
                     out.hint(format_args!("line {line}: {} {what}", out.data.user_key(key)));
                 }
             }
-            BatchEnd::Refused(line, why) => return Err(line_error(line, &why)),
+            BatchEnd::Refused(line, why) => return Err(self.line_error(line, &why)),
         }
         out.flush_stdout()
+    }
+
+    fn line_error(&self, line: u64, why: &str) -> CommandError {
+        let mut text = format!("line {line}: {why}; nothing of its batch was written");
+        if self.options.batch.is_none() && !self.needs_commit && line > 1 {
+            text += "; without --batch N, that batch has all lines before the first commit";
+        }
+        CommandError::Usage(text)
     }
 }
 
@@ -204,8 +210,4 @@ fn undo_point_for(operation: &Operation) -> Option<Operation> {
     }
     let keyspace = operation.keyspace().map(str::to_owned);
     Some(Operation::DeleteRange(keyspace, KeyRange::key(key)))
-}
-
-fn line_error(line: u64, why: &str) -> CommandError {
-    CommandError::Usage(format!("line {line}: {why}; nothing of its batch was written"))
 }

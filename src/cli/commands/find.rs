@@ -41,10 +41,11 @@ pub(super) fn find(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let mut given = args.common.decode("KEY", &options.key)?;
-    if options.is_pattern {
-        crate::cli::range::warn_if_ambiguous(&given, out);
-    }
+    let mut given = if options.is_pattern {
+        crate::cli::range::decode_pattern(&args.common, "KEY", &options.key)?
+    } else {
+        args.common.decode("KEY", &options.key)?
+    };
     if let Some(view) = RecordView::open(args, kind, options.records, options.view.physical, out)? {
         return view.find(&given, options, out);
     }

@@ -15,11 +15,14 @@ use crate::inspect::utc;
 use crate::operation::{Operation, Record};
 use crate::{Attributes, Error, SeqNo, VALUE_SIZE_MAX};
 
-/// Returns the value for `put`, from the command line, a file or standard input.
+/// Returns the value for `put`, from the command line or a file.
 fn read_value(args: &Args, options: &PutArgs) -> CliResult<Vec<u8>> {
     match (&options.value, &options.value_file) {
         (_, Some(file)) => read_value_file(file),
-        (Some(dash), _) if dash == "-" => read_value_file(Path::new("-")),
+        (Some(dash), _) if dash == "-" && !args.words.iter().rev().skip(1).any(|it| it == "--") => {
+            let what = "the value - is ambiguous; to read standard input, write --value-file -, and to store a dash, write: put -- KEY -";
+            Err(CommandError::Usage(what.to_owned()))
+        }
         (Some(value), _) => args.common.decode("VALUE", value),
         (None, None) => Err(CommandError::Usage("no value given".to_owned())),
     }

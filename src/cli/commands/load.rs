@@ -35,7 +35,7 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         .map_err(|why| to_command_error(&options.file, why))?;
     let mut loader = Loader {
         options,
-        other_keyspaces: store::OtherKeyspaces::new(args),
+        args,
         reader,
         progress: out.bytes_bar("load", size),
         signals: ShutdownGuard::begin(),
@@ -46,7 +46,7 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
     let (ended, closed) = if options.sorted {
         let had_directory = args.store.dir()?.exists();
         let db = store::open_writer(args, /* create */ true, out)?;
-        let ended = loader.ingest(args, &db, out);
+        let ended = loader.ingest(&db);
         let closed = if ended.is_err() && db.recovery().created {
             store::remove_new_store(args, db, had_directory, out)
         } else {
@@ -117,7 +117,7 @@ impl std::fmt::Display for Skipped {
 
 struct Loader<'a> {
     options: &'a LoadArgs,
-    other_keyspaces: store::OtherKeyspaces,
+    args: &'a Args,
     reader: DumpReader,
     progress: ProgressBar,
     /// Defers signals, so that an interrupted command can still report how much it has stored.
@@ -128,15 +128,16 @@ struct Loader<'a> {
 
 impl Loader<'_> {
     /// Writes the records to SSTables, which are added to the store at the end, all or none.
-    fn ingest(&mut self, args: &Args, db: &Db, out: &mut Output) -> CliResult {
-        let mut keyspaces = HashMap::from([(None, store::keyspace(args, db)?)]);
+    fn ingest(&mut self, db: &Db) -> CliResult {
+        let mut keyspaces = HashMap::from([(None, store::keyspace(self.args, db)?)]);
         let mut writer = db.ingest_writer()?;
         let mut records = 0;
         while let Some(item) = self.reader.next() {
             self.signals.check()?;
             let Record { keyspace, key, value, attributes } =
                 item.map_err(|why| to_command_error(&self.options.file, why))?;
-            self.other_keyspaces.check(keyspace.as_deref(), out);
+            store::check_named_keyspace(self.args, keyspace.as_deref())
+                .map_err(|why| to_command_error(&self.options.file, self.reader.error(why)))?;
 
             let refused = |error, advice| match error {
                 Error::InvalidArgument(why) => to_command_error(
@@ -211,7 +212,9 @@ impl Loader<'_> {
             ));
             return Ok(None);
         }
-        self.other_keyspaces.check(record.keyspace.as_deref(), out);
+        if let Err(why) = store::check_named_keyspace(self.args, record.keyspace.as_deref()) {
+            return Ok(Some(self.reader.error(why)));
+        }
 
         // A record that may be rejected for its size gets its own batch, so that `--lenient` skips
         // only that record.

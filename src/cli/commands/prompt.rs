@@ -8,6 +8,7 @@
 mod session;
 mod syntax;
 
+use std::collections::VecDeque;
 use std::env;
 use std::ffi::OsString;
 use std::io::{self, BufRead, IsTerminal};
@@ -31,7 +32,7 @@ use crate::inspect::versions::KeyRange;
 use crate::runtime::processes::own_executable;
 use crate::text::charset;
 use session::Session;
-use syntax::{CommandReader, ScriptCommand, script_read_error, split};
+use syntax::{CommandReader, ScriptCommand, commands_of, script_read_error, split};
 
 /// The most keys that completion offers.
 const KEYS_MAX: usize = 200;
@@ -117,20 +118,26 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
     let program = own_executable().map_err(CommandError::trying("find this program"))?;
     let name = dir.file_name().unwrap_or(dir.as_os_str()).to_string_lossy();
     let mut session = Session::new(args);
+    // A paste can hold several commands.
+    let mut pending = VecDeque::new();
     loop {
-        let keyspace = session.keyspace.as_ref().map(|it| format!("[{it}]")).unwrap_or_default();
-        let prompt = format!("{}> ", encode::printable(&format!("{name}{keyspace}")));
-        if let Some(helper) = editor.helper_mut() {
-            helper.args.store.keyspace.clone_from(&session.keyspace);
-        }
-        let line = match editor.readline(&prompt) {
-            Ok(line) => line,
-            Err(ReadlineError::Interrupted) => continue,
-            Err(ReadlineError::Eof) => break,
-            Err(error) => return Err(failed(error)),
+        let Some(ScriptCommand { words, .. }) = pending.pop_front() else {
+            let keyspace =
+                session.keyspace.as_ref().map(|it| format!("[{it}]")).unwrap_or_default();
+            let prompt = format!("{}> ", encode::printable(&format!("{name}{keyspace}")));
+            if let Some(helper) = editor.helper_mut() {
+                helper.args.store.keyspace.clone_from(&session.keyspace);
+            }
+            match editor.readline(&prompt).map(|text| commands_of(&text)) {
+                Ok(Ok(commands)) => pending.extend(commands),
+                Ok(Err(failure)) => out.error(&failure),
+                Err(ReadlineError::Interrupted) => {}
+                Err(ReadlineError::Eof) => break,
+                Err(error) => return Err(failed(error)),
+            }
+            continue;
         };
 
-        let words = split(line.as_bytes()).unwrap_or_default();
         let is_exit =
             |word: &OsString| ["exit", "quit"].iter().any(|it| word.eq_ignore_ascii_case(it));
         if matches!(&words[..], [word] if is_exit(word)) {
@@ -140,6 +147,8 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
             Ok(Some(words)) => words,
             Ok(None) => continue,
             Err(failure) => {
+                // The later commands of a paste must not run in the wrong keyspace.
+                pending.clear();
                 out.error(&failure);
                 continue;
             }
@@ -153,8 +162,9 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
         command.env("BEACH_DB", dir);
         command.args(&words[1..]).status().map_err(CommandError::trying("start a command"))?;
         match signals.check() {
-            // Ctrl-C was meant for the command.
-            Ok(()) | Err(CommandError::Signal(SIGINT)) => {}
+            Ok(()) => {}
+            // Ctrl-C was meant for the command and the rest of its paste.
+            Err(CommandError::Signal(SIGINT)) => pending.clear(),
             Err(stop) => return Err(stop),
         }
 

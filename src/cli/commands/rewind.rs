@@ -47,10 +47,17 @@ struct Comparison {
 }
 
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
-    let pattern = range::pattern(&args.common, options.pattern.as_ref(), out)?;
+    let pattern = range::pattern(&args.common, options.pattern.as_ref())?;
     let selection = Selection { keys: keys(args, options, pattern.as_deref())?, pattern };
-    if let Some(time_ms) = options.to {
-        out.hint(format_args!("the target time is {}", datetime::format_with_zone(time_ms)));
+    if let Some(time) = options.to {
+        let target = datetime::format_with_zone(time.ms);
+        if options.apply && time.is_yesterday {
+            return Err(CommandError::Usage(format!(
+                "nothing was changed, because that time has not come yet today; for yesterday, give --to-time {}",
+                utc(time.ms)
+            )));
+        }
+        out.hint(format_args!("the target time is {target}"));
     }
 
     let Comparison { totals, status, .. } = if options.apply {
@@ -117,13 +124,16 @@ fn save_and_apply(
     OsVfs.sync_dir(undo_dir)?;
 
     let apply =
-        ApplyArgs { file: path, batch: 0, require_commit: true, ack: false, no_sync: false };
+        ApplyArgs { file: path, batch: None, require_commit: true, ack: false, no_sync: false };
     // A rewind takes no undo point if it names a single KEY, or only brings keys back. A loop of a
     // hundred such rewinds would otherwise end the undo point of the delete that it is reversing.
     let needs_undo_point = comparison.replaces_values && options.key.is_none();
-    if let Err(error) = apply_file(args, &apply, needs_undo_point, out) {
+    // The operations name their keyspace, which `--in` may have selected by its number.
+    let mut any_keyspace = args.clone();
+    any_keyspace.store.keyspace = None;
+    if let Err(error) = apply_file(&any_keyspace, &apply, needs_undo_point, out) {
         let path = apply.file.display();
-        let moment = options.to.map(|ms| format!(" with --to-time {}", utc(ms)));
+        let moment = options.to.map(|time| format!(" with --to-time {}", utc(time.ms)));
         out.warn(format_args!(
             "the undo is saved in {path}; repeat this command{} to finish it, and if the disk is full, add --undo-dir with a directory on another disk",
             moment.unwrap_or_default()
@@ -144,7 +154,9 @@ fn id_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliRe
         json!(selection.keys.to),
         json!(selection.pattern),
     ];
-    let target = [json!(options.to), json!(options.to_seq), json!(options.guess), json!(copies)];
+    let seqnos = options.undo_delete.as_ref().map_or(json!(options.to_seq), |it| json!(it));
+    let target =
+        [json!(options.to.map(|time| time.ms)), seqnos, json!(options.guess), json!(copies)];
 
     let hash = |parts: &[Value]| xxh3_64(json!(parts).to_string().as_bytes());
     Ok(UndoId { command: hash(&[&keys[..], &target].concat()), keys: hash(&keys) })
@@ -179,10 +191,12 @@ fn compare(
         return Err(CommandError::Usage(what));
     }
 
-    let seq = SeqNo(options.to_seq.unwrap_or_default());
-    let upto = options.to.map_or((seq, seq), |time_ms| history.timeline.last_at(time_ms));
+    let before_delete = options.undo_delete.as_ref().map(|seqnos| seqnos.start().0 - 1);
+    let delete_end = options.undo_delete.as_ref().map(|seqnos| *seqnos.end());
+    let seq = SeqNo(before_delete.or(options.to_seq).unwrap_or_default());
+    let upto = options.to.map_or((seq, seq), |time| history.timeline.last_at(time.ms));
     let range = range::in_keyspace(keyspace, keys.clone());
-    let query = RewindQuery { range, upto, now_ms: catalog.now_ms };
+    let query = RewindQuery { range, upto, delete_end, now_ms: catalog.now_ms };
     let copies = open_copies(&options.with)?;
 
     let inspection = Inspection::begin("rewind", /* streams */ undo.is_none(), out);
@@ -300,7 +314,12 @@ impl RewindPrinter<'_, '_> {
         is_guess: bool,
         out: &mut Output,
     ) -> CliResult<()> {
-        let op = if value.is_some() { "put" } else { "del" };
+        let op = match value {
+            // The key may be written between this comparison and the operation.
+            Some(_) if self.options.undo_delete.is_some() => "put_if_absent",
+            Some(_) => "put",
+            None => "del",
+        };
         let (value, attributes) = value.unzip();
         let attributes = attributes.map(|it| expiry::to_system_clock(it, self.ahead_ms));
         let key = out.data.key_fields(key);
@@ -321,7 +340,17 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
     let puts = plural(puts, "put");
     let deletes = plural(deletes, "delete");
     let unchanged = plural(unchanged, "key");
-    out.hint(format_args!("back to seqno {seq}: {puts}, {deletes}; {unchanged} unchanged"));
+    if options.undo_delete.is_none() {
+        out.hint(format_args!("back to seqno {seq}: {puts}, {deletes}; {unchanged} unchanged"));
+    } else if totals.written_since == 0 {
+        out.hint(format_args!("the undo restores {}", plural(totals.puts, "key")));
+    } else {
+        out.hint(format_args!(
+            "the undo restores {}, and leaves {} alone because of later writes; --to-seq {seq} would revert those too",
+            plural(totals.puts, "key"),
+            plural(totals.written_since, "key")
+        ));
+    }
     if expired > 0 {
         let expired = plural(expired, "value");
         out.hint(format_args!(

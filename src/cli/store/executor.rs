@@ -143,7 +143,7 @@ impl<'a> Executor<'a> {
 
     /// Returns a sequence number of this directory's own files that covers every write that has been
     /// acknowledged. Returns `None` for a cluster member that cannot catch up with its leader.
-    pub(crate) fn undo_point(&mut self, out: &mut Output) -> CliResult<Option<SeqNo>> {
+    pub(crate) fn local_seqno(&mut self, out: &mut Output) -> CliResult<Option<SeqNo>> {
         // Each member has its own sequence numbers, and the connection for writes leads to the leader.
         #[cfg(all(feature = "server", unix))]
         if let dir = self.args.store.dir()?

@@ -172,30 +172,13 @@ pub(crate) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> CliResult<(K
     Catalog::load(dir)?.select_keyspace(args, out)
 }
 
-/// Warns when the input of `load` or `apply` names another keyspace than `--in`, which only sets the
-/// default.
-#[derive(Debug)]
-pub(crate) struct OtherKeyspaces {
-    /// The keyspace of `--in`, followed by the keyspaces that had a warning.
-    seen: Vec<String>,
-}
-
-impl OtherKeyspaces {
-    /// The maximum number of warnings.
-    const WARNINGS_MAX: usize = 10;
-
-    pub(crate) fn new(args: &Args) -> OtherKeyspaces {
-        OtherKeyspaces { seen: args.store.keyspace.iter().cloned().collect() }
-    }
-
-    /// Checks the keyspace that a record names. Call this before the record is written.
-    pub(crate) fn check(&mut self, name: Option<&str>, out: &mut Output) {
-        let (Some(name), Some(selected)) = (name, self.seen.first()) else { return };
-        if self.seen.len() <= Self::WARNINGS_MAX && !self.seen.iter().any(|seen| seen == name) {
-            out.warn(format_args!(
-                "the input names the keyspace {name}, so those keys go there and not into {selected}; to copy one keyspace, give --keyspace to `dump` too"
-            ));
-            self.seen.push(name.to_owned());
-        }
+/// Refuses a record of `load` or `apply` that names another keyspace than `--in`. The command would
+/// otherwise overwrite keys outside the keyspace that the user has chosen.
+pub(crate) fn check_named_keyspace(args: &Args, named: Option<&str>) -> Result<(), String> {
+    match (named, &args.store.keyspace) {
+        (Some(named), Some(selected)) if named != selected => Err(format!(
+            "the input names the keyspace {named}, but --keyspace selects {selected}; leave out --keyspace, or give it to `dump` too"
+        )),
+        _ => Ok(()),
     }
 }

@@ -15,6 +15,7 @@ const OPERATION: Family = Family { group: "generic", flags: 0, keys: SUBCOMMAND_
 pub(crate) const COMMANDS: &[Command] = &[
     Command::group_of("generic", "apply", "The operations of the command line", &[
         OPERATION.command(WRITE | GROWS, "apply|put", "key value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]", apply, "Runs the operation put"),
+        OPERATION.command(WRITE | GROWS, "apply|put_if_absent", "key value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]", apply, "Runs the operation put_if_absent"),
         OPERATION.command(WRITE | GROWS, "apply|append", "prefix value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]", apply, "Runs the operation append"),
         OPERATION.command(WRITE | GROWS, "apply|incr", "key increment [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]", apply, "Runs the operation incr"),
         OPERATION.command(READ, "apply|expect", "key [value]", apply, "Runs the operation expect"),

@@ -216,7 +216,7 @@ impl ModelledStore {
         let take = |dir: &PathBuf| StoreView::take(&self.vfs, dir).expect("a view");
         let (view, copies) = (take(&self.dir), copies.iter().map(take).collect::<Vec<_>>());
         let past = LogHistory::of(&self.vfs, &view).expect("the past");
-        let query = RewindQuery { range, upto, now_ms: self.db().now_ms() };
+        let query = RewindQuery { range, upto, delete_end: None, now_ms: self.db().now_ms() };
         let mut output = RewindOutput::default();
         let rewound =
             rewind::<Error>(&self.vfs, (&view, &past), &copies, &query, &|_| true, &mut |item| {

@@ -66,7 +66,7 @@ impl Session {
                 out.flush_stdout()?;
                 return Ok(None);
             }
-            // Drop any arguments, because `put KEY -h` would store `-h` as the value.
+            // Drop any arguments, because `put KEY -h` is an error.
             let program = definition::<Args>();
             let is_nested =
                 program.find_subcommand(&words[0]).is_some_and(clap::Command::has_subcommands);

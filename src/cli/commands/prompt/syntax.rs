@@ -56,6 +56,11 @@ impl<R: BufRead> CommandReader<R> {
                 let why = "a script must be UTF-8 on Windows; give other bytes with --enc hex";
                 return Err(refuse(why));
             }
+            if std::mem::take(&mut self.scanner.has_semicolon) {
+                return Err(refuse(
+                    "a command ends with its line, not with a semicolon; quote a semicolon that is part of a key or value",
+                ));
+            }
             let Some(words) = split(&text).filter(|_| !self.scanner.is_continued) else {
                 return Err(refuse(
                     "a quote is not closed, or the last line ends with a backslash",
@@ -71,6 +76,12 @@ impl<R: BufRead> CommandReader<R> {
     }
 }
 
+/// Returns all commands of a text that was typed or pasted, or the first error in it.
+pub(super) fn commands_of(text: &str) -> CliResult<Vec<ScriptCommand>> {
+    let mut reader = CommandReader::new(text.as_bytes());
+    std::iter::from_fn(|| reader.next().transpose()).collect()
+}
+
 /// Follows the quotes of a script, to find the end of each command.
 #[derive(Default)]
 struct Scanner {
@@ -84,6 +95,8 @@ struct Scanner {
     is_escaped: bool,
     /// Whether a backslash has joined the next line, which has not begun yet.
     is_continued: bool,
+    /// Whether the command has an unquoted semicolon, which may be meant as data or as its end.
+    has_semicolon: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -137,6 +150,7 @@ impl Scanner {
             }
             (_, b'\\') => self.is_escaped = true,
             (_, b'\'' | b'"') => self.place = Place::Quotes(byte),
+            (_, b';') => self.has_semicolon = true,
             (_, b' ' | b'\t') => self.place = Place::BetweenWords,
             _ => self.place = Place::Word,
         }
@@ -171,7 +185,7 @@ fn split_posix(line: &[u8]) -> Option<Vec<OsString>> {
 }
 
 /// Doubles each unquoted backslash before an ordinary character, so that a Windows path such as
-/// `D:\backups` keeps it. A backslash still escapes white space, a quote, `#` or another backslash.
+/// `D:\backups` keeps it. A backslash still escapes white space, a quote, `#`, `;` or another backslash.
 fn protect_path_separators(line: &[u8]) -> Vec<u8> {
     let mut protected = Vec::with_capacity(line.len());
     let mut quote = None;
@@ -183,7 +197,7 @@ fn protect_path_separators(line: &[u8]) -> Vec<u8> {
             (Some(open), _) if byte == open => quote = None,
             (None | Some(b'"'), b'\\') => {
                 let Some(next) = bytes.next() else { break };
-                if quote.is_none() && !next.is_ascii_whitespace() && !b"\\'\"#".contains(&next) {
+                if quote.is_none() && !next.is_ascii_whitespace() && !b"\\'\"#;".contains(&next) {
                     protected.push(b'\\');
                 }
                 protected.push(next);
@@ -220,6 +234,14 @@ mod tests {
         assert_eq!(commands("a\nb\rc\n").unwrap(), ["1: a", "2: b", "3: c"]);
         assert_eq!(commands("a 'b\rc\r\nd'\n").unwrap(), ["1: a|b\rc\nd"]);
         assert!(commands("a 'b\n").is_err());
+    }
+
+    #[test]
+    fn a_semicolon_is_data_only_if_it_is_quoted() {
+        for script in ["put a 5;", "del a; get b", "put a b;c", "get a\n;"] {
+            assert!(commands(script).unwrap_err().to_string().contains("semicolon"), "{script}");
+        }
+        assert_eq!(commands(r#"a ';' "b;" \; # c;"#).unwrap(), ["1: a|;|b;|;"]);
     }
 
     proptest! {

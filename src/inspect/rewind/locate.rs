@@ -1,0 +1,37 @@
+//! Finds the sequence number of a range delete that ran beside other clients' writes.
+
+use std::ops::RangeInclusive;
+
+use crate::error::{Error, Result};
+use crate::format::batch::Op;
+use crate::inspect::log_history::{LogHistory, PastLog};
+use crate::inspect::wal::{LogItem, read_log};
+use crate::types::SeqNo;
+
+/// Returns the range delete among `seqnos` whose stored bounds `is_wanted` accepts. Returns `None` if
+/// the WALs have no such delete, or several.
+pub(crate) fn only_range_delete(
+    history: &LogHistory,
+    seqnos: RangeInclusive<SeqNo>,
+    is_wanted: impl Fn(&[u8], &[u8]) -> bool,
+) -> Result<Option<SeqNo>> {
+    let mut found = Vec::new();
+    for PastLog { log, seqnos: logged, .. } in &history.logs {
+        if !log.is_live && logged.as_ref().is_none_or(|it| it.end() < seqnos.start()) {
+            continue;
+        }
+        read_log::<Error>(&*log.file, &log.expect, &mut |item| {
+            let LogItem::Frame(frame) = item else { return Ok(()) };
+            for (seqno, op) in frame.content.ops() {
+                if let Op::DeleteRange { from, to } = op
+                    && seqnos.contains(&seqno)
+                    && is_wanted(from, to)
+                {
+                    found.push(seqno);
+                }
+            }
+            Ok(())
+        })?;
+    }
+    Ok(if let [only] = found[..] { Some(only) } else { None })
+}
