@@ -1,11 +1,10 @@
 //! Backups: a directory of checkpoints of one store, each named by its time.
 //!
 //! An SSTable that is also in the previous backup is hard-linked, so a backup only takes space for
-//! new SSTables. **On the store's own file system, a backup also shares its SSTables with the store**,
-//! and any corruption in them. Keep backups on another disk as well.
+//! new SSTables. A backup shares no file with its store.
 //!
-//! Each backup is a complete store. **Read it with [`Db::open_read_only`], and never write to it.** A
-//! write would become part of the backup, and rotation might remove it with that backup.
+//! Each backup is a complete store, which [`Db::open_read_only`] reads. It cannot be opened for writing
+//! while it is in its directory of backups.
 //!
 //! ```
 //! use beachdb::backup::{self, BackupDir, CheckOptions};
@@ -34,19 +33,18 @@
 mod series;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::engine::{TableSource, check_vacant, create_dir};
+use crate::format::backup_name::BackupName;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
 use crate::inspect::check::check;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::types::FileNumber;
-use crate::types::utc;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Lock, Vfs, is_desktop_metadata};
 use crate::{Checkpoint, Corruption, Db, Error, Result, record};
@@ -76,8 +74,7 @@ pub struct Backup {
     pub checkpoint: Checkpoint,
     /// The number of SSTables that are not in the previous backup.
     pub new_tables: u64,
-    /// The number of SSTables that are hard links to the store's own files. Corruption in such a
-    /// file affects both the store and the backup.
+    /// The number of SSTables that are hard links to the store's own files, which is always 0.
     pub shared_tables: u64,
     /// The errors from removing leftovers of earlier backups. The leftovers only waste space.
     pub remains: Vec<Error>,
@@ -88,12 +85,13 @@ pub struct Backup {
 
 impl BackupDir {
     /// Locks `dir` as the backup directory for the store in `store`. Creates `dir` if it does not
-    /// exist.
+    /// exist, but not its parent, which may be on a disk that is not mounted.
     ///
     /// # Errors
     /// [`Error::Locked`] while another `BackupDir` is open there; [`Error::InvalidArgument`] if
     /// the directory is a store, is inside `store`, or holds backups of another store. A directory
     /// that was never used for backups is also refused if it has an entry named `unfinished`.
+    /// [`Error::Io`] if the parent is missing.
     pub fn open(dir: &Path, store: &Path) -> Result<BackupDir> {
         BackupDir::open_with(&OsVfs, dir, store)
     }
@@ -112,6 +110,7 @@ impl BackupDir {
         }
 
         if !OsVfs.exists(dir)? {
+            expect_parent(dir)?;
             let private = OsVfs.with_permissions_of(&store.join(filename::CURRENT));
             create_dir(private.as_deref().unwrap_or(&OsVfs), dir)?;
         } else if !dir.is_dir() {
@@ -171,7 +170,7 @@ impl BackupDir {
         let path =
             self.dir.join(BackupName::after(last, ThreadRuntime::default().now_ms()).to_string());
         let mut backups = complete_backups(&self.dir)?;
-        let origin = Source::of(db, &backups);
+        let origin = Source::of(db, &self.store, &backups);
         let earlier = backups.pop();
 
         let result = (|| {
@@ -193,7 +192,7 @@ impl BackupDir {
                 path,
                 checkpoint: attempt.checkpoint,
                 new_tables: attempt.checkpoint.tables - attempt.inherited.len() as u64,
-                shared_tables: attempt.shared.len() as u64,
+                shared_tables: 0,
                 remains,
                 recopied: corrupt.into_iter().filter_map(in_earlier).collect(),
             })
@@ -266,8 +265,18 @@ impl BackupDir {
         corrupt: &[FileNumber],
         verify_by: Option<&CheckOptions<'_>>,
     ) -> Result<Attempt> {
-        let checkpoint = db.checkpoint_from(dir, TableSource::Links { earlier, corrupt })?;
-        let shared = shared_table_numbers(dir, &self.store)?;
+        let checkpoint = match earlier {
+            Some(earlier) => {
+                // Backups of earlier releases have hard links to the store's own files.
+                let mut excluded = shared_table_numbers(earlier, &self.store)?;
+                excluded.extend(corrupt);
+                db.checkpoint_from(
+                    dir,
+                    TableSource::EarlierBackup { earlier, excluded: &excluded },
+                )?
+            }
+            None => db.checkpoint_from(dir, TableSource::Copies)?,
+        };
         let inherited = match earlier {
             Some(earlier) => shared_table_numbers(dir, earlier)?,
             None => Vec::new(),
@@ -276,7 +285,7 @@ impl BackupDir {
             Some(options) => errors_by_file(dir, &CheckOptions { known: &[], ..*options })?,
             None => Vec::new(),
         };
-        Ok(Attempt { checkpoint, shared, inherited, errors })
+        Ok(Attempt { checkpoint, inherited, errors })
     }
 
     /// Removes unfinished backups. Returns a free path for the next unfinished backup, and the
@@ -323,15 +332,13 @@ impl BackupDir {
 /// A checkpoint that becomes a backup if it has no errors.
 struct Attempt {
     checkpoint: Checkpoint,
-    /// The SSTables that are hard links to the store's files.
-    shared: Vec<FileNumber>,
     /// The SSTables that are hard links to the previous backup's files.
     inherited: Vec<FileNumber>,
     errors: Vec<Error>,
 }
 
 impl Attempt {
-    /// Returns the corrupt or unreadable SSTables of the previous backup, if the store has a copy of its own.
+    /// Returns the corrupt or unreadable SSTables of the previous backup.
     fn corrupt_inherited_tables(&self) -> Vec<FileNumber> {
         let mut numbers = Vec::new();
         for error in &self.errors {
@@ -339,7 +346,6 @@ impl Attempt {
                 && let Some(name) = path.file_name()
                 && let FileName::Table(number) = filename::parse(&name.to_string_lossy())
                 && self.inherited.contains(&number)
-                && !self.shared.contains(&number)
             {
                 numbers.push(number);
             }
@@ -390,9 +396,57 @@ pub struct Restored {
 /// store, this returns `path`.
 ///
 /// # Errors
-/// [`Error::NotOurs`] if there is no backup.
+/// [`Error::NotOurs`] if there is no backup. [`Error::InvalidArgument`] if the newest backup is
+/// incomplete, or if it comes from a store that has replaced another one without a [`restore`]. The
+/// caller must then name a backup.
 pub fn newest(path: &Path) -> Result<PathBuf> {
-    Ok(all(path)?.pop().unwrap_or_default())
+    match doubt_about_newest(path)? {
+        None => Ok(all(path)?.pop().unwrap_or_default()),
+        Some(Doubt { why, candidates }) => {
+            let names: Vec<_> = candidates.iter().map(|it| it.display().to_string()).collect();
+            Err(Error::InvalidArgument(format!("{why}; choose {}", names.join(" or "))))
+        }
+    }
+}
+
+/// Why the newest complete backup of a directory may not be the wanted one.
+pub(crate) struct Doubt {
+    pub(crate) why: String,
+    /// The complete backups that may be meant, newest first.
+    pub(crate) candidates: Vec<PathBuf>,
+}
+
+/// Examines the directory of backups at `path`. A single backup leaves no doubt.
+pub(crate) fn doubt_about_newest(path: &Path) -> Result<Option<Doubt>> {
+    let backups = all(path)?;
+    let Some(newest) = backups.last().filter(|it| *it != path) else { return Ok(None) };
+
+    let candidates = series::newest_of_each_store(&backups);
+    let why = match list_backups(path)?.pop() {
+        Some((_, last)) if last != *newest => {
+            format!("the newest backup, {}, is incomplete: it has no CURRENT file", last.display())
+        }
+        _ if candidates.len() > 1 && Source::read(newest).is_some_and(|it| !it.is_restored) => {
+            format!(
+                "{} has backups of several stores, and the newest store was not restored from them",
+                path.display()
+            )
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(Doubt { why, candidates }))
+}
+
+/// Fails if the parent directory of a new output is missing. Creating it would hide a misspelt path
+/// or a disk that is not mounted.
+pub(crate) fn expect_parent(path: &Path) -> Result<()> {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() && !parent.exists() => {
+            let why = format!("there is no directory {}", parent.display());
+            Err(Error::io("create", path, io::Error::new(io::ErrorKind::NotFound, why)))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns `path` if it is a backup, or else all backups in the directory `path`, oldest first.
@@ -412,23 +466,6 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
         });
     }
     Ok(found)
-}
-
-/// Returns the backups in `dir` that are newer than `chosen`. They were skipped because they are
-/// incomplete.
-#[cfg(feature = "cli")]
-pub(crate) fn skipped_backups(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>> {
-    let all = list_backups(dir)?.into_iter().map(|(_, path)| path);
-    Ok(all.skip_while(|path| path != chosen).skip(1).collect())
-}
-
-/// Returns the newest backup in `dir` that comes from another store than the backup `chosen`.
-#[cfg(feature = "cli")]
-pub(crate) fn newest_of_other_store(dir: &Path, chosen: &Path) -> Result<Option<PathBuf>> {
-    let Some(source) = Source::read(chosen) else { return Ok(None) };
-    let is_other =
-        |backup: &PathBuf| Source::read(backup).is_some_and(|it| !it.is_same_store(source));
-    Ok(complete_backups(dir)?.into_iter().rfind(is_other))
 }
 
 /// Returns the newest backup that is older than `backup` and has no hard link to the corrupt file
@@ -475,42 +512,6 @@ pub(crate) fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
     match report.failed.into_iter().next() {
         Some(error) => Err(error),
         None => Ok(()),
-    }
-}
-
-/// The name of a backup: the second in which it was made, and a counter that distinguishes backups
-/// with the same second.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct BackupName {
-    second: String,
-    count: u32,
-}
-
-impl BackupName {
-    /// Returns the name for a backup made at `now_ms`. It always sorts after `last`.
-    fn after(last: Option<BackupName>, now_ms: u64) -> BackupName {
-        let now = BackupName { second: utc(now_ms)[..19].replace(':', "-"), count: 1 };
-        match last {
-            Some(last) if last >= now => BackupName { count: last.count + 1, ..last },
-            _ => now,
-        }
-    }
-
-    fn parse(name: &str) -> Option<BackupName> {
-        let (second, count) = name.split_once('Z')?;
-        let count = count.strip_prefix('-').map_or(Some(1), |count| count.parse().ok())?;
-        let form = second.replace(|it: char| it.is_ascii_digit(), "0");
-        let parsed = BackupName { second: second.to_owned(), count };
-        // Accept only the canonical spelling.
-        (form == "0000-00-00T00-00-00" && parsed.to_string() == name).then_some(parsed)
-    }
-}
-
-/// Prints `2026-12-19T21-40-05Z`, or `2026-12-19T21-40-05Z-2` for the second backup in that second.
-impl fmt::Display for BackupName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}Z", self.second)?;
-        if self.count > 1 { write!(f, "-{}", self.count) } else { Ok(()) }
     }
 }
 
@@ -628,36 +629,4 @@ pub(crate) fn creation_time_ns(dir: &Path) -> Option<u64> {
     let created_at = fs::metadata(dir).and_then(|found| found.created()).ok()?;
     let since = created_at.duration_since(std::time::UNIX_EPOCH).ok()?;
     u64::try_from(since.as_nanos()).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Covers several backups in one second, a clock that was set back, and names that are almost
-    /// valid.
-    #[test]
-    fn names_of_backups_ascend() {
-        let mut last = None;
-        let mut written = Vec::new();
-        for now_ms in [1_700_000_000_999, 1_700_000_000_999, 1_600_000_000_000, 1_700_000_001_000] {
-            let next = BackupName::after(last, now_ms);
-            assert_eq!(BackupName::parse(&next.to_string()).as_ref(), Some(&next));
-            written.push(next.to_string());
-            last = Some(next);
-        }
-        let second = "2023-11-14T22-13-20Z";
-        assert_eq!(written[..3], [second, &format!("{second}-2"), &format!("{second}-3")]);
-        assert_eq!(written[3], "2023-11-14T22-13-21Z");
-
-        for name in ["", "Z", "2023-11-14T22-13-20", "2023-11-14T22:13:20Z", "unfinished"] {
-            assert_eq!(BackupName::parse(name), None);
-        }
-        for end in ["-1", "-02", "-", "-+2", ".old", "Z"] {
-            assert_eq!(BackupName::parse(&format!("{second}{end}")), None);
-        }
-        assert!(
-            BackupName::parse(&format!("{second}-9")) < BackupName::parse(&format!("{second}-10"))
-        );
-    }
 }

@@ -4,14 +4,16 @@
 //! a script creates an empty store in its place, the new backups must not rotate out the old
 //! backups. The same applies if an older copy of the directory is restored.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use crate::format::filename::{self, FileName};
 use crate::format::header::{FileKind, Header};
+use crate::inspect::manifest::history::{HistoryEvent, ManifestHistory};
 use crate::types::{SeqNo, StoreId};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs, read_all};
-use crate::{Db, Result, record};
+use crate::{Db, Error, Result, record};
 
 /// The store that a backup was made from.
 #[derive(Clone, Copy, Debug)]
@@ -21,39 +23,47 @@ pub(super) struct Source {
     /// lower than it was at the previous backup.
     rollbacks: u64,
     seqno: SeqNo,
+    /// Whether the store began as a restored backup of an earlier store in the same directory.
+    pub(super) is_restored: bool,
 }
 
 impl Source {
-    /// Describes the current state of `db`, given its earlier backups, oldest first.
-    pub(super) fn of(db: &Db, earlier: &[impl AsRef<Path>]) -> Source {
+    /// Describes the current state of `db`, which is in `dir`, given the earlier backups, oldest first.
+    pub(super) fn of(db: &Db, dir: &Path, earlier: &[PathBuf]) -> Source {
         let store = db.store_id();
         let seqno = db.snapshot().seqno();
-        let mut sources = earlier.iter().rev().filter_map(|it| Source::read(it.as_ref()));
+        let mut sources = earlier.iter().rev().filter_map(|it| Source::read(it));
         let last = sources.find(|it| it.store == store);
         let rollbacks =
             last.map_or(0, |it| it.rollbacks.saturating_add(u64::from(it.seqno > seqno)));
-        Source { store, rollbacks, seqno }
+
+        let is_other = |backup: &&PathBuf| Source::read(backup).is_some_and(|it| it.store != store);
+        let others: Vec<_> = earlier.iter().filter(is_other).collect();
+        let is_restored = rollbacks == 0
+            && (last.is_some_and(|it| it.is_restored) || has_had_table_of(dir, &others));
+        Source { store, rollbacks, seqno, is_restored }
     }
 
-    /// Reads the source of a backup. Returns `None` if an earlier version of BeachDB made the
-    /// backup, or if the backup has since been opened for writing.
+    /// Reads the source of a backup. Returns `None` if the backup does not record it.
     pub(super) fn read(backup: &Path) -> Option<Source> {
         let file = OsVfs.open(&backup.join(filename::LOCK), Access::Read).ok()?;
         let text = String::from_utf8(read_all(&*file, 1 << 10).ok()?).ok()?;
         let words: Vec<&str> = text.lines().nth(1)?.split(' ').collect();
-        let ["source", store, rollbacks, seqno, ..] = words[..] else { return None };
+        let ["source", store, rollbacks, seqno, ref marks @ ..] = words[..] else { return None };
         let store = StoreId(u64::from_str_radix(store, 16).ok()?);
         Some(Source {
             store,
             rollbacks: rollbacks.parse().ok()?,
             seqno: SeqNo(seqno.parse().ok()?),
+            is_restored: marks.contains(&"restored"),
         })
     }
 
     /// Records this source in a backup, durably.
     pub(super) fn write(self, backup: &Path) -> Result<()> {
-        let Source { store, rollbacks, seqno } = self;
-        let line = format!("source {:016x} {rollbacks} {}\n", store.0, seqno.0);
+        let Source { store, rollbacks, seqno, is_restored } = self;
+        let mark = if is_restored { " restored" } else { "" };
+        let line = format!("source {:016x} {rollbacks} {}{mark}\n", store.0, seqno.0);
         let file = OsVfs.open(&backup.join(filename::LOCK), Access::ReadWrite)?;
         file.write_at(format!("{}\n{line}", crate::runtime::process_id()).as_bytes(), 0)?;
         file.sync()
@@ -79,6 +89,43 @@ impl Source {
             && self.rollbacks == 0
             && Db::open_read_only(backup).is_ok_and(|it| it.snapshot().seqno() <= self.seqno)
     }
+}
+
+/// Returns the newest backup of each store, newest first. `backups` is sorted oldest first.
+pub(super) fn newest_of_each_store(backups: &[PathBuf]) -> Vec<PathBuf> {
+    let mut seen = BTreeSet::new();
+    let mut newest = Vec::new();
+    for backup in backups.iter().rev() {
+        let is_of_new_store = match Source::read(backup) {
+            Some(source) => seen.insert((source.store.0, source.rollbacks)),
+            None => newest.is_empty(),
+        };
+        if is_of_new_store {
+            newest.push(backup.clone());
+        }
+    }
+    newest
+}
+
+/// Whether the manifests of the store in `dir` list an SSTable of one of these backups. An SSTable's id
+/// is random, and only a copy keeps it.
+fn has_had_table_of(dir: &Path, backups: &[&PathBuf]) -> bool {
+    let opened = backups.iter().filter_map(|backup| Db::open_read_only(backup).ok());
+    let ids: BTreeSet<_> = opened.flat_map(|db| db.tables()).map(|(_, table)| table.id).collect();
+    if ids.is_empty() {
+        return false;
+    }
+
+    let mut is_found = false;
+    let read = ManifestHistory::of_store(&OsVfs, dir).and_then(|history| {
+        history.read::<Error>(&mut |event| {
+            if let HistoryEvent::Edit(applied) = event {
+                is_found |= applied.edit.tables_added.iter().any(|(_, it)| ids.contains(&it.id));
+            }
+            Ok(())
+        })
+    });
+    read.is_ok() && is_found
 }
 
 fn oldest_manifest(dir: &Path) -> Option<Header> {

@@ -194,7 +194,7 @@ impl Command {
             Self::RewindApply      => ("rewind --apply",       Maintain, Destroys, Request,  OwnEngine, Portable, Finishes, CHANGES_KEYS),
             Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Portable, Finishes, SHOWS_KEYS),
             Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Portable, Finishes, SHOWS_KEYS),
-            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Portable, Finishes, SHOWS_KEYS),
+            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Portable, Finishes, &[Wait, Enc, DecodeKeys]),
             Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Portable, Finishes, LOCKS),
             Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Portable, Finishes, CHANGES_KEYS),
             Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Portable, Finishes, &[NoCreate, Wait]),

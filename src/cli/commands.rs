@@ -135,8 +135,8 @@ fn dispatch(args: &Args, verb: &Verb, kind: StoreKind, out: &mut Output) -> CliR
         Verb::Checkpoint(destination) => admin::checkpoint(args, destination.path(), out),
         Verb::Backup(options) => backup::back_up(args, options, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
-        Verb::Compact { range, compression, keep_history } => {
-            admin::compact(args, range, *compression, *keep_history, out)
+        Verb::Compact { range, compression, erase_history, .. } => {
+            admin::compact(args, range, *compression, *erase_history, out)
         }
         Verb::Rewind(options) => rewind::rewind(args, options, out),
         Verb::Repair(options) => repair::repair(args, options, out),

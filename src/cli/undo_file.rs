@@ -230,10 +230,12 @@ impl UndoWriter<'_> {
     }
 }
 
-/// Warns of the undo files that interrupted commands have left in a store's directory.
-pub(crate) fn warn_of_leftovers(store: &Path, out: &mut Output) {
-    let names = OsVfs.list(store).unwrap_or_default();
-    for name in names.iter().filter(|name| name.starts_with(UNDO_PREFIX)) {
+/// Warns of the undo files that interrupted commands have left in a store's directory, and returns
+/// whether there are any.
+pub(crate) fn warn_of_leftovers(store: &Path, out: &mut Output) -> bool {
+    let mut names = OsVfs.list(store).unwrap_or_default();
+    names.retain(|name| name.starts_with(UNDO_PREFIX));
+    for name in &names {
         let path = store.join(name);
         if name.ends_with(SUFFIX) {
             out.warn(advice(store, &path));
@@ -244,6 +246,7 @@ pub(crate) fn warn_of_leftovers(store: &Path, out: &mut Output) {
             ));
         }
     }
+    !names.is_empty()
 }
 
 /// Says how to discard or finish the undo in a complete file.

@@ -10,6 +10,7 @@
 
 pub(super) mod load;
 mod orphans;
+mod ownership;
 pub(super) mod read_only;
 mod recover;
 mod validate;
@@ -88,6 +89,8 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     // CURRENT can be relied on only while the lock is held.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
+            ownership::check_member(&*vfs, dir, &options)?;
+
             // Steps 2 and 3: apply the manifest's edits, and replay the live WALs.
             let loaded = load::load(&*vfs, dir, number, Access::ReadWrite, None)?;
             let saved = loaded.settings(&*vfs, dir)?;
@@ -137,7 +140,7 @@ fn lock_dir(dir: &Path, options: &Options) -> Result<(Arc<dyn Vfs>, Box<dyn Lock
 }
 
 fn try_lock_dir(dir: &Path, options: &Options) -> Result<(Arc<dyn Vfs>, Box<dyn Lock>)> {
-    prepare_dir(&*options.vfs, dir, options.create)?;
+    prepare_dir(dir, options)?;
     let vfs = options.vfs.hold_dir(dir)?;
     let vfs = vfs.with_permissions_of(&dir.join(filename::CURRENT)).unwrap_or(vfs);
 
@@ -153,7 +156,9 @@ fn may_be_transient(error: &Error) -> bool {
 }
 
 /// Makes sure that the directory holds a store or may hold one; creates it if allowed.
-fn prepare_dir(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
+fn prepare_dir(dir: &Path, options: &Options) -> Result<()> {
+    let vfs = &*options.vfs;
+    let create = options.create;
     if !vfs.exists(dir)? {
         if !create {
             return Err(no_store(dir, "no such directory"));
@@ -161,7 +166,7 @@ fn prepare_dir(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
         return create_dir(vfs, dir);
     }
     if record::read_current(vfs, dir)?.is_some() {
-        return Ok(());
+        return ownership::check_parent(dir, options);
     }
     match check_creatable(vfs, dir, create) {
         // Another process was creating the store, which looked corrupt until CURRENT was written.

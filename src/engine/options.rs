@@ -387,5 +387,7 @@ pub enum Clock {
     #[default]
     System,
     /// The time last written with [`crate::WriteBatch::set_time`], or 0 if none was written yet.
+    ///
+    /// The store of a cluster member opens for writing only with this clock.
     Written,
 }

@@ -84,7 +84,7 @@ impl ByteSums {
         self.0.iter().map(|sum| sum.bytes).sum()
     }
 
-    /// Estimates how many bytes a full compaction would free: obsolete entries, their share of the
+    /// Estimates how many bytes erasing the history would free: obsolete entries, their share of the
     /// indexes and Bloom filters, and the retained WALs.
     #[must_use]
     pub fn compaction_frees(&self) -> u64 {

@@ -40,7 +40,7 @@ mod inventory;
 mod later_backups;
 mod lenient;
 mod logs;
-mod lost_keys;
+mod lost_ranges;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,19 +53,18 @@ use super::check::{CheckOptions, CheckReport, check_one};
 use super::finding::Finding;
 use super::live_files::number_of;
 use super::rewind::CopyRelation;
-use super::versions::{KeyVersion, Versions};
 use super::view::{StoreTable, StoreView};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::runtime::Runtime;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::Vfs;
+pub(crate) use build::CopyTarget;
 #[cfg(feature = "cli")]
 pub(crate) use fill::Filled;
 #[cfg(feature = "lab")]
 pub(crate) use fill::{FillOptions, UncertainKey};
-pub use lost_keys::LostKey;
 use survey::SurveyedTable;
 
 /// The actions that a repair would take, and the data that it would lose.
@@ -185,7 +184,7 @@ pub struct Repaired {
 #[derive(Debug, Default)]
 struct BuildPlan {
     units: Vec<MergeUnit>,
-    lost: Vec<lost_keys::LostRange>,
+    lost: Vec<lost_ranges::LostRange>,
     /// The view in which to search for the lost keys.
     view: Option<super::view::StoreView>,
     logs: Vec<logs::LogPart>,
@@ -236,33 +235,7 @@ impl RepairPlan {
     /// # Errors
     /// [`crate::Error::InvalidArgument`] when `out` is not empty; I/O errors.
     pub fn apply(&self, vfs: &dyn Vfs, out: &Path, runtime: &dyn Runtime) -> Result<Repaired> {
-        self.apply_with(vfs, out, runtime, /* leaves_out */ false, &mut |_| Ok(()))
-    }
-
-    /// Like [`RepairPlan::apply`], but also visits each key whose value may be outdated, because a
-    /// newer version or a tombstone may have been in a lost part of an SSTable. With `leaves_out`,
-    /// these keys are deleted from the new store.
-    ///
-    /// # Errors
-    /// As [`RepairPlan::apply`], and any error from `visit`.
-    pub fn apply_with<E: From<Error>>(
-        &self,
-        vfs: &dyn Vfs,
-        out: &Path,
-        runtime: &dyn Runtime,
-        leaves_out: bool,
-        visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
-    ) -> Result<Repaired, E> {
-        build::build(&self.build_plan, vfs, out, runtime, &mut |tables, write| {
-            let open = |range| Versions::of_tables(tables, range);
-            lost_keys::find(open, &|_| true, &self.build_plan.lost, &mut |key| {
-                let LostKey::Older(version) = key else { return Ok(()) };
-                if leaves_out {
-                    write(version.key, None)?;
-                }
-                visit(version)
-            })
-        })
+        build::build(&self.build_plan, vfs, CopyTarget::Store(out), runtime, &mut |_, _| Ok(()))
     }
 }
 

@@ -79,6 +79,11 @@ impl HostVfs {
         Err(ErrorKind::ReadOnlyFilesystem.into())
     }
 
+    /// No writer can open a store in a browser.
+    pub(crate) fn lock_without_writing(&self, _: &Path) -> Result<()> {
+        Ok(())
+    }
+
     pub(crate) fn hand_over_store(_: &Path, _: &Path) {}
 
     /// Returns `None`, because a browser has no hard links.

@@ -352,6 +352,10 @@ impl Vfs for OsVfs {
 
     fn space(&self, dir: &Path) -> Option<(u64, u64)> {
         let space = rustix::fs::fstatvfs(self.open_dir(dir).ok()?).ok()?;
+        // ramfs and some FUSE file systems report no capacity.
+        if space.f_blocks == 0 {
+            return None;
+        }
         Some((space.f_bavail * space.f_frsize, space.f_blocks * space.f_frsize))
     }
 

@@ -54,6 +54,18 @@ struct HeldDir {
 }
 
 impl OsVfs {
+    /// Keeps all writers out of the store with the lock file `path`. It changes no file, so it needs only
+    /// the permission to read. Without that file, no writer has the store open, and nothing is locked.
+    #[cfg(feature = "cli")]
+    pub(crate) fn lock_without_writing(&self, path: &Path) -> Result<Option<impl Sized + use<>>> {
+        match self.at("lock", path, |absolute| lock::lock_file(std::fs::File::open(absolute)?)) {
+            Ok(Ok(lock)) => Ok(Some(lock)),
+            Ok(Err(pid)) => Err(Error::Locked { path: path.to_owned(), pid }),
+            Err(error) if error.is_not_found() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Checks that this process may create files in a directory.
     ///
     /// # Errors

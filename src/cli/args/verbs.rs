@@ -119,9 +119,8 @@ pub(crate) enum Verb {
     /// only files that are not in the previous backup take up additional space. The whole backup is
     /// read and verified, and a corrupt file of the previous backup is copied again. Writers are not blocked.
     ///
-    /// A backup on the same disk as the store shares files with the store. It protects against
-    /// mistakes but not against disk failure, so keep backups on another disk as well. Verify an
-    /// older backup with: beach --db BACKUP check
+    /// A backup shares no file with the store, and refuses writes. Verify an older backup with:
+    /// beach --db BACKUP check
     #[cfg_attr(target_family = "wasm", command(skip))]
     #[cfg_attr(not(target_family = "wasm"), command(mut_arg("dir", |it| it.help("The directory for this store's backups"))))]
     Backup(BackupArgs),
@@ -132,6 +131,9 @@ pub(crate) enum Verb {
     #[cfg_attr(target_family = "wasm", command(skip))]
     Restore {
         /// A backup, or a directory of backups; from a directory, the newest backup is restored
+        ///
+        /// If that backup is incomplete, or if another store has replaced the one that was backed up, you
+        /// must name a backup.
         backup: PathBuf,
     },
     /// Compact SSTables into one sorted run and drop obsolete data
@@ -143,18 +145,22 @@ pub(crate) enum Verb {
     /// completed compactions are kept. If a server has the store open, the server runs the
     /// compaction, and continues even if this command is interrupted.
     ///
-    /// Compacting the whole store also erases its history: the retained WALs and bulk loads, and the
-    /// old manifests if they contain a deleted key. `find`, `rewind`, `repair` and the dumps read
-    /// that history. If an SSTable is corrupt, the history is kept, and the exit status is 3. Without
-    /// --keep-history, any compaction can make a recent delete impossible to undo.
+    /// The store keeps its history: the retained WALs and bulk loads, the old manifests, and the values
+    /// that the undo of a recent delete needs. `find`, `rewind`, `repair` and the dumps read that history.
     #[cfg_attr(target_family = "wasm", command(skip))]
     Compact {
         #[command(flatten)]
         range: RangeArgs,
         #[command(flatten)]
         compression: super::CompressionArgs,
-        /// Keep an open undo, the retained WALs and the old manifests, with the deleted data in them
-        #[arg(long)]
+        /// Also erase the history of the whole store, with the deleted data in it
+        ///
+        /// Earlier writes can then no longer be undone. If an SSTable is corrupt, the history is kept, and
+        /// the exit status is 3.
+        #[arg(long, conflicts_with_all = ["from", "to", "keep_history"])]
+        erase_history: bool,
+        /// Keep the history, which is the default
+        #[arg(long, hide_short_help = true)]
         keep_history: bool,
     },
     /// Show the LSM tree, level by level
@@ -207,8 +213,10 @@ pub(crate) enum Verb {
     ///
     /// A `lost` line shows the key range of a corrupt region. Keys in that range that also appear
     /// in other SSTables or WALs are listed by name: as `older` if an older value survived, and as
-    /// `missing` if no value survived. With --with, the copy also gets the lost data that backups
-    /// and retained WALs still have.
+    /// `missing` if no value survived. The copy gets the lost data that the retained WALs still have.
+    ///
+    /// With -o, the command fails if a writer has the store open, because the copy would lack its
+    /// later writes.
     #[cfg_attr(target_family = "wasm", command(skip))]
     Repair(RepairArgs),
     /// Show the operations in the write-ahead log (WAL)
@@ -493,12 +501,13 @@ pub(crate) struct RepairArgs {
     /// Write the repaired store into this new directory
     #[arg(short, long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Fill in lost data from the retained WALs, and from the backups in DIR; may be repeated
+    /// Fill in lost data from the backups in DIR too; may be repeated
     ///
     /// DIR is a backup, a checkpoint or a directory of backups. Keys keep their keyspaces and TTLs.
-    /// A value that may have been changed or deleted later is listed as `older`.
-    #[arg(long, value_name = "DIR", num_args = 0..=1, requires = "out", conflicts_with = "dry_run")]
-    pub with: Option<Vec<PathBuf>>,
+    /// A value that may have been changed or deleted later is listed as `older`. Without DIR, the
+    /// option changes nothing.
+    #[arg(long, value_name = "DIR", num_args = 0..=1)]
+    pub with: Vec<PathBuf>,
     /// Only print the plan, even with -o
     #[arg(long)]
     pub dry_run: bool,

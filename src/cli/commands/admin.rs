@@ -39,7 +39,7 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
 /// Writes a checkpoint of the store to a new directory. Uses a read-only handle, so it works while
 /// another process is writing.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
-    store::warn_of_missing_parent(target, out);
+    crate::backup::expect_parent(target)?;
     let checkpoint = store::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
 

@@ -4,21 +4,20 @@ use std::path::Path;
 
 use super::check;
 use crate::Error;
-use crate::backup::{self, BackupDir};
+use crate::backup::{self, BackupDir, Doubt};
 use crate::cli::args::BackupArgs;
 use crate::cli::store;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
 use crate::inspect::utc;
-use crate::shell_command::{ShellCommand, with_suffix};
+use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
 pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
     let store = args.store.dir()?;
     let dir = backup_args.destination.path();
-    store::warn_of_missing_parent(dir, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {
         store::read(args, out, |db| {
@@ -48,7 +47,6 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
         }
     }
 
-    let is_shared = made.shared_tables > 0;
     let path = ByteString::of(&made.path);
     let new = made.new_tables;
     let checkpoint = made.checkpoint;
@@ -60,9 +58,6 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
         plural(tables, "SSTable"),
         size(bytes)
     ));
-    if is_shared && !out.is_json() {
-        out.hint("the backup shares files with the store, so a disk failure destroys both: make backups on another disk as well");
-    }
     if removed > 0 {
         out.hint(format_args!("removed {}", plural(removed as u64, "old backup")));
     }
@@ -77,23 +72,17 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
 /// Creates a store from a backup.
 pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
     let target = args.store.dir()?;
-    let backup = backup::newest(from)?;
-    for newer in backup::skipped_backups(from, &backup)? {
-        out.warn(format_args!(
-            "{} is newer, but incomplete: it has no CURRENT file",
-            newer.display()
-        ));
-    }
-    if let Some(other) = backup::newest_of_other_store(from, &backup)? {
-        let command =
-            ShellCommand::beach(&with_suffix(target, "-earlier")).words("restore").path(&other);
-        out.warn(format_args!(
-            "{} also has backups of another store, which was replaced or restored; for the newest of those, run: {command}",
-            from.display()
-        ));
+    if let Some(Doubt { why, candidates }) = backup::doubt_about_newest(from)? {
+        let mut text = format!("nothing was restored, because {why}; name the backup to restore:");
+        for candidate in &candidates {
+            text +=
+                &format!("\n  {}", ShellCommand::beach(target).words("restore").path(candidate));
+        }
+        return Err(CommandError::Usage(text));
     }
 
-    store::warn_of_missing_parent(target, out);
+    let backup = backup::newest(from)?;
+    backup::expect_parent(target)?;
     let restored = check::with_progress(out.bytes_bar("restore", None), |options| {
         backup::restore(&backup, target, options)
     });

@@ -8,7 +8,8 @@ use strum::VariantArray as _;
 
 use crate::cli::args::compression::zstd_warning;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields, size, store};
-use crate::{Db, Options, Setting, Settings};
+use crate::format::filename::CLUSTER_LOG;
+use crate::{Clock, Db, Options, Setting, Settings};
 
 /// Saves the changes, which have the form `NAME=VALUE`. Without changes, it shows the settings.
 pub(super) fn config(args: &Args, changes: &[String], out: &mut Output) -> CliResult {
@@ -48,7 +49,11 @@ fn confirm(changes: &[String], changed: Settings, out: &mut Output) {
 }
 
 fn save(args: &Args, changes: &[String], out: &mut Output) -> CliResult<()> {
-    let db = store::open_writer_with(args, /* create */ true, out, |options| options)?;
+    // Saving settings writes no key, so it is safe in the store of a stopped cluster member.
+    let is_member = args.store.dir()?.join(CLUSTER_LOG).exists();
+    let set =
+        |options: Options| options.clock(if is_member { Clock::Written } else { Clock::System });
+    let db = store::open_writer_with(args, /* create */ true, out, set)?;
     db.save_settings(|settings| settings.apply_all(changes))?;
 
     let compression = db.settings()?.bottom_compression.unwrap_or_default();
@@ -57,7 +62,7 @@ fn save(args: &Args, changes: &[String], out: &mut Output) -> CliResult<()> {
 
     if changes_format {
         // Opening the store moves the new compression to the manifest, where older programs see it.
-        store::open_writer_with(args, /* create */ false, out, |options| options)?.close()?;
+        store::open_writer_with(args, /* create */ false, out, set)?.close()?;
     }
     Ok(())
 }

@@ -180,7 +180,10 @@ fn print_uses(
         return Ok(());
     }
     let percent = (frees * 100).div_ceil(all.max(1));
-    out.lines(format_args!("\n`beach compact` would free about {}, {percent} %", size(frees)))
+    out.lines(format_args!(
+        "\n`beach compact --erase-history` would free about {}, {percent} %",
+        size(frees)
+    ))
 }
 
 fn print_prefix(sum: &PrefixSum, out: &mut Output) -> CliResult<()> {

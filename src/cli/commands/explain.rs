@@ -99,7 +99,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
 fn print_steps(trace: &Trace, out: &mut Output) -> CliResult<()> {
     // A narrow terminal hides the times first, because the last line gives their total.
     let header = "step\twhere\toutcome\tblock?\tfrom?\tread\tµs?";
-    let mut table = TextTable::new(&header).hiding_from_right();
+    let mut table = TextTable::new(header).hiding_from_right();
     for (number, step) in (1..).zip(&trace.steps) {
         report_step(number, step, out)?;
         let (block, from) = match &step.block {

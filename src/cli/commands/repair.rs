@@ -6,19 +6,23 @@ use std::path::{Path, PathBuf};
 
 use super::keyspaces;
 use crate::cli::args::RepairArgs;
-use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, store};
+use crate::cli::{
+    Args, ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, finding,
+    plural, store, waiting,
+};
+use crate::format::filename;
 use crate::inspect::live_files;
 use crate::inspect::repair::{
-    self, FillOptions, Filled, Loss, LostKey, RepairAction, RepairPlan, RepairStep, Repaired,
+    self, CopyTarget, FillOptions, Filled, Loss, RepairAction, RepairPlan, RepairStep, Repaired,
     UncertainKey,
 };
 use crate::inspect::rewind::CopyRelation;
-use crate::inspect::versions::KeyVersion;
 use crate::inspect::view::StoreView;
+use crate::runtime::scratch::ScratchDir;
 use crate::runtime::threads::ThreadRuntime;
 use crate::shell_command::{ShellCommand, with_suffix};
 use crate::vfs::os::OsVfs;
-use crate::{Db, SeqNo, backup};
+use crate::{Db, Error, SeqNo, backup};
 use view::RepairView;
 
 /// The warning for a loss whose keys are unknown.
@@ -28,7 +32,15 @@ const MAY_REAPPEAR: &str =
 pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
     live_files::expect_created(&OsVfs, dir)?;
-    let backups = open_backups(options.with.as_deref().unwrap_or_default(), out)?;
+    let target = if options.dry_run { None } else { options.out.as_deref() };
+    let _writers_excluded = match target {
+        Some(target) => {
+            backup::expect_parent(target)?;
+            Some(exclude_writers(args)?)
+        }
+        None => None,
+    };
+    let backups = open_backups(&options.with, out)?;
 
     let mut progress = out.count_bar("read", None);
     let mut files = 0;
@@ -44,42 +56,45 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
 
     let view = options.view.is_pretty(out).then(RepairView::default);
     let mut keys = KeyReport { view, leaves_out: options.leave_out_older, older: 0, missing: 0 };
-    let writes_copy = !options.dry_run && plan.is_needed();
-    let target = if writes_copy { options.out.as_deref() } else { None };
-    let fills = options.with.is_some() && target.is_some();
     if keys.view.is_none() {
         print(&plan, out)?;
-        if !fills {
-            print_losses(&plan, &[], out)?;
-        }
-    }
-    if let Some(target) = target {
-        store::warn_of_missing_parent(target, out);
     }
     out.flush_stdout()?;
 
-    let copy = match target {
-        Some(target) if fills => Some(fill(&mut plan, target, &backups, &mut keys, out)?),
-        Some(target) => Some(save(&plan, target, &mut keys, out)?),
-        None => None,
+    let target = target.filter(|_| plan.is_needed());
+    let filled = match target {
+        Some(target) => {
+            let filled = fill(&mut plan, CopyTarget::Store(target), &backups, &mut keys, out)?;
+            OsVfs::hand_over_store(target, dir);
+            filled
+        }
+        None if plan.is_needed() => {
+            // A signal must not leave the temporary directory behind.
+            let shutdown = ShutdownGuard::begin();
+            let scratch = ScratchDir::create("repair")?;
+            let preview = CopyTarget::Preview(scratch.path());
+            let filled = fill(&mut plan, preview, &backups, &mut keys, out)?;
+            shutdown.check()?;
+            filled
+        }
+        None => Filled::default(),
     };
-    if let Some(target) = target {
-        OsVfs::hand_over_store(target, dir);
-    }
 
-    if !fills {
-        plan.name_lost_keys(&OsVfs, &mut |lost| match lost {
-            LostKey::Older(_) if copy.is_some() => Ok(()),
-            LostKey::Older(version) => keys.add_older(version.key, version.seqno, out),
-            LostKey::Missing { key, seqno, path } => keys.add_missing(key, seqno, path, out),
-        })?;
-    }
-    let copy = target.zip(copy.as_ref());
     match &keys.view {
-        Some(view) => view.print(out, options, &plan, copy)?,
-        None => print_conclusion(options, &plan, copy, &keys, out)?,
+        Some(view) => view.print(out, options, &plan, target, &filled)?,
+        None => print_conclusion(options, &plan, target, &filled, &keys, out)?,
     }
     Ok(if plan.losses.is_empty() { Status::Done } else { Status::Losses })
+}
+
+/// Keeps every writer out of the store until the lock is dropped, because the copy would lack its writes.
+fn exclude_writers(args: &Args) -> CliResult<impl Sized> {
+    let dir = args.store.dir()?;
+    let is_served = |_: &Error| store::is_served(dir);
+    let lock = |vfs: OsVfs| vfs.lock_without_writing(&dir.join(filename::LOCK));
+    let activity = "no copy was made, because it would lack the later writes; stop the server and all other writers first";
+    waiting::retry_while_locked_unless(args.store.wait, is_served, lock)
+        .map_err(CommandError::during(activity))
 }
 
 /// Opens the backups of `--with`. A directory of backups stands for all backups in it.
@@ -120,23 +135,10 @@ fn warn_of_backup(plan: &RepairPlan, backup: &Path, what: &str, out: &mut Output
     out.warn(format_args!("{} {what}; to use it instead, run: {command}", backup.display()));
 }
 
-/// Writes the data that the store's own live files still have.
-fn save(
-    plan: &RepairPlan,
-    target: &Path,
-    keys: &mut KeyReport,
-    out: &mut Output,
-) -> CliResult<Filled> {
-    let leaves_out = keys.leaves_out;
-    let mut add = |version: &KeyVersion<'_>| keys.add_older(version.key, version.seqno, out);
-    let made = plan.apply_with(&OsVfs, target, &ThreadRuntime::default(), leaves_out, &mut add)?;
-    Ok(Filled { made, ..Filled::default() })
-}
-
-/// Like [`save`], and adds the lost data that backups and retained WALs have.
+/// Saves the store's readable data, and adds the lost data that backups and retained WALs have.
 fn fill(
     plan: &mut RepairPlan,
-    target: &Path,
+    target: CopyTarget<'_>,
     backups: &[StoreView],
     keys: &mut KeyReport,
     out: &mut Output,
@@ -250,12 +252,13 @@ fn print_losses(plan: &RepairPlan, recovered: &[Loss], out: &mut Output) -> CliR
 fn print_conclusion(
     options: &RepairArgs,
     plan: &RepairPlan,
-    copy: Option<(&Path, &Filled)>,
+    copy: Option<&Path>,
+    filled: &Filled,
     keys: &KeyReport,
     out: &mut Output,
 ) -> CliResult<()> {
     if out.is_json() {
-        return summary(options, plan, copy, keys.older, out);
+        return summary(plan, copy, filled, keys.older, out);
     }
     let dir = plan.dir.display();
     if !plan.is_needed() {
@@ -271,10 +274,10 @@ fn print_conclusion(
     if keys.missing > 0 {
         lost += &format!(", with {} known to be missing", plural(keys.missing, "key"));
     }
-    if let Some((target, filled)) = copy {
+    let restored = fill_text(filled).map(|text| format!("; {text}")).unwrap_or_default();
+    if let Some(target) = copy {
         let Repaired { store, tables, entries, last_seqno, .. } = &filled.made;
         let tables = plural(*tables, "table");
-        let restored = fill_text(filled).map(|text| format!("; {text}")).unwrap_or_default();
         let outdated = match keys.older {
             0 => String::new(),
             count if options.leave_out_older => format!("; {} left out", plural(count, "key")),
@@ -286,37 +289,24 @@ fn print_conclusion(
         ))?;
         hint_nameless_keyspaces(target, out);
     } else {
-        out.line(format_args!("this is a plan; nothing was written; {lost}"))?;
+        out.line(format_args!("this is a plan; nothing was written{restored}; {lost}"))?;
     }
 
-    if can_fill(options, plan) {
-        out.hint("retained WALs or backups may still have the lost data; if you have backups, add their directory after --with");
-    }
-    if can_fill(options, plan) || copy.is_none() {
-        out.hint(format_args!("run: {}", next_repair(options, plan, copy.is_some())));
+    if copy.is_none() {
+        out.hint(format_args!("run: {}", repair_command(options, plan)));
     }
     Ok(())
 }
 
-/// Whether data is lost that `--with` may restore.
-fn can_fill(options: &RepairArgs, plan: &RepairPlan) -> bool {
-    let is_in_wal = |loss: &Loss| loss.path.extension().is_some_and(|it| it == "wal");
-    options.with.is_none() && plan.losses.iter().any(|loss| loss.is_certain || is_in_wal(loss))
-}
-
-/// Returns the command that writes a repaired copy, or a better one than this run has made.
-fn next_repair(options: &RepairArgs, plan: &RepairPlan, has_copy: bool) -> ShellCommand {
-    let target = match &options.out {
-        Some(target) if has_copy => with_suffix(target, "-filled"),
-        Some(target) => target.clone(),
-        None => with_suffix(&plan.dir, "-repaired"),
-    };
+/// Returns the command that carries out a plan.
+fn repair_command(options: &RepairArgs, plan: &RepairPlan) -> ShellCommand {
+    let target = options.out.clone().unwrap_or_else(|| with_suffix(&plan.dir, "-repaired"));
     let mut command = ShellCommand::beach(&plan.dir).words("repair").option("-o", target);
     if options.leave_out_older {
         command = command.words("--leave-out-older");
     }
-    if can_fill(options, plan) {
-        command = command.words("--with");
+    for backup in &options.with {
+        command = command.option("--with", backup);
     }
     command
 }
@@ -397,9 +387,9 @@ fn report_loss(kind: &str, loss: &Loss, out: &mut Output) -> CliResult<()> {
 }
 
 fn summary(
-    options: &RepairArgs,
     plan: &RepairPlan,
-    copy: Option<(&Path, &Filled)>,
+    copy: Option<&Path>,
+    filled: &Filled,
     older: u64,
     out: &mut Output,
 ) -> CliResult<()> {
@@ -409,8 +399,7 @@ fn summary(
         }
         plan.steps.iter().filter(|step| step.action == action).count()
     };
-    let (target, filled) = copy.unzip();
-    let fill = if options.with.is_some() { filled } else { None };
+    let fill = plan.is_needed().then_some(filled);
 
     out.summary(fields!(
         damaged: plan.findings.iter().filter(|found| found.is_damage()).count(),
@@ -421,11 +410,11 @@ fn summary(
         left_out: count(RepairAction::LeaveOut),
         losses: plan.losses.len(),
         may_reappear: plan.may_revive_unlisted_keys().then_some(true),
-        older: filled.map(|_| older),
+        older: fill.map(|_| older),
         restored: fill.map(|it| it.restored),
         deleted: fill.map(|it| it.deleted),
         recovered: fill.map(|it| it.recovered.len()),
-        out: target.map(ByteString::of),
-        ..made: filled.map(|it| &it.made),
+        out: copy.map(ByteString::of),
+        ..made: copy.map(|_| &filled.made),
     ))
 }

@@ -40,6 +40,9 @@ pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> CliRes
         let what = "standard input is the script itself, so --pause cannot wait for Enter";
         return Err(CommandError::Usage(what.to_owned()));
     }
+    if let Some(dir) = dir {
+        crate::backup::expect_parent(dir)?;
+    }
     if let Some(dir) = dir.filter(|dir| scratch::is_non_empty(dir)) {
         let what =
             format!("{} is not empty; the tour needs a new or empty directory", dir.display());

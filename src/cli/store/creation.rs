@@ -31,19 +31,6 @@ fn is_file_of_new_store(name: &str) -> bool {
         || ["CURRENT", "LOCK"].contains(&name)
 }
 
-pub(super) fn missing_parent(dir: &Path) -> Option<&Path> {
-    dir.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
-}
-
-/// Warns if the target's parent directory does not exist, because it may be on a disk that is not
-/// mounted.
-pub(crate) fn warn_of_missing_parent(target: &Path, out: &mut Output) {
-    if let Some(parent) = missing_parent(target) {
-        let parent = parent.display();
-        out.warn(format_args!("creating {parent}, which did not exist; is a disk not mounted?"));
-    }
-}
-
 /// Removes a store that this command created but did not write to. Keeps it if an earlier command
 /// of the script wrote to it.
 ///

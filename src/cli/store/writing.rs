@@ -1,16 +1,14 @@
 //! Opens a store for writing, and closes it.
 
 use std::cell::{Cell, RefCell};
-use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::creation::missing_parent;
 use super::script::{KEPT, STDIN_IS_SCRIPT, kept, release};
 use crate::cli::{Args, CliResult, CommandError, Common, Output, ProgressBar, signals, waiting};
-use crate::{Db, Durability, Error, Options, Recovery};
+use crate::{Db, Durability, Error, Options, Recovery, backup};
 
 thread_local! {
     /// Whether the command that opened the store has `--quiet`. The store may outlive that command.
@@ -35,14 +33,6 @@ pub(crate) fn reopen_writer(
 ) -> CliResult<Rc<Db>> {
     let dir = args.store.dir()?;
     release()?;
-    #[cfg(all(feature = "server", unix))]
-    if crate::cluster::is_of_cluster(dir) && !is_served(dir) {
-        let what = format!(
-            "{} belongs to a cluster, so only its server may write to it; start the server, or see: beach cluster recover --help",
-            dir.display()
-        );
-        return Err(CommandError::Usage(what));
-    }
     let db = Rc::new(open_writer_with(args, create, out, set)?);
     if STDIN_IS_SCRIPT.get() {
         KEPT.set(Some((dir.to_owned(), Rc::clone(&db))));
@@ -50,7 +40,7 @@ pub(crate) fn reopen_writer(
     Ok(db)
 }
 
-/// Opens the store for writing, even if it belongs to a cluster. `set` adjusts the engine options.
+/// Opens the store for writing, with a handle that no script keeps. `set` adjusts the engine options.
 pub(crate) fn open_writer_with(
     args: &Args,
     create: bool,
@@ -71,12 +61,9 @@ pub(crate) fn open_writer_silently(
 ) -> CliResult<Db> {
     let dir = args.store.dir()?;
     let create = create && !args.store.no_create;
-    if create && let Some(parent) = missing_parent(dir) {
-        // Fail here, because the engine would create the parent too, and a misspelt path would
-        // become a new store.
-        let why = format!("there is no directory {}", parent.display());
-        let why = io::Error::new(io::ErrorKind::NotFound, why);
-        return Err(CommandError::file("create a store in", dir)(why));
+    if create {
+        // The engine would create the parent too, and a misspelt path would become a new store.
+        backup::expect_parent(dir)?;
     }
 
     let open = |vfs| {

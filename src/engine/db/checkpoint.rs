@@ -66,9 +66,10 @@ pub struct Checkpoint {
 /// How a checkpoint gets its SSTables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TableSource<'a> {
-    /// Hard-link the store's own SSTables, or else those of an `earlier` checkpoint. Copy the rest,
-    /// including those that are `corrupt` in the earlier checkpoint.
-    Links { earlier: Option<&'a Path>, corrupt: &'a [FileNumber] },
+    /// Hard-link the store's own SSTables where possible.
+    Links,
+    /// Hard-link the SSTables of an `earlier` backup, except the `excluded` ones. Copy the rest.
+    EarlierBackup { earlier: &'a Path, excluded: &'a [FileNumber] },
     /// Always copy, so that corruption in one store's files does not affect the other store.
     Copies,
 }
@@ -99,7 +100,7 @@ impl Db {
     /// failed checkpoint is removed. If that fails too, or after a crash, the checkpoint can be
     /// made again in the same directory.
     pub fn checkpoint(&self, dir: impl AsRef<Path>) -> Result<Checkpoint> {
-        self.checkpoint_from(dir.as_ref(), TableSource::Links { earlier: None, corrupt: &[] })
+        self.checkpoint_from(dir.as_ref(), TableSource::Links)
     }
 
     /// The store's random id, which no checkpoint shares.
@@ -218,18 +219,18 @@ impl CheckpointBuilder<'_> {
         let number = table.meta.number;
         let to = self.files.table_path(number);
 
-        let mut linkable = Vec::new();
-        if let TableSource::Links { earlier, corrupt } = self.source {
+        let linkable = match self.source {
             // If a compaction has replaced the SSTable in the meantime, the file has been renamed,
             // so try both names.
-            linkable.push(self.reader.files.path(filename::table(number)));
-            linkable.push(self.reader.files.path(filename::table_obsolete(number)));
-            if let Some(earlier) = earlier
-                && !corrupt.contains(&number)
-            {
-                linkable.push(earlier.join(filename::table(number)));
+            TableSource::Links => vec![
+                self.reader.files.path(filename::table(number)),
+                self.reader.files.path(filename::table_obsolete(number)),
+            ],
+            TableSource::EarlierBackup { earlier, excluded } if !excluded.contains(&number) => {
+                vec![earlier.join(filename::table(number))]
             }
-        }
+            TableSource::EarlierBackup { .. } | TableSource::Copies => Vec::new(),
+        };
 
         let is_expected = |file: Arc<dyn File>| Table::check_file(&*file, &table.meta).is_ok();
         for from in linkable {

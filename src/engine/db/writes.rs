@@ -474,18 +474,6 @@ impl Db {
         let bounds = KeyBounds::range_or_everything(range);
         self.reader.check_origin(bounds.origin)?;
         let (from, to) = bounds.outer();
-        let writer = self.writer_after_queue()?;
-        if from.is_none() && to.is_none() {
-            return writer.compact_and_purge();
-        }
-        self.reader.end_undo();
-        writer.compact(from, to)
-    }
-
-    /// Like [`Db::compact`], but keeps the retained WALs, the old manifests and every open undo.
-    #[cfg(feature = "cli")]
-    pub(crate) fn compact_keeping_history<K: Key>(&self, range: impl RangeBounds<K>) -> Result<()> {
-        let (from, to) = KeyBounds::range_or_everything(range).outer();
         self.writer_after_queue()?.compact(from, to)
     }
 
@@ -496,24 +484,38 @@ impl Db {
     }
 
     /// Compacts the whole store into one sorted run, and returns when that is done. It drops the
-    /// tombstones and old versions that no snapshot needs. It then verifies the SSTables that it did
-    /// not rewrite. Finally it removes the retained WALs, and the old manifests if they contain a
-    /// deleted key. [A handle](crate::KeyspaceHandle::compact) compacts only a range.
+    /// tombstones and old versions that neither a snapshot nor the undo of a recent range delete needs.
+    /// [A handle](crate::KeyspaceHandle::compact) compacts only a range.
+    ///
+    /// The store's history still has deleted data afterwards. [`Db::erase_history`] removes that too.
     ///
     /// The memtables are flushed first, but data written during the call may not be compacted. The
     /// call needs as much free space as its input SSTables. After a crash, each compaction job has
     /// taken effect completely or not at all.
     ///
     /// # Errors
-    /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable is corrupt. That SSTable,
-    /// the retained WALs and the old manifests are then kept for a repair.
+    /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable is corrupt.
     pub fn compact_all(&self) -> Result<()> {
         self.compact::<&str, _>(..)
     }
 
+    /// Removes all deleted and overwritten data that no snapshot needs from the store's files. Earlier
+    /// writes can then no longer be undone.
+    ///
+    /// It ends the undo of recent range deletes, and works like [`Db::compact_all`]. It then verifies the
+    /// SSTables that it did not rewrite. Finally it removes the retained WALs, and the old manifests if
+    /// they contain a deleted key.
+    ///
+    /// # Errors
+    /// As [`Db::compact_all`]. After corruption, the retained WALs and the old manifests are kept for a
+    /// repair.
+    #[doc(alias("purge", "vacuum"))]
+    pub fn erase_history(&self) -> Result<()> {
+        self.writer_after_queue()?.compact_and_purge()
+    }
+
     /// Waits for the flushes and compactions that the earlier writes have made necessary. Later writes
-    /// do not prolong the wait. Like [`Db::compact_all`], it frees the space of recent range deletes,
-    /// which can then no longer be undone.
+    /// do not prolong the wait.
     ///
     /// # Errors
     /// As [`Db::compact_all`].

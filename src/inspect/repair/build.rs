@@ -47,13 +47,28 @@ pub(super) type AmendmentWriter<'w> =
 pub(super) type Amender<'a, E> =
     dyn FnMut(Vec<StoreTable>, &mut AmendmentWriter<'_>) -> Result<(), E> + 'a;
 
+/// Where the saved data goes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CopyTarget<'a> {
+    /// A new store in this directory.
+    Store(&'a Path),
+    /// Nowhere, because only the amendments are of interest. The intact SSTables are read in place, and
+    /// the rewritten ones go into this temporary directory.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the program prints a plan"))]
+    Preview(&'a Path),
+}
+
 pub(super) fn build<E: From<Error>>(
     plan: &BuildPlan,
     vfs: &dyn Vfs,
-    out: &Path,
+    target: CopyTarget<'_>,
     runtime: &dyn Runtime,
     amend: &mut Amender<'_, E>,
 ) -> Result<Repaired, E> {
+    let out = match target {
+        CopyTarget::Store(out) => out,
+        CopyTarget::Preview(scratch) => return preview(plan, vfs, scratch, runtime, amend),
+    };
     let private = plan.view.as_ref().and_then(|view| vfs.with_permissions_of(&view.any_file()));
     let vfs = private.as_deref().unwrap_or(vfs);
     claim(vfs, out)?;
@@ -73,17 +88,7 @@ fn write_store<E: From<Error>>(
     runtime: &dyn Runtime,
     amend: &mut Amender<'_, E>,
 ) -> Result<Repaired, E> {
-    let store = StoreId(runtime.random_u64());
-    let mut build = StoreBuilder {
-        vfs,
-        out,
-        runtime,
-        store,
-        compression: bottom_compression(plan),
-        next: plan.next_file.0,
-        tables: Vec::new(),
-    };
-
+    let mut build = StoreBuilder::new(plan, vfs, out, runtime);
     for unit in &plan.units {
         if unit.is_copy() {
             build.copy(unit)?;
@@ -101,12 +106,43 @@ fn write_store<E: From<Error>>(
     let edit = build.commit(plan, last_seqno)?;
     let added = edit.tables_added.iter().map(|(_, table)| table);
     Ok(Repaired {
-        store,
+        store: build.store,
         tables: added.clone().count() as u64,
         table_bytes: added.clone().map(|table| table.size).sum(),
         entries: added.map(|table| table.entries).sum(),
         last_seqno,
     })
+}
+
+/// Runs `amend` on the data that a new store would have, and discards the amendments.
+fn preview<E: From<Error>>(
+    plan: &BuildPlan,
+    vfs: &dyn Vfs,
+    scratch: &Path,
+    runtime: &dyn Runtime,
+    amend: &mut Amender<'_, E>,
+) -> Result<Repaired, E> {
+    let mut build = StoreBuilder::new(plan, vfs, scratch, runtime);
+    let mut tables = Vec::new();
+    for unit in &plan.units {
+        if unit.is_copy() {
+            let SurveyedTable { table, meta, .. } = &unit.tables[0];
+            let meta = Some(meta.clone());
+            tables.push(StoreTable {
+                level: Some(unit.level),
+                meta,
+                is_live: true,
+                ..table.clone()
+            });
+        } else {
+            build.merge(unit)?;
+        }
+    }
+    build.replay_logs(plan)?;
+
+    tables.extend(build.open_tables()?);
+    amend(tables, &mut |_, _| Ok(()))?;
+    Ok(Repaired::default())
 }
 
 /// Gives the new store the saved settings, unless they are corrupt.
@@ -156,7 +192,19 @@ struct StoreBuilder<'b> {
     tables: Vec<(Level, TableMeta)>,
 }
 
-impl StoreBuilder<'_> {
+impl<'b> StoreBuilder<'b> {
+    fn new(plan: &BuildPlan, vfs: &'b dyn Vfs, out: &'b Path, runtime: &'b dyn Runtime) -> Self {
+        StoreBuilder {
+            vfs,
+            out,
+            runtime,
+            store: StoreId(runtime.random_u64()),
+            compression: bottom_compression(plan),
+            next: plan.next_file.0,
+            tables: Vec::new(),
+        }
+    }
+
     fn new_number(&mut self) -> FileNumber {
         self.next += 1;
         FileNumber(self.next - 1)
@@ -228,12 +276,8 @@ impl StoreBuilder<'_> {
         Ok(last)
     }
 
-    /// Writes the amendments to L0 with this sequence number. Returns whether there were any.
-    fn amend<E: From<Error>>(
-        &mut self,
-        seqno: SeqNo,
-        amend: &mut Amender<'_, E>,
-    ) -> Result<bool, E> {
+    /// Opens the SSTables that have been written so far.
+    fn open_tables(&self) -> Result<Vec<StoreTable>> {
         let mut opener = FileOpener::new(self.vfs, self.out);
         let mut tables = Vec::new();
         for (level, meta) in &self.tables {
@@ -241,7 +285,16 @@ impl StoreBuilder<'_> {
             let table = StoreTable::new(meta.number, opener.adopt(file)?);
             tables.push(StoreTable { level: Some(*level), meta: Some(meta.clone()), ..table });
         }
+        Ok(tables)
+    }
 
+    /// Writes the amendments to L0 with this sequence number. Returns whether there were any.
+    fn amend<E: From<Error>>(
+        &mut self,
+        seqno: SeqNo,
+        amend: &mut Amender<'_, E>,
+    ) -> Result<bool, E> {
+        let tables = self.open_tables()?;
         let mut writer = None;
         amend(tables, &mut |key, value| {
             let (kind, stored) = match value {

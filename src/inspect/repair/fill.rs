@@ -13,9 +13,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::build::{self, AmendmentWriter};
+use super::build::{self, AmendmentWriter, CopyTarget};
 use super::lenient::LenientVfs;
-use super::lost_keys::LostRange;
+use super::lost_ranges::LostRange;
 use super::{Loss, RepairPlan, Repaired};
 use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
@@ -76,11 +76,11 @@ struct Gap<'a> {
 }
 
 impl RepairPlan {
-    /// Builds the new store in `out`, like [`RepairPlan::apply`], and fills in the lost data.
+    /// Builds the new store, like [`RepairPlan::apply`], and fills in the lost data.
     pub(crate) fn apply_and_fill<E: From<Error>>(
         &mut self,
         vfs: &dyn Vfs,
-        out: &Path,
+        target: CopyTarget<'_>,
         runtime: &dyn Runtime,
         options: FillOptions<'_>,
         visit: &mut dyn FnMut(UncertainKey<'_>) -> Result<(), E>,
@@ -90,7 +90,10 @@ impl RepairPlan {
         let has_lost_wal = self.losses.iter().any(is_in_wal);
         let view = match &plan.view {
             Some(view) if !gaps.is_empty() => view,
-            _ => return Ok(Filled { made: self.apply(vfs, out, runtime)?, ..Filled::default() }),
+            _ => {
+                let CopyTarget::Store(out) = target else { return Ok(Filled::default()) };
+                return Ok(Filled { made: self.apply(vfs, out, runtime)?, ..Filled::default() });
+            }
         };
 
         let corrupt = plan.lost.iter().map(|lost| lost.table).collect();
@@ -115,7 +118,7 @@ impl RepairPlan {
             let Some(span) = span_of(&gaps) else { return Ok(()) };
             sources.read(kept, &span, &mut |evidence| filler.fill_key(&evidence, write, visit))
         };
-        let made = build::build(plan, vfs, out, runtime, &mut fill)?;
+        let made = build::build(plan, vfs, target, runtime, &mut fill)?;
 
         // Move the losses that are completely filled from the plan to the result.
         let is_recovered = |gap: &&Gap<'_>| {

@@ -170,7 +170,7 @@ impl World {
             }
             17 | 18 => db.flush()?,
             19 => {
-                db.compact_all()?;
+                db.erase_history()?;
                 is_compacted = true;
             }
             20 => {

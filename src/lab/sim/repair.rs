@@ -311,7 +311,7 @@ fn check_repair(
     only_metadata: bool,
     counts: &mut RepairCounts,
 ) -> Result<(), Violation> {
-    let plan = expect_ok("planning a repair", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
+    let mut plan = expect_ok("planning a repair", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
     let open = |dir: &str| {
         let options = setup.shape.on(disk.clone(), &InlineRuntime::new(4000));
         options.create(false).open(Path::new(dir))
@@ -324,16 +324,12 @@ fn check_repair(
 
     let mut listed = BTreeSet::new();
     let runtime = InlineRuntime::new(4001);
-    let repaired = plan.apply_with(
-        disk,
-        Path::new(OUT),
-        &runtime,
-        /* leaves_out */ false,
-        &mut |older| {
-            listed.insert(older.key.to_vec());
-            Ok(())
-        },
-    );
+    let options = repair::FillOptions { backups: &[], leaves_out: false };
+    let target = repair::CopyTarget::Store(Path::new(OUT));
+    let repaired = plan.apply_and_fill(disk, target, &runtime, options, &mut |uncertain| {
+        listed.insert(uncertain.key.to_vec());
+        Ok(())
+    });
     expect_ok("a repair", repaired)?;
     tool_checks::ensure_intact(disk, Path::new(OUT))?;
     let db = expect_ok("opening the repaired store", open(OUT))?;

@@ -43,10 +43,14 @@ pub(super) fn take(vfs: &OsVfs, path: &Path, content: &[u8]) -> Result<Box<dyn L
     });
     match locks {
         Ok(lock) => Ok(Box::new(lock)),
-        Err(error) if error.kind() == ErrorKind::WouldBlock => {
-            Err(Error::Locked { path: path.to_owned(), pid: holder(vfs, path) })
-        }
-        Err(error) => Err(Error::io("lock", path, error)),
+        Err(error) => Err(lock_error(vfs, path, error)),
+    }
+}
+
+fn lock_error(vfs: &OsVfs, path: &Path, error: io::Error) -> Error {
+    match error.kind() {
+        ErrorKind::WouldBlock => Error::Locked { path: path.to_owned(), pid: holder(vfs, path) },
+        _ => Error::io("lock", path, error),
     }
 }
 
@@ -84,6 +88,13 @@ impl OsVfs {
         let lock = FileLock::on(dir, FlockOperation::LockExclusive)?;
         let awaited = AwaitedLock(Mutex::new(Some(lock)));
         Ok(OsVfs { awaited_lock: Some(awaited.into()), ..OsVfs })
+    }
+
+    /// Keeps all writers out of the store with the lock file `path`. It changes no file, so it
+    /// needs only the permission to read.
+    #[cfg(feature = "cli")]
+    pub(crate) fn lock_without_writing(&self, path: &Path) -> Result<impl Sized + use<>> {
+        lock_dir(self, dir_of(path)).map_err(|error| lock_error(self, path, error))
     }
 
     /// Returns the process that holds the lock file `path`, if that process is visible from here.

@@ -33,16 +33,26 @@ pub(super) fn take(path: &Path, content: &[u8]) -> io::Result<Result<OsLock, Opt
         .truncate(false)
         .share_mode(FILE_SHARE_READ | FILE_SHARE_WRITE);
     let file = retry(|| options.open(path))?;
-    if let Err(error) = calls::lock_byte(&file, LOCKED_OFFSET) {
-        let mut text = [0; 32];
-        let pid = file.seek_read(&mut text, 0).ok().and_then(|size| pid_in(&text[..size]));
-        return if has_code(&error, &[ERROR_LOCK_VIOLATION]) { Ok(Err(pid)) } else { Err(error) };
-    }
+    let lock = match lock_file(file)? {
+        Ok(lock) => lock,
+        Err(pid) => return Ok(Err(pid)),
+    };
+    let OsLock(file) = &lock;
 
     // The process id is only informational, and a store on a full disk must still open.
     let _ = file.seek_write(content, 0).and_then(|size| file.set_len(size as u64));
     if let Some(dir) = path.parent() {
         removal::sweep(dir);
+    }
+    Ok(Ok(lock))
+}
+
+/// Locks an open file. If another handle holds the lock, the inner error is the process id in the file.
+pub(super) fn lock_file(file: fs::File) -> io::Result<Result<OsLock, Option<u32>>> {
+    if let Err(error) = calls::lock_byte(&file, LOCKED_OFFSET) {
+        let mut text = [0; 32];
+        let pid = file.seek_read(&mut text, 0).ok().and_then(|size| pid_in(&text[..size]));
+        return if has_code(&error, &[ERROR_LOCK_VIOLATION]) { Ok(Err(pid)) } else { Err(error) };
     }
     Ok(Ok(OsLock(file)))
 }

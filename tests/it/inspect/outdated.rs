@@ -154,14 +154,10 @@ fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
 #[test]
 fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
     let beach = damaged();
-    let plan = repair::plan(&OsVfs, &beach.store(), &mut |_| {})?;
-    let (new, mut older) = (beach.home().join("new"), 0);
-    let mut count = |_: &KeyVersion<'_>| {
-        older += 1;
-        Ok::<(), Error>(())
-    };
-    plan.apply_with(&OsVfs, &new, &ThreadRuntime::default(), true, &mut count)?;
-    assert_eq!(older, 3);
+    let new = beach.home().join("new");
+    let store = beach.store().display().to_string();
+    let repaired = beach.run(BEACH, &["repair", &store, "-o", "new", "--leave-out-older"]);
+    assert_eq!(repaired.out.matches("so it is left out").count(), 3, "{}", repaired.out);
     let scan = beach.run(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "eve\told\nkate\tnewest\nzoe\told\n");
     let check = beach.run(BEACH, &["--db", "new", "check", "--coverage"]);

@@ -6,8 +6,8 @@ use std::path::Path;
 use textwrap::core::display_width;
 
 use super::{
-    MAY_REAPPEAR, can_fill, describe_loss, fill_text, hint_nameless_keyspaces, loss_line,
-    losses_text, next_repair, step_line,
+    MAY_REAPPEAR, describe_loss, fill_text, hint_nameless_keyspaces, loss_line, losses_text,
+    repair_command, step_line,
 };
 use crate::cli::args::RepairArgs;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style, YELLOW};
@@ -68,39 +68,39 @@ pub(super) struct RepairView {
 }
 
 impl RepairView {
-    /// Prints the whole view. `made` is the repaired copy, if one was written.
+    /// Prints the whole view. `copy` is the repaired copy, if one was written.
     pub(super) fn print(
         &self,
         out: &mut Output,
         options: &RepairArgs,
         plan: &RepairPlan,
-        made: Option<(&Path, &Filled)>,
+        copy: Option<&Path>,
+        filled: &Filled,
     ) -> CliResult<()> {
         let dir = plan.dir.display();
-        let title = match made {
+        let title = match copy {
             _ if !plan.is_needed() => format!("{dir} is not corrupt; there is nothing to do."),
-            Some((new, _)) => format!("{dir} is corrupt. {} is a repaired copy.", new.display()),
+            Some(new) => format!("{dir} is corrupt. {} is a repaired copy.", new.display()),
             None => format!("{dir} is corrupt. This is a plan; nothing was written."),
         };
         print_wrapped(out, BOLD, &title)?;
         if plan.is_needed() {
             out.line("")?;
-            self.print_summary(out, options, plan, made)?;
-            print_next_step(out, options, plan, made.map(|(new, _)| new))?;
+            self.print_summary(out, options, plan, copy, filled)?;
+            print_next_step(out, options, plan, copy)?;
         }
 
         let is_whole = [
-            print_plan(out, plan, made.map_or(&[], |(_, filled)| &filled.recovered))?,
+            print_plan(out, plan, &filled.recovered)?,
             self.missing.print(out, "Missing keys")?,
             self.older.print(out, "Keys with an older value")?,
         ];
         if is_whole.contains(&false) {
-            let how = if options.with.is_some() { "into a new directory" } else { "without -o" };
             out.hint(format_args!(
-                "some lists are shortened; for all of them, run repair --physical {how}"
+                "some lists are shortened; for all of them, run repair --physical without -o"
             ));
         }
-        if let Some((new, _)) = made {
+        if let Some(new) = copy {
             hint_nameless_keyspaces(new, out);
         }
         Ok(())
@@ -111,7 +111,8 @@ impl RepairView {
         out: &mut Output,
         options: &RepairArgs,
         plan: &RepairPlan,
-        made: Option<(&Path, &Filled)>,
+        copy: Option<&Path>,
+        filled: &Filled,
     ) -> CliResult<()> {
         let mut print = |label: &str, text: String| print_labelled(out, label, LABEL_WIDTH, &text);
 
@@ -126,7 +127,7 @@ impl RepairView {
         if plan.may_revive_unlisted_keys() {
             print("warning", MAY_REAPPEAR.to_owned())?;
         }
-        if let Some(text) = made.and_then(|(_, filled)| fill_text(filled)) {
+        if let Some(text) = fill_text(filled) {
             print("filled", text)?;
         }
 
@@ -139,7 +140,8 @@ impl RepairView {
             let end = if options.leave_out_older { " (left out of the copy)" } else { "" };
             print("older", format!("{keys} that may have been changed or deleted later{end}"))?;
         }
-        if let Some(Repaired { tables, table_bytes, entries, .. }) = made.map(|(_, it)| &it.made) {
+        if copy.is_some() {
+            let Repaired { tables, table_bytes, entries, .. } = &filled.made;
             let tables = plural(*tables, "SSTable");
             let entries = plural(*entries, "entry");
             print("copy", format!("{tables}, {entries}, {}", size(*table_bytes)))?;
@@ -156,12 +158,7 @@ fn print_next_step(
     copy: Option<&Path>,
 ) -> CliResult<()> {
     let (text, command) = match copy {
-        _ if can_fill(options, plan) => (
-            "Retained WALs or backups may still have the lost data. Write a copy that includes it. \
-             If you have backups, add their directory after --with:",
-            next_repair(options, plan, copy.is_some()),
-        ),
-        None => ("Write a repaired copy:", next_repair(options, plan, /* has_copy */ false)),
+        None => ("Write a repaired copy:", repair_command(options, plan)),
         Some(copy) => ("Verify the copy:", ShellCommand::beach(copy).words("check")),
     };
     print_labelled(out, "next", LABEL_WIDTH, text)?;

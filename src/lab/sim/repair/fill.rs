@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::{DiskImage, OUT, is_reported, value_mismatch};
 use crate::format::batch::TIME_KEY;
-use crate::inspect::repair::{self, FillOptions, UncertainKey};
+use crate::inspect::repair::{self, CopyTarget, FillOptions, UncertainKey};
 use crate::inspect::view::StoreView;
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::{Pairs, Violation, content_of, ensure, expect_ok};
@@ -78,7 +78,13 @@ pub(super) fn check(
     };
     let options = FillOptions { backups, leaves_out: false };
     let runtime = InlineRuntime::new(4002);
-    let filled = plan.apply_and_fill(disk, Path::new(FILLED), &runtime, options, &mut list);
+    let filled = plan.apply_and_fill(
+        disk,
+        CopyTarget::Store(Path::new(FILLED)),
+        &runtime,
+        options,
+        &mut list,
+    );
     let filled = expect_ok("a repair with backups", filled)?;
     tool_checks::ensure_intact(disk, Path::new(FILLED))?;
 
