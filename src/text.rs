@@ -20,10 +20,12 @@ pub(crate) use json::{ByteString, fields};
 
 pub(crate) use crate::types::parse_size;
 
-/// Splits a file of settings into its lines, which end with LF, CR LF or CR.
+/// Splits a file of settings into its lines, which end with LF, CR LF or CR. Each of several joined
+/// files may have a byte order mark.
 #[cfg(all(feature = "server", unix))]
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'))
+    let lines = text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'));
+    lines.map(|line| line.trim_start_matches(charset::BOM))
 }
 
 /// Parses a duration: a number of seconds, or numbers with units, like `90s` or `1h30m`.

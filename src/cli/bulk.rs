@@ -10,7 +10,7 @@
 //! |---|---|---|---|
 //! | NDJSON | `{"t":"dump","version":1}` | `{"t":"entry","key":"a","value":"1"}`; bytes that are not UTF-8 as `key_b64`, `value_b64` | `{"t":"summary","records":1,"crc32":"a35ef63d","complete":true}` |
 //! | TSV | `#beach-dump version=1` | `a<TAB>1`, both in `escape` | `#end records=1 crc32=a35ef63d` |
-//! | CSV | `t,key,value,key_b64,value_b64,keyspace,expires_ms,tag` | `entry,a,1,,,,,`; RFC 4180 quoting; bytes that are not UTF-8 in the `_b64` columns | `summary,1,a35ef63d,,,,,` |
+//! | CSV | `t,key,value,key_b64,value_b64,keyspace,expires_ms,tag`, and by default a column that declares the escape of formulas | `entry,a,1,,,,,`; RFC 4180 quoting; bytes that are not UTF-8 in the `_b64` columns | `summary,1,a35ef63d,,,,,` |
 //!
 //! A record outside the default keyspace includes the keyspace's name, and a record with attributes
 //! includes the attributes. NDJSON and CSV use the fields `keyspace`, `expires_ms` and `tag`. TSV
@@ -25,12 +25,12 @@ mod documents;
 mod formulas;
 mod lines;
 mod ndjson;
+mod repeats;
 mod rows;
 mod sheet;
 mod tsv;
 mod writer;
 
-use std::collections::HashSet;
 use std::fmt;
 use std::io::{self, BufRead};
 
@@ -41,10 +41,11 @@ use crate::text::json::RawFields;
 
 pub(crate) use crate::operation::{Operation, Record, check_sizes, parse_operation};
 pub(crate) use lines::Lines;
+pub(crate) use repeats::{RepeatFinder, Repeats};
 pub(crate) use writer::{DumpStyle, DumpWriter};
 
 use documents::Documents;
-use sheet::{NOT_UTF8, Sheet};
+use sheet::Sheet;
 
 /// The version of the three dump formats, for reading and writing.
 pub(crate) const DUMP_VERSION: u64 = 1;
@@ -194,29 +195,11 @@ pub(crate) struct DumpReader {
     has_header: bool,
     ended: bool,
     skipped: u64,
-    /// The first key and the most recent key of a TSV file without a header.
-    first_and_last_key: Option<[Vec<u8>; 2]>,
-    /// Whether the input is a headerless TSV file that does not look like the output of
-    /// `beach scan`.
-    is_unlike_scan_output: bool,
     /// Whether a record of a TSV file without a header had the empty key.
     has_empty_key: bool,
     /// Whether the format was given explicitly rather than detected.
     is_format_explicit: bool,
-    /// With `--key`: the hashes of up to `SEEN_MAX` keys, used to detect duplicates.
-    seen: HashSet<u64>,
-    /// With `--key`: the rows that repeated an earlier key.
-    repeated: Option<RepeatedKeys>,
 }
-
-/// The rows that have the same key as an earlier row.
-struct RepeatedKeys {
-    count: u64,
-    first_key: Vec<u8>,
-}
-
-/// The maximum number of keys that are remembered to detect rows that overwrite earlier rows.
-const SEEN_MAX: usize = 1 << 20;
 
 /// The layout of the records in the input.
 enum InputForm {
@@ -261,35 +244,22 @@ impl DumpReader {
             has_header: false,
             ended: false,
             skipped: 0,
-            first_and_last_key: None,
-            is_unlike_scan_output: false,
             has_empty_key: false,
             is_format_explicit: format.is_some(),
-            seen: HashSet::new(),
-            repeated: None,
         })
     }
 
-    /// Returns a hint about how another program's file was interpreted, if the user may have
-    /// intended something else.
-    pub(crate) fn interpretation_hint(&self) -> Option<String> {
-        if let Some(repeated) = &self.repeated {
-            let rows = plural(repeated.count, "row");
-            let first = excerpt(&repeated.first_key);
-            let least = if self.seen.len() == SEEN_MAX { "at least " } else { "" };
-            return Some(format!(
-                "{least}{rows} replaced an earlier row with the same key; the first duplicate key was {first}"
-            ));
-        }
+    /// Whether the input is a dump with a header, whose keys are all different.
+    pub(crate) fn is_dump(&self) -> bool {
+        self.has_header
+    }
 
-        if !self.is_unlike_scan_output {
-            return None;
+    /// The line in which the last record starts.
+    pub(crate) fn record_line(&self) -> u64 {
+        match &self.form {
+            InputForm::Json(documents) => documents.first_line,
+            _ => self.lines.row_first_line,
         }
-        let [first, _] = self.first_and_last_key.as_ref()?;
-        Some(format!(
-            "every line, including the first ({}), was read as KEY<TAB>VALUE with backslash escapes and literal quotes; see --key and --escapes",
-            excerpt(first)
-        ))
     }
 
     /// Returns an error located at the last record read.
@@ -305,12 +275,12 @@ impl DumpReader {
             DumpItem::Record(record) => {
                 check_sizes(&record.key, &record.value).map_err(|why| self.error(why))?;
                 if matches!(self.form, InputForm::Tsv) && !self.has_header {
-                    self.check_scan_order(&record)?;
+                    self.check_empty_key(&record)?;
                 }
-                if self.options.key.is_some() {
-                    self.note_key(&record.key);
+                // Another program's file has no end line to verify.
+                if self.options.key.is_none() {
+                    self.checksum.add(&record);
                 }
-                self.checksum.add(&record);
                 Ok(Some(record))
             }
             DumpItem::Header if self.has_header || self.checksum.total().records > 0 => {
@@ -328,26 +298,13 @@ impl DumpReader {
         }
     }
 
-    /// Remembers a key, or counts it if an earlier row had the same key.
-    fn note_key(&mut self, key: &[u8]) {
-        let hash = xxhash_rust::xxh3::xxh3_64(key);
-        if self.seen.contains(&hash) {
-            match &mut self.repeated {
-                Some(repeated) => repeated.count += 1,
-                None => self.repeated = Some(RepeatedKeys { count: 1, first_key: key.to_vec() }),
-            }
-        } else if self.seen.len() < SEEN_MAX {
-            self.seen.insert(hash);
-        }
-    }
-
-    /// Updates `is_unlike_scan_output` for a TSV record, and rejects a misplaced empty key unless
-    /// the format is explicit. The output of `scan` is sorted, so an empty key can only come first.
-    /// Anywhere else, it is a blank row that a spreadsheet left below the data.
-    fn check_scan_order(&mut self, Record { key, value, .. }: &Record) -> Result<(), InputError> {
+    /// Rejects a misplaced empty key of a TSV file, unless the format is explicit. The output of `scan` is
+    /// sorted, so an empty key can only come first. Anywhere else, it is a blank row that a spreadsheet
+    /// left below the data.
+    fn check_empty_key(&mut self, Record { key, value, .. }: &Record) -> Result<(), InputError> {
         if key.is_empty()
             && value.is_empty()
-            && self.first_and_last_key.is_some()
+            && self.checksum.records > 0
             && !self.is_format_explicit
         {
             let what = "the line has neither key nor value; --lenient skips such a line, --format tsv stores it";
@@ -359,21 +316,6 @@ impl DumpReader {
                 return Err(self.lines.error(what));
             }
             self.has_empty_key = true;
-        }
-
-        // Look for signs that a spreadsheet saved the file, or that it has a header row.
-        let is_quoted = |cell: &[u8]| matches!(cell, [b'"', .., b'"']);
-        let is_header = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
-        self.is_unlike_scan_output |=
-            self.lines.had_carriage_return() || is_quoted(key) || is_quoted(value);
-        self.is_unlike_scan_output |= is_header && self.first_and_last_key.is_none();
-
-        match &mut self.first_and_last_key {
-            Some([_, last]) => {
-                self.is_unlike_scan_output |= key <= last;
-                last.clone_from(key);
-            }
-            None => self.first_and_last_key = Some([key.clone(), key.clone()]),
         }
         Ok(())
     }
@@ -421,18 +363,12 @@ impl Iterator for DumpReader {
                 }),
                 InputForm::Tsv => lines.next_parsed(|line| {
                     if !self.has_header && !self.is_format_explicit {
-                        // `scan` escapes bytes that are not UTF-8, so its output never contains them.
-                        if str::from_utf8(line).is_err() {
-                            return Err(format!(
-                                "{NOT_UTF8}; --format tsv stores the bytes as they are"
-                            ));
-                        }
-                        rows::check_not_utf16(line.split(|byte| *byte == b'\t'))?;
+                        tsv::check_text(line)?;
                     }
-                    let has_escapes = options.escapes != Some(false);
-                    self.is_unlike_scan_output |=
-                        options.escapes.is_none() && line.contains(&b'\\');
-                    tsv::parse(line, has_escapes)
+                    if !self.has_header && options.escapes.is_none() {
+                        tsv::check_unambiguous(line)?;
+                    }
+                    tsv::parse(line, self.has_header || options.escapes != Some(false))
                 }),
                 InputForm::Csv(columns) => csv::next(lines, columns),
                 InputForm::Sheet(table) => table.next(lines).map(|row| row.map(DumpItem::Record)),

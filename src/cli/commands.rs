@@ -59,6 +59,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
         let what = "--keyspace or --in does not apply to this command";
         return Err(CommandError::Usage(what.to_owned()));
     }
+    if args.common.enc.is_some() && matches!(verb, Verb::Load(_) | Verb::Apply(_)) {
+        let what = "--enc does not apply to this command, whose input format defines how bytes are written";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
     for ignored in &args.ignored {
         out.warn(ignored);
     }

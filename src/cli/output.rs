@@ -16,6 +16,7 @@
 mod closed_pipe;
 mod data_format;
 mod layout;
+mod lists;
 mod messages;
 pub(crate) mod terminal;
 

@@ -7,6 +7,9 @@ use std::io::{self, BufRead, Cursor, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
+/// The byte order mark, as a character.
+pub(crate) const BOM: &str = "\u{feff}";
+
 /// Text is decoded in chunks of this many bytes.
 const CHUNK_SIZE: usize = 64 << 10;
 

@@ -171,6 +171,10 @@ fn hex_digits(byte: u8) -> [u8; 2] {
 }
 
 fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
+    if !text.contains(&b'\\') {
+        return Ok(text.to_vec());
+    }
+
     let mut out = Vec::with_capacity(text.len());
     let mut at = 0;
     while let Some(&byte) = text.get(at) {

@@ -22,9 +22,8 @@ pub(crate) enum Format {
 pub(crate) struct SheetArgs {
     /// Take the keys from this column of a CSV or TSV file, or from this field of JSON objects
     ///
-    /// The rest of the row is stored as the value, in the form of a JSON object. A later row
-    /// replaces an earlier row with the same key. `scan` escapes the backslashes in these values;
-    /// to get JSON that programs can parse, use `scan --decode json`.
+    /// The rest of the row is stored as the value, in the form of a JSON object. If a row replaces an
+    /// earlier row with the same key, the exit status is 6.
     #[arg(long, value_name = "COLUMN")]
     pub key: Option<String>,
     /// Take the values from this column only
@@ -49,8 +48,8 @@ pub(crate) struct SheetArgs {
     /// Decode \n, \t and \\ in cells, and do not expect quotes around cells, as in the output of
     /// `jq @tsv` and `mysql --batch`
     ///
-    /// Without --key, escapes are decoded by default, because `beach scan` writes them. Use
-    /// `--escapes=no` to turn this off.
+    /// `beach scan` writes these escapes too. `--escapes=no` keeps every backslash. Without this option,
+    /// a line of a TSV file is refused if it can be read in both ways. A dump needs no option.
     #[arg(
         long,
         value_name = "yes|no",

@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::BoolishValueParser;
+
 use super::bulk::{Format, SheetArgs};
 use super::{KeyFilterArgs, RangeArgs};
 use crate::text::parse_duration;
@@ -166,9 +168,6 @@ pub(crate) struct ScanArgs {
     pub selector: Option<OsString>,
     #[command(flatten)]
     pub keys: KeyFilterArgs,
-    /// Whether the command was spelt `keys`.
-    #[arg(skip)]
-    pub is_named_keys: bool,
     /// List at most N keys
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
@@ -260,19 +259,29 @@ pub(crate) struct LoadArgs {
 /// `dump`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DumpArgs {
-    /// The output format
-    #[arg(long, default_value = "ndjson")]
-    pub format: Format,
+    /// The output format [default: csv or tsv for a FILE with that extension, otherwise ndjson]
+    #[arg(long)]
+    pub format: Option<Format>,
     /// Write the dump to this file instead of standard output
     ///
     /// The file is created or replaced only after the whole dump has been written and fsynced.
     #[arg(short, long, value_name = "FILE", alias = "output")]
     pub out: Option<PathBuf>,
-    /// Write the dump for a spreadsheet
+    /// With `no`, leave the cells that a spreadsheet would run as formulas unescaped [default: yes]
     ///
-    /// This adds a byte order mark, and escapes cells that would run as formulas.
     /// In CSV, a formula is escaped with a leading apostrophe, and in TSV with a backslash.
     /// `beach load` removes these escapes.
+    #[arg(
+        long,
+        value_name = "yes|no",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "yes",
+        hide_possible_values = true,
+        value_parser = BoolishValueParser::new()
+    )]
+    pub escapes: Option<bool>,
+    /// Begin with a byte order mark, so that a spreadsheet reads the dump as UTF-8
     #[arg(long)]
     pub bom: bool,
     #[command(flatten)]

@@ -100,7 +100,8 @@ fn is_ignored(option: GlobalOption, verb: &Verb, common: &Common) -> bool {
 
     let decodes_keys = common.for_keys(option) == GlobalOption::DecodeKeys;
     match (verb, option) {
-        (Verb::Load(_) | Verb::Apply(_), GlobalOption::Enc) => true,
+        // These commands refuse the option.
+        (Verb::Load(_) | Verb::Apply(_), GlobalOption::Enc) => false,
         (Verb::Config { .. }, GlobalOption::OldLogs) => true,
         (Verb::Get(_), GlobalOption::DecodeKeys) if !common.json => true,
         (Verb::Scan(scan), GlobalOption::Decode) if scan.keys_only && !decodes_keys => true,
@@ -135,9 +136,6 @@ fn is_ignored_by_row(option: GlobalOption, verb: &Verb, common: &Common) -> bool
 fn context(option: GlobalOption, verb: &Verb) -> String {
     let name = Command::of(verb).row().name;
     match (verb, option) {
-        (Verb::Load(_) | Verb::Apply(_), GlobalOption::Enc) => {
-            format!("on the input of `{name}`, whose format defines how bytes are written")
-        }
         (Verb::Dump(_), GlobalOption::Enc) => {
             "on the output of `dump`, whose format defines how bytes are written".to_owned()
         }

@@ -58,7 +58,8 @@ pub(super) fn choose_store(args: &mut Args, matches: &ArgMatches) -> ClapResult<
     Ok(())
 }
 
-/// Converts `scan PREFIX` to `scan --prefix PREFIX`, and `keys PATTERN` to `scan --match PATTERN`.
+/// Converts `scan PREFIX` to `scan --prefix PREFIX`, and `keys PATTERN` to
+/// `scan --match PATTERN --keys-only`.
 pub(super) fn convert_selector(verb: Verb) -> Verb {
     match verb {
         Verb::Scan(mut scan) => {
@@ -66,7 +67,7 @@ pub(super) fn convert_selector(verb: Verb) -> Verb {
             Verb::Scan(scan)
         }
         Verb::Keys(mut scan) => {
-            scan.is_named_keys = true;
+            scan.keys_only |= !scan.values_only && !scan.count;
             scan.keys.pattern = scan.selector.take().or(scan.keys.pattern);
             Verb::Scan(scan)
         }

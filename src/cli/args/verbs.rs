@@ -52,7 +52,7 @@ pub(crate) enum Verb {
     /// List keys and values in key order
     #[command(visible_aliases = ["ls", "list"])]
     Scan(ScanArgs),
-    /// List the keys that match a pattern, with their values
+    /// List the keys that match a pattern
     #[command(mut_arg("selector", |it| it.value_name("PATTERN").help("The same as --match PATTERN")))]
     Keys(ScanArgs),
     /// Apply puts, deletes, increments and conditions from a file, in atomic batches
@@ -457,8 +457,8 @@ pub(crate) struct DiffArgs {
     /// Print the operations that turn A into B, for `beach apply`
     #[arg(long)]
     pub as_ops: bool,
-    /// Compare only keys with this prefix; like --from and --to, this applies to the keyspace
-    /// selected by --keyspace
+    /// Compare only keys with this prefix; like --from and --to, this applies to every keyspace,
+    /// unless --keyspace selects one
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
     #[command(flatten)]

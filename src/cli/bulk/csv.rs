@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::str;
 
 use super::rows::{self, Quotes, Row};
-use super::sheet::NOT_UTF8;
+use super::sheet::{NOT_UTF8, REPEATED_HEADER};
 use super::{DumpItem, DumpStyle, InputError, Lines, Record, Total, formulas};
 use crate::Attributes;
 use crate::cli::Encoding;
@@ -18,7 +18,7 @@ use crate::cli::encode::{decode_base64, excerpt, is_text, printable};
 /// The header line. The column `t` distinguishes a dump from other CSV files.
 pub(super) const HEADER: &str = "t,key,value,key_b64,value_b64,keyspace,expires_ms,tag";
 
-/// The name of an extra, empty last column in dumps for spreadsheets. If a dump has this column, a
+/// The name of an extra, empty last column. If a dump has this column, a
 /// leading apostrophe in any cell is an escape character. Programs that do not support this
 /// escaping reject the dump because of the unknown column.
 pub(super) const APOSTROPHE_COLUMN: &str = "apostrophe_escapes_formulas";
@@ -42,6 +42,9 @@ pub(super) fn next(
             // Spreadsheets leave rows of separators under the data.
             if !columns.contains(&"t") && cells.iter().all(Vec::is_empty) {
                 continue;
+            }
+            if !columns.contains(&"t") && columns.iter().map(|it| it.as_bytes()).eq(&cells) {
+                return Some(Err(lines.error(REPEATED_HEADER)));
             }
             return Some(read_item(columns, cells).map_err(|why| lines.error(why)));
         }
@@ -164,12 +167,13 @@ fn decode_cell_pair(
     }
 }
 
-/// Writes a record, and returns how many of its cells a spreadsheet would run as formulas.
+/// Writes a record. `line` is a buffer that the caller reuses.
 pub(super) fn write_record(
     out: &mut dyn Write,
+    line: &mut Vec<u8>,
     record: &Record,
     style: DumpStyle,
-) -> io::Result<u64> {
+) -> io::Result<()> {
     let (key, key_b64) = plain_or_base64(&record.key, style);
     let (value, value_b64) = plain_or_base64(&record.value, style);
     let keyspace = record.keyspace.as_deref().unwrap_or_default();
@@ -177,35 +181,45 @@ pub(super) fn write_record(
     // terminal.
     let keyspace = if style.is_for_terminal { printable(keyspace) } else { keyspace.into() };
 
-    let mut count = 0;
-    out.write_all(b"entry")?;
+    line.clear();
+    line.extend_from_slice(b"entry");
     for cell in [key, value, &key_b64, &value_b64, &keyspace] {
-        let is_formula = formulas::is_formula(cell);
-        if style.is_for_spreadsheet && (is_formula || cell.starts_with('\'')) {
-            write!(out, ",{}", quote(&format!("'{cell}")))?;
+        line.push(b',');
+        if cell.is_empty() {
+            continue;
+        }
+        if style.escapes_formulas && (formulas::is_formula(cell) || cell.starts_with('\'')) {
+            line.extend_from_slice(quote(&format!("'{cell}")).as_bytes());
         } else {
-            count += u64::from(is_formula);
-            out.write_all(b",")?;
-            out.write_all(quote(cell).as_bytes())?;
+            line.extend_from_slice(quote(cell).as_bytes());
         }
     }
 
     let Attributes { expires_ms, tag } = record.attributes;
-    let expires_ms = expires_ms.map_or(String::new(), |at| at.to_string());
-    let tag = if tag == 0 { String::new() } else { tag.to_string() };
-    writeln!(out, ",{expires_ms},{tag}{}", last_cell(style))?;
-    Ok(count)
+    for number in [expires_ms, (tag > 0).then_some(tag.into())] {
+        line.push(b',');
+        if let Some(number) = number {
+            write!(line, "{number}")?;
+        }
+    }
+    line.extend_from_slice(last_cell(style).as_bytes());
+    line.push(b'\n');
+    out.write_all(line)
 }
 
 /// The empty cell of [`APOSTROPHE_COLUMN`], with its separator, if the dump has that column.
 pub(super) fn last_cell(style: DumpStyle) -> &'static str {
-    if style.is_for_spreadsheet { "," } else { "" }
+    if style.escapes_formulas { "," } else { "" }
 }
 
 /// Returns the plain cell and the Base64 cell for these bytes. One of the two is empty.
 fn plain_or_base64(bytes: &[u8], style: DumpStyle) -> (&str, String) {
+    let is_harmful = |text: &str| {
+        (style.is_for_terminal && !is_text(bytes))
+            || (style.escapes_formulas && formulas::has_formula_after_split(text))
+    };
     match str::from_utf8(bytes) {
-        Ok(text) if !style.is_for_terminal || is_text(bytes) => (text, String::new()),
+        Ok(text) if !is_harmful(text) => (text, String::new()),
         _ => ("", Encoding::Base64.encode(bytes)),
     }
 }

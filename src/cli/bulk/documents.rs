@@ -9,7 +9,7 @@ pub(super) struct Documents {
     /// The number of open arrays that enclose the next object.
     open_arrays: usize,
     /// The line on which the most recent object starts.
-    first_line: u64,
+    pub(super) first_line: u64,
 }
 
 impl Documents {

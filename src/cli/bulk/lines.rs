@@ -9,7 +9,7 @@ use std::io::{self, BufRead, Cursor, Read};
 use super::InputError;
 use crate::inspect::recognise;
 use crate::operation::can_allocate;
-use crate::text::charset::{self, Charset};
+use crate::text::charset::{self, BOM, Charset};
 
 /// The maximum size of a line or row, in bytes. The largest value fits even in Base64.
 pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
@@ -59,7 +59,7 @@ pub(crate) struct Lines {
     is_unterminated: bool,
     number: u64,
     /// The line in which the current row starts.
-    row_first_line: u64,
+    pub(super) row_first_line: u64,
     /// Lines below this number are being read for the second time. They were first read as part of
     /// a quoted cell, but the cell's opening quote turned out to be a stray character.
     reread_below: u64,
@@ -108,11 +108,6 @@ impl Lines {
     /// Bytes read so far.
     pub(crate) fn position(&self) -> u64 {
         self.position
-    }
-
-    /// Whether the last line read ended with a carriage return, which BeachDB never writes.
-    pub(super) fn had_carriage_return(&self) -> bool {
-        self.ending.starts_with(b"\r")
     }
 
     /// Whether the input ended in the middle of the last line or row.
@@ -292,7 +287,13 @@ impl Lines {
         }
         self.line.clear();
         self.row_first_line = self.number + 1;
-        self.append_line()
+        let has_line = self.append_line()?;
+
+        // Each of several joined files may have a byte order mark.
+        if self.line.starts_with(BOM.as_bytes()) {
+            self.line.drain(..BOM.len());
+        }
+        Ok(has_line)
     }
 
     /// Appends the next line to `line`, and sets `ending`. Returns false at the end of the input.

@@ -51,7 +51,7 @@ const QUOTE_IN_UNQUOTED_CELL: &str =
     "a quote within an unquoted cell; quote the whole cell and double the quotes inside it";
 const QUOTE_AFTER_SPACE: &str = "a space precedes an opening quote; if quotes are ordinary characters in this file, add --no-quotes";
 
-const BARE_RETURN: &str = "an unquoted cell contains a carriage return, although a line feed ends the first row; if carriage returns end lines too, pipe the file through tr '\\r' '\\n'";
+pub(super) const BARE_RETURN: &str = "an unquoted cell contains a carriage return, although a line feed ends the first row; if carriage returns end lines too, pipe the file through tr '\\r' '\\n'";
 const UNCLOSED_ABOVE: &str = "this line may belong to the unclosed quote above it";
 
 /// The next row; `None` at the end of the input.

@@ -23,11 +23,16 @@ const HEADER_SIZE_MAX: usize = 64 << 20;
 
 pub(super) const NOT_UTF8: &str = "the text is not UTF-8; if the file was saved on Windows, add --charset windows-1252 or the code page of its region";
 
+pub(super) const REPEATED_HEADER: &str = "this line repeats the header";
+
+pub(super) const EITHER_BACKSLASH: &str = "a backslash may be an escape or an ordinary character; give --escapes=yes for the output of `beach scan` or `jq @tsv`, and --escapes=no to keep the backslashes";
+
 /// Reads another program's CSV or TSV file row by row.
 pub(super) struct Sheet {
     separator: u8,
     quotes: Quotes,
-    has_escapes: bool,
+    /// Whether backslashes are escapes, or `None` for a TSV file for which no option says so.
+    has_escapes: Option<bool>,
     /// Whether the header has a space after each separator. If so, spaces around cells are padding
     /// and are trimmed.
     is_padded: bool,
@@ -85,7 +90,7 @@ impl Sheet {
         Ok(Sheet {
             separator,
             quotes,
-            has_escapes,
+            has_escapes: options.escapes.or((separator != b'\t').then_some(false)),
             is_padded,
             columns: columns.collect(),
             key,
@@ -125,7 +130,7 @@ impl Sheet {
             return Err("this is a footer, such as a row count, not a row".to_owned());
         }
         if self.repeats_header(&row) {
-            return Err("this line repeats the header".to_owned());
+            return Err(REPEATED_HEADER.to_owned());
         }
 
         row.truncate(columns);
@@ -133,10 +138,11 @@ impl Sheet {
             if self.is_padded {
                 *cell = cell.trim_ascii().to_vec();
             }
-            if self.has_escapes && cell.contains(&b'\\') {
-                // `\N` is PostgreSQL's null. Store it as an empty cell, as PostgreSQL's CSV output
-                // does.
-                *cell = if cell == b"\\N" { Vec::new() } else { Encoding::Escape.decode(cell)? };
+            let may_have_escapes = self.has_escapes != Some(false) && cell.contains(&b'\\');
+            if may_have_escapes && self.has_escapes == Some(true) {
+                *cell = decode_escapes(cell)?;
+            } else if may_have_escapes && decode_escapes(cell).is_ok() {
+                return Err(EITHER_BACKSLASH.to_owned());
             } else if str::from_utf8(cell).is_err() {
                 return Err(NOT_UTF8.to_owned());
             }
@@ -156,12 +162,11 @@ impl Sheet {
         Ok(Record { key, value, ..Record::default() })
     }
 
-    /// Whether this row repeats the header, possibly with a byte order mark, as happens when files
-    /// are concatenated.
+    /// Whether this row repeats the header, as happens when files are concatenated.
     fn repeats_header(&self, row: &Cells) -> bool {
         self.columns.iter().enumerate().all(|(at, column)| {
             let text = str::from_utf8(row.get(at).map(Vec::as_slice).unwrap_or_default());
-            text.is_ok_and(|text| text.trim_matches(['\u{feff}', '"', ' ']) == column.name)
+            text.is_ok_and(|text| text.trim_matches(['"', ' ']) == column.name)
         })
     }
 
@@ -195,6 +200,11 @@ impl Sheet {
         object.push(b'}');
         Ok(object)
     }
+}
+
+fn decode_escapes(cell: &[u8]) -> Result<Vec<u8>, String> {
+    // `\N` is PostgreSQL's null. Store it as an empty cell, as PostgreSQL's CSV output does.
+    if cell == b"\\N" { Ok(Vec::new()) } else { Encoding::Escape.decode(cell) }
 }
 
 /// Returns the size of a cell as a JSON string. Escapes are counted only if the cell is large

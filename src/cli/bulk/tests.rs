@@ -89,11 +89,11 @@ proptest! {
     }
 
     #[test]
-    fn escaped_formulas_load_byte_for_byte(cells in prop::collection::vec("['=+@\"1a\t＝ -]{1,4}", 3)) {
+    fn escaped_formulas_load_byte_for_byte(cells in prop::collection::vec("['=+@\"1a\t＝ ;-]{1,4}", 3)) {
         let keyspace = Some(cells[2].replace('\t', "x"));
         let records = [Record { keyspace, ..pair(cells[0].as_bytes(), cells[1].as_bytes()) }];
-        for (format, is_for_spreadsheet) in ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
-            let bytes = dump_in(DumpStyle { is_for_spreadsheet, is_for_terminal: false }, format, &records);
+        for (format, escapes_formulas) in ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+            let bytes = dump_in(DumpStyle { escapes_formulas, ..DumpStyle::default() }, format, &records);
             let loaded = open(&bytes, None).unwrap().collect::<Result<Vec<_>, _>>().unwrap();
             prop_assert_eq!(&loaded, &records);
         }

@@ -3,7 +3,8 @@
 use std::io::{self, Write};
 use std::str;
 
-use super::{DUMP_VERSION, DumpItem, DumpStyle, Record, Total, formulas};
+use super::sheet::{EITHER_BACKSLASH, NOT_UTF8};
+use super::{DUMP_VERSION, DumpItem, DumpStyle, Record, Total, formulas, rows};
 use crate::Attributes;
 use crate::cli::Encoding;
 use crate::text::encode::printable;
@@ -34,6 +35,42 @@ pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> 
         (Some(line), None, ..) => parse_header_or_end_line(line),
         _ => Err(TOO_MANY_TABS.to_owned()),
     }
+}
+
+/// Rejects a line of a file without a dump's header, if its bytes show that the file is no plain text.
+pub(super) fn check_text(line: &[u8]) -> Result<(), String> {
+    // `scan` escapes these bytes, so its output never contains them.
+    if str::from_utf8(line).is_err() {
+        return Err(format!("{NOT_UTF8}; --format tsv stores the bytes as they are"));
+    }
+    if memchr::memchr2(0, b'\r', line).is_none() {
+        return Ok(());
+    }
+    rows::check_not_utf16(line.split(|byte| *byte == b'\t'))?;
+    if line.contains(&b'\r') {
+        return Err(rows::BARE_RETURN.to_owned());
+    }
+    Ok(())
+}
+
+/// Rejects a line of a file without a dump's header, if it means one thing in the output of `scan`, and
+/// another in a spreadsheet's file.
+pub(super) fn check_unambiguous(line: &[u8]) -> Result<(), String> {
+    const DECIDE: &str = "for a spreadsheet's file with a header, give --key COLUMN and --value COLUMN; to store the line as it is, give --escapes=yes or --escapes=no";
+
+    if line.eq_ignore_ascii_case(b"key\tvalue") {
+        return Err(format!("the line looks like a header; {DECIDE}"));
+    }
+    if memchr::memchr2(b'\\', b'"', line).is_none() {
+        return Ok(());
+    }
+    if line.contains(&b'\\') {
+        return Err(EITHER_BACKSLASH.to_owned());
+    }
+    if line.split(|byte| *byte == b'\t').any(|cell| matches!(cell, [b'"', .., b'"'])) {
+        return Err(format!("a cell is in quotes, which a spreadsheet may have added; {DECIDE}"));
+    }
+    Ok(())
 }
 
 const TOO_MANY_TABS: &str = "more than one tab (write a tab within a value as \\t; for a file with a header, name the key column with --key COLUMN)";
@@ -88,10 +125,12 @@ pub(super) fn write_record(
     out.write_all(line)
 }
 
-/// Encodes a key or value. For a spreadsheet, a leading quote is escaped too: the spreadsheet would
+/// Encodes a key or value. If formulas are escaped, so is a leading quote: a spreadsheet would
 /// remove the quotes and run a formula inside them.
 fn append_cell(line: &mut Vec<u8>, bytes: &[u8], style: DumpStyle) {
-    if !style.is_for_spreadsheet {
+    // Most cells begin with a letter, a digit or a bracket.
+    let is_plain = matches!(bytes, [b'0'..=b'9' | b'A'..=b'~', ..]);
+    if is_plain || !style.escapes_formulas {
         return Encoding::Escape.encode_into(line, bytes);
     }
     let text = Encoding::Escape.encode(bytes);

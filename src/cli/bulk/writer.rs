@@ -5,12 +5,15 @@ use std::io::{self, Write};
 use super::{DUMP_VERSION, Record, RecordSum, Total, csv, ndjson, tsv};
 use crate::cli::args::Format;
 use crate::cli::fields;
+use crate::text::charset::BOM;
 
 /// Adapts a dump to a spreadsheet or a terminal. Every style loads to the same records.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DumpStyle {
-    /// Whether to start the dump with a byte order mark and to escape formulas.
-    pub is_for_spreadsheet: bool,
+    /// Whether the dump starts with a byte order mark.
+    pub has_bom: bool,
+    /// Whether to escape the cells that a spreadsheet would run as formulas.
+    pub escapes_formulas: bool,
     /// Whether to escape keyspace names and, in CSV, to use Base64 for text that contains control
     /// characters.
     pub is_for_terminal: bool,
@@ -21,7 +24,6 @@ pub(crate) struct DumpWriter {
     format: Format,
     style: DumpStyle,
     checksum: RecordSum,
-    formulas: u64,
     /// The buffer in which each line is assembled.
     line: Vec<u8>,
 }
@@ -33,8 +35,8 @@ impl DumpWriter {
         style: DumpStyle,
         out: &mut dyn Write,
     ) -> io::Result<DumpWriter> {
-        if style.is_for_spreadsheet {
-            out.write_all("\u{feff}".as_bytes())?;
+        if style.has_bom {
+            out.write_all(BOM.as_bytes())?;
         }
         let mut line = Vec::new();
         match format {
@@ -42,28 +44,22 @@ impl DumpWriter {
                 ndjson::write(out, &mut line, fields!("dump", version: DUMP_VERSION))?
             }
             Format::Tsv => writeln!(out, "#beach-dump version={DUMP_VERSION}")?,
-            Format::Csv if style.is_for_spreadsheet => {
+            Format::Csv if style.escapes_formulas => {
                 writeln!(out, "{},{}", csv::HEADER, csv::APOSTROPHE_COLUMN)?;
             }
             Format::Csv => writeln!(out, "{}", csv::HEADER)?,
         }
-        Ok(DumpWriter { format, style, checksum: RecordSum::default(), formulas: 0, line })
+        Ok(DumpWriter { format, style, checksum: RecordSum::default(), line })
     }
 
     /// Writes one record.
     pub(crate) fn record(&mut self, record: &Record, out: &mut dyn Write) -> io::Result<()> {
         self.checksum.add(record);
         match self.format {
-            Format::Ndjson => ndjson::write_record(out, &mut self.line, record)?,
-            Format::Tsv => tsv::write_record(out, &mut self.line, record, self.style)?,
-            Format::Csv => self.formulas += csv::write_record(out, record, self.style)?,
+            Format::Ndjson => ndjson::write_record(out, &mut self.line, record),
+            Format::Tsv => tsv::write_record(out, &mut self.line, record, self.style),
+            Format::Csv => csv::write_record(out, &mut self.line, record, self.style),
         }
-        Ok(())
-    }
-
-    /// The number of CSV cells so far that a spreadsheet would run as formulas.
-    pub(crate) fn formulas(&self) -> u64 {
-        self.formulas
     }
 
     /// Writes the end line. Without it, the dump counts as truncated.

@@ -159,7 +159,7 @@ impl Applier<'_> {
                 for result in &results {
                     match &result.key {
                         _ if is_json => out.ndjson(result.fields())?,
-                        Some(key) => out.line(out.data.user_key(key))?,
+                        Some(key) => out.key_line(key)?,
                         None => out.line(result.number.unwrap_or_default())?,
                     }
                 }

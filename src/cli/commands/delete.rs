@@ -78,7 +78,7 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
             before = executor.local_seqno(out)?;
         }
         let outcome = executor.transact(selection.operations(has_hint), out)?;
-        executor.hint_if_unknown_keyspace(out)?;
+        executor.check_keyspace(out)?;
         if before.is_some() {
             after = executor.local_seqno(out)?;
         }
@@ -217,7 +217,7 @@ fn list(args: &Args, selection: &Selection, out: &mut Output) -> CliResult {
                 {
                     count += 1;
                     out.report(fields!("entry", key: ByteString(key)))?;
-                    out.line(out.data.user_key(key))?;
+                    out.key_line(key)?;
                 }
                 Ok(true)
             },

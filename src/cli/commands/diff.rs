@@ -34,19 +34,18 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     }
 
     let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
-    catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);
-    catalogs[1].hint_if_unknown_keyspace(args, options.b.display(), out);
-    // A key range without `--in` applies to the default keyspace. Select it by name, because the
-    // two stores may number their keyspaces differently.
-    let default = (range != KeyRange::default()).then(|| "default".to_owned());
-    let keyspace = args.store.keyspace.clone().or(default);
+    Catalog::check_keyspace(args, &catalogs.each_ref(), out)?;
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
 
     let mut inspection = Inspection::begin("diff", /* streams */ true, out);
     // An expired key cannot be migrated, so it is no difference.
     let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(args, out)? };
     let mut totals = DiffTotals::default();
-    let passes = passes(keyspace.as_ref(), &catalogs)?;
+    let passes = match &args.store.keyspace {
+        Some(name) => vec![Pass::of_keyspace(name, &catalogs)?],
+        None if range == KeyRange::default() => passes_for_all_keys(&catalogs)?,
+        None => passes_for_range([&options.a, &options.b], &catalogs)?,
+    };
     let mut opened = [None, None];
     if passes.len() > 1 {
         opened = [open_if_foreign(&options.a)?, open_if_foreign(&options.b)?];
@@ -106,23 +105,54 @@ struct Pass {
     names: BTreeMap<Keyspace, String>,
 }
 
-/// Plans the comparison passes. Keyspaces are matched by name. Usually their numbers match too, and
-/// a single pass covers everything.
-fn passes(keyspace_name: Option<&String>, catalogs: &[Catalog; 2]) -> CliResult<Vec<Pass>> {
-    let [a, b] = catalogs;
-    let all = || catalogs.iter().flat_map(|it| it.keyspaces.iter().flatten());
-    let one = |name: &String| -> CliResult<Pass> {
+impl Pass {
+    fn of_keyspace(name: &str, [a, b]: &[Catalog; 2]) -> CliResult<Pass> {
         // A single SSTable, or an unreadable store, is assumed to use the keyspace numbers of the
         // other side.
         let sides =
             [if a.keyspaces.is_some() { a } else { b }, if b.keyspaces.is_some() { b } else { a }];
         let keyspaces = [sides[0].keyspace(name)?, sides[1].keyspace(name)?];
-        let names = keyspaces.into_iter().map(|it| (it, name.clone())).collect();
+        let names = keyspaces.into_iter().map(|it| (it, name.to_owned())).collect();
         Ok(Pass { keyspaces: Some(keyspaces), names })
-    };
-    if let Some(name) = keyspace_name {
-        return Ok(vec![one(name)?]);
     }
+}
+
+/// Plans one pass for each keyspace, because a range of user keys lies in all of them.
+fn passes_for_range(paths: [&Path; 2], catalogs: &[Catalog; 2]) -> CliResult<Vec<Pass>> {
+    let known: BTreeMap<_, _> = catalogs.iter().flat_map(Catalog::names).collect();
+    let mut names = BTreeSet::new();
+    for (path, catalog) in paths.into_iter().zip(catalogs) {
+        if let Some(keyspaces) = &catalog.keyspaces {
+            names.extend(keyspaces.keys().cloned());
+            continue;
+        }
+        for keyspace in keyspaces_with_versions(path)? {
+            names.insert(known.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string()));
+        }
+    }
+    names.iter().map(|name| Pass::of_keyspace(name, catalogs)).collect()
+}
+
+/// Finds the keyspaces of a side whose names cannot be read, with one seek for each.
+fn keyspaces_with_versions(path: &Path) -> CliResult<Vec<Keyspace>> {
+    let mut found = Vec::new();
+    let mut rest = KeyRange::default();
+    while let Some(version) = side(&OsVfs, path, &rest, /* now_ms */ 0)?.next()? {
+        let (keyspace, _) = Keyspace::split(version.key);
+        if found.last() == Some(&keyspace) {
+            break;
+        }
+        found.push(keyspace);
+        rest.from = Some(keyspace.end());
+    }
+    found.retain(|keyspace| *keyspace != Keyspace::SYSTEM);
+    Ok(found)
+}
+
+/// Plans the passes over all keys. Keyspaces are matched by name. Usually their numbers match too, and
+/// a single pass covers everything.
+fn passes_for_all_keys(catalogs: &[Catalog; 2]) -> CliResult<Vec<Pass>> {
+    let all = || catalogs.iter().flat_map(|it| it.keyspaces.iter().flatten());
 
     // Check whether the two sides give the same number to each name. A keyspace without a name is
     // matched by its number.
@@ -143,7 +173,7 @@ fn passes(keyspace_name: Option<&String>, catalogs: &[Catalog; 2]) -> CliResult<
     }
 
     let names: BTreeSet<&String> = all().map(|(name, _)| name).collect();
-    names.into_iter().map(one).collect()
+    names.into_iter().map(|name| Pass::of_keyspace(name, catalogs)).collect()
 }
 
 fn show_difference(

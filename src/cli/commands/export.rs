@@ -3,6 +3,8 @@
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
+use clap::ValueEnum as _;
+
 use crate::Keyspace;
 use crate::cli::args::{DumpArgs, Format};
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
@@ -10,9 +12,7 @@ use crate::cli::bulk::{DumpStyle, DumpWriter, Record};
 use crate::cli::range::{self, KeyFilter};
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
-use crate::cli::{
-    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, fields, plural,
-};
+use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, fields};
 
 /// The progress bar moves after this many records.
 const PROGRESS_STEP: u64 = 1000;
@@ -24,13 +24,17 @@ pub(super) fn dump(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let format = options.format;
+    let path = options.out.as_deref().filter(|path| *path != Path::new("-"));
+    let format = options.format.or_else(|| format_of_extension(path?)).unwrap_or_default();
     if args.common.json && format != Format::Ndjson {
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
-    let path = options.out.as_deref().filter(|path| *path != Path::new("-"));
     let is_for_terminal = path.is_none() && out.is_terminal();
-    let style = DumpStyle { is_for_spreadsheet: options.bom, is_for_terminal };
+    let style = DumpStyle {
+        has_bom: options.bom,
+        escapes_formulas: options.escapes != Some(false),
+        is_for_terminal,
+    };
     let filter = KeyFilter::new(&args.common, &options.keys, out)?;
     range::hint_if_empty(&filter.range, out);
 
@@ -38,12 +42,6 @@ pub(super) fn dump(
     let keyspaces = match args.store.keyspace {
         // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
         Some(_) => vec![(None, source.selected_keyspace(args)?)],
-        None if !filter.selects_all() => {
-            if source.keyspaces()?.iter().any(|(_, it)| *it != Keyspace::DEFAULT) {
-                out.hint("this dump has only keys of the default keyspace; --in selects another");
-            }
-            vec![(None, Keyspace::DEFAULT)]
-        }
         None => {
             let all = source.keyspaces()?.into_iter();
             all.map(|(name, it)| ((it != Keyspace::DEFAULT).then_some(name), it)).collect()
@@ -57,14 +55,8 @@ pub(super) fn dump(
     }
 
     let destination = Destination::open(path, args.store.dir()?)?;
-    if format == Format::Ndjson
-        && let Some(path) = path
-    {
-        hint_at_format(args, path, out);
-    }
     let mut exporter = Exporter::start(destination, format, style, out)?;
     for (name, keyspace) in keyspaces {
-        warn_if_unknown(args, keyspace, out);
         let mut record = Record { keyspace: name, ..Record::default() };
         source.visit_pairs(
             keyspace,
@@ -89,27 +81,8 @@ pub(super) fn dump(
     source.end(out)
 }
 
-/// Says that the name of the file does not select the format, unless `--format` was given.
-fn hint_at_format(args: &Args, path: &Path, out: &mut Output) {
-    let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
-    let has_format = args.words.iter().any(|word| word.as_encoded_bytes().starts_with(b"--format"));
-    if matches!(extension.as_str(), "csv" | "tsv") && !has_format {
-        let name = extension.to_uppercase();
-        out.hint(format_args!(
-            "{} gets NDJSON; for {name}, add --format {extension}",
-            path.display()
-        ));
-    }
-}
-
-/// Warns if the keyspace of `--in` does not exist. A misspelt name gives a valid but empty dump, so
-/// the warning is printed even with `-q`.
-fn warn_if_unknown(args: &Args, keyspace: Keyspace, out: &mut Output) {
-    if keyspace == Keyspace::NONEXISTENT
-        && let Some(name) = &args.store.keyspace
-    {
-        out.warn(format_args!("the dump is empty, because the store has no keyspace {name}"));
-    }
+fn format_of_extension(path: &Path) -> Option<Format> {
+    Format::from_str(path.extension()?.to_str()?, /* ignore_case */ true).ok()
 }
 
 /// Where a dump is written.
@@ -207,13 +180,6 @@ impl Exporter {
         }
         out.flush_stdout()?;
         drop(self.progress);
-
-        if let count @ 1.. = self.writer.formulas() {
-            out.warn(format_args!(
-                "a spreadsheet would run {} of this dump as a formula; add --bom for a dump that is safe to open there",
-                plural(count, "cell")
-            ));
-        }
         out.hint(total);
         Ok(())
     }

@@ -49,7 +49,7 @@ pub(super) fn write(
     with_executor(args, if_missing, no_sync, out, |executor, out| {
         let outcome = executor.transact(operations, out)?;
         if matches!(outcome, Outcome::Unmet | Outcome::Written(Some(0))) {
-            executor.hint_if_unknown_keyspace(out)?;
+            executor.check_keyspace(out)?;
         }
         Ok((outcome, executor.seqno_for_summary(out)?))
     })
@@ -233,10 +233,7 @@ fn look_up(
         absent += u64::from(value.is_none());
         match (value.as_ref().or(default.as_ref()), get) {
             (Some((shown, attributes)), Some(get)) => {
-                print_value(args, get.raw, key, shown, *attributes, value.is_none(), out)?;
-                if keys.len() == 1 && !get.raw {
-                    hint_if_binary(args, shown, out);
-                }
+                print_value(args, get, key, shown, *attributes, value.is_none(), out)?;
             }
             (Some(_), None) => {}
             (None, _) => print_absent(key, out)?,
@@ -280,7 +277,7 @@ fn read_if_created(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult
 
 fn print_value(
     args: &Args,
-    raw: bool,
+    options: &GetArgs,
     key: &[u8],
     value: &[u8],
     attributes: Attributes,
@@ -294,7 +291,7 @@ fn print_value(
         let is_default = is_default.then_some(true);
         return out.report(fields!("value", key, value, ..decoded, ..attributes, is_default));
     }
-    if raw {
+    if options.raw {
         return out.bytes(&out.data.plain_value(key, value));
     }
     if args.common.decode.is_some() {
@@ -306,6 +303,11 @@ fn print_value(
         Some(encoding) => out.line(encoding.encode(value)),
         None => {
             out.bytes(value)?;
+            // A newline would spoil a file such as an archive, but several values need their own lines.
+            let is_binary = || value.contains(&0) || str::from_utf8(value).is_err();
+            if value.ends_with(b"\n") || (options.keys.len() == 1 && is_binary()) {
+                return Ok(());
+            }
             out.bytes(b"\n")
         }
     }
@@ -316,16 +318,4 @@ fn print_absent(key: &[u8], out: &mut Output) -> CliResult<()> {
         out.hint(format_args!("not found: {}", out.data.encode(key)));
     }
     out.report(fields!("absent", key: ByteString(key)))
-}
-
-/// Points to `--raw` if the newline after a value would spoil a file such as an archive.
-fn hint_if_binary(args: &Args, value: &[u8], out: &mut Output) {
-    let is_encoded = out.is_json() || args.common.decode.is_some() || args.common.enc.is_some();
-    if is_encoded || out.is_terminal() || out.is_quiet() {
-        return;
-    }
-    // Text with carriage returns or colour codes is not binary.
-    if value.contains(&0) || str::from_utf8(value).is_err() {
-        out.hint("a newline was added to this binary value; --raw prints its exact bytes");
-    }
 }

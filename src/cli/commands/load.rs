@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 
 use crate::cli::args::LoadArgs;
-use crate::cli::bulk::{DumpReader, InputError, Operation, Record, check_sizes};
+use crate::cli::bulk::{
+    DumpReader, InputError, Operation, Record, RepeatFinder, Repeats, check_sizes,
+};
 use crate::cli::input;
 use crate::cli::input::to_command_error;
 use crate::cli::store;
@@ -39,6 +41,7 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         reader,
         progress: out.bytes_bar("load", size),
         signals: ShutdownGuard::begin(),
+        repeats: RepeatFinder::default(),
         loaded: 0,
         skipped: Skipped::default(),
     };
@@ -61,17 +64,23 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         (ended, closed)
     };
 
-    let Loader { loaded: records, skipped, reader, progress, signals, .. } = loader;
+    let Loader { loaded: records, skipped, repeats, progress, signals, .. } = loader;
     drop(progress);
     let ended = signals.check().and(ended);
-    let status = ended.map_err(|failure| with_stored_count(failure, records, out))?;
+    let mut status = ended.map_err(|failure| with_stored_count(failure, records, out))?;
     closed?;
 
     out.hint(format_args!("loaded {}, skipped {skipped}", plural(records, "record")));
-    if let Some(hint) = reader.interpretation_hint() {
-        out.hint(hint);
+    let repeats = repeats.finish()?;
+    if let Some(Repeats { count, first_line, replaced_line }) = repeats {
+        out.warn(format_args!(
+            "{} replaced an earlier row with the same key; the first is in line {first_line}, and replaced the row in line {replaced_line}",
+            plural(count, "row")
+        ));
+        status = status.combine(Status::Losses);
     }
-    out.end(status, fields!(records, skipped: skipped.lines + skipped.objects))
+    let replaced = repeats.map(|it| it.count);
+    out.end(status, fields!(records, skipped: skipped.lines + skipped.objects, replaced))
 }
 
 /// Appends to an error message the number of records that were stored before the error.
@@ -122,6 +131,7 @@ struct Loader<'a> {
     progress: ProgressBar,
     /// Defers signals, so that an interrupted command can still report how much it has stored.
     signals: ShutdownGuard,
+    repeats: RepeatFinder,
     loaded: u64,
     skipped: Skipped,
 }
@@ -214,6 +224,9 @@ impl Loader<'_> {
         }
         if let Err(why) = store::check_named_keyspace(self.args, record.keyspace.as_deref()) {
             return Ok(Some(self.reader.error(why)));
+        }
+        if !self.reader.is_dump() {
+            self.repeats.add(&record, self.reader.record_line())?;
         }
 
         // A record that may be rejected for its size gets its own batch, so that `--lenient` skips

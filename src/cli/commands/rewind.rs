@@ -180,34 +180,20 @@ fn compare(
     })?;
 
     let catalog = Catalog::load(dir)?;
-    let name = args.store.keyspace.as_deref().unwrap_or("default");
-    let keyspace = catalog.keyspace(name)?;
-    out.data.keyspaces = catalog.names();
-    if keyspace == Keyspace::NONEXISTENT {
-        let nearest =
-            store::nearest(name, out.data.keyspaces.values().cloned()).unwrap_or_default();
-        let what =
-            format!("the store has never had a keyspace {name}; the nearest name is {nearest}");
-        return Err(CommandError::Usage(what));
-    }
+    let ahead_ms = catalog.ahead_ms;
+    let (keyspace, now_ms) = catalog.select_keyspace(args, out)?;
 
     let before_delete = options.undo_delete.as_ref().map(|seqnos| seqnos.start().0 - 1);
     let delete_end = options.undo_delete.as_ref().map(|seqnos| *seqnos.end());
     let seq = SeqNo(before_delete.or(options.to_seq).unwrap_or_default());
     let upto = options.to.map_or((seq, seq), |time| history.timeline.last_at(time.ms));
     let range = range::in_keyspace(keyspace, keys.clone());
-    let query = RewindQuery { range, upto, delete_end, now_ms: catalog.now_ms };
+    let query = RewindQuery { range, upto, delete_end, now_ms };
     let copies = open_copies(&options.with)?;
 
     let inspection = Inspection::begin("rewind", /* streams */ undo.is_none(), out);
-    let mut printer = RewindPrinter {
-        options,
-        undo,
-        ahead_ms: catalog.ahead_ms,
-        inspection,
-        unknown_keys: 0,
-        unknown_ranges: 0,
-    };
+    let mut printer =
+        RewindPrinter { options, undo, ahead_ms, inspection, unknown_keys: 0, unknown_ranges: 0 };
     let is_selected =
         |key: &[u8]| pattern.as_ref().is_none_or(|it| glob::matches(it, Keyspace::split(key).1));
     let mut print = |item: RewindItem<'_>| printer.print(item, out);

@@ -34,11 +34,6 @@ pub(super) fn scan(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let lists_pairs = !(options.keys_only || options.values_only || options.count);
-    if options.is_named_keys && lists_pairs && !out.is_terminal() && !out.is_json() {
-        out.hint("each line has a key and its value; --keys-only prints only the keys");
-    }
-
     let KeyFilter { range, pattern, .. } = KeyFilter::new(&args.common, &options.keys, out)?;
     range::hint_if_empty(&range, out);
     let needs_rows =
@@ -47,7 +42,7 @@ pub(super) fn scan(
         return view.scan(args, options, out);
     }
 
-    let mut printer = Printer::new(args, options, pattern, out);
+    let mut printer = Printer::new(args, options, pattern);
     // With a pattern, any number of pairs may come before the last match.
     let count = match printer.pattern {
         Some(_) => None,
@@ -138,22 +133,10 @@ struct Printer<'a> {
     #[cfg(all(feature = "server", unix))]
     shows_entries: bool,
     shows_expiry: bool,
-    /// Whether the next escaped value gets a hint.
-    hints_at_escapes: bool,
 }
 
 impl<'a> Printer<'a> {
-    fn new(
-        args: &'a Args,
-        options: &'a ScanArgs,
-        pattern: Option<Vec<u8>>,
-        out: &Output,
-    ) -> Printer<'a> {
-        // A program that reads only values from a pipe probably expects them unchanged.
-        let hints_at_escapes = options.values_only
-            && !(options.null || out.is_terminal() || out.is_json())
-            && args.common.enc.is_none()
-            && args.common.decode.is_none();
+    fn new(args: &'a Args, options: &'a ScanArgs, pattern: Option<Vec<u8>>) -> Printer<'a> {
         Printer {
             args,
             options,
@@ -162,7 +145,6 @@ impl<'a> Printer<'a> {
             #[cfg(all(feature = "server", unix))]
             shows_entries: false,
             shows_expiry: options.ttl,
-            hints_at_escapes,
         }
     }
 
@@ -184,10 +166,6 @@ impl<'a> Printer<'a> {
             }
             if !self.options.count {
                 print_pair(self, key, value, attributes, out)?;
-            }
-            if self.hints_at_escapes && out.line_buffer != value {
-                self.hints_at_escapes = false;
-                out.hint("backslashes and special bytes in values are escaped; to print JSON unchanged, add --decode json, and for the exact bytes, add -0");
             }
         }
         Ok(self.count < limit)
@@ -248,22 +226,27 @@ fn print_pair(
     }
 
     let is_plain = options.null && args.common.enc.is_none();
+    let is_pair = shown_key.is_some() && value.is_some();
+    let is_one_column = !is_pair && !shows_expiry;
     let mut line = std::mem::take(&mut out.line_buffer);
     line.clear();
     if let Some(key) = shown_key {
         if is_plain {
             line.extend_from_slice(&out.data.plain_key(key))
+        } else if is_one_column {
+            out.listed_key_into(&mut line, key)
         } else {
             out.data.user_key_into(&mut line, key)
         }
     }
-    let is_pair = shown_key.is_some() && value.is_some();
     if is_pair {
         line.push(b'\t');
     }
     if let Some(value) = value {
         if is_plain {
             line.extend_from_slice(&out.data.plain_value(key, value))
+        } else if is_one_column && args.common.decode.is_none() {
+            out.list_item_into(&mut line, value)
         } else {
             out.data.value_of_into(&mut line, key, value)
         }
@@ -275,15 +258,12 @@ fn print_pair(
         )));
     }
 
-    // The buffer keeps the pair without its expiry time and line ending, for the caller to inspect.
-    let size = line.len();
     if shows_expiry {
         line.push(b'\t');
         line.extend(attributes.expires_ms.map_or("-".to_owned(), utc).as_bytes());
     }
     line.push(if options.null { 0 } else { b'\n' });
     out.bytes(&line)?;
-    line.truncate(size);
     out.line_buffer = line;
     Ok(())
 }

@@ -158,15 +158,13 @@ impl<'a> Executor<'a> {
         self.seqno(out).map(Some)
     }
 
-    /// Prints a hint if the keyspace of `--in` does not exist.
-    pub(crate) fn hint_if_unknown_keyspace(&mut self, out: &mut Output) -> CliResult<()> {
+    /// Checks that the keyspace of `--in` exists; see [`store::check_keyspace_among`].
+    pub(crate) fn check_keyspace(&mut self, out: &mut Output) -> CliResult<()> {
         #[cfg(all(feature = "server", unix))]
         if let Some(server) = &mut self.server {
-            server.hint_if_unknown_keyspace(self.args, out);
-            return Ok(());
+            return server.check_keyspace(self.args, out);
         }
-        store::hint_if_unknown_keyspace(self.args, &*self.open(out)?, out);
-        Ok(())
+        store::check_keyspace(self.args, &*self.open(out)?, out)
     }
 
     /// Returns a sequence number that covers all batches written so far. Creates the store if it

@@ -1,16 +1,16 @@
 //! Resolves the keyspace of `--in`, and suggests a name if it is misspelt.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::path::Path;
 
+use crate::cli::args::Verb;
 use crate::cli::{Args, CliResult, CommandError, Output, waiting};
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::view::StoreView;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Error, Keyspace, Result};
+use crate::{DEFAULT_NAME, Db, Error, Keyspace, Result};
 
 /// The keyspace of `--in`, created if it does not exist.
 pub(crate) fn keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
@@ -22,30 +22,47 @@ pub(crate) fn existing_keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
     args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.snapshot().keyspace(name))
 }
 
-/// Prints a hint if the keyspace of `--in` does not exist. This is not an error, because scripts
-/// may read before their first write.
-pub(crate) fn hint_if_unknown_keyspace(args: &Args, db: &Db, out: &mut Output) {
+/// Calls [`check_keyspace_among`] with the names of an open store.
+pub(crate) fn check_keyspace(args: &Args, db: &Db, out: &mut Output) -> CliResult<()> {
     if existing_keyspace(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NONEXISTENT)
         && let Ok(names) = db.snapshot().keyspace_names()
     {
-        hint_if_keyspace_not_in(args, "the store", names.into_values(), out);
+        check_keyspace_among(args, names.into_values(), out)?;
     }
+    Ok(())
 }
 
-/// Prints a hint with the closest match if the keyspace of `--in` is not among `names`.
-pub(crate) fn hint_if_keyspace_not_in(
+/// Fails if the keyspace of `--in` is not among `names`, because a misspelt name must not read as an
+/// empty keyspace. A command that reports an absent key with its status only gets a hint, because a
+/// script may read before its first write.
+pub(crate) fn check_keyspace_among(
     args: &Args,
-    store: impl Display,
     names: impl IntoIterator<Item = String>,
     out: &mut Output,
-) {
+) -> CliResult<()> {
     let requested = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
-    let Some(requested) = requested else { return };
-    if let Some(nearest) = nearest(requested, names).filter(|nearest| nearest != requested) {
-        out.hint(format_args!(
-            "{store} has no keyspace {requested}; the nearest name is {nearest}"
-        ));
+    let Some(requested) = requested else { return Ok(()) };
+    let nearest = nearest(requested, names).unwrap_or_else(|| DEFAULT_NAME.to_owned());
+    if nearest == *requested {
+        return Ok(());
     }
+
+    let what = format!("the store has no keyspace {requested}; the nearest name is {nearest}");
+    match &args.verb {
+        Some(Verb::Del(del)) if del.if_equals.is_some() => out.hint(what),
+        Some(
+            Verb::Scan(_)
+            | Verb::Dump(_)
+            | Verb::Del(_)
+            | Verb::Find(_)
+            | Verb::Diff(_)
+            | Verb::Rewind(_)
+            | Verb::Lsm(_)
+            | Verb::Compact { .. },
+        ) => return Err(CommandError::Usage(what)),
+        _ => out.hint(what),
+    }
+    Ok(())
 }
 
 /// Returns the name that is most similar to `requested`.
@@ -122,7 +139,7 @@ impl Catalog {
         args: &Args,
         out: &mut Output,
     ) -> CliResult<(Keyspace, u64)> {
-        self.hint_if_unknown_keyspace(args, "the store", out);
+        Catalog::check_keyspace(args, &[&self], out)?;
         let keyspace = args.store.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
         out.data.keyspaces = self.names();
         Ok((keyspace.unwrap_or_default(), self.now_ms))
@@ -135,15 +152,13 @@ impl Catalog {
         }
     }
 
-    /// Like [`hint_if_unknown_keyspace`]. Does nothing if the keyspace names could not be read.
-    pub(crate) fn hint_if_unknown_keyspace(
-        &self,
-        args: &Args,
-        store: impl Display,
-        out: &mut Output,
-    ) {
-        let names = self.keyspaces.iter().flat_map(BTreeMap::keys).cloned();
-        hint_if_keyspace_not_in(args, store, names, out);
+    /// Calls [`check_keyspace_among`] with the names of all these stores, unless none can be read.
+    pub(crate) fn check_keyspace(args: &Args, all: &[&Catalog], out: &mut Output) -> CliResult<()> {
+        let readable: Vec<_> = all.iter().filter_map(|it| it.keyspaces.as_ref()).collect();
+        if readable.is_empty() {
+            return Ok(());
+        }
+        check_keyspace_among(args, readable.into_iter().flat_map(BTreeMap::keys).cloned(), out)
     }
 
     /// The number of a keyspace. If its name cannot be read, only a number like `#2` is accepted.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use super::keyspaces::{hint_if_keyspace_not_in, hint_if_unknown_keyspace};
+use super::keyspaces::{check_keyspace, check_keyspace_among};
 use super::script::kept;
 use super::writing::{is_served, report_dropped};
 use crate::cli::{Args, CliResult, Output, size, waiting};
@@ -39,7 +39,7 @@ pub(super) fn read_with<T>(
 ) -> CliResult<T> {
     let dir = args.store.dir()?;
     if let Some(db) = kept(dir) {
-        hint_if_unknown_keyspace(args, &db, out);
+        check_keyspace(args, &db, out)?;
         return Ok(read(db)?);
     }
 
@@ -47,7 +47,7 @@ pub(super) fn read_with<T>(
         let db = Rc::new(options.clone().open_read_only(dir)?);
         Ok((read(Rc::clone(&db))?, db))
     })?;
-    hint_if_unknown_keyspace(args, &db, out);
+    check_keyspace(args, &db, out)?;
     report_replay(dir, db.recovery(), out);
     Ok(found)
 }
@@ -64,7 +64,7 @@ pub(crate) fn read_planned<'a, T>(
     let dir = args.store.dir()?;
     let keyspace_name = args.store.keyspace_name();
     if let Some(db) = kept(dir) {
-        hint_if_unknown_keyspace(args, &db, out);
+        check_keyspace(args, &db, out)?;
         let store = PlannedRead::new(Db::clone(&db), keyspace_name, plan);
         return Ok(read(Rc::new(store))?);
     }
@@ -76,7 +76,7 @@ pub(crate) fn read_planned<'a, T>(
     if store.keyspace().is_ok_and(|keyspace| keyspace == Keyspace::NONEXISTENT)
         && let Ok(names) = store.keyspace_names()
     {
-        hint_if_keyspace_not_in(args, "the store", names.into_values(), out);
+        check_keyspace_among(args, names.into_values(), out)?;
     }
     report_replay(dir, store.recovery(), out);
     Ok(found)

@@ -3,11 +3,7 @@
 
 use std::fs;
 
-use beachdb::inspect::repair;
-use beachdb::inspect::versions::KeyVersion;
-use beachdb::runtime::threads::ThreadRuntime;
-use beachdb::vfs::os::OsVfs;
-use beachdb::{Db, Durability, Error, Options, Strategy, WriteBatch};
+use beachdb::{Db, Durability, Options, Strategy, WriteBatch};
 
 use super::stores::{BEACH, Beach};
 use crate::support::process::Command;

@@ -21,7 +21,7 @@ pub(super) fn trace(
     let dir = args.store.dir()?;
     let traced = server.explain(key)?.and_then(|json| parse(dir, &json));
     match traced {
-        Some(_) => server.hint_if_unknown_keyspace(args, out),
+        Some(_) => server.check_keyspace(args, out)?,
         None => {
             out.hint("the server could not trace the get; tracing it in this process instead, with an empty cache")
         }

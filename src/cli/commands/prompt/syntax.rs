@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, BufRead};
 
 use crate::cli::{CliResult, CommandError};
+use crate::text::charset::BOM;
 
 /// The longest command in a script, in bytes.
 const COMMAND_SIZE_MAX: usize = 64 << 20;
@@ -155,6 +156,12 @@ impl Scanner {
             _ => self.place = Place::Word,
         }
         self.text.push(byte);
+
+        // Each of several joined scripts may have a byte order mark.
+        if self.text == BOM.as_bytes() {
+            self.text.clear();
+            self.place = Place::BetweenWords;
+        }
         false
     }
 }

@@ -37,8 +37,9 @@ impl RemoteStore {
         }
 
         let RespValue::List(Some(pairs)) = server.client.call(&request).ok()? else { return None };
-        if pairs.is_empty() {
-            server.hint_if_unknown_keyspace(args, out);
+        // The store's files then give the error, because a follower's list of keyspaces may be outdated.
+        if pairs.is_empty() && server.check_keyspace(args, out).is_err() {
+            return None;
         }
         if pairs.len() > COUNT_MAX {
             return None;
