@@ -1,5 +1,5 @@
 //! The configuration file for `serve --config`: one `OPTION VALUE` line per option, with the same
-//! names as on the command line.
+//! names as on the command line. A line is split into words as in a shell.
 //!
 //! The lines are converted into command-line arguments, so each option is defined only once. Every
 //! option that can be set by an environment variable can also be set in the file.
@@ -7,7 +7,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::Resettable;
 use clap::error::ErrorKind;
@@ -48,9 +48,27 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
         let source = matches.value_source(id_in(&matches, option));
         if matches!(source, None | Some(ValueSource::DefaultValue)) {
             words.push(word.into());
+        } else if source == Some(ValueSource::EnvVariable)
+            && let Some(dir) = word.strip_prefix("--db=")
+            && let Some(other) = matches.get_one::<PathBuf>("db")
+        {
+            // The variable is usually set for other commands, so either store may be the intended one.
+            if other.as_os_str().is_empty() {
+                words.push(word.into());
+            } else if !is_same_path(Path::new(dir), other) {
+                return Err(invalid(format!(
+                    ":{number}: the file names the store {dir}, but BEACH_DB names {}; unset BEACH_DB, or choose with --db",
+                    other.display()
+                )));
+            }
         }
     }
     Ok(words)
+}
+
+fn is_same_path(a: &Path, b: &Path) -> bool {
+    let resolve = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+    resolve(a) == resolve(b)
 }
 
 /// Returns the effective options of `serve`, as lines of a configuration file.
@@ -58,7 +76,8 @@ pub(crate) fn effective(words: &[OsString]) -> Vec<String> {
     let matches = serve_matches(words).unwrap_or_default();
     let line = |option: &Arg| {
         let mut values = matches.try_get_raw(id_in(&matches, option)).ok()??;
-        Some(format!("{} {}", option.get_long()?, values.next()?.display()))
+        let value = values.next()?.to_string_lossy();
+        Some(format!("{} {}", option.get_long()?, shlex::try_quote(&value).ok()?))
     };
     options().iter().filter_map(line).collect()
 }
@@ -92,13 +111,18 @@ fn options() -> Vec<Arg> {
 
 /// Parses a line into the option that it sets and the equivalent command-line argument.
 fn read_line<'o>(line: &str, options: &'o [Arg]) -> Result<(&'o Arg, String), String> {
-    let (name, value) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let words = shlex::split(line).ok_or("a quote is not closed")?;
+    let (name, values) = words.split_first().ok_or("the line has no option")?;
     let names = || options.iter().filter_map(Arg::get_long).collect::<Vec<_>>().join(", ");
-    let option = options.iter().find(|it| it.get_long() == Some(name));
+    let option = options.iter().find(|it| it.get_long() == Some(name.as_str()));
     let option = option.ok_or_else(|| format!("unknown option {name}; valid: {}", names()))?;
-    let word = match value.trim_start() {
-        "" => format!("--{name}"),
-        value => format!("--{name}={value}"),
+    let word = match values {
+        [] => format!("--{name}"),
+        [value] => format!("--{name}={value}"),
+        _ => {
+            let why = "expected an option and one value, without =; quote a value that has spaces";
+            return Err(why.to_owned());
+        }
     };
 
     // Parse the option on its own, so that an error is reported with its line number. Dependencies

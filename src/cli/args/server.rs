@@ -20,6 +20,9 @@ static DEFAULT_MEMORY: LazyLock<String> =
 pub(crate) struct ServeArgs {
     /// Read options from a file with lines like `listen 0.0.0.0:7379`; the command line and the
     /// environment take precedence
+    ///
+    /// Values are quoted as in a shell. If the file and BEACH_DB name different stores, the server does
+    /// not start.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Check the options, the files that they name and the store, then print the effective
@@ -145,15 +148,18 @@ pub(crate) enum LogFormat {
 pub(crate) struct UserArgs {
     /// The users file; it is created if it does not exist
     pub file: PathBuf,
-    /// The user's name; an existing user gets a new password
+    /// The user's name; without any option, an existing user gets a new password
     pub name: String,
     /// The user's role [default: unchanged, or write for a new user]
     #[arg(long, value_name = "ROLE")]
     pub role: Option<Role>,
-    /// Allow only keys with this prefix; may be repeated, and '' allows all keys [default: unchanged, or all keys]
+    /// Allow only keys with this prefix; may be repeated [default: unchanged, or all keys]
     #[arg(long = "prefix", value_name = "PREFIX")]
     pub prefixes: Vec<std::ffi::OsString>,
-    /// Read the password from the first line of this file; `-` is standard input [default: generate and print one]
+    /// Allow all keys, in place of the user's prefixes
+    #[arg(long, conflicts_with = "prefixes")]
+    pub all_keys: bool,
+    /// Read the password from the first line of this file; `-` is standard input [default: unchanged, or generate and print one]
     #[arg(long, value_name = "FILE", conflicts_with = "remove")]
     pub password_file: Option<PathBuf>,
     /// Remove the user from the file

@@ -14,46 +14,75 @@ use crate::runtime::threads::ThreadRuntime;
 use crate::server::{Role, User};
 use crate::text::{self, charset};
 
-/// Adds a user to the file, replacing one with the same name, or removes it.
+/// Adds a user to the file, changes a user, or removes one.
 pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResult {
-    let decode = |prefix| args.common.decode("--prefix", prefix);
-    let prefixes = options.prefixes.iter().map(|it| decode(it)).collect::<CliResult<Vec<_>>>()?;
-    let own = options.password_file.as_deref().map(read_password).transpose()?;
-    let new = || {
-        let runtime = ThreadRuntime::default();
-        format!("{:016x}{:016x}", runtime.random_u64(), runtime.random_u64())
-    };
-    let password = own.clone().unwrap_or_else(new);
-
-    // Unless the options replace them, an existing user keeps the role and the prefixes.
     let before = match File::open(&options.file).and_then(charset::read) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.map_err(CommandError::file("read", &options.file))?,
     };
     let is_other = |line: &&str| line.split_ascii_whitespace().next() != Some(&options.name);
-    let old =
-        text::lines(&before).find(|line| !is_other(line)).and_then(|line| User::parse(line).ok());
-    let role = options.role.or(old.as_ref().map(|old| old.role)).unwrap_or(Role::Write);
-    let prefixes = match old {
-        Some(old) if prefixes.is_empty() => old.prefixes,
-        _ => prefixes.into_iter().filter(|prefix| !prefix.is_empty()).collect(),
-    };
-    let user = User::new(&options.name, role, prefixes, password.as_bytes());
-    let line = user.map_err(CommandError::Usage)?.line() + "\n";
-
+    let old_line = text::lines(&before).find(|line| !is_other(line));
     let others: String =
         text::lines(&before).filter(is_other).flat_map(|line| [line, "\n"]).collect();
-    if options.remove && text::lines(&before).all(|line| is_other(&line)) {
-        return out.end(Status::Negative, fields!(user: &options.name));
-    }
-    write_secret(&options.file, &(others + if options.remove { "" } else { &line }))?;
 
-    let is_generated = own.is_none() && !options.remove;
-    let generated_password = is_generated.then_some(password);
+    if options.remove {
+        if old_line.is_none() {
+            return out.end(Status::Negative, fields!(user: &options.name));
+        }
+        write_secret(&options.file, &others)?;
+        return out.end(Status::Done, fields!(user: &options.name));
+    }
+
+    let old = old_line.map(User::parse).transpose().map_err(|why| {
+        let file = options.file.display();
+        CommandError::Usage(format!("{file}: {why}; correct that line, or --remove the user first"))
+    })?;
+    let ChangedUser { user, generated_password } = change(args, options, old)?;
+    write_secret(&options.file, &format!("{others}{}\n", user.line()))?;
+
     if let Some(password) = &generated_password {
         out.line(password)?;
     }
     out.end(Status::Done, fields!(user: &options.name, password: generated_password))
+}
+
+struct ChangedUser {
+    user: User,
+    generated_password: Option<String>,
+}
+
+/// Applies the options to a user. An existing user keeps everything that they do not name.
+fn change(args: &Args, options: &UserArgs, old: Option<User>) -> CliResult<ChangedUser> {
+    let decode = |prefix| args.common.decode("--prefix", prefix);
+    let given = options.prefixes.iter().map(|it| decode(it)).collect::<CliResult<Vec<_>>>()?;
+    if given.iter().any(Vec::is_empty) {
+        let what = "--prefix is empty; is a variable unset? To allow all keys, write --all-keys";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
+
+    let changes_prefixes = options.all_keys || !given.is_empty();
+    let role = options.role.or(old.as_ref().map(|old| old.role)).unwrap_or(Role::Write);
+    let prefixes = match &old {
+        Some(old) if !changes_prefixes => old.prefixes.clone(),
+        _ => given,
+    };
+    if let Some(old) = old
+        && options.password_file.is_none()
+        && (changes_prefixes || options.role.is_some())
+    {
+        return Ok(ChangedUser { user: User { role, prefixes, ..old }, generated_password: None });
+    }
+
+    let password = match &options.password_file {
+        Some(file) => read_password(file)?,
+        None => {
+            let runtime = ThreadRuntime::default();
+            format!("{:016x}{:016x}", runtime.random_u64(), runtime.random_u64())
+        }
+    };
+    let user = User::new(&options.name, role, prefixes, password.as_bytes());
+    let generated_password = options.password_file.is_none().then_some(password);
+    Ok(ChangedUser { user: user.map_err(CommandError::Usage)?, generated_password })
 }
 
 /// The password in the first line of a file.
