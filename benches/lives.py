@@ -139,7 +139,7 @@ def run_beach(program: str, cost: Cost, writes: Writes) -> None:
     elif value is None:
         cost.run([*beach, "del", key], "")
     else:
-        cost.run([*beach, "put", key, "-"], value)
+        cost.run([*beach, "put", key, "--value-file", "-"], value)
 
 
 def run_sqlite(cost: Cost, writes: Writes) -> None:

@@ -55,8 +55,8 @@ head -c 400000 /dev/urandom > scan.pdf
 commands=(
     'beach -q load --sorted --format tsv characters.tsv'
     'beach -q config memtable=256K table-size=128K'
-    'beach -q --keyspace files put scan-1 - < scan.pdf'
-    'beach -q --keyspace files put scan-2 - < scan.pdf'
+    'beach -q --keyspace files put scan-1 --value-file - < scan.pdf'
+    'beach -q --keyspace files put scan-2 --value-file - < scan.pdf'
     'beach -q --keyspace logins apply --batch 100 < logins.json'
     'beach -q incr visits'
     'beach -q del --prefix 00'

@@ -306,6 +306,8 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     let words: Vec<OsString> = words.into_iter().collect();
     #[cfg(all(feature = "server", unix))]
     let words = config::with_config_file(words)?;
+    hyphens::check_option_values(definition::<Args>, &words)?;
+
     // The browser build lacks the commands that write, which only the complete definition reflects.
     let short = if cfg!(target_family = "wasm") { None } else { short_commands::parse(&words) };
     let args = match short {
@@ -313,7 +315,6 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
         None => parse_any_command(&words)?,
     };
 
-    hyphens::check_option_values(definition::<Args>, &words)?;
     let mut args = Args { words, verb: args.verb.map(spellings::convert_selector), ..args };
     args.ignored = ignored::of_command(&args);
     dump_programs::parse_forwarded(&mut args)?;

@@ -47,6 +47,7 @@ mod privacy;
 mod prompt;
 mod recovery;
 mod rewind;
+mod round_trip;
 mod scan;
 mod scripting;
 mod selection;

@@ -259,18 +259,20 @@ pub(crate) struct LoadArgs {
 /// `dump`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DumpArgs {
-    /// The output format [default: csv or tsv for a FILE with that extension, otherwise ndjson]
-    #[arg(long)]
+    /// The format: ndjson, tsv or csv
+    ///
+    /// The default is csv or tsv for a FILE with that extension, and otherwise ndjson.
+    #[arg(long, hide_possible_values = true)]
     pub format: Option<Format>,
-    /// Write the dump to this file instead of standard output
+    /// Write to this file, not to standard output
     ///
     /// The file is created or replaced only after the whole dump has been written and fsynced.
     #[arg(short, long, value_name = "FILE", alias = "output")]
     pub out: Option<PathBuf>,
-    /// With `no`, leave the cells that a spreadsheet would run as formulas unescaped [default: yes]
+    /// Escape spreadsheet formulas [default: yes]
     ///
-    /// In CSV, a formula is escaped with a leading apostrophe, and in TSV with a backslash.
-    /// `beach load` removes these escapes.
+    /// In CSV, a cell that a spreadsheet would run is escaped with a leading apostrophe, and in TSV
+    /// with a backslash. `beach load` removes these escapes.
     #[arg(
         long,
         value_name = "yes|no",
@@ -281,7 +283,9 @@ pub(crate) struct DumpArgs {
         value_parser = BoolishValueParser::new()
     )]
     pub escapes: Option<bool>,
-    /// Begin with a byte order mark, so that a spreadsheet reads the dump as UTF-8
+    /// Begin with a byte order mark, for spreadsheets
+    ///
+    /// A spreadsheet then reads the dump as UTF-8.
     #[arg(long)]
     pub bom: bool,
     #[command(flatten)]

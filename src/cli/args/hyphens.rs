@@ -63,7 +63,9 @@ pub(super) fn check_option_values(define: fn() -> Command, words: &[OsString]) -
     };
     for [option, value] in words[..end].array_windows().filter(is_suspect) {
         let mut program = define();
-        let Ok(matches) = program.clone().try_get_matches_from(words) else { continue };
+        // The words that are left over may conflict, as the key `z` does in `del --from --to z`.
+        let lenient = program.clone().ignore_errors(true);
+        let Ok(matches) = lenient.try_get_matches_from(words) else { continue };
         // Building gives each command the global options and `--help`.
         program.build();
         let subcommand = matches.subcommand_name().and_then(|name| program.find_subcommand(name));

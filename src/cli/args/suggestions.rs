@@ -168,8 +168,9 @@ fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
     let is_put = has_word("put") || has_word("set");
     if is_put && error.kind() == ErrorKind::MissingRequiredArgument {
         let lacks_value = error.get(ContextKind::InvalidArg)?.to_string() == "<VALUE>";
-        return (lacks_value && !std::io::stdin().is_terminal())
-            .then(|| "`beach put KEY -` reads the value from standard input".to_owned());
+        return (lacks_value && !std::io::stdin().is_terminal()).then(|| {
+            "`beach put KEY --value-file -` reads the value from standard input".to_owned()
+        });
     }
 
     let command = error.get(ContextKind::InvalidSubcommand);

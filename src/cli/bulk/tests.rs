@@ -255,7 +255,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
         ),
         ("a\t1\nb\nc\t3\n", "no tab"),
         ("a\t1\nb\t2\t\nc\t3\n", "more than one tab"),
-        ("a\t1\nb\t\\q\nc\t3\n", "value: bad escape at 0"),
+        ("a\t1\nb\t\\q\nc\t3\n", "--escapes=no"),
         ("a\t1\n#beach-dump version=9\nc\t3\n", "version=9"),
         ("key,value\na,1\nb\nc,3\n", "1 cell, but the header has 2 columns"),
         ("key,value\na,1\nb,x\"y\nc,3\n", "a quote within"),

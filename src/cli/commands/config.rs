@@ -8,7 +8,7 @@ use strum::VariantArray as _;
 
 use crate::cli::args::compression::zstd_warning;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields, size, store};
-use crate::format::filename::CLUSTER_LOG;
+use crate::inspect::CLUSTER_LOG;
 use crate::{Clock, Db, Options, Setting, Settings};
 
 /// Saves the changes, which have the form `NAME=VALUE`. Without changes, it shows the settings.

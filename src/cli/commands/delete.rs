@@ -14,7 +14,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural, range,
     size, store, waiting,
 };
-use crate::format::key::is_one_key;
+use crate::inspect::is_one_key;
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::only_range_delete;
 use crate::inspect::versions::KeyRange;

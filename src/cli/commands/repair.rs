@@ -10,14 +10,13 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, finding,
     plural, store, waiting,
 };
-use crate::format::filename;
-use crate::inspect::live_files;
 use crate::inspect::repair::{
     self, CopyTarget, FillOptions, Filled, Loss, RepairAction, RepairPlan, RepairStep, Repaired,
     UncertainKey,
 };
 use crate::inspect::rewind::CopyRelation;
 use crate::inspect::view::StoreView;
+use crate::inspect::{LOCK, live_files};
 use crate::runtime::scratch::ScratchDir;
 use crate::runtime::threads::ThreadRuntime;
 use crate::shell_command::{ShellCommand, with_suffix};
@@ -91,7 +90,7 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
 fn exclude_writers(args: &Args) -> CliResult<impl Sized> {
     let dir = args.store.dir()?;
     let is_served = |_: &Error| store::is_served(dir);
-    let lock = |vfs: OsVfs| vfs.lock_without_writing(&dir.join(filename::LOCK));
+    let lock = |vfs: OsVfs| vfs.lock_without_writing(&dir.join(LOCK));
     let activity = "no copy was made, because it would lack the later writes; stop the server and all other writers first";
     waiting::retry_while_locked_unless(args.store.wait, is_served, lock)
         .map_err(CommandError::during(activity))

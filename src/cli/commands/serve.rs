@@ -339,7 +339,7 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
 }
 
 /// Checks that this user can create files in a directory. A missing directory would be created, so
-/// its closest existing parent must be writable.
+/// its parent must be writable.
 fn check_writable(dir: &Path) -> CliResult<()> {
     crate::backup::expect_parent(dir)?;
     let absolute = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;

@@ -181,10 +181,9 @@ fn compaction(guide: &mut Guide<'_>) -> CliResult<()> {
         "Each flush adds an SSTable that reads must check, and hidden values waste space. A \
          compaction merges SSTables into new ones in a deeper level, and leaves out the entries \
          that no read can see. The store does that by itself in the background, but you can ask \
-         for it too. With --keep-history, the store still remembers the old files in the next \
-         step.",
+         for it too.",
     )?;
-    guide.run("beach compact --keep-history")?;
+    guide.run("beach compact")?;
     guide.run("beach-sstDump --entries")?;
     guide.say(
         "Only the newest tide is left, in the deepest level, L6. The tombstone is gone too, \
@@ -249,7 +248,7 @@ fn kill(guide: &mut Guide<'_>) -> CliResult {
     let store = guide.work_dir.join(guide.store);
     writer::write_and_kill(&store, ACKED, &guide.shutdown)?;
     let event = format!("-- killed after {ACKED} acknowledged puts --");
-    guide.show("beach apply --ack", &event)?;
+    guide.show("beach apply --batch 1 --ack", &event)?;
     guide.run("beach scan --prefix crash:00 --count")?;
 
     let db = Db::open(&store)?;

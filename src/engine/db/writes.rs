@@ -483,6 +483,12 @@ impl Db {
         self.reader.undo_room()
     }
 
+    /// Ends the undo of all range deletes so far, as the passing of ten minutes does.
+    #[cfg(feature = "lab")]
+    pub(crate) fn end_undo(&self) {
+        self.reader.end_undo();
+    }
+
     /// Compacts the whole store into one sorted run, and returns when that is done. It drops the
     /// tombstones and old versions that neither a snapshot nor the undo of a recent range delete needs.
     /// [A handle](crate::KeyspaceHandle::compact) compacts only a range.

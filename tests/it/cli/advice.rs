@@ -23,18 +23,13 @@ fn a_corrupt_wal_leads_to_check_and_repair_and_only_a_loose_one_to_a_salvage() {
 }
 
 #[test]
-fn only_a_binary_value_in_a_pipe_gets_the_hint_about_raw() {
-    let place =
-        prepared(r"printf '\377\0' | beach put binary -; printf 'a\r\nb' | beach put text -");
-    for (words, has_hint) in [
-        ("binary", true),
-        ("text", false),
-        ("binary --raw", false),
-        ("binary --enc escape", false),
-        ("binary text", false),
-    ] {
-        let ran = shell(&place, &format!("beach get {words} > copy")).expect(0);
-        assert_eq!(ran.err.contains("--raw"), has_hint, "{words}");
+fn get_adds_a_newline_only_to_text_that_lacks_one() {
+    let place = TestDir::new();
+    for (value, printed) in
+        [(&b"\xff\0"[..], &b"\xff\0"[..]), (b"a\n", b"a\n"), (b"a\r\nb", b"a\r\nb\n")]
+    {
+        place.feed(&["put", "k", "--value-file", "-"], value).expect(0);
+        place.run(["get", "k"]).expect(0).prints(printed).quietly();
     }
 }
 

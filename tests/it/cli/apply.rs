@@ -22,19 +22,20 @@ fn acks(out: &str) -> Vec<(u64, u64)> {
 }
 
 /// Splits the same five operations with several batch sizes. Each acknowledgement has the line
-/// where its batch ends and the sequence number of the batch's last operation.
+/// where its batch ends and the sequence number of the batch's last operation. After the first
+/// commit, no size splits a batch.
 #[test]
 fn batches_end_at_the_batch_size_or_a_commit_line() {
-    let input = [put("a"), put("b"), COMMIT.to_owned(), del("a"), put("c"), put("d")].concat();
+    let input = [put("a"), put("b"), del("a"), COMMIT.to_owned(), put("c"), put("d")].concat();
     for (batch, expected) in [
-        ("1", &[(1, 1), (2, 2), (3, 2), (4, 3), (5, 4), (6, 5)][..]),
-        ("2", &[(2, 2), (3, 2), (5, 4), (6, 5)]),
-        ("0", &[(3, 2), (6, 5)]),
-        ("100", &[(3, 2), (6, 5)]),
+        ("1", &[(1, 1), (2, 2), (3, 3), (4, 3), (7, 5)][..]),
+        ("2", &[(2, 2), (4, 3), (7, 5)]),
+        ("0", &[(4, 3), (7, 5)]),
+        ("100", &[(4, 3), (7, 5)]),
     ] {
         let place = TestDir::new();
-        let ran = place.feed(&["apply", "--ack", "--batch", batch, "-"], &input).expect(0);
-        assert_eq!(acks(ran.text()), expected, "--batch {batch}");
+        let ran = place.feed(&["apply", "--ack", "--batch", batch], input.clone() + COMMIT);
+        assert_eq!(acks(ran.expect(0).text()), expected, "--batch {batch}");
         place.run(["scan", "--keys-only"]).expect(0).prints("b\nc\nd\n");
     }
 }
@@ -45,7 +46,7 @@ fn operations_come_from_a_file_too() {
     let place = TestDir::new();
     let file = place.file("operations", [put("a"), del("b")].concat());
     let file = file.to_str().expect("a plain path");
-    place.run(["apply", file]).expect(0).prints("").stderr_has("2 operations in 2 batches");
+    place.run(["apply", file]).expect(0).prints("").stderr_has("2 operations in 1 batch");
     place.run(["apply", "-q", file]).expect(0).prints("").quietly();
     let objects = place.run(["apply", "--json", file]).expect(0).objects();
     assert_eq!(objects[0]["operations"], 2);
@@ -122,4 +123,19 @@ fn acknowledged_batches_survive_a_kill_and_half_a_batch_does_not() {
     // The next writer recovers, and continues with the next sequence number.
     let objects = place.run(["put", "--json", "next", "v"]).expect(0).objects();
     assert_eq!(objects[0]["seq"], 61);
+}
+
+#[test]
+fn a_failed_operation_discards_its_whole_transaction() {
+    let incr = |key: &str| format!("{}\n", serde_json::json!({"op": "incr", "key": key}));
+    for end in ["", COMMIT] {
+        let place = TestDir::with(&[("alice", "100"), ("bob", "closed")]);
+        place.feed(&["apply"], incr("alice") + &incr("bob") + end).expect(2);
+        place.run(["get", "alice"]).prints("100\n");
+    }
+}
+
+#[test]
+fn acknowledgements_need_a_stated_end_of_each_batch() {
+    TestDir::new().run(["apply", "--ack"]).expect(2).stderr_has("--batch");
 }

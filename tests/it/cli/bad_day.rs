@@ -34,7 +34,7 @@ fn zero_page(place: &TestDir, name: &str, is_first: bool) {
 }
 
 const OLD_AND_NEW: &str = "beach put keep 1; beach put gone 1; beach flush; cp -R s monday
-    beach del gone; beach put new 1; beach compact";
+    beach del gone; beach put new 1; beach compact --erase-history";
 
 #[test]
 fn a_zeroed_wal_is_a_loss_that_a_backup_fills() {
@@ -118,6 +118,7 @@ fn the_programs_agree_about_a_zeroed_page() {
 fn rewind_and_find_read_a_retained_ingest() {
     let place = prepared(
         "beach load --sorted rows; beach checkpoint before; beach del --prefix order:
+        seq -f 'del --prefix x%g' 100 | beach -q
         beach compact --from a; test ! -e s/000003.sst",
     );
     assert!(shell(&place, "beach find order:00005").expect(0).text().contains("ingest.old"));
@@ -131,8 +132,8 @@ fn rewind_and_find_read_a_retained_ingest() {
 #[test]
 fn a_keyspace_keeps_its_name_when_the_store_does_not_open() {
     let place = prepared(
-        "beach --in users put ada 1; beach compact; beach --in users put ada 2; beach flush
-        rm $(ls s/*.sst | tail -n 1)",
+        "beach --in users put ada 1; beach compact --erase-history; beach --in users put ada 2; beach flush
+        rm $(ls s/*.sst | tail -n 1) s/*.wal.old",
     );
     assert!(shell(&place, "beach repair").expect(6).text().contains("older     [users] ada"));
     assert!(shell(&place, "beach --in users find ada").expect(3).text().contains("[users] ada"));
@@ -148,12 +149,12 @@ fn a_failed_repair_can_be_repeated() {
 #[test]
 fn an_increment_succeeds_although_the_compaction_after_it_fails() {
     let place = prepared(
-        "beach config memtable=1K table-size=8K; head -n 50 rows | beach load; beach compact
+        "beach config memtable=1K table-size=8K; head -n 50 rows | beach load; beach compact --erase-history
         printf sand | dd of=$(ls s/*.sst) bs=1 seek=100 conv=notrunc",
     );
     let mut has_warned = false;
     for count in 1..=30 {
-        let put = format!("head -c 1500 rows | beach put order:00001.{count} -");
+        let put = format!("head -c 1500 rows | beach put order:00001.{count} --value-file -");
         let ran = shell(&place, &format!("{put}; beach incr z"));
         has_warned |= ran.expect(0).prints(format!("{count}\n")).err.contains("are durable");
     }
@@ -228,15 +229,15 @@ fn a_leveldb_wal_may_have_a_later_number_than_its_manifest_records() {
 }
 
 #[test]
-fn compact_names_the_history_that_it_erases_and_keeps_it_on_request_or_on_corruption() {
+fn compact_erases_the_history_only_on_request_and_never_after_corruption() {
     for is_served in [false, cfg!(feature = "server")] {
         let place = prepared(
-            "beach load rows; beach compact; beach put secret 1; beach flush; beach del secret",
+            "beach load rows; beach compact --erase-history; beach put secret 1; beach flush; beach del secret",
         );
         let _server = is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
         let has_history =
             "ls s/*.wal.old; beach-manifest | grep 'compaction, job'; grep -l secret s/MAN*";
-        shell(&place, &format!("beach compact --keep-history; {has_history}")).expect(0).quietly();
+        shell(&place, &format!("beach compact; {has_history}")).expect(0).quietly();
 
         shell(
             &place,
@@ -244,12 +245,11 @@ fn compact_names_the_history_that_it_erases_and_keeps_it_on_request_or_on_corrup
         )
         .expect(0);
         shell(&place, "beach compact --from a").expect(0);
-        shell(&place, "beach compact").expect(3).stderr_has("the history was kept");
+        shell(&place, "beach compact --erase-history").expect(3).stderr_has("the history was kept");
         shell(&place, has_history).expect(0);
 
-        shell(&place, "dd if=intact of=$(ls s/*.sst) conv=notrunc; beach compact")
-            .expect(0)
-            .stderr_has("erased the retained WALs and the old manifests");
+        shell(&place, "dd if=intact of=$(ls s/*.sst) conv=notrunc; beach compact --erase-history")
+            .expect(0);
         shell(&place, "! grep -l secret s/0* s/MAN*").expect(0);
     }
 }
@@ -266,18 +266,81 @@ fn a_backup_copies_only_the_corrupt_inherited_sstable_again() {
 }
 
 #[test]
-fn restore_names_the_backup_of_an_earlier_store() {
+fn restore_does_not_choose_between_the_backups_of_two_stores() {
     let place = prepared("beach put old 1; beach backup b; beach put old 2; beach backup b");
     shell(&place, "beach --db same restore b").expect(0).quietly();
     shell(&place, "rm -r s; beach put new 1; beach backup b; rm -r s").expect(0);
-    shell(&place, "beach restore b 2>&1 | sed -n 's/.*run: //p' | sh").expect(0);
-    shell(&place, "beach scan; beach --db s-earlier scan").prints("new\t1\nold\t2\n");
+
+    let refused = shell(&place, "beach restore b").expect(2);
+    assert!(!place.path("s").exists());
+    let mut restored = Vec::new();
+    for command in refused.err.lines().skip(1) {
+        let ran = shell(&place, &format!("{command} > /dev/null; beach scan; rm -r s")).expect(0);
+        restored.push(ran.text().to_owned());
+    }
+    restored.sort();
+    assert_eq!(restored, ["new\t1\n", "old\t2\n"]);
+}
+
+#[test]
+fn restore_takes_the_newest_backup_of_a_store_that_was_restored_before() {
+    let place = prepared(
+        "beach put old 1; beach backup b; rm -r s; beach restore b
+        beach put new 1; beach backup b; beach compact; beach backup b; rm -r s",
+    );
+    shell(&place, "beach restore b > /dev/null; beach scan").expect(0).prints("new\t1\nold\t1\n");
+}
+
+#[test]
+fn a_backup_is_read_only_until_it_is_moved_out_of_its_directory() {
+    let place = prepared("beach put a 1; beach backup b; cp -R b before");
+    for command in ["put a 2", "del a", "compact", "config memtable=1M"] {
+        shell(&place, &format!("beach --db b/2* {command}")).expect(2).stderr_has("restore");
+    }
+    let entries = fs::read_dir(place.path("b")).expect("backups");
+    let backup = entries.map(|it| it.expect("an entry").path()).find(|it| it.is_dir());
+    let opened = beachdb::Db::open(backup.expect("a backup"));
+    assert!(matches!(opened, Err(beachdb::Error::InvalidArgument(_))));
+    shell(&place, "diff -r b before; beach --db b/2* get a").expect(0).prints("1\n");
+
+    shell(&place, "mv b/2* moved; beach --db moved incr a").expect(0).prints("2\n");
+}
+
+#[test]
+fn a_corrupt_block_of_the_store_does_not_reach_its_backup() {
+    let place = prepared(
+        "beach load rows; beach flush; beach backup b
+        printf sand | dd of=$(ls s/*.sst) bs=1 seek=5000 conv=notrunc",
+    );
+    shell(&place, "beach --db new restore b; beach --db new scan | cmp - rows").expect(0);
+}
+
+#[test]
+fn repair_makes_no_copy_beside_a_writer() {
+    let place = prepared(
+        "beach load rows; beach flush; printf sand | dd of=$(ls s/*.sst) bs=1 seek=5000 conv=notrunc",
+    );
+    let writer = beachdb::Db::open(place.path("s")).expect("a store");
+    shell(&place, "beach repair -o saved --wait 0").expect(4);
+    assert!(!place.path("saved").exists());
+
+    drop(writer);
+    shell(&place, "beach repair -o saved; beach --db saved scan | cmp - rows").expect(0);
+}
+
+#[test]
+fn a_store_on_ramfs_keeps_its_history() {
+    let script = "cd $DIR; mkdir ram; mount -t ramfs none ram || exit 77; export BEACH_DB=ram/s
+        beach put stock 40; beach put stock 0; beach flush
+        beach rewind stock --to-seq 1 --apply; beach get stock";
+    let Some(ran) = with_mounts(&TestDir::new(), Need::Mount, script) else { return };
+    ran.prints("40\n");
 }
 
 #[test]
 fn a_repair_without_a_manifest_says_that_its_backup_added_nothing() {
     let place = prepared(
-        "beach load rows; beach compact; beach put a 1; beach backup b; rm s/MAN* s/*.sst",
+        "beach load rows; beach compact --erase-history; beach put a 1; beach backup b; rm s/MAN* s/*.sst",
     );
     let ran = shell(&place, "beach repair -o saved --with b").expect(6).stderr_has("added nothing");
     let (_, command) = ran.err.split_once("instead, run: ").expect("a command");

@@ -31,9 +31,9 @@ fn binary() -> TestDir {
         &every,
     ];
     for (n, value) in values.iter().enumerate() {
-        place.feed(&["put", &format!("text{n}"), "-"], value).expect(0);
+        place.feed(&["put", &format!("text{n}"), "--value-file", "-"], value).expect(0);
         let key = hex::encode([&[n as u8, 0xff], *value].concat());
-        place.feed(&["put", "--enc", "hex", &key, "-"], value).expect(0);
+        place.feed(&["put", "--enc", "hex", &key, "--value-file", "-"], value).expect(0);
     }
     place
 }

@@ -23,7 +23,7 @@ const QUICK: &str = "\
 0 5 beach keyspaces
 0 5 beach load --json rows.tsv
 0 5 beach dump
-141 5 beach apply --ack ops.ndjson
+141 5 beach apply --ack --batch 1 ops.ndjson
 0 5 beach changes --follow
 0 5 beach stats
 0 5 beach lsm

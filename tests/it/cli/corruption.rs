@@ -7,7 +7,10 @@ use super::{RunResult, TestDir, operation};
 
 /// Creates a store with one SSTable of many blocks, and returns it with the SSTable's path.
 fn with_table() -> (TestDir, PathBuf) {
-    let place = TestDir::new();
+    add_table(TestDir::new())
+}
+
+fn add_table(place: TestDir) -> (TestDir, PathBuf) {
     // Incompressible values, so that the table has enough blocks.
     let value = |n: u32| {
         (0..20)
@@ -17,8 +20,10 @@ fn with_table() -> (TestDir, PathBuf) {
     let lines: String = (0..2000).map(|n| operation(&format!("k{n:04}"), &value(n))).collect();
     place.feed(&["apply", "--batch", "0"], lines).expect(0);
     place.run(["flush"]).expect(0);
-    let table =
-        place.file_states().into_keys().find(|path| path.extension().is_some_and(|it| it == "sst"));
+    let table = place
+        .file_states()
+        .into_keys()
+        .rfind(|path| path.extension().is_some_and(|it| it == "sst"));
     (place, table.expect("a table"))
 }
 
@@ -133,7 +138,13 @@ fn pretty(place: &TestDir, words: &[&str]) -> RunResult {
 /// The count in the summary equals the number of lines that a pipe gets, one for each key.
 #[test]
 fn repair_on_a_terminal_summarizes_before_it_lists_keys() {
-    let (place, table) = with_table();
+    // Only these tombstones will know the lost keys.
+    let place = TestDir::new();
+    place.run(["config", "old-logs=0", "strategy=tiered"]).expect(0);
+    place.run(["del".to_owned()].into_iter().chain((0..99).map(|n| format!("k{n:04}")))).expect(0);
+    place.run(["flush"]).expect(0);
+
+    let (place, table) = add_table(place);
     let mut bytes = std::fs::read(&table).expect("the table");
     bytes[100..108].fill(0xff);
     std::fs::write(&table, bytes).expect("the table");

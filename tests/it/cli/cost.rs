@@ -135,7 +135,7 @@ fn a_slow_replay_changes_nothing_and_suggests_a_flush() {
 #[cfg(target_os = "linux")]
 fn a_producer_that_pauses_often_does_not_reopen_the_store_each_time() {
     let place = TestDir::new();
-    let mut applying = place.start(&["apply", "--ack"]);
+    let mut applying = place.start(&["apply", "--ack", "--batch", "1"]);
     let mut apply = |count| {
         for number in 0..count {
             applying.write(&super::operation(&format!("key{number}"), "v"));

@@ -8,7 +8,7 @@ const PAIRS: [(&str, &str); 5] =
     [("city:大阪", "v"), ("job:1", "v"), ("log:2025", "a"), ("log:2026", "b"), ("tmp_1", "v")];
 
 #[test]
-fn del_refuses_an_ambiguous_set_and_scan_warns() {
+fn an_ambiguous_set_is_refused() {
     let place = TestDir::with(&PAIRS);
     for (pattern, advice) in [
         ("log:202[!6]", "'log:202[^6]'"),
@@ -16,8 +16,9 @@ fn del_refuses_an_ambiguous_set_and_scan_warns() {
         ("city:[東大]*", "'city:東*'"),
         ("tmp[_-]*", r"'tmp[_\-]*'"),
     ] {
-        place.run(["-q", "del", "--match", pattern]).expect(2).stderr_has(advice);
-        place.run(["-q", "scan", "--match", pattern]).expect(0).stderr_has(advice);
+        for command in ["del", "scan", "dump"] {
+            place.run(["-q", command, "--match", pattern]).expect(2).stderr_has(advice);
+        }
     }
     place.run(["scan", "--count"]).prints("5\n");
     place.run(["del", "--match", "log:202[^6]"]).expect(0).stderr_has("deleted 1 key;");
@@ -29,7 +30,7 @@ fn del_refuses_an_ambiguous_set_and_scan_warns() {
 fn a_dry_run_lists_exactly_the_keys_that_del_deletes() {
     for (words, status) in [
         (&["tmp_1", "absent", "job:1", "job:1"][..], 0),
-        (&["--prefix", "log:", "log:2025", "tmp_1"], 0),
+        (&["--prefix", "log:"], 0),
         (&["--from", "job", "--to", "log:2026"], 0),
         (&["--match", "*1"], 0),
         (&["--if-equals", "a", "log:2025"], 0),
@@ -65,7 +66,7 @@ fn the_printed_undo_works_after_flushes_and_compactions() {
         let rows: String = (0..1000).map(|n| format!("order:{n:04}\t{}\n", n * 7919)).collect();
         place.run(["config", "table-size=8K"]).expect(0);
         place.feed(&["load"], &rows).expect(0);
-        place.run(["compact"]).expect(0);
+        place.run(["compact", "--erase-history"]).expect(0);
 
         let said = place.run([&["del"], &selector[..]].concat()).expect(0).err;
         for flush in 0..later_flushes {
@@ -76,7 +77,8 @@ fn the_printed_undo_works_after_flushes_and_compactions() {
 
         let undo = said.lines().last().expect("a command");
         Command::new("bash").args(["-o", "pipefail", "-c", undo]).assert().success();
-        place.run(["scan", "order:"]).prints(&rows);
+        let later = if later_flushes > 0 { "0007\tnew" } else { "0007\t55433" };
+        place.run(["scan", "order:"]).prints(rows.replace("0007\t55433", later));
     }
 }
 

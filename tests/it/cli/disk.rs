@@ -41,13 +41,13 @@ run() { "$BEACH" --db "$DIR/db" "$@" </dev/null; echo "$? $1 $2"; }
 run put early 1
 run put second 2
 cat /dev/zero >"$DIR/filler" 2>/dev/null
-head -c 600000 /dev/zero | "$BEACH" --db "$DIR/db" put large - ; echo "$? large"
+head -c 600000 /dev/zero | "$BEACH" --db "$DIR/db" put large --value-file - ; echo "$? large"
 run get early
 run get second
 run get large
 run scan --count
 rm "$DIR/filler"
-head -c 300000 /dev/zero | "$BEACH" --db "$DIR/db" put large - ; echo "$? again"
+head -c 300000 /dev/zero | "$BEACH" --db "$DIR/db" put large --value-file - ; echo "$? again"
 run put late 3
 run scan --keys-only
 "#;

@@ -21,8 +21,8 @@ fn a_new_spelling_prints_the_same_as_the_old_one() {
         ("--db db get ada --keyspace users", "--db db get ada --in users"),
         ("--db db get ada --cf users", "--db db get ada --in users"),
         ("--db db ls ap", "--db db scan --prefix ap"),
-        ("--db db keys *r*", "--db db scan --match *r*"),
-        ("--db db keys", "--db db scan"),
+        ("--db db keys *r*", "--db db scan --keys-only --match *r*"),
+        ("--db db keys", "--db db scan --keys-only"),
         ("--db db scan --to-key b", "--db db scan --to b"),
         ("--db db find --prefix=ap", "--db db find --prefix ap"),
         ("--db db find --match=*r*", "--db db find --match *r*"),
@@ -140,7 +140,7 @@ fn a_wrong_guess_gets_the_right_tip() {
     ] {
         place.run(line.split(' ')).expect(2).stderr_has(tip);
     }
-    place.run(["keys", "*"]).expect(0).prints("a\t1\n").stderr_has("--keys-only");
+    place.run(["keys", "*"]).expect(0).prints("a\n").quietly();
     place.run(["keys", "*", "--keys-only"]).expect(0).quietly();
 }
 

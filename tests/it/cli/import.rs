@@ -75,8 +75,8 @@ fn the_bytes_of_a_quoted_cell_stay_whatever_ends_the_rows() {
 fn duplicate_keys_and_a_missing_key_option_are_reported() {
     let (place, rows) = (TestDir::new(), "id\tname\tfee\n1\ta\t5\n2\tb\t5\n2\tc\t5\n1\td\t5\n");
     place.feed(&["load", "-"], rows).expect(2).stderr_has("--key COLUMN");
-    let said = "2 rows replaced an earlier row with the same key; the first duplicate key was 2";
-    place.feed(&["load", "--key", "id", "-"], rows).expect(0).stderr_has(said);
+    let said = "2 rows replaced an earlier row with the same key; the first is in line 4";
+    place.feed(&["load", "--key", "id", "-"], rows).expect(6).stderr_has(said);
 }
 
 /// The objects may be one per line, indented, or in an array on one or several lines. Numbers keep
@@ -115,7 +115,7 @@ fn json_is_loaded_by_a_field() {
 #[test]
 fn the_help_says_how_to_scan_rows_as_json() {
     let help = RunResult::of(bare().env("COLUMNS", "500").args(["load", "--help"])).expect(0);
-    assert!(help.text().contains("use `scan --decode json`"));
+    assert!(help.text().contains("scan --values-only"));
     let rows = loaded(&["--key", "sku"], "sku,name\nA1,\"6\"\" net\nlarge\"\n");
     let row: serde_json::Value = serde_json::from_str(&rows["A1\t".len()..]).expect("JSON");
     assert_eq!(row["name"], "6\" net\nlarge");
@@ -125,39 +125,46 @@ fn the_help_says_how_to_scan_rows_as_json() {
 /// default.
 #[test]
 fn the_escapes_option_controls_backslashes_in_tsv() {
-    let sheet = "id\ttext\nx\tC:\\new\\table\n";
-    let value = |options: &[&str], input: &str| {
-        let place = TestDir::new();
-        let ran = place.feed(&[&["load", "-"], options].concat(), input).expect(0);
-        (place.run(["get", "--raw", "x"]).expect(0).text().to_owned(), ran.err)
-    };
-
-    let columns = ["--key", "id", "--value", "text"];
-    let (literal, decoded) = ("C:\\new\\table", "C:\new\table");
-    assert_eq!(value(&columns, sheet).0, literal);
-    assert_eq!(value(&[&columns[..], &["--escapes"]].concat(), sheet).0, decoded);
-
-    let plain = "x\tC:\\new\\table\n";
-    let (found, told) = value(&[], plain);
-    assert!(found == decoded && told.contains("backslash escapes"), "{told}");
-    let (found, told) = value(&["--escapes=no"], plain);
-    assert!(found == literal && !told.contains("escapes"), "{told}");
-
-    // `scan` output is sorted and a dump has a header. Such input is recognised, and needs no
-    // warning about escapes.
-    assert!(!value(&[], "a\t1\nx\t2\n").1.contains("escapes"));
-    assert!(
-        !value(&[], "#beach-dump version=1\nx\t\\n\n#end records=1 crc32=368c4c4a\n")
-            .1
-            .contains("escapes")
-    );
-
-    // If the first line may be a header but was loaded as a record, a warning names it.
-    assert!(value(&[], "sku\tname\nA1\tSpade\nx\t1\n").1.contains("including the first (sku)"));
-    for input in
-        ["ID\tname\r\nx\t1\r\n", "key\tvalue\nx\t1\n", "x\t\"Smith, John\"\n", "x\t1\nx\t2\n"]
+    let columns = ["load", "--key", "id", "--value", "text"];
+    for (words, input) in
+        [(&columns[..], "id\ttext\nx\tC:\\new\\table\n"), (&["load"], "x\tC:\\new\\table\n")]
     {
-        assert!(value(&[], input).1.contains("literal quotes; see --key"), "{input}");
+        let place = TestDir::new();
+        place.feed(words, input).expect(2).stderr_has("--escapes=no");
+        for (option, value) in [("--escapes=no", "C:\\new\\table"), ("--escapes", "C:\new\table")] {
+            place.feed(&[words, &[option]].concat(), input).expect(0);
+            place.run(["get", "--raw", "x"]).expect(0).prints(value);
+        }
+    }
+
+    // A dump declares its escapes with its header.
+    let dump = "#beach-dump version=1\nx\t\\n\n#end records=1 crc32=368c4c4a\n";
+    TestDir::new().feed(&["load"], dump).expect(0);
+}
+
+#[test]
+fn the_header_and_the_quotes_of_a_spreadsheet_are_not_stored_as_data() {
+    for input in ["key\tvalue\nx\t1\n", "x\t\"size \"\"XL\"\"\"\n"] {
+        TestDir::new().feed(&["load"], input).expect(2).stderr_has("--key");
+    }
+}
+
+#[test]
+fn a_repeated_key_is_found_in_every_format() {
+    let json = "{\"key\":\"x\",\"value\":\"1\"}\n".repeat(2);
+    for input in ["x\t1\nx\t2\n", "key,value\nx,1\ny,1\nx,2\n", &json] {
+        let ran = TestDir::new().feed(&["load", "--json"], input).expect(6);
+        assert_eq!(ran.objects()[0]["replaced"], 1, "{input}");
+    }
+}
+
+#[test]
+fn joined_files_get_no_wrong_key_where_they_meet() {
+    for input in ["\u{feff}a\t1\r\n\u{feff}b\t2\r\n", "key,value\na,1\nkey,value\nb,2\n"] {
+        let place = TestDir::new();
+        let ran = place.feed(&["load"], input);
+        let is_read = ran.code == 0 && place.run(["keys"]).text() == "a\nb\n";
+        assert!(is_read || ran.code == 2 && ran.err.contains("line "), "{ran:?}");
     }
 }
 

@@ -5,14 +5,14 @@ use super::{TestDir, operation};
 const COMMIT: &str = "{\"op\":\"commit\"}\n";
 
 #[test]
-fn only_require_commit_drops_the_operations_after_the_last_commit() {
+fn the_operations_after_the_last_commit_are_dropped() {
     let input = [&operation("a", "1"), COMMIT, &operation("b", "2")].concat();
-    let (strict, usual) = (TestDir::new(), TestDir::new());
-    let ran = strict.feed(&["apply", "--require-commit"], &input).expect(3);
-    ran.stderr_has("the unfinished batch of 1 operation was not written");
-    strict.run(["scan"]).expect(0).prints("a\t1\n");
-    usual.feed(&["apply", "--batch", "0"], &input).expect(0);
-    usual.run(["scan"]).expect(0).prints("a\t1\nb\t2\n");
+    for options in [&["apply"][..], &["apply", "--require-commit"]] {
+        let place = TestDir::new();
+        let ran = place.feed(options, &input).expect(3);
+        ran.stderr_has("the unfinished batch of 1 operation was not written");
+        place.run(["scan"]).expect(0).prints("a\t1\n");
+    }
 }
 
 /// The source's second batch moves money between two accounts. The feed is truncated at and near
@@ -27,10 +27,12 @@ fn a_truncated_change_feed_applies_only_whole_batches() {
     source.feed(&["apply", "--batch", "0"], transfer).expect(0);
     let since = commit["position"].as_str().expect("a position");
     let second = source.run(["changes", "--since", since]).expect(0).text().to_owned();
-    let line_ends = second.match_indices('\n').map(|(at, _)| at).take(2);
+    // The feed begins with an empty commit.
+    let line_ends = second.match_indices('\n').map(|(at, _)| at).skip(1).take(2);
     for cut in line_ends.flat_map(|at| [at - 3, at, at + 1]) {
         let copy = TestDir::new();
-        let ran = copy.feed(&["apply", "--batch", "0"], first.clone() + &second[..cut]);
+        copy.feed(&["apply"], &first).expect(0);
+        let ran = copy.feed(&["apply"], &second[..cut]);
         assert!(matches!(ran.code, 2 | 3), "{}", ran.err);
         copy.run(["scan"]).expect(0).prints("ada\t100\nbob\t0\n");
     }
@@ -96,12 +98,12 @@ fn text_that_was_appended_in_another_encoding_is_refused() {
 }
 
 #[test]
-fn a_likely_typo_in_a_keyspace_or_a_path_gets_a_warning() {
+fn a_typo_in_a_keyspace_or_a_path_is_refused() {
     let place = TestDir::with(&[("a", "1")]);
-    place.run(["-q", "--in", "typo", "dump"]).expect(0).stderr_has("warning: ").stderr_has("typo");
-    for command in ["backup", "checkpoint"] {
-        let target = place.path(command).join("usb/copy");
-        let ran = place.run(["-q", command, target.to_str().expect("text")]);
-        ran.expect(0).stderr_has("is a disk not mounted?");
+    place.run(["-q", "--in", "typo", "dump"]).expect(2).prints("").stderr_has("no keyspace typo");
+    for command in [&["backup"][..], &["checkpoint"], &["dump", "-o"], &["man", "--dir"]] {
+        let target = place.path("usb/copy");
+        place.run([command, &[target.to_str().expect("text")]].concat()).expect(5);
+        assert!(!place.path("usb").exists(), "{command:?}");
     }
 }

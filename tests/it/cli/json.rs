@@ -132,7 +132,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["incr", "n"], "");
     run(&["del", "--dry-run", "a", "\\xff", "--enc", "escape"], "");
     run(&["flush"], "");
-    run(&["apply", "--ack"], &operation("b", "2"));
+    run(&["apply", "--ack", "--batch", "1"], &operation("b", "2"));
     let expiring = r#"{"op":"put","key":"t","value":"1","tag":7,"expires_ms":9999999999999}"#;
     run(&["apply"], expiring);
     run(&["apply"], r#"{"op":"expect","key":"t","absent":true}"#);
@@ -141,7 +141,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["apply"], r#"{"op":"expect","key_b64":"/w==","absent":true}"#);
     run(&["apply"], r#"{"op":"append","prefix_b64":"+g==","value":""}"#);
     run(&["put", "t", "1", "--in", "users"], "");
-    run(&["load", "--lenient", "-"], "x\ty\nz\n");
+    run(&["load", "--lenient", "-"], "x\ty\nx\ty\nz\n");
     run(&["flush"], "");
     run(&["put", "\\xfe", "\\xff", "--enc", "escape"], "");
     run(&["flush"], "");

@@ -39,7 +39,7 @@ fn every_command_uses_the_given_keyspace() {
     users(&["check"]).expect(2).stderr_has("--in does not apply");
     place.run(["--in", "a\nb", "get", "k"]).expect(2).stderr_has("invalid keyspace name");
     let before = place.file_states();
-    place.run(["--in", "nobody", "scan"]).expect(0).prints("");
+    place.run(["--in", "nobody", "scan"]).expect(2).prints("");
     assert_eq!(place.file_states(), before);
 }
 
@@ -217,7 +217,7 @@ fn a_wrong_name_leaves_nothing_behind() {
         {\"key\":\"c\",\"value\":\"1\"}\n";
     place.feed(&["load", "-"], lines).expect(2).stderr_has("line 2: invalid keyspace name \"\"");
     place.feed(&["load", "--lenient", "-"], lines).expect(6).stderr_has("loaded 2 records");
-    place.run(["--in", "misspelt", "del", "a"]).expect(0);
+    place.run(["--in", "misspelt", "del", "a"]).expect(2);
     place.run(["--in", "misspelt", "put", "a", "2", "--if-equals", "1"]).expect(1);
     place.run(["--in", "right", "put", "a", "1"]).expect(0);
     place.run(["--in", "#2", "get", "a"]).expect(0).prints("1\n");
@@ -253,7 +253,7 @@ fn text_output_distinguishes_keyspace_names_from_keys() {
 /// `diff --prefix` applies to the default keyspace or the one given by `--in`, even if the stores
 /// number their keyspaces differently. The operations from `--as-ops` change no other keys.
 #[test]
-fn a_prefix_is_compared_in_one_keyspace() {
+fn a_prefix_is_compared_in_every_keyspace_unless_one_is_named() {
     let one = TestDir::with(&[("a", "1"), ("o:1", "1"), ("o:2", "1"), ("o;", "1")]);
     let other = TestDir::with(&[("o:1", "2"), ("o:3", "2")]);
     other.run(["--in", "first", "put", "o:8", "2"]).expect(0);
@@ -261,8 +261,9 @@ fn a_prefix_is_compared_in_one_keyspace() {
     one.run(["--in", "users", "put", "p", "1"]).expect(0);
     let [a, b] = [&one, &other].map(|place| place.db().display().to_string());
     let diff = |more: &[&str]| one.run([&["diff", &a, &b, "--prefix", "o:"], more].concat());
-    diff(&[]).expect(1).prints("~ o:1\t1 -> 2\n- o:2\t1\n+ o:3\t2\n");
-    diff(&["--from", "o:3"]).expect(1).prints("+ o:3\t2\n");
+    diff(&["--in", "default"]).expect(1).prints("~ o:1\t1 -> 2\n- o:2\t1\n+ o:3\t2\n");
+    diff(&["--from", "o:3"]).expect(1).prints("+ o:3\t2\n+ [first] o:8\t2\n+ [users] o:9\t2\n");
+    diff(&["--in", "usres"]).expect(2).stderr_has("no keyspace usres");
     diff(&["--in", "users"]).expect(1).prints("+ [users] o:9\t2\n");
     for keyspace in ["default", "users"] {
         one.feed(&["apply"], diff(&["--as-ops", "--in", keyspace]).expect(1).out).expect(0);

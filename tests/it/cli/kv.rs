@@ -25,7 +25,7 @@ fn every_byte_comes_back_as_it_went_in() {
     let file = place.file("value", &value);
     let file = file.to_str().expect("a plain path");
     place
-        .feed(&["put", "--enc", "hex", &key, "-"], &value)
+        .feed(&["put", "--enc", "hex", &key, "--value-file", "-"], &value)
         .expect(0)
         .prints("")
         .stderr_has("created a new store");
@@ -33,11 +33,10 @@ fn every_byte_comes_back_as_it_went_in() {
     place.run(["put", "argument", &key, "--enc=hex"]).expect(2).stderr_has("KEY: bad hex");
     place.run(["put", &hex(b"argument"), &key, "--enc=hex"]).expect(0);
 
-    let line = [&value[..], b"\n"].concat();
     place.run(["get", "--raw", "--enc", "hex", &key]).expect(0).prints(&value).quietly();
     for key in ["file", "argument"] {
         place.run(["get", "--raw", key]).expect(0).prints(&value);
-        place.run(["get", key]).expect(0).prints(&line);
+        place.run(["get", key]).expect(0).prints(&value);
     }
     for encoding in ["hex", "base64", "escape"] {
         let scanned = place.run(["scan", "--enc", encoding]).expect(0);
@@ -66,11 +65,11 @@ fn arguments_are_literal_bytes() {
 fn standard_input_is_stored_exactly_as_the_value() {
     let place = TestDir::new();
     for value in [vec![], b"x".to_vec(), b"x\n".to_vec(), [b'y', b'\n'].repeat(500_000)] {
-        place.feed(&["put", "k", "-"], &value).expect(0);
+        place.feed(&["put", "k", "--value-file", "-"], &value).expect(0);
         place.run(["get", "--raw", "k"]).expect(0).prints(&value);
     }
-    // A dash can only be stored through standard input.
-    place.feed(&["put", "k", "-"], "-").expect(0);
+    place.feed(&["put", "k", "-"], "input").expect(2).stderr_has("--value-file -");
+    place.feed(&["put", "--", "k", "-"], "input").expect(0);
     place.run(["get", "k"]).expect(0).prints("-\n");
     place
         .run(["put", "k", "--value-file", "/no/such"])
@@ -179,11 +178,15 @@ fn ranges_are_deleted_and_shown() {
 
 /// Negative numbers and words that look like options are stored, not parsed as options.
 #[test]
-fn a_value_that_begins_with_a_hyphen_is_a_value() {
+fn a_value_that_names_an_option_is_a_value_only_after_two_hyphens() {
     let place = TestDir::new();
-    for value in ["-5", "--", "---", "--json", "-h", "--help", "-q", "--db", "--no-such", "-0.1e9"]
-    {
+    for value in ["-5", "---", "--no-such", "-0.1e9"] {
         place.run(["put", "k", value]).expect(0).prints("");
+        place.run(["get", "--raw", "k"]).expect(0).prints(value);
+    }
+    for value in ["--", "--json", "-h", "--help", "-q", "--db"] {
+        place.run(["put", "k", value]).expect(2).prints("");
+        place.run(["put", "--", "k", value]).expect(0).prints("");
         place.run(["get", "--raw", "k"]).expect(0).prints(value);
     }
 }
@@ -193,9 +196,9 @@ fn a_value_that_begins_with_a_hyphen_is_a_value() {
 #[test]
 fn get_takes_several_keys() {
     let place = TestDir::with(&[("a", "1"), ("b", "2\n"), ("c", "")]);
-    place.run(["get", "b", "a", "b"]).expect(0).prints("2\n\n1\n2\n\n");
+    place.run(["get", "b", "a", "b"]).expect(0).prints("2\n1\n2\n");
     place.run(["get", "--raw", "b", "a", "c", "b"]).expect(0).prints("2\n12\n");
-    place.run(["get", "a", "no", "b"]).expect(1).prints("1\n2\n\n").stderr_has("not found: no");
+    place.run(["get", "a", "no", "b"]).expect(1).prints("1\n2\n").stderr_has("not found: no");
     place.run(["get", "no"]).expect(1).prints("");
     place.run(["get", "-q", "no"]).expect(1).prints("").quietly();
     place.run(["get"]).expect(2);

@@ -129,7 +129,7 @@ fn a_killed_or_suspended_waiter_blocks_no_other_writer() {
 #[test]
 fn the_lock_is_released_while_the_input_pauses() {
     let place = TestDir::new();
-    let mut applying = place.start(&["apply", "--ack"]);
+    let mut applying = place.start(&["apply", "--ack", "--batch", "1"]);
     for count in ["1", "2"] {
         applying.write(&operation(count, "v"));
         applying.read_line();
@@ -238,7 +238,7 @@ fn a_piped_value_is_stored_whole_if_a_server_starts_during_the_wait() {
     let dir = tempfile::tempdir().expect("a directory");
     let db = beachdb::Db::open(dir.path()).expect("a store");
     let mut command = Command::new("beach");
-    command.arg("--db").arg(dir.path()).args(["put", "--wait", "60", "key", "-"]);
+    command.arg("--db").arg(dir.path()).args(["put", "--wait", "60", "key", "--value-file", "-"]);
     let mut put = command.stdin(Stdio::piped()).spawn().expect("it starts");
     // The value is larger than the pipe's buffer, so this write ends only when `put` is reading.
     let value = vec![b'v'; 1 << 20];

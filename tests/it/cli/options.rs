@@ -97,8 +97,6 @@ fn each_option_changes_each_command_or_causes_a_warning() {
 fn an_ignored_option_causes_a_warning_but_keeps_the_result() {
     let template = prepared();
     for (line, option) in [
-        ("load rows.tsv", "--enc hex"),
-        ("apply ops.ndjson", "--enc hex"),
         ("dump", "--enc base64"),
         ("get 6b6b", "--decode-keys uint-be"),
         ("scan", "--old-logs 0"),
@@ -130,15 +128,16 @@ fn harmless_options_cause_no_warning() {
 }
 
 #[test]
-fn input_that_names_another_keyspace_causes_one_warning() {
+fn input_that_names_another_keyspace_is_refused() {
     let place = TestDir::new();
     let record = |key| format!(r#""keyspace":"users","key":"{key}","value":"v"}}"#);
     for (words, head) in
         [(&["load"][..], "{"), (&["load", "--sorted"], "{"), (&["apply"], r#"{"op":"put","#)]
     {
         let input = format!("{head}{}\n{head}{}\n", record("a"), record("b"));
-        let ran = place.feed(&[&["-q", "--in", "scratch"], words].concat(), &input).expect(0);
-        assert_eq!(ran.err.matches("warning: the input names the keyspace users").count(), 1);
+        let ran = place.feed(&[&["-q", "--in", "scratch"], words].concat(), &input).expect(2);
+        ran.stderr_has("the input names the keyspace users");
+        place.feed(&[&["--enc", "hex"], words].concat(), &input).expect(2).stderr_has("--enc");
         place.feed(&[&["-q", "--in", "users"], words].concat(), &input).expect(0).quietly();
     }
 }
@@ -150,6 +149,5 @@ fn messages_name_the_argument_the_line_and_the_key() {
     let json = "[\n {\n  \"id\": 1,\n  \"title\": \"x\",\n  \"price\": NaN\n }\n]\n";
     place.feed(&["load", "--key", "id"], json).expect(2).stderr_has("line 5");
     place.run(["get", "--decode-keys", "uint-be", "14"]).expect(1).stderr_has("not found: 14");
-    place.run(["scan", "--values-only"]).expect(0).stderr_has("--decode json");
-    place.run(["scan", "--values-only", "--decode", "json"]).expect(0).quietly();
+    place.run(["scan", "--values-only"]).expect(0).prints("{\"note\":\"one\\ntwo\"}\n").quietly();
 }

@@ -62,7 +62,7 @@ fn a_full_compaction_leaves_no_deleted_key_in_any_file() {
             script(
                 &place,
                 &format!(
-                    "{others} beach put token:7f3a ada; beach flush; beach {delete}; beach compact"
+                    "{others} beach put token:7f3a ada; beach flush; beach {delete}; beach compact --erase-history"
                 ),
             );
             for (path, (bytes, ..)) in file_states(&place.db()) {
@@ -77,7 +77,7 @@ fn a_full_compaction_leaves_no_deleted_key_in_any_file() {
 fn a_full_compaction_keeps_a_history_without_deleted_keys() {
     let ran = script(
         &TestDir::new(),
-        "beach put a 1; beach flush; beach put a 2; beach compact; beach-manifest db",
+        "beach put a 1; beach flush; beach put a 2; beach compact --erase-history; beach-manifest db",
     );
     assert!(ran.text().contains("create"), "{}", ran.text());
 }
@@ -85,5 +85,7 @@ fn a_full_compaction_keeps_a_history_without_deleted_keys() {
 #[test]
 fn du_counts_the_retained_wals_among_what_a_compaction_frees() {
     let fill = "seq -f 'k%05.0f\tsome value' 5000 | beach load -; beach flush; beach du";
-    assert!(script(&TestDir::new(), fill).text().contains("`beach compact` would free"));
+    assert!(
+        script(&TestDir::new(), fill).text().contains("`beach compact --erase-history` would free")
+    );
 }

@@ -29,7 +29,8 @@ fn a_script_runs_the_commands_of_the_command_line() {
 fn a_script_stops_at_its_first_error() {
     let cases = [
         ("explode", 2, "line 2: unrecognized subcommand 'explode'"),
-        ("put k -", 2, "line 2: standard input is the script itself"),
+        ("put k --value-file -", 2, "line 2: standard input is the script itself"),
+        ("put k 5;", 2, "line 2: "),
         ("incr a", 2, "line 2: "),
         ("get 'open", 2, "line 2: a quote is not closed"),
         ("load missing", 5, "line 2: could not open missing"),
@@ -112,7 +113,7 @@ fn a_prompt_completes_remembers_and_survives_an_interrupt() {
     terminal.send_keys("ge\tapp\t\r");
     terminal.wait_for("120\r\n");
     terminal.wait_for("db> ");
-    terminal.send_keys("put blob -\r");
+    terminal.send_keys("put blob --value-file -\r");
     terminal.wait_for("\r\n");
     // Ctrl-C would miss a command that has not started yet.
     terminal.send_line_to_reader(&place, "unfinished");
@@ -134,6 +135,21 @@ fn a_prompt_completes_remembers_and_survives_an_interrupt() {
     elsewhere.wait_for("db> ");
     let history = std::fs::read_to_string(place.path("beach_history")).expect("the history");
     assert!(history.contains("exists apple") && !history.contains("put blob"), "{history}");
+}
+
+#[test]
+fn a_prompt_runs_each_line_that_is_pasted_or_typed_ahead() {
+    if !has(Need::UtilLinux, "script -qec true /dev/null") {
+        return;
+    }
+    for keys in ["\x1b[200~del old\rget keep\x1b[201~\r", "del old\rget keep\r"] {
+        let place = TestDir::with(&[("old", "1"), ("keep", "120")]);
+        let mut terminal = Terminal::open(&place, None);
+        terminal.wait_for("db> ");
+        terminal.send_keys(keys);
+        terminal.wait_for("120\r\n");
+        place.run(["keys"]).prints("keep\n");
+    }
 }
 
 /// The store stays open from line to line, but not while a script waits for its next one.

@@ -82,7 +82,7 @@ fn a_single_unknown_key_is_reported_without_a_range() {
     let place = TestDir::with(&[("a", "1"), ("b", "1"), ("c", "1"), ("d", "1")]);
     place.run(["put", "b", "2"]).expect(0);
     place.run(["del", "c"]).expect(0);
-    place.run(["compact"]).expect(0);
+    place.run(["compact", "--erase-history"]).expect(0);
     for key in ["b", "c"] {
         let ran = place.run(["rewind", key, "--to-seq", "4"]).expect(6).prints("");
         assert!(!ran.err.contains("other keys"), "{}", ran.err);
@@ -100,7 +100,7 @@ fn invalid_arguments_are_refused() {
     place
         .run(["rewind", "--in", "usres", "--to", "5m"])
         .expect(2)
-        .stderr_has("never had a keyspace usres");
+        .stderr_has("has no keyspace usres");
     place.run(["rewind", "a", "--to", "5m", "--with", "nowhere"]).expect(5).stderr_has("nowhere");
 }
 

@@ -132,14 +132,15 @@ fn copy_of(dump: &mut Command) -> TestDir {
 fn a_dump_of_a_prefix_or_range_can_be_loaded() {
     with_and_without_a_server(&[("a", "1"), ("b1", "2"), ("b2", "3"), ("c", "4")], |place| {
         place.run(["--in", "users", "put", "b3", "5"]).expect(0);
-        for (selection, keys) in [
-            (&["--prefix", "b"][..], "b1\nb2\n"),
-            (&["--from", "a", "--to", "b2"], "a\nb1\n"),
-            (&["--in", "users", "--prefix", "b"], "b3\n"),
+        for (selection, keys, keyspaces) in [
+            (&["--prefix", "b"][..], "b1\nb2\n", "default\nusers\n"),
+            (&["--match", "b?"], "b1\nb2\n", "default\nusers\n"),
+            (&["--from", "a", "--to", "b2"], "a\nb1\n", "default\n"),
+            (&["--in", "users", "--prefix", "b"], "b3\n", "default\n"),
         ] {
             let copy = copy_of(place.beach().arg("dump").args(selection));
             copy.run(["scan", "--keys-only"]).expect(0).prints(keys);
-            copy.run(["keyspaces"]).expect(0).prints("default\n");
+            copy.run(["keyspaces"]).expect(0).prints(keyspaces);
         }
     });
 }
@@ -167,7 +168,7 @@ fn del_deletes_and_counts_the_keys_that_match() {
         place.run(["del", "--match", "*", "--prefix", "b"]).expect(2);
         place.run(["del", "--match", "a:*:old"]).expect(0).prints("").stderr_has("deleted 2 keys");
         place.run(["del", "--match", "*old"]).expect(0).stderr_has("deleted 0 keys");
-        place.run(["--in", "nobody", "del", "--match", "*"]).expect(0).stderr_has("deleted 0 keys");
+        place.run(["--in", "nobody", "del", "--match", "*"]).expect(2).stderr_has("no keyspace");
         place.run(["--in", "users", "del", "--match", "*"]).expect(0).stderr_has("deleted 1 key;");
         place.run(["scan", "--keys-only"]).expect(0).prints("a:2:new\n");
     });
@@ -201,10 +202,8 @@ fn the_printed_command_undoes_a_range_delete_and_nothing_else() {
             assert_eq!(dump(), expected, "{}", deleted.err);
         }
 
-        for selection in [["--from", "b", "--to", "a"], ["--in", "nobody", "--to", "a"]] {
-            let deleted = RunResult::of(place.beach().arg("del").args(selection)).expect(0);
-            assert!(!deleted.err.contains("rewind"), "{}", deleted.err);
-        }
+        let deleted = place.run(["del", "--from", "b", "--to", "a"]).expect(0);
+        assert!(!deleted.err.contains("rewind"), "{}", deleted.err);
     });
 }
 

@@ -191,7 +191,7 @@ fn the_last_operations_are_counted_across_retained_wals() -> Result<()> {
 fn the_statistics_add_up_the_selected_operations() {
     let place =
         TestDir::with(&[("user:1", "ada"), ("user:2", "bob"), ("user:1", "ann"), ("tide", "low")]);
-    place.run(["--in", "jobs", "del", "job/eu/7"]).expect(0);
+    place.feed(&["--in", "jobs", "apply"], r#"{"op":"del","key":"job/eu/7"}"#).expect(0);
     let dir = place.0.path();
     let rows = |options: &str, by: &str| -> Vec<String> {
         let all = objects(dir, &format!("beach-walDump --stats{options} db"), "stats");
@@ -297,7 +297,7 @@ fn an_ingest_is_a_row_and_no_gap_in_the_history() {
 fn a_time_window_shows_the_writes_whose_time_was_lost_to_corruption() {
     let place = TestDir::new();
     let lines = ["first", "broken", "survivor"].map(|key| super::operation(key, "v")).concat();
-    place.feed(&["apply", "--no-sync"], lines).expect(0);
+    place.feed(&["apply", "--no-sync", "--batch", "1"], lines).expect(0);
     place.run(["put", "last", "v"]).expect(0);
     let path = place.db().join("000001.wal");
     let mut bytes = fs::read(&path).expect("the WAL");

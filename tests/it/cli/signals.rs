@@ -77,7 +77,7 @@ fn a_signal_ends_a_blocked_command() {
 fn a_signal_that_was_ignored_before_stays_ignored() {
     let place = TestDir::new();
     let mut command = Command::new("sh");
-    command.args(["-c", r#"trap "" INT HUP; exec "$0" --db "$1" apply --ack"#, BEACH]);
+    command.args(["-c", r#"trap "" INT HUP; exec "$0" --db "$1" apply --ack --batch 1"#, BEACH]);
     command.arg(place.db()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut running = RunningProcess(command.spawn().expect("the program"));
     for (key, signal) in [("a", Signal::INT), ("b", Signal::HUP), ("c", Signal::INT)] {

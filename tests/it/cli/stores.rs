@@ -44,7 +44,7 @@ const NEVER_CREATE: [&[&str]; 12] = [
     &["stats"],
     &["del", "k"],
     &["flush"],
-    &["checkpoint", "/no/such/place"],
+    &["checkpoint", "/no-such-place"],
     &["compact"],
     &["lsm", "--from", "k"],
     &["get", "k", "--json"],

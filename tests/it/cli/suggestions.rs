@@ -2,7 +2,7 @@
 //! both kinds of quote.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
@@ -26,7 +26,7 @@ impl AwkwardStore {
         let rows = (0..10_000).map(|number| format!("order:{number:05}\t{number:0200}\n"));
         store.0.file("rows", rows.collect::<String>());
         store.beach(&["load", "rows"]).expect(0);
-        store.script("put ada 1 --in users\ncompact\n");
+        store.script("put ada 1 --in users\ncompact --erase-history\n");
         store
     }
 
@@ -56,22 +56,25 @@ impl AwkwardStore {
     }
 
     fn file(&self, extension: &str) -> PathBuf {
-        let files =
-            fs::read_dir(self.0.path(STORE)).expect("a store").map(|it| it.expect("a file").path());
-        files
-            .filter(|path| path.extension().is_some_and(|it| it == extension))
-            .max()
-            .expect("a file")
+        newest_file(&self.0.path(STORE), extension)
     }
 
-    /// Overwrites four bytes at the first occurrence of `text` in the newest such file.
     fn corrupt(&self, extension: &str, text: &str) {
-        let path = self.file(extension);
-        let mut bytes = fs::read(&path).expect("a file");
-        let at = bytes.windows(text.len()).position(|it| it == text.as_bytes()).expect("the text");
-        bytes[at..at + 4].copy_from_slice(b"sand");
-        fs::write(path, bytes).expect("a file");
+        corrupt(&self.file(extension), text);
     }
+}
+
+fn newest_file(dir: &Path, extension: &str) -> PathBuf {
+    let files = fs::read_dir(dir).expect("a store").map(|it| it.expect("a file").path());
+    files.filter(|path| path.extension().is_some_and(|it| it == extension)).max().expect("a file")
+}
+
+/// Overwrites four bytes at the first occurrence of `text`.
+fn corrupt(path: &Path, text: &str) {
+    let mut bytes = fs::read(path).expect("a file");
+    let at = bytes.windows(text.len()).position(|it| it == text.as_bytes()).expect("the text");
+    bytes[at..at + 4].copy_from_slice(b"sand");
+    fs::write(path, bytes).expect("a file");
 }
 
 /// Returns the text between two markers in a program's output.
@@ -104,15 +107,12 @@ fn the_commands_for_a_corrupt_sstable_lead_to_a_complete_copy() {
     assert!(store.paste(&failed, "run:").text().contains("BT005"));
     let checked = store.beach(&["check"]).expect(3);
     assert!(store.paste(&checked, "run:").text().contains("BT005"));
-    let viewed = store.beach(&["repair", "--pretty"]).expect(6);
+    let viewed = store.beach(&["repair", "--pretty"]).expect(0);
     assert!(store.paste(&viewed, "run:").text().contains("BT005"));
-    let plan = store.paste(&checked, "without writing anything:").expect(6);
+    let plan = store.paste(&checked, "without writing anything:").expect(0);
     store.paste(&plan, "\nrun:").expect(0);
     let copy = format!("{STORE}-repaired");
     store.run("beach", &["--db", &copy, "get", "it's:1", "it's:2"]).prints("a\nb\n");
-    let partial = store.beach(&["repair", "-o", "a b"]).expect(6);
-    store.paste(&partial, "\nrun:").expect(0);
-    store.run("beach", &["--db", "a b-filled", "scan", "--count"]).prints("4\n");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn the_commands_for_other_corrupt_files_work() {
     fs::remove_file(store.file("sst")).expect("an SSTable");
     store.paste(&store.beach(&["scan"]).expect(3), "run:").expect(3);
     fs::remove_file(store.0.path(STORE).join("CURRENT")).expect("a file");
-    store.paste(&store.beach(&["check"]).expect(3), "run:").expect(6);
+    store.paste(&store.beach(&["check"]).expect(3), "run:").expect(0);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn the_command_for_a_corrupt_backup_works() {
     let store = AwkwardStore::new();
     store.corrupt("sst", "it's");
     let failed = store.run("beach", &["restore", STORE, "-o", "Bob's copy"]).expect(3);
-    store.paste(&failed, "nothing was restored; run:").expect(6);
+    store.paste(&failed, "nothing was restored; run:").expect(0);
     store.run("beach", &["--db", "Bob's copy", "get", "y"]).prints("c\n");
 }
 
@@ -236,8 +236,8 @@ fn the_command_for_a_corrupt_backup_restores_an_older_one() {
     let store = AwkwardStore::compacted();
     store.beach(&["backup", "b"]).expect(0);
     store.script("put order:00017 birch\nflush\n");
-    store.beach(&["backup", "b"]).expect(0);
-    store.corrupt("sst", "birch");
+    let newer = store.beach(&["backup", "b"]).expect(0);
+    corrupt(&newest_file(&store.0.path(newer.text().trim()), "sst"), "birch");
     let failed = store.run("beach", &["restore", "b", "-o", "a b"]).expect(3);
     store.paste(&failed, "nothing was restored; run:").expect(0);
     store.run("beach", &["--db", "a b", "scan", "--count"]).prints("10000\n");

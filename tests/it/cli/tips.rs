@@ -22,7 +22,7 @@ fn a_first_guess_gets_a_right_tip_or_none() {
         ("beach backup --skip-verify b", Some("--no-verify")),
         ("beach rewind --to-date 2020-01-01", Some("--to-time")),
         ("beach recover", Some("beach repair")),
-        ("echo v | beach put k", Some("put KEY -")),
+        ("echo v | beach put k", Some("put KEY --value-file -")),
         ("beach-crash verify s", Some("goes after `run --`")),
     ] {
         let result = shell(&place, &format!("{command} 2>&1")).expect(2);
@@ -32,9 +32,17 @@ fn a_first_guess_gets_a_right_tip_or_none() {
         assert!(line.unwrap_or_default().contains(tip.unwrap_or_default()), "{command}: {text}");
         assert!(!text.contains("--db verify"), "{text}");
     }
+}
 
-    shell(&place, "beach dump -o k.csv 2>&1 | grep -e '--format csv'; grep '^{' k.csv").expect(0);
-    shell(&place, "beach dump -o l.csv --format ndjson 2>&1 | grep -e --format").expect(1);
+#[test]
+fn the_extension_of_a_dump_selects_its_default_format() {
+    let place = prepared("beach put a 1");
+    for format in ["csv", "tsv", "ndjson"] {
+        let script =
+            format!("beach dump -o k.{format}; beach dump --format {format} | cmp - k.{format}");
+        shell(&place, &script).expect(0);
+    }
+    shell(&place, "beach dump -o l.csv --format ndjson; cmp l.csv k.ndjson").expect(0);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::inspect::schema::assert_valid;
 use crate::support::skips::Need;
 
 const UNDO: &str = "beach rewind --prefix order: --to-seq 3000 --apply";
-const DELETED: &str = "beach load rows; beach compact; beach del --prefix order:";
+const DELETED: &str = "beach load rows; beach compact --erase-history; beach del --prefix order:";
 
 /// Runs an undo that saves its file, and then cannot lock the store.
 fn interrupt(place: &TestDir, command: &str) {
@@ -20,7 +20,7 @@ fn an_interrupted_undo_finishes_from_its_private_file() {
     let place = prepared(DELETED);
     interrupt(&place, UNDO);
     shell(&place, "ls -l s/UNDO-* | cut -c 1-10").prints("-rw-------\n");
-    shell(&place, "beach compact").expect(0).stderr_has("interrupted undo");
+    shell(&place, "beach compact --erase-history").expect(6).stderr_has("interrupted undo");
     // Another undo neither uses nor replaces the file.
     shell(&place, "beach rewind --prefix order:0 --to-seq 3000 --apply").expect(6);
 
@@ -35,8 +35,11 @@ fn an_interrupted_undo_finishes_from_its_private_file() {
 fn the_command_for_a_leftover_undo_file_restores_its_keys() {
     let place = prepared(DELETED);
     interrupt(&place, UNDO);
-    shell(&place, "beach compact 2>&1 | sed -n 's/.*run: //p' | sh; beach scan | cmp - rows")
-        .expect(0);
+    shell(
+        &place,
+        "beach compact --erase-history 2>&1 | sed -n 's/.*run: //p' | sh; beach scan | cmp - rows",
+    )
+    .expect(0);
 }
 
 #[test]
@@ -51,7 +54,9 @@ fn a_corrupt_undo_file_is_neither_applied_nor_removed() {
 
 #[test]
 fn a_continued_undo_restores_the_known_keys_and_reports_the_others() {
-    let place = prepared("beach put a 1; beach put b 1; beach put a 2; beach compact; beach del b");
+    let place = prepared(
+        "beach put a 1; beach put b 1; beach put a 2; beach compact --erase-history; beach del b",
+    );
     let undo = "beach rewind --in default --to-seq 2 --apply --undo-dir .";
     interrupt(&place, undo);
     shell(&place, undo).expect(6).stderr_has("continuing").stderr_has("unknown for 1 key");
@@ -61,7 +66,7 @@ fn a_continued_undo_restores_the_known_keys_and_reports_the_others() {
 #[test]
 fn only_the_batches_of_an_undo_end_at_a_size() {
     let place = prepared(
-        "for key in a b c; do printf %01500000d 0 | beach put $key -; done; beach del --to d",
+        "for key in a b c; do printf %01500000d 0 | beach put $key --value-file -; done; beach del --to d",
     );
     let copy = "beach rewind --to-key d --to-seq 3 | beach --db copy apply --batch 3";
     shell(&place, copy).expect(0).stderr_has("3 operations in 1 batch");
@@ -84,14 +89,13 @@ fn an_undo_file_does_not_fill_the_disk() {
 #[test]
 fn a_wrong_rewind_can_be_undone_after_later_compactions() {
     for is_served in [false, cfg!(feature = "server")] {
-        let place = prepared("beach load rows; beach compact");
+        let place = prepared("beach load rows; beach compact --erase-history");
         let _server = is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
 
         shell(&place, "beach rewind --prefix order: --to-seq 0 --apply")
             .expect(0)
             .stderr_has("applied 3000 operations");
-        shell(&place, "beach -q compact --keep-history > /dev/null; beach scan --count")
-            .prints("0\n");
+        shell(&place, "beach -q compact > /dev/null; beach scan --count").prints("0\n");
         shell(&place, &format!("{UNDO}; beach scan | cmp - rows")).expect(0);
     }
 }
@@ -182,10 +186,7 @@ fn an_age_begins_no_second_undo_of_the_same_keys() {
     drop(writer);
 
     let refused = shell(&place, &format!("mkdir other; {undo} 1h --undo-dir other")).expect(2);
-    refused
-        .stderr_has("s/UNDO-")
-        .stderr_has("to discard")
-        .stderr_has("overwrites any later writes");
+    refused.stderr_has("s/UNDO-").stderr_has("to discard").stderr_has("may overwrite later writes");
     shell(&place, &format!("rmdir other && {undo} 1h")).expect(2);
     shell(&place, "beach rewind b --to-time 1h --apply; beach scan").expect(0).prints("a\t1\n");
 
@@ -197,7 +198,7 @@ fn an_age_begins_no_second_undo_of_the_same_keys() {
 fn an_added_undo_directory_takes_over_the_saved_file() {
     let place = prepared(&format!("{DELETED}; mkdir other"));
     interrupt(&place, UNDO);
-    shell(&place, "beach compact").expect(0);
+    shell(&place, "beach compact --erase-history").expect(6);
 
     let elsewhere = format!("{UNDO} --undo-dir other");
     interrupt(&place, &elsewhere);
@@ -208,24 +209,27 @@ fn an_added_undo_directory_takes_over_the_saved_file() {
 }
 
 #[test]
-fn a_compaction_keeps_an_open_undo_or_says_that_it_has_ended_it() {
+fn a_compaction_keeps_an_open_undo_unless_it_erases_the_history() {
     for is_served in [false, cfg!(feature = "server")] {
         for compact in ["beach compact", "beach compact --from order:"] {
             let place = prepared(DELETED);
             let _server =
                 is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
 
-            assert_eq!(shell(&place, &format!("{compact} --keep-history")).expect(0).err, "");
+            let kept = shell(&place, compact).expect(0).quietly();
+            assert!(kept.text().contains("the values of recent deletes"), "{}", kept.text());
             shell(&place, &format!("{UNDO}; beach scan | cmp - rows")).expect(0);
-            shell(&place, compact).expect(0).stderr_has("ended the undo");
-            assert!(!shell(&place, compact).expect(0).err.contains("undo"));
+
+            let erased = shell(&place, "beach del --prefix order:; beach compact --erase-history");
+            assert!(!erased.expect(0).text().contains("kept:"));
+            shell(&place, UNDO).expect(6);
         }
     }
 }
 
 #[test]
 fn the_wal_records_the_undo_point_of_a_pattern_that_has_matched() {
-    let place = prepared("beach load rows; beach compact");
+    let place = prepared("beach load rows; beach compact --erase-history");
     shell(&place, "beach del --match 'none*'; beach del --match '*7' --no-sync")
         .expect(0)
         .stderr_has("deleted 300 keys");
@@ -233,14 +237,13 @@ fn the_wal_records_the_undo_point_of_a_pattern_that_has_matched() {
         .prints("2\n");
 
     shell(&place, "! ls s/*.wal.old").expect(0);
-    shell(&place, &format!("beach compact --keep-history; {UNDO}; beach scan | cmp - rows"))
-        .expect(0);
+    shell(&place, &format!("beach compact; {UNDO}; beach scan | cmp - rows")).expect(0);
 }
 
 #[test]
 fn the_undo_of_a_pattern_survives_the_compactions_of_later_commands() {
     let place = prepared(
-        "beach load rows; beach compact; beach del --match '*[0-8]' 2>&1 | tail -n 1 > undo",
+        "beach load rows; beach compact --erase-history; beach del --match '*[0-8]' 2>&1 | tail -n 1 > undo",
     );
     let write = "beach put order:01009 $(beach get order:01009); beach flush";
     shell(&place, &format!("for n in $(seq 12); do {write}; done")).expect(0);
@@ -250,7 +253,7 @@ fn the_undo_of_a_pattern_survives_the_compactions_of_later_commands() {
 /// Each flush would take one of the limited number of retained WALs.
 #[test]
 fn deleting_unflushed_keys_by_a_pattern_flushes_nothing_and_can_be_undone() {
-    let place = prepared("beach load rows; beach compact");
+    let place = prepared("beach load rows; beach compact --erase-history");
     let clean_up = "beach put tmp:$n:old $n; beach del --match 'tmp:*:old' 2>&1 | tail -n 1 > undo";
     shell(&place, &format!("for n in 1 2 3; do {clean_up}; done; ! ls s/*.wal.old")).expect(0);
 
@@ -260,11 +263,40 @@ fn deleting_unflushed_keys_by_a_pattern_flushes_nothing_and_can_be_undone() {
 }
 
 #[test]
-fn a_compaction_that_leaves_an_undo_open_does_not_claim_to_end_it() {
-    // So few keys are deleted that no compaction is due when the undo ends.
-    let place = prepared("beach load rows; beach compact; beach del --prefix order:0001");
-    shell(&place, "beach flush; beach compact --from x --to y").expect(0).quietly();
-    shell(&place, &format!("{UNDO}; beach scan | cmp - rows")).expect(0);
+fn the_printed_undo_leaves_later_writes_alone() {
+    for is_served in [false, cfg!(feature = "server")] {
+        for selector in ["--prefix cart:", "--match 'cart:*'"] {
+            let place = prepared("for n in 0 1 2 3; do beach put cart:$n paid; done");
+            let _server =
+                is_served.then(|| crate::server::ServerProcess::start(&place.path("s"), &[]));
+
+            let script = format!(
+                "beach del cart:0; beach del {selector} 2>&1 | tail -n 1 > undo
+                beach put cart:1 refunded; beach put cart:3 again; beach del cart:3; beach put cart:4 new
+                sh undo; sh undo; beach scan"
+            );
+            shell(&place, &script)
+                .expect(0)
+                .prints("cart:1\trefunded\ncart:2\tpaid\ncart:4\tnew\n");
+        }
+    }
+}
+
+#[test]
+fn a_clock_time_later_today_is_not_applied_as_yesterday() {
+    let place = prepared("beach put a 1");
+    let at_noon = "hour=$(date -u +%H); export TZ=ZONE$((${hour#0} - 12))";
+    shell(&place, &format!("{at_noon}; beach rewind a --to-time 20:00 --apply")).expect(2);
+    shell(&place, "beach get a").prints("1\n");
+}
+
+#[test]
+fn a_key_beside_a_range_is_refused() {
+    let place = prepared("beach put a 1; beach put m 1");
+    for range in ["--to x", "--from a", "--prefix a"] {
+        shell(&place, &format!("beach del m {range}")).expect(2);
+    }
+    shell(&place, "beach scan --count").prints("2\n");
 }
 
 #[test]

@@ -82,11 +82,11 @@ fn raw_output_stays_exact() {
 }
 
 #[test]
-fn only_the_dump_for_spreadsheets_escapes_formulas() {
+fn a_dump_escapes_formulas_unless_it_is_told_not_to() {
     let place = TestDir::with(&[("=key", "-5"), ("phone", "+49 30 1234"), ("quoted", "'=1")]);
-    let plain = place.run(["-q", "dump", "--format", "csv"]).expect(0).stderr_has("--bom");
+    let plain = place.run(["-q", "dump", "--format", "csv", "--escapes=no"]).expect(0);
     assert!(plain.text().contains("entry,=key,-5,") && plain.text().contains(",'=1,"));
-    let escaped = place.run(["-q", "dump", "--format", "csv", "--bom"]).expect(0).quietly();
+    let escaped = place.run(["-q", "dump", "--format", "csv"]).expect(0).quietly();
     for cells in ["entry,'=key,-5,", ",'+49 30 1234,", ",''=1,"] {
         assert!(escaped.text().contains(cells), "{}", escaped.text());
     }

@@ -150,7 +150,7 @@ fn the_wal_of_a_crashed_process_can_be_inspected_after_the_next_write() -> Resul
     bytes[100] ^= 1;
     std::fs::write(old, bytes).expect("damage");
     assert!(place.run(["check"]).expect(0).text().starts_with("BW015 notice"));
-    place.run(["compact"]).expect(0);
+    place.run(["compact", "--erase-history"]).expect(0);
     assert_eq!(keys(&dump(&place, &["--old"])), "");
     Ok(())
 }

@@ -119,20 +119,18 @@ fn a_missing_keyspace_is_reported() {
         ran.err.matches(&format!("has no keyspace {name}; the nearest name is audit\n")).count()
     };
 
-    assert_eq!(told("audti", "compact", 0), 1);
-    assert_eq!(told("AUDIT", "diff STORE STORE", 0), 2);
+    assert_eq!(told("audti", "compact", 2), 1);
+    assert_eq!(told("AUDIT", "diff STORE STORE", 2), 1);
     place.run(["keyspaces", "--drop", "price"]).expect(1).stderr_has("the nearest name is prices");
 
     for is_served in [false, true] {
         let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
-        for line in ["scan", "dump", "lsm", "del a"] {
-            assert_eq!(told("audti", line, 0), 1, "{line}");
+        for line in ["scan", "dump", "lsm", "del a", "find a"] {
+            assert_eq!(told("audti", line, 2), 1, "{line}");
         }
 
         let conditional = ["del a --if-equals 1", "put a 2 --if-equals 1"];
-        for line in
-            ["get a", "exists a", "ttl a", "find a", "explain get a"].iter().chain(&conditional)
-        {
+        for line in ["get a", "exists a", "ttl a", "explain get a"].iter().chain(&conditional) {
             assert_eq!(told("audti", line, 1), 1, "{line}");
         }
 
@@ -150,7 +148,8 @@ fn a_get_is_explained_by_the_server() {
     let place = TestDir::with(&[("a", "1"), ("b", "22"), ("c", "3"), ("d", "4")]);
     place.run(["put", "e", "5", "--ttl", "0s"]).expect(0);
     place.run(["flush"]).expect(0);
-    place.run(["del", "c", "--prefix", "d"]).expect(0);
+    place.run(["del", "c"]).expect(0);
+    place.run(["del", "--prefix", "d"]).expect(0);
 
     let explain = |key: &str| {
         let ran = place.run(["explain", "get", key, "--json"]);

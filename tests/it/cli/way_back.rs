@@ -26,7 +26,7 @@ struct Case {
 /// `saved STORE` prints the pairs of a store, after a repair if it needs one.
 const PRELUDE: &str = r#"export BEACH_DB=s LC_ALL=C
 saved() {
-    beach repair "$1" -o saved --with > /dev/null
+    beach repair "$1" -o saved > /dev/null
     if [ -d saved ]; then beach --db saved scan; else beach --db "$1" scan; fi
     rm -rf saved
 }"#;
@@ -36,7 +36,7 @@ const COMPACT: Case = Case {
     setup: "head -n 600 ../rows | beach load; beach compact --from a
         beach put secret 1; beach put tide high; beach put tide low; beach flush
         beach del secret; beach flush",
-    command: "beach compact",
+    command: "beach compact --erase-history",
     is_done: "beach check s",
     recover: "saved s; beach rewind --from secret --to-seq 602
         beach-manifest --history | grep -o 'flush, job [0-9]*'",
@@ -47,20 +47,20 @@ const COMPACT: Case = Case {
 
 /// The limits are so low that the undo's first batch ends its ten minutes.
 const UNDO: Case = Case {
-    setup: "head -n 1100 ../rows | beach load; beach compact; beach config old-logs=8K memtable=16K
+    setup: "head -n 1100 ../rows | beach load; beach compact --erase-history; beach config old-logs=8K memtable=16K
         beach del --prefix order: 2>&1 | tail -n 1 > undo.sh",
     // After a finished undo, the store may be unable to prove that nothing is left to do.
     command: "sh undo.sh || { [ $? = 6 ] && [ $(beach scan --count) = 1100 ]; }",
     is_done: "[ $(beach scan --count) = 1100 ]",
     // Once keys are back, the store's own upkeep may drop the deleted values at any time.
-    recover: "beach exists order:00000 > /dev/null && beach compact > /dev/null
+    recover: "beach exists order:00000 > /dev/null && beach compact --erase-history > /dev/null
         sh undo.sh; saved s",
     exception: "false",
 };
 
 const BACKUP: Case = Case {
-    setup: "head -n 600 ../rows | beach load; beach compact; beach backup shared; cp -R shared b
-        rm -r shared b/LOCK; beach backup b; rm b/LOCK; beach put tide low",
+    setup: "head -n 600 ../rows | beach load; beach compact --erase-history; beach backup b
+        rm b/LOCK; beach backup b; rm b/LOCK; beach put tide low",
     command: "beach backup b --keep 1",
     is_done: "beach --db ../restored$$ restore b",
     recover: "for it in b/2*; do beach --db new restore $it > /dev/null && beach --db new scan; rm -rf new; done",
@@ -78,7 +78,7 @@ const RESTORE: Case = Case {
 const REPAIR: Case = Case {
     setup: "head -n 600 ../rows | beach load; beach flush
         printf sand | dd of=$(ls s/*.sst) bs=1 seek=100 conv=notrunc",
-    command: "rm -rf new; beach repair -o new --with",
+    command: "rm -rf new; beach repair -o new",
     is_done: "beach check new",
     recover: "saved s",
     exception: "false",

@@ -280,13 +280,17 @@ fn no_power_failure_undoes_a_change_that_another_process_received() -> Result<()
 /// compaction has removed its SSTables.
 #[test]
 fn a_large_ingest_is_emitted_in_chunks() -> Result<()> {
-    let db = Options::new().vfs(Arc::new(SimVfs::new())).table_size(1 << 20).open(DIR)?;
+    let runtime = InlineRuntime::new(1);
+    let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(Arc::new(runtime.clone()));
+    let db = options.table_size(1 << 20).open(DIR)?;
     db.put("0500", "old")?;
     let before = db.position()?;
     let mut writer = db.ingest_writer()?;
     (0..1000).try_for_each(|n| writer.put(format!("{n:04}"), [b'v'; 3000]))?;
     let seqno = writer.commit()?;
     db.delete_prefix("0")?;
+    // The undo of the range delete ends after ten minutes.
+    beachdb::runtime::Runtime::sleep_us(&runtime, 601_000_000);
     db.compact("0".."1")?;
     assert!(db.tables().is_empty());
     let all = db.changes_since(before)?.collect::<Result<Vec<_>>>()?;
@@ -310,7 +314,7 @@ fn ingested_tables_are_retained_like_wals() -> Result<()> {
         (0..98).try_for_each(|_| db.put("a", "1").and_then(|_| db.flush()))?;
         assert_eq!(kept(), 0);
         ingest(&db, "tide")?;
-        db.compact_all()?;
+        db.erase_history()?;
         assert_eq!(kept(), 0);
     }
     Ok(())
@@ -324,7 +328,7 @@ fn a_gap_in_the_feed_is_reported() -> Result<()> {
     let before = db.position()?;
     db.put("a", "1")?;
     let after = db.position()?;
-    db.compact_all()?;
+    db.erase_history()?;
     let reader = options(&sim, &runtime).open_read_only(DIR)?;
     for db in [&db, &reader] {
         assert!(is_resync_error(since(db, before), "no longer retained"));
@@ -332,7 +336,7 @@ fn a_gap_in_the_feed_is_reported() -> Result<()> {
     }
     ingest(&db, "a")?;
     assert_eq!(since(&db, after)?, ["a"]);
-    db.compact_all()?;
+    db.erase_history()?;
     let mut changes = db.changes_since(after)?;
     assert!(is_resync_error(changes.wait(LONG), "no longer retained"));
     assert!(changes.next().is_none() && changes.reached().is_none() && changes.wait(LONG).is_err());
@@ -471,10 +475,10 @@ fn consumers_keep_up_with_writers() -> Result<()> {
 fn a_position_that_is_too_old_does_not_look_caught_up() -> Result<()> {
     let (sim, runtime, db) = fresh()?;
     db.put("a", "1")?;
-    db.compact_all()?;
+    db.erase_history()?;
     let position = db.position()?;
     db.put("missed", "2")?;
-    db.compact_all()?;
+    db.erase_history()?;
     buffered(&db, "not synced")?;
     let outside = options(&sim, &runtime).open_read_only(DIR)?;
     assert!(is_resync_error(since(&outside, position), "no longer retained"));
@@ -491,8 +495,8 @@ fn a_current_position_survives_a_full_compaction() -> Result<()> {
     let position = db.position()?;
     let outside = options(&sim, &runtime).open_read_only(DIR)?;
     let mut live = [db.changes_since(position)?, outside.changes_since(position)?];
-    db.compact_all()?;
-    db.compact_all()?;
+    db.erase_history()?;
+    db.erase_history()?;
     assert!(!sim.dump().values().any(|bytes| bytes.windows(6).any(|it| it == b"secret")));
     db.put("later", "1")?;
     for changes in &mut live {

@@ -184,7 +184,7 @@ fn a_full_disk_accepts_deletes_beside_puts_and_does_not_fsync_each() -> Result<(
 /// `SERVE`, a server holds the store.
 const SCRIPT: &str = r#"
 beach() { "$BEACH" -q --db "$STORE" "$@"; }
-put() { head -c 400000 /dev/urandom | beach put "$1" - 2>/dev/null; }
+put() { head -c 400000 /dev/urandom | beach put "$1" --value-file - 2>/dev/null; }
 beach put setting stays
 if [ "$SERVE" = yes ]; then
     "$BEACH" --db "$STORE" serve --port 0 >/dev/null 2>&1 &

@@ -146,9 +146,9 @@ fn retained_wals_stay_within_their_limit() -> Result<()> {
         let held = log_history(&sim, DIR)?.logs.into_iter().filter_map(|log| log.seqnos);
         let held: Vec<u64> = held.map(|seqnos| seqnos.start().0).collect();
         assert_eq!(held, (101 - kept..=100).collect::<Vec<_>>());
-        db.compact("a".."z")?;
-        assert_eq!(old_logs(&sim).len() as u64, kept);
         db.compact_all()?;
+        assert_eq!(old_logs(&sim).len() as u64, kept);
+        db.erase_history()?;
         assert_eq!(old_logs(&sim), [0; 0]);
     }
     Ok(())

@@ -352,8 +352,8 @@ fn a_missing_keyspace_is_reported() {
         assert_eq!(beach.run(BEACH, &["--db", "sand", "--in", keyspace, "put", "a", "1"]).code, 0);
     }
     let ran = beach.run(BEACH, &["--db", "sand", "--in", "audti", "find", "a"]);
-    assert_eq!((ran.code, ran.out.as_str()), (1, ""));
-    assert_eq!(ran.err, "the store has no keyspace audti; the nearest name is audit\n");
+    assert_eq!((ran.code, ran.out.as_str()), (2, ""));
+    assert_eq!(ran.err, "error: the store has no keyspace audti; the nearest name is audit\n");
     let ran = beach.run(BEACH, &["--db", "sand", "du", "--by-prefix", "5"]);
     let rows = ran.out.lines().skip(1).filter_map(|line| line.split('\t').next_back());
     assert_eq!(rows.collect::<Vec<_>>(), ["[audit] a", "[prices] a"], "{}", ran.out);

@@ -6,12 +6,11 @@ use std::fs;
 use beachdb::{Db, Durability, Options, Strategy, WriteBatch};
 
 use super::stores::{BEACH, Beach};
-use crate::support::process::Command;
 
 /// Creates a store whose newest SSTable, which has the last writes, is corrupt. An older SSTable
 /// has earlier values of the keys. The newest value of `kate` is only in the WAL. The directory
 /// `sound` has an intact copy of the store.
-fn damaged() -> Beach {
+fn damaged_with_retained_wals() -> Beach {
     let beach = Beach::new();
     // This strategy does not compact the two SSTables.
     let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
@@ -45,6 +44,19 @@ fn damaged() -> Beach {
     beach
 }
 
+/// Like [`damaged_with_retained_wals`], after the retained WALs have gone.
+fn damaged() -> Beach {
+    let beach = damaged_with_retained_wals();
+    remove_retained_wals(&beach);
+    beach
+}
+
+fn remove_retained_wals(beach: &Beach) {
+    for name in beach.names(".wal.old") {
+        fs::remove_file(beach.path(&name)).expect("it is there");
+    }
+}
+
 /// The text and JSON output list exactly the keys that were in the lost block and have an older
 /// value, and the new store has those values. Keys that were written later are not listed. Neither
 /// are keys outside the block's range, nor `eve`, which is in the range but was not in the block.
@@ -60,39 +72,27 @@ fn keys_that_may_be_outdated_are_listed() {
 
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "again"]);
     assert!(text.out.contains("\nolder     ada#1: "), "{}", text.out);
-    assert!(
-        text.out
-            .trim_end()
-            .ends_with("1 loss, with 1 key known to be missing; 3 keys may be outdated"),
-        "{}",
-        text.out
-    );
+    assert!(text.out.trim_end().ends_with("1 loss; 3 keys may be outdated"), "{}", text.out);
 
     let scan = beach.run(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "ada\told\nbob\told\ndan\told\neve\told\nkate\tnewest\nzoe\told\n");
 
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "lean", "--leave-out-older"]);
-    assert!(
-        text.out.trim_end().ends_with("1 loss, with 1 key known to be missing; 3 keys left out"),
-        "{}",
-        text.out
-    );
+    assert!(text.out.trim_end().ends_with("1 loss; 3 keys left out"), "{}", text.out);
     assert_eq!(
         beach.run(BEACH, &["--db", "lean", "scan"]).out,
         "eve\told\nkate\tnewest\nzoe\told\n"
     );
 }
 
-/// Runs the command that `repair` suggests. The retained WAL has everything that the SSTable lost,
-/// including deletes.
+/// The retained WAL has everything that the SSTable lost, including deletes.
 #[test]
 fn lost_writes_are_recovered_from_retained_wals() {
-    let beach = damaged();
-    let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
-    let (_, hint) = ran.err.split_once("\nrun: ").expect("a hint");
-    Command::new("sh").args(["-c", hint]).current_dir(beach.home()).assert().success();
-    let differences = beach.run(BEACH, &["diff", "sound", "new-filled"]);
-    assert_eq!((differences.code, differences.out.as_str()), (0, ""), "{hint}");
+    let beach = damaged_with_retained_wals();
+    assert_eq!(beach.run(BEACH, &["--db", "sand", "repair"]).code, 0);
+    assert_eq!(beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]).code, 0);
+    let differences = beach.run(BEACH, &["diff", "sound", "new"]);
+    assert_eq!((differences.code, differences.out.as_str()), (0, ""));
 }
 
 /// The footer and the manifest are gone, and the first block has a flipped bit. The SSTable's id is
@@ -119,8 +119,8 @@ fn the_id_of_a_truncated_table_is_not_taken_from_a_corrupt_block() {
     assert!(scan.starts_with("00\t") && scan.lines().count() > 20 && !scan.contains('w'), "{scan}");
 }
 
-/// The plan lists three lost keys: one has an older value, one is known only from a tombstone, and
-/// one only from a retained WAL. Without the SSTable's Bloom filter, the plan lists all known keys
+/// The plan lists two lost keys: one has an older value, and one is known only from a tombstone.
+/// Without the SSTable's Bloom filter, the plan lists all known keys
 /// in the lost range.
 #[test]
 fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
@@ -132,6 +132,7 @@ fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
     db.flush().and(db.close()).expect("flush");
     let newest = beach.names(".sst").pop().expect("a table");
     beach.damage(&newest, |bytes| bytes[8..16].fill(b'x'));
+    remove_retained_wals(&beach);
     let check = beach.run(BEACH, &["--db", "sand", "check"]);
     assert!(check.err.contains("beach --db sand repair"), "{}", check.err);
     let named = || {
@@ -140,9 +141,9 @@ fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
         let keys = |kind| ran.of_kind(kind).iter().map(|it| it["key"].to_string()).collect();
         ["older", "missing"].map(keys).map(|keys: String| keys.replace('"', ""))
     };
-    assert_eq!(named(), ["ada", "bobdan"]);
+    assert_eq!(named(), ["ada", "bob"]);
     fs::remove_file(beach.path(&newest)).expect("it is there");
-    assert_eq!(named(), ["adacy", "bobdan"]);
+    assert_eq!(named(), ["adacy", "bob"]);
 }
 
 /// The repair can omit keys that may be outdated. Keys that may have been deleted are then absent,
@@ -198,6 +199,7 @@ fn a_deleted_range_stays_deleted_without_its_table() {
         db.flush().expect("flush");
         db.close().expect("close");
 
+        remove_retained_wals(&beach);
         let newest = beach.names(".sst").pop().expect("a table");
         if is_missing {
             fs::remove_file(beach.path(&newest)).expect("gone");

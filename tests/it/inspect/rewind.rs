@@ -213,13 +213,16 @@ impl ModelledStore {
     }
 
     fn rewind(&self, range: KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> RewindOutput {
+        self.run(&RewindQuery { range, upto, delete_end: None, now_ms: self.db().now_ms() }, copies)
+    }
+
+    fn run(&self, query: &RewindQuery, copies: &[PathBuf]) -> RewindOutput {
         let take = |dir: &PathBuf| StoreView::take(&self.vfs, dir).expect("a view");
         let (view, copies) = (take(&self.dir), copies.iter().map(take).collect::<Vec<_>>());
         let past = LogHistory::of(&self.vfs, &view).expect("the past");
-        let query = RewindQuery { range, upto, delete_end: None, now_ms: self.db().now_ms() };
         let mut output = RewindOutput::default();
         let rewound =
-            rewind::<Error>(&self.vfs, (&view, &past), &copies, &query, &|_| true, &mut |item| {
+            rewind::<Error>(&self.vfs, (&view, &past), &copies, query, &|_| true, &mut |item| {
                 match item {
                     RewindItem::Change(key, value) => {
                         output.changes.insert(key.to_vec(), value.map(|it| (it.0.to_vec(), it.1)));
@@ -327,6 +330,60 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
     assert!(percent[0][1] > percent[0][0], "{percent:?}");
 }
 
+/// Further writes, flushes and compactions follow each range delete. Its undo restores exactly the
+/// deleted keys that none of those writes has touched.
+#[test]
+fn undoing_a_delete_leaves_later_writes_alone() {
+    let mut restored_count = 0;
+    for seed in chosen_seeds("BEACH_UNDO", 0..by_tier(12, 120)) {
+        let mut store = ModelledStore::new(seed, STRATEGIES[seed as usize % 3], 1 << 20);
+        for _ in 0..100 {
+            store.step(&mut false);
+        }
+        let (before, mut expected) = store.last();
+        store.delete_range(0, KEYS + 2);
+        let delete_end = Some(store.last().0);
+
+        for _ in 0..20 {
+            let number = store.rng.below(KEYS);
+            let mut touched = number..number + 1;
+            match store.rng.below(8) {
+                0..3 => store.put(number, Attributes::default()),
+                3 => store.write(|batch, values| {
+                    batch.delete(key(number));
+                    values.remove(&key(number));
+                }),
+                4 => {
+                    touched.end += 2;
+                    store.delete_range(touched.start, touched.end);
+                }
+                5 => {
+                    store.db().compact_all().expect("compact");
+                    continue;
+                }
+                _ => {
+                    store.db().flush().expect("flush");
+                    continue;
+                }
+            }
+            for number in touched {
+                expected.remove(&key(number));
+            }
+        }
+
+        store.db().sync().expect("sync");
+        let now_ms = store.db().now_ms();
+        expected.retain(|_, (_, attributes)| !attributes.is_expired(now_ms));
+        let query = RewindQuery { range: all_keys(), upto: (before, before), delete_end, now_ms };
+        let output = store.run(&query, &[]);
+        restored_count += expected.len();
+        let expected = expected.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        assert_eq!(output.changes, expected, "seed {seed}");
+        assert!(output.unknown.is_empty() && output.ranges.is_empty(), "seed {seed}");
+    }
+    assert!(restored_count > 0);
+}
+
 /// Random operations follow each marked write, and may flush or compact it, or drop its WAL.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
@@ -429,7 +486,7 @@ fn a_dropped_version_stays_unknown_after_its_table_is_compacted() {
     for number in 0..KEYS {
         store.put(number, Attributes::default());
     }
-    store.db().compact_all().expect("compact");
+    store.db().erase_history().expect("compact");
     store.put(5, Attributes::default());
     let at = store.last().0;
     for _ in 0..4 {
@@ -448,7 +505,7 @@ fn a_version_that_a_reclaiming_job_dropped_is_unknown() {
     for number in 0..KEYS {
         store.put(number, Attributes::default());
     }
-    store.db().compact_all().expect("compact");
+    store.db().erase_history().expect("compact");
     let at = store.last().0;
     for number in (0..KEYS).step_by(2) {
         store.put(number, Attributes::default());
@@ -512,7 +569,7 @@ fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
     for number in 0..2 * KEYS {
         store.put(number % KEYS, Attributes::default());
     }
-    store.db().compact_all().expect("compact");
+    store.db().erase_history().expect("compact");
     let at = store.last().0;
     store.put(3, Attributes::default());
     store.put(KEYS, Attributes::default());
@@ -525,7 +582,7 @@ fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
         [totals.puts, totals.deletes, totals.unchanged, totals.unknown, totals.unknown_ranges]
     };
     assert_eq!(sums(&store, &[]), [21, 1, 19, 0, 0]);
-    store.db().compact_all().expect("compact");
+    store.db().erase_history().expect("compact");
     // The manifests that recorded the range delete are gone, but the checkpoint is still
     // recognised.
     assert_eq!(sums(&store, &[]), [0, 0, 19, 2, 1]);

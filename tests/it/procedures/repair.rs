@@ -30,11 +30,11 @@ fn repair_and_replace(shop: &mut Shop, with: &str) {
 #[test]
 fn a_repair_with_a_backup_loses_nothing() {
     let mut shop = Shop::new();
-    shop.run("beach --db shop compact; beach --db shop backup backups; cp -R backups other-disk");
+    shop.run("beach --db shop compact --erase-history; beach --db shop backup backups");
     shop.write_more();
     corrupt(&files(&shop.path("shop"), ".sst")[0], 100, b"sand");
     shop.run_with_status("beach repair shop", 6);
-    repair_and_replace(&mut shop, "--with other-disk");
+    repair_and_replace(&mut shop, "--with backups");
 }
 
 /// Every SSTable loses its first block, and with it keys, TTLs and possibly names of keyspaces.
@@ -44,7 +44,7 @@ fn a_repair_with_the_retained_wals_loses_nothing() {
     for table in &files(&shop.path("shop"), ".sst") {
         corrupt(table, 20, b"sand");
     }
-    repair_and_replace(&mut shop, "--with");
+    repair_and_replace(&mut shop, "");
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn a_backup_supplies_the_values_and_ttls_that_a_compaction_removed() {
     let rewind = format!("beach --db shop rewind --keyspace logins --to-seq {}", last_seqno(&shop));
     shop.run("beach --db shop backup backups; beach --db shop keyspaces --drop logins");
     write_elsewhere(&mut shop);
-    shop.run("beach --db shop compact");
+    shop.run("beach --db shop compact --erase-history");
     shop.run_with_status(&rewind, 6);
     shop.run(&format!(
         "{rewind} --with backups > undo.ndjson; beach --db shop apply --batch 1000 undo.ndjson"
@@ -85,7 +85,7 @@ fn compacting_the_store_erases_deleted_data_and_keeps_the_rest() {
         files(&shop.path("shop"), suffix).iter().any(|it| offset_of("private-", it).is_some())
     };
     assert!(is_in(".wal.old") && is_in(".sst"));
-    shop.run("grep -q private-key shop/MANIFEST-*; beach --db shop compact");
+    shop.run("grep -q private-key shop/MANIFEST-*; beach --db shop compact --erase-history");
     assert!(!is_in(""));
     // The blocks of an SSTable are compressed, so a search of the bytes is not enough.
     shop.run_with_status("beach --db shop --keyspace logins find private-key", 1);

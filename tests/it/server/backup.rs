@@ -140,11 +140,9 @@ fn a_backup_takes_space_only_for_new_tables() {
     let (home, dir) = store();
     let Some(elsewhere) = dir_on_another_file_system(home.path()) else { return };
     let file = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino())).expect("a file");
-    for (backups, is_linked) in
-        [(home.path().join("backups"), true), (elsewhere.path().into(), false)]
-    {
+    for backups in [home.path().join("backups"), elsewhere.path().into()] {
         let first = back_up(&dir, &backups, &[]);
-        assert_eq!(file(&largest_table(&first)) == file(&largest_table(&dir)), is_linked);
+        assert_ne!(file(&largest_table(&first)), file(&largest_table(&dir)));
         let second = back_up(&dir, &backups, &[]);
         assert_eq!(file(&largest_table(&first)), file(&largest_table(&second)));
         let (_, line, _) = beach(&dir, &["backup", text(&backups), "--json"]);
@@ -298,29 +296,15 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
     assert_eq!(names(&backups).len(), 2, "{:?}", names(&backups));
 }
 
-/// An interactive user is warned that the backup shares files with the store, and so does not
-/// protect against a disk failure.
 #[test]
-fn a_backup_on_the_same_disk_as_its_store_prints_a_warning() {
-    let (home, dir) = store();
-    let Some(elsewhere) = dir_on_another_file_system(home.path()) else { return };
-    for (backups, is_near) in [(home.path(), true), (elsewhere.path(), false)] {
-        let backups = backups.join("backups");
-        for (options, may_say) in [(&[][..], true), (&["--json"], false), (&["-q"], false)] {
-            let (code, _, error) = beach(&dir, &[&["backup", text(&backups)], options].concat());
-            assert_eq!((code, error.contains("another disk")), (0, is_near && may_say), "{error}");
-        }
-    }
-}
-
-#[test]
-fn a_restore_reports_a_newer_backup_that_is_incomplete() {
+fn a_restore_refuses_to_pass_over_a_newer_backup_that_is_incomplete() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
     let [_, newer] = [(); 2].map(|()| beach(&dir, &["backup", text(&backups)]).1);
     std::fs::remove_file(Path::new(newer.trim()).join("CURRENT")).expect("it was there");
     let (code, _, error) = beach(&home.path().join("then"), &["restore", text(&backups)]);
-    assert!(code == 0 && error.contains(&format!("{} is newer", newer.trim())), "{error}");
+    assert!(code == 2 && error.contains(&format!("{}, is incomplete", newer.trim())), "{error}");
+    assert!(!home.path().join("then").exists());
 }
 
 /// A client that could choose the directory for backups could write anywhere on the server's machine.

@@ -581,13 +581,12 @@ fn each_server_has_its_own_change_feed() {
     let of_leader = until("the put is in the feed", || {
         Some(servers.beach(leader, &["changes"]).1).filter(|it| it.contains(r#""op":"put""#))
     });
-    assert!(
-        of_leader.starts_with(r#"{"op":"put","key":"a","#) && !of_leader.contains("raft"),
-        "{of_leader}"
-    );
+    let first_put = of_leader.lines().find(|it| !it.contains("commit")).expect("a put");
+    assert!(first_put.starts_with(r#"{"op":"put","key":"a","#), "{of_leader}");
+    assert!(!of_leader.contains("raft"), "{of_leader}");
     let lines = follow(servers.running[number - 1].as_ref().expect("it runs"), "");
     let mut puts = lines.filter(|it| !it.contains("commit"));
-    assert_eq!(puts.next().as_deref(), of_leader.lines().next());
+    assert_eq!(puts.next().as_deref(), Some(first_put));
     servers.kill(leader);
     servers.call(servers.leader(), &["SET", "b", "2"]);
     assert_eq!(puts.next().as_deref(), Some(r#"{"op":"put","key":"b","value":"2"}"#));

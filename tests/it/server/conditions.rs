@@ -46,7 +46,7 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
             // An absent key does not match an empty value. Later batches still run, and do not
             // inherit the failed batch's keyspace.
             (
-                "expect key=at value=1; expect keyspace=side key=e value=; del key=at; del key=n; commit; incr key=n",
+                "expect key=at value=1; expect keyspace=side key=e value=; del key=at; del key=n; commit; incr key=n; commit",
                 1,
                 "6\n",
                 "line 2: e does not meet",
@@ -79,11 +79,10 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
         }
         assert_eq!(beach(&dir, &["scan"]).1, "at\t1\nl00000000000000000001\tkept\nn\t7\n");
 
-        let short =
-            "expect key=at value=0; del key=at; commit; incr key=n; put key=t value= ttl=2h";
-        let (_, out, _) = apply(short, &["--ack", "--json"]);
+        let short = "expect key=at value=0; del key=at; commit; incr key=n; put key=t value= ttl=2h; commit";
+        let (_, out, _) = apply(short, &["--ack", "--json", "--batch", "1"]);
         assert_valid("apply", &out);
-        let begin = r#"{"t":"unmet","line":1,"key":"at"} {"t":"result","line":4,"value":8} {"t":"ack","line":4,"#;
+        let begin = r#"{"t":"unmet","line":1,"key":"at"} {"t":"result","line":4,"value":8} {"t":"ack","line":6,"#;
         assert!(out.replace('\n', " ").starts_with(begin) && out.contains("\"unmet\":1"), "{out}");
         assert!(["71", "7200"].iter().any(|it| beach(&dir, &["ttl", "t"]).1.starts_with(it)));
     }

@@ -151,7 +151,7 @@ fn check_config_fails_if_the_server_would_not_start() {
 fn a_server_warns_at_its_start_if_it_cannot_write_backups() {
     let home = tempfile::tempdir().expect("a directory");
     fs::write(home.path().join("file"), "").expect("written");
-    for (backups, warns) in [("file/backups", true), ("new/backups", false)] {
+    for (backups, warns) in [("file/backups", true), ("new/backups", true), ("backups", false)] {
         let log = home.path().join("log");
         let words = ["--db", "sand", "serve", "--listen", "127.0.0.1:0", "--log", "text"];
         let mut command = beach(&words, home.path());
@@ -342,6 +342,8 @@ fn the_systemd_unit_is_valid() {
     let conf =
         include_str!("../../../docs/deploy/beachdb.conf").replace("/var/lib/beachdb", "sand");
     fs::write(home.path().join("beach.conf"), &conf).expect("written");
+    // The unit's `StateDirectory` makes systemd create this directory.
+    fs::create_dir(home.path().join("sand")).expect("a directory");
     assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).0, Some(0));
     let unit = include_str!("../../../docs/deploy/beachdb.service");
     let installed =
@@ -354,4 +356,42 @@ fn the_systemd_unit_is_valid() {
     };
     assert_eq!(String::from_utf8_lossy(&verified.stderr), "");
     assert!(verified.status.success());
+}
+
+#[test]
+fn a_line_of_the_config_file_is_split_as_in_a_shell() {
+    let home = tempfile::tempdir().expect("a directory");
+    for (line, status) in [("db \"my shop\" # live", 0), ("db my shop", 2), ("db = shop", 2)] {
+        fs::write(home.path().join("beach.conf"), format!("{line}\n")).expect("written");
+        let (ended, shown, _) = run_to_completion(&mut beach(CHECK, home.path()));
+        assert_eq!(ended, Some(status), "{line}");
+        assert_eq!(shown.contains("db 'my shop'\n"), status == 0, "{shown}");
+    }
+}
+
+#[test]
+fn a_server_refuses_two_different_stores_from_the_environment_and_the_file() {
+    let home = tempfile::tempdir().expect("a directory");
+    fs::write(home.path().join("beach.conf"), "db live\n").expect("written");
+    for (store, status) in [("scratch", 2), ("live", 0)] {
+        let (ended, ..) = run_to_completion(beach(CHECK, home.path()).env("BEACH_DB", store));
+        assert_eq!(ended, Some(status), "{store}");
+    }
+}
+
+#[test]
+fn a_user_keeps_whatever_the_options_do_not_name() {
+    let home = tempfile::tempdir().expect("a directory");
+    let change = |options: &[&str]| {
+        let words = [&["user", "users", "alice"], options].concat();
+        let (status, ..) = run_to_completion(&mut beach(&words, home.path()));
+        (status, fs::read_to_string(home.path().join("users")).expect("the users"))
+    };
+
+    let (_, before) = change(&["--role", "write", "--prefix", "tenant:"]);
+    let after = before.replace("alice write", "alice read");
+    assert_ne!(before, after);
+    assert_eq!(change(&["--role", "read"]), (Some(0), after.clone()));
+    assert_eq!(change(&["--prefix", ""]), (Some(2), after));
+    assert!(!change(&["--all-keys"]).1.contains("tenant:"));
 }

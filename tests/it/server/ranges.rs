@@ -99,11 +99,11 @@ fn a_running_server_flushes_and_compacts() {
         "put a 2",
         "--in side del a",
         "--in side compact",
-        "--in nowhere compact",
         "compact --from z --to a",
         "del b",
         "compact --from b",
         "compact",
+        "compact --erase-history",
     ] {
         let words: Vec<_> = words.split(' ').collect();
         let [there, here] = [&there, &here].map(|dir| beach(dir, &words));

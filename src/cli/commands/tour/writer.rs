@@ -12,7 +12,7 @@ use crate::runtime::processes::{ChildProcess, own_executable};
 pub(super) fn write_and_kill(dir: &Path, count: u64, shutdown: &ShutdownGuard) -> CliResult<()> {
     let failed = CommandError::trying("write through a second process");
     let mut command = Command::new(own_executable().map_err(&failed)?);
-    command.arg("--db").arg(dir).args(["--quiet", "apply", "--ack", "-"]);
+    command.arg("--db").arg(dir).args(["--quiet", "apply", "--batch", "1", "--ack", "-"]);
     let mut child = ChildProcess::start(&mut command).map_err(&failed)?;
     let put = |key: &str, value: &str| {
         format!("{{\"op\":\"put\",\"key\":\"{key}\",\"value\":\"{value}\"}}\n")

@@ -186,5 +186,5 @@ fn retention_advice(dir: &Path) -> &'static str {
     if crate::cli::raft_log::is_in(dir) {
         return "A Raft log retains no WAL file after a flush";
     }
-    "To retain more WAL files, use `beach config old-logs=SIZE`; `beach compact` removes them"
+    "To retain more WAL files, use `beach config old-logs=SIZE`"
 }

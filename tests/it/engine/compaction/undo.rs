@@ -33,13 +33,15 @@ fn delete_and_go_on(machine: &Machine) -> Db {
         machine.idle_for_minutes(1);
     }
     assert!(db.stats().lifetime.compactions > 2);
+    db.wait_for_compactions().expect("compactions");
+    db.compact_all().expect("compact");
     assert!(size(&db) > DELETED, "{} bytes", size(&db));
     db
 }
 
 #[test]
 fn deleted_ranges_stay_until_their_undo_ends() {
-    for end in ["time", "a later command", "compact", "wait", "writes", "range deletes"] {
+    for end in ["time", "a later command", "erasing", "writes", "range deletes"] {
         let machine = Machine::new();
         let mut db = delete_and_go_on(&machine);
         match end {
@@ -50,8 +52,7 @@ fn deleted_ranges_stay_until_their_undo_ends() {
                 db = open(&machine);
                 put(&db, 0, 10);
             }
-            "compact" => db.compact_all().expect("compact"),
-            "wait" => db.wait_for_compactions().expect("compactions"),
+            "erasing" => db.erase_history().expect("erased"),
             "writes" => {
                 db.put("zeros", vec![0; 200_000]).expect("put");
                 db.flush().expect("flush");

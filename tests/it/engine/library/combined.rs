@@ -208,7 +208,7 @@ fn a_position_after_a_forgotten_ingest_is_too_old_and_not_from_a_restore() -> Re
     let mut ingest = db.ingest_writer()?;
     ingest.delete("tide")?;
     ingest.commit()?;
-    db.compact_all()?;
+    db.erase_history()?;
     let error = db.changes_since(position).expect_err("a resync");
     assert!(matches!(error, Error::BeginAgain(it) if it.contains("no longer retained")), "{error}");
     Ok(())

@@ -148,7 +148,7 @@ fn single_keys_and_ranges_agree_with_the_list() {
         assert_eq!(store.beach(&format!("--enc hex exists {}00", keys[1])).0, 1);
         let range = store.beach(&format!("--enc hex scan --from {} --to {}", keys[2], keys[0])).1;
         assert!(range.lines().eq(listed.lines().skip(all.len() - 195).take(194)), "{name}");
-        assert_eq!(store.beach("--in other scan --count").1, "0\n");
+        assert_eq!(store.beach("--in other scan --count").0, 2);
     }
 }
 

@@ -121,7 +121,7 @@ fn with_a_purge_at_every_step(inspect: impl Fn(&dyn Vfs, &Path)) {
                 && counter.fetch_add(1, Ordering::SeqCst) == step
             {
                 writer.delete("secret")?;
-                writer.compact_all()?;
+                writer.erase_history()?;
             }
             Ok(())
         });

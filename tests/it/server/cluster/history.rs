@@ -14,7 +14,7 @@ fn every_view_of_a_raft_log_names_its_events() -> beachdb::Result<()> {
     assert_eq!(servers.call(1, &["MSET", "tide", "low", "long", &"x".repeat(200)]), "+OK\r\n");
     servers.kill(1);
     let dir = servers.dir(1).join("raft");
-    let log = Db::open(&dir)?;
+    let log = beachdb::Options::new().clock(beachdb::Clock::Written).open(&dir)?;
     log.delete_range(format!("{:020}", 70)..=u64::MAX.to_string())?;
     log.put(format!("{:020}", 70), "nonsense")?;
 
@@ -93,10 +93,36 @@ fn the_dump_of_a_flushed_raft_log_recommends_no_setting() -> beachdb::Result<()>
     let mut servers = TestCluster::stable(1);
     servers.kill(1);
     let dir = servers.dir(1).join("raft");
-    beachdb::Options::new().old_logs_size(0).open(&dir)?.flush()?;
+    beachdb::Options::new().clock(beachdb::Clock::Written).old_logs_size(0).open(&dir)?.flush()?;
 
     let output = Command::new("beach-walDump").arg("--old").arg(&dir).output().expect("a dump");
     let warning = String::from_utf8_lossy(&output.stderr);
     assert!(warning.contains("cover only") && !warning.contains("old-logs"), "{warning}");
     Ok(())
+}
+
+#[test]
+fn the_library_writes_neither_to_a_members_store_nor_to_its_raft_log() {
+    let mut servers = TestCluster::stable(1);
+    servers.kill(1);
+    for dir in [servers.dir(1), servers.dir(1).join("raft")] {
+        let error = Db::open(&dir).expect_err("a refusal");
+        assert!(error.to_string().contains("belongs to a cluster"), "{error}");
+        Db::open_read_only(&dir).expect("a reader");
+    }
+}
+
+#[test]
+fn the_printed_undo_leaves_later_writes_alone_in_a_cluster() {
+    let servers = TestCluster::stable(2);
+    for selector in [["--prefix", "cart:"], ["--match", "cart:*"]] {
+        servers.call(1, &["MSET", "cart:1", "paid", "cart:2", "sent"]);
+        let (_, _, said) = beach(&servers.dir(1), &[&["del"], &selector[..]].concat());
+        servers.call(1, &["MSET", "cart:1", "refunded", "cart:3", "new"]);
+
+        let undo = said.lines().last().expect("a command");
+        Command::new("sh").args(["-c", undo]).assert().success();
+        let scanned = beach(&servers.dir(1), &["scan"]).1;
+        assert_eq!(scanned, "cart:1\trefunded\ncart:2\tsent\ncart:3\tnew\n");
+    }
 }

@@ -80,7 +80,7 @@ impl Route {
     /// Erases the history, and replaces the marks. What a compaction leaves of the history depends
     /// on the store's own files, so no rewind may go back beyond it.
     fn forget_history(&mut self) {
-        assert!(self.run(&CommandLine::of("compact"), 0).status.success());
+        assert!(self.run(&CommandLine::of("compact --erase-history"), 0).status.success());
         self.marks.clear();
         self.add_mark();
     }
@@ -104,29 +104,14 @@ fn outcome(line: &CommandLine, ran: &std::process::Output) -> Outcome {
 
     let status = ran.status.code();
     if line.has_word("compact") {
-        // The figures describe the store's own files, but the hints say what the command has ended.
-        let output = format!("ended the undo: {}", has_ended_undo(ran));
-        return Outcome { status, output, times_ms: Vec::new() };
+        // The figures describe the store's own files.
+        return Outcome { status, output: String::new(), times_ms: Vec::new() };
     }
 
     let text = lines.concat().escape_ascii().to_string();
     let (text, times_ms) = expiry_times::take(&text);
     let output = VARYING_FIELDS.split(' ').fold(text, |text, name| without_field(&text, name));
     Outcome { status, output, times_ms }
-}
-
-fn has_ended_undo(ran: &std::process::Output) -> bool {
-    String::from_utf8_lossy(&ran.stderr).contains("ended the undo")
-}
-
-/// Whether the output of `compact` shows that the command changed no SSTable.
-fn is_idle_compaction(ran: &std::process::Output) -> bool {
-    let text = String::from_utf8_lossy(&ran.stdout);
-    if let Ok(summary) = serde_json::from_str::<Value>(&text) {
-        return ["entries_flushed", "compactions", "moves"].iter().all(|name| summary[name] == 0);
-    }
-    let figures = |label| text.lines().find_map(|line| Some(line.strip_prefix(label)?.trim()));
-    figures("flushed:").is_none() && figures("before:") == figures("after:")
 }
 
 #[allow(clippy::disallowed_methods, reason = "the programs use the system's clock")]
@@ -157,13 +142,8 @@ fn without_field(text: &str, name: &str) -> String {
 fn compare(routes: &[Route], line: &CommandLine, turn: usize, seed: u64) -> Option<i32> {
     let results: Vec<_> = routes.iter().map(|route| route.run(line, turn)).collect();
     let outcomes: Vec<_> = results.iter().map(|ran| outcome(line, ran)).collect();
-    // Without a server, an idle compaction leaves an undo open. See "Undo points" in the manual.
-    let keeps_undo =
-        line.has_word("compact") && is_idle_compaction(&results[0]) && !has_ended_undo(&results[0]);
     let [alone, served, clustered] = &outcomes[..] else { panic!("three routes") };
-    let is_same_alone =
-        if keeps_undo { alone.status == served.status } else { alone.agrees_with(served) };
-    if is_same_alone && served.agrees_with(clustered) {
+    if alone.agrees_with(served) && served.agrees_with(clustered) {
         return alone.status;
     }
 
@@ -202,7 +182,7 @@ fn compare_seed(seed: u64, home: &Path) -> usize {
         let line = generator.next(routes[0].marks.len());
         success_count += usize::from(compare(&routes, &line, turn, seed) == Some(0));
 
-        if line.has_word("compact") && !line.has_word("--keep-history") {
+        if line.has_word("--erase-history") {
             for route in &mut routes {
                 route.forget_history();
             }

@@ -202,6 +202,7 @@ impl Generator {
             }
             // Other seqnos and times mean different writes in each store.
             ("--to-seq", _) => &["0", LARGEST],
+            ("--undo-delete", _) => &["0", LARGEST, "2..1"],
             ("--to-time", _) => &["1h", "@0", ""],
             ("--keyspace", _) | (_, "KEYSPACE") => &KEYSPACES,
             (_, "KEY" | "PREFIX" | "OLD" | "NEW" | "VALUE") => return Some(self.bytes()),
