@@ -4,7 +4,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use tempfile::{Builder, TempDir};
@@ -54,9 +54,18 @@ impl ScratchDir {
 /// A private temporary file, which the operating system removes even if the process is killed. The
 /// first use creates it.
 #[derive(Debug, Default)]
-pub(crate) struct ScratchFile(Mutex<Option<File>>);
+pub(crate) struct ScratchFile {
+    /// The file's directory, or `None` for the system's temporary directory.
+    dir: Option<PathBuf>,
+    file: Mutex<Option<File>>,
+}
 
 impl ScratchFile {
+    #[cfg(feature = "cli")]
+    pub(crate) fn in_dir(dir: &Path) -> ScratchFile {
+        ScratchFile { dir: Some(dir.to_owned()), file: Mutex::default() }
+    }
+
     /// Appends bytes, and returns their offset.
     pub(crate) fn append(&self, bytes: &[u8]) -> Result<u64> {
         self.with_file(|file| {
@@ -77,20 +86,24 @@ impl ScratchFile {
 
     /// Returns the error for bytes that differ from those that were appended.
     pub(crate) fn changed() -> Error {
-        ScratchFile::error(io::ErrorKind::InvalidData.into())
+        ScratchFile::default().error(io::ErrorKind::InvalidData.into())
     }
 
     fn with_file<T>(&self, action: impl FnOnce(&mut File) -> io::Result<T>) -> Result<T> {
-        let mut slot = self.0.lock();
+        let mut slot = self.file.lock();
         let file = match &mut *slot {
             Some(file) => file,
-            None => slot.insert(tempfile::tempfile().map_err(ScratchFile::error)?),
+            None => slot.insert(tempfile::tempfile_in(self.dir()).map_err(|it| self.error(it))?),
         };
-        action(file).map_err(ScratchFile::error)
+        action(file).map_err(|it| self.error(it))
     }
 
-    fn error(cause: io::Error) -> Error {
-        Error::io("use a temporary file in", std::env::temp_dir(), cause)
+    fn dir(&self) -> PathBuf {
+        self.dir.clone().unwrap_or_else(std::env::temp_dir)
+    }
+
+    fn error(&self, cause: io::Error) -> Error {
+        Error::io("use a temporary file in", self.dir(), cause)
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) fn improve(
         _ if STORE_OPTIONS.contains(&typed.as_str()) && has_db_option(program, words) => {
             Some("`--db DIR` names the store".to_owned())
         }
-        "beach" => tip(&error, words),
+        "beach" => tip(&error, program, words),
         "beach-crash" => crash_tip(&error, words),
         // The dump programs share some options with `beach`, but none of its commands.
         _ if typed.starts_with("--") => pointer(&typed).filter(|tip| tip.starts_with("`--")),
@@ -163,7 +163,7 @@ fn pointer(word: &str) -> Option<String> {
     POINTERS.iter().find(|(habits, _)| is_habit(habits)).map(|(_, tip)| (*tip).to_owned())
 }
 
-fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
+fn tip(error: &clap::Error, program: &Command, words: &[OsString]) -> Option<String> {
     let has_word = |wanted: &str| words.iter().any(|word| word == wanted);
     let is_put = has_word("put") || has_word("set");
     if is_put && error.kind() == ErrorKind::MissingRequiredArgument {
@@ -184,6 +184,11 @@ fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
     }
 
     if command.is_some() {
+        let lower_case = word.to_lowercase();
+        if program.find_subcommand(&lower_case).is_some() {
+            return Some(format!("a command is written in lower case, as `{lower_case}`"));
+        }
+
         let path = Path::new(word);
         let is_path = word.contains(path::is_separator) || live_files::is_dir(&OsVfs, path);
         return is_path

@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::path::Path;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
@@ -13,8 +14,8 @@ use super::Record;
 use crate::Result;
 use crate::runtime::scratch::ScratchFile;
 
-/// The number of rows in a sorted run. They take 16 MiB.
-const RUN_COUNT: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
+/// The number of rows in a sorted run. They take 4 MiB.
+const RUN_COUNT: usize = if cfg!(test) { 1 << 10 } else { 1 << 18 };
 
 /// The number of rows that are written or read at once.
 const BLOCK_COUNT: usize = 256;
@@ -34,7 +35,6 @@ pub(crate) struct Repeats {
 }
 
 /// Collects the keys of an input.
-#[derive(Default)]
 pub(crate) struct RepeatFinder {
     /// The rows that are in no run yet.
     rows: Vec<u128>,
@@ -43,6 +43,12 @@ pub(crate) struct RepeatFinder {
 }
 
 impl RepeatFinder {
+    /// The runs go into the store's directory. The system's temporary directory may be missing, as
+    /// in a container, or may be in memory.
+    pub(crate) fn new(store_dir: &Path) -> RepeatFinder {
+        RepeatFinder { rows: Vec::new(), runs: ScratchFile::in_dir(store_dir), run_count: 0 }
+    }
+
     /// Adds the record that starts in this line.
     pub(crate) fn add(&mut self, record: &Record, line: u64) -> Result<()> {
         if self.rows.len() == RUN_COUNT {
@@ -159,7 +165,7 @@ mod tests {
         fn repeats_are_found_within_and_across_runs(
             rows in prop::collection::vec((any::<bool>(), 0..1_000_000_u32), 0..5 * RUN_COUNT),
         ) {
-            let mut finder = RepeatFinder::default();
+            let mut finder = RepeatFinder::new(&std::env::temp_dir());
             let mut lines = HashMap::new();
             let mut expected: Option<Repeats> = None;
             for (line, row @ (is_named, number)) in (1..).zip(rows) {

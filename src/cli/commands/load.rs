@@ -41,7 +41,7 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         reader,
         progress: out.bytes_bar("load", size),
         signals: ShutdownGuard::begin(),
-        repeats: RepeatFinder::default(),
+        repeats: RepeatFinder::new(args.store.dir()?),
         loaded: 0,
         skipped: Skipped::default(),
     };

@@ -311,3 +311,13 @@ fn a_dump_for_excel_has_a_byte_order_mark_and_loads_again() {
     assert!(marked.text().starts_with("\u{feff}t,key,value,"));
     assert_eq!(loaded(&[], marked.text()), "a\trød\n");
 }
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_repeated_key_is_found_in_a_long_input_without_a_temporary_directory() {
+    let place = TestDir::new();
+    let rows: String = (0..300_000).chain([7]).map(|number| format!("{number}\t\n")).collect();
+    let mut load = place.beach();
+    load.arg("load").env("TMPDIR", place.path("absent")).write_stdin(rows);
+    RunResult::of(&mut load).expect(6).stderr_has("line 300001, and replaced the row in line 8");
+}

@@ -11,6 +11,7 @@ fn a_first_guess_gets_a_right_tip_or_none() {
         ("beach-crash bank --store s", None),
         ("beach scan --prefx a", Some("--prefix")),
         ("beach sacn", Some("scan")),
+        ("beach GET a", Some("`get`")),
         ("beach get --dir s a", Some("--db")),
         ("beach --store=s get a", Some("--db")),
         ("beach --database s get a", Some("--db")),
