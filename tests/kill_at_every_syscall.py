@@ -205,7 +205,7 @@ def traces(lab):
     yield Trace("create and put", ["--db", "s", "apply", "--batch", "1", "--ack"], None,
                 prefixes, puts(six), acked=True)
     yield Trace("flush", ["--db", "s", "flush"], layered, [base])
-    yield Trace("compact", ["--db", "s", "compact"], layered, [base])
+    yield Trace("compact", ["--db", "s", "compact", "--erase-history"], layered, [base])
     yield Trace("checkpoint", ["--db", "s", "checkpoint", "out"], layered, [base])
     with open(os.path.join(lab.root, "more.ndjson"), "wb") as file:
         lines = [json.dumps({"key": key, "value": value}) for key, value in more.items()]

@@ -12,7 +12,7 @@ for round in $(seq 80); do
                 x = x * 16807 % 2147483647
                 value = value sprintf("%06d", x % 1000000)
             }
-            printf "key%03d\t%s\n", x % 1000, value
+            printf "{\"op\":\"put\",\"key\":\"key%03d\",\"value\":\"%s\"}\n", x % 1000, value
         }
-    }' | beach -q --db "$1" load --format tsv || exit 1
+    }' | beach -q --db "$1" apply || exit 1
 done

@@ -320,6 +320,8 @@ pub(crate) struct FindArgs {
 /// `rewind`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("moment").required(true))]
+#[command(override_usage = "beach rewind [OPTIONS] <--to-time <TIME>|--to-seq <N>> [KEY]
+       beach rewind [OPTIONS] --undo-delete <FIRST[..LAST]> [KEY]")]
 pub(crate) struct RewindArgs {
     /// The key to rewind; for a whole keyspace, give only --in NAME
     pub key: Option<OsString>,

@@ -121,7 +121,7 @@ fn stores() -> TestDir {
         "beach flush",
         "beach --db other put pear 80",
         "beach --db bad load rows.tsv",
-        "beach --db bad flush",
+        "beach --db bad flush --old-logs 0",
     ] {
         command(&place, line).assert().success();
     }

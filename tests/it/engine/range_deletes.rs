@@ -152,6 +152,8 @@ fn a_scan_skips_a_million_deleted_keys_at_once() -> Result<()> {
     );
 
     let before = db.stats().compacted_bytes_in;
+    // The undo of the range delete ends after ten minutes.
+    inline.sleep_us(601_000_000);
     inline.run_until_idle();
     db.wait_for_compactions()?;
     let stats = db.stats();

@@ -286,7 +286,7 @@ const INSPECTING: &[(&str, &str)] = &[
     (BEACH, "--db sand du --by-prefix 4"),
     (BEACH, "diff sand sand"),
     (BEACH, "--db sand repair"),
-    (BEACH, "--db sand repair -o repaired"),
+    (BEACH, "--db sand repair -o repaired --wait 0"),
     (WAL, "sand"),
     (WAL, "--ops sand"),
     (WAL, "--old sand"),
@@ -333,7 +333,7 @@ fn dir_state(dir: &Path) -> BTreeMap<String, (Vec<u8>, [i64; 6])> {
 
 /// Runs all commands of [`INSPECTING`], and asserts that none changes the store. Returns how many
 /// ran.
-fn run_inspecting_commands(beach: &Beach) -> usize {
+fn run_inspecting_commands(beach: &Beach, has_writer: bool) -> usize {
     let file = |part: &str| format!("sand/{}", beach.names(part).first().expect("a file"));
     let before = dir_state(&beach.store());
     let mut ran = 0;
@@ -349,7 +349,9 @@ fn run_inspecting_commands(beach: &Beach) -> usize {
         if run.err.contains("not there yet") {
             continue;
         }
-        assert!(matches!(run.code, 0 | 1), "{tool} {line}: {} {}", run.code, run.err);
+        // A repaired copy would lack the writer's later writes.
+        let statuses = if has_writer && line.contains("repair -o") { 4..=4 } else { 0..=1 };
+        assert!(statuses.contains(&run.code), "{tool} {line}: {} {}", run.code, run.err);
         assert_eq!(dir_state(&beach.store()), before, "{tool} {line} changed something");
         ran += 1;
     }
@@ -365,7 +367,7 @@ fn inspection_changes_nothing_and_needs_no_lock() {
     let beach = Beach::busy();
     let writer = Db::open(beach.store()).expect("a writer");
     writer.put("key001", "newest").expect("put");
-    let ran = run_inspecting_commands(&beach);
+    let ran = run_inspecting_commands(&beach, true);
     assert!(ran >= 20, "only {ran} commands ran");
     writer.close().expect("close");
 
@@ -382,7 +384,7 @@ fn inspection_changes_nothing_and_needs_no_lock() {
         let _ = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     }
     allow(0o555);
-    let again = run_inspecting_commands(&beach);
+    let again = run_inspecting_commands(&beach, false);
     allow(0o755);
     assert_eq!(again, ran);
 }

@@ -332,7 +332,8 @@ fn a_flipped_bit_of_a_table_costs_nothing() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_damaged_table_costs_its_bad_block() {
     let beach = Beach::log_of(3000);
-    Db::open(beach.store()).expect("open").flush().expect("flush");
+    let db = beachdb::Options::new().old_logs_size(0).open(beach.store()).expect("open");
+    db.flush().and(db.close()).expect("flush");
     let before = content_now(&beach);
     let name = beach.names(".sst").remove(0);
     let dump = beach.run(SST, &["--json", &format!("sand/{name}")]);

@@ -92,9 +92,10 @@ fn check(case: &Case, server: &ServerProcess, dir: &Path) {
     assert_eq!(response.status, case.status, "{}", response.body);
     assert_refused("an HTTP batch", &response.body);
 
-    let input = put("earlier", "1") + "{\"op\":\"commit\"}\n" + &batch;
+    let commit = "{\"op\":\"commit\"}\n";
+    let input = put("earlier", "1") + commit + &batch + commit;
     let mut apply = Command::new("beach");
-    apply.arg("--db").arg(dir).args(["apply", "--batch", "0"]).write_stdin(input);
+    apply.arg("--db").arg(dir).args(["apply"]).write_stdin(input);
     assert_refused("apply", &String::from_utf8_lossy(&apply.output().expect("it runs").stderr));
     // The large batches of the other clients must not have evicted this idle one.
     assert_eq!(client.call(&["DEL", "earlier"]), ":1\r\n");

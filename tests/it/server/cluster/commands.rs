@@ -64,10 +64,10 @@ fn random_command(random: &mut SplitMix64) -> Vec<&'static str> {
 /// Removes the sequence numbers, the keyspace numbers and the times, and checksums of times.
 fn without_numbers(text: &str) -> String {
     let mut text = text.to_owned();
-    for label in ["\"seq\":", "\"number\":", "_ms\":", "--to-seq ", "crc32\":\"", "CRC-32 "] {
+    for label in ["\"seq\":", "\"number\":", "_ms\":", "--undo-delete ", "crc32\":\"", "CRC-32 "] {
         let parts = text.split(label).enumerate().map(|(index, part)| match index {
             0 => part,
-            _ => part.trim_start_matches(|c: char| c.is_ascii_hexdigit()),
+            _ => part.trim_start_matches(|c: char| c.is_ascii_hexdigit() || c == '.'),
         });
         text = parts.collect::<Vec<_>>().join(label);
     }
