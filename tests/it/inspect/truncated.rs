@@ -8,7 +8,7 @@ use beachdb::inspect::table::{TableItem, read_table};
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
-use beachdb::{Db, Error, Options};
+use beachdb::{Error, Options};
 
 use super::histories::Pairs;
 use super::stores::{BEACH, Beach, SST};
@@ -96,7 +96,7 @@ fn repair_saves_all_that_the_dump_shows_of_a_truncated_table() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn only_the_truncated_part_is_lost() {
     let beach = Beach::log_of(3000);
-    let db = beachdb::Options::new().old_logs_size(0).open(beach.store()).expect("open");
+    let db = Options::new().old_logs_size(0).open(beach.store()).expect("open");
     db.flush().and(db.close()).expect("flush");
     let name = beach.names(".sst").remove(0);
     beach.damage(&name, |bytes| bytes.truncate(bytes.len() / 2));
