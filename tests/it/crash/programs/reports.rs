@@ -56,9 +56,11 @@ fn the_kept_states_and_the_printed_command_have_the_lines_of_the_earlier_cycles(
     for (index, save) in LOSERS.iter().enumerate() {
         let trial = Trial::empty();
         trial.script(&format!("old=$(cat todo); item=$BEACH_SEED; {save}; echo $item"));
-        let test = format!(
-            "beach-crash run --dir d --seed {index} --cycles 500 {HAS_EVERY_LINE} -- sh w.sh"
-        );
+        // A timed kill can make the first start a suspect too. State 1 then has only the setup's line.
+        let options =
+            HAS_EVERY_LINE.replace("touch todo", r#"echo 0 | tee todo > "$BEACH_PRINTED""#);
+        let test =
+            format!("beach-crash run --dir d --seed {index} --cycles 500 {options} -- sh w.sh");
         let (_, err) = trial.run(&test, 7);
 
         let lines = fs::read_to_string(trial.path("d.failed/1.printed")).expect("the lines");
