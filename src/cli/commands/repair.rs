@@ -60,23 +60,22 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     }
     out.flush_stdout()?;
 
-    let target = target.filter(|_| plan.is_needed());
-    let filled = match target {
-        Some(target) => {
-            let filled = fill(&mut plan, CopyTarget::Store(target), &backups, &mut keys, out)?;
-            OsVfs::hand_over_store(target, dir);
-            filled
-        }
-        None if plan.is_needed() => {
-            // A signal must not leave the temporary directory behind.
-            let shutdown = ShutdownGuard::begin();
-            let scratch = ScratchDir::create("repair")?;
-            let preview = CopyTarget::Preview(scratch.path());
-            let filled = fill(&mut plan, preview, &backups, &mut keys, out)?;
-            shutdown.check()?;
-            filled
-        }
-        None => Filled::default(),
+    // An intact store gets no copy.
+    let target = if plan.is_needed() { target } else { None };
+    let filled = if let Some(target) = target {
+        let filled = fill(&mut plan, CopyTarget::Store(target), &backups, &mut keys, out)?;
+        OsVfs::hand_over_store(target, dir);
+        filled
+    } else if plan.is_needed() {
+        // A signal must not leave the temporary directory behind.
+        let shutdown = ShutdownGuard::begin();
+        let scratch = ScratchDir::create("repair")?;
+        let preview = CopyTarget::Preview(scratch.path());
+        let filled = fill(&mut plan, preview, &backups, &mut keys, out)?;
+        shutdown.check()?;
+        filled
+    } else {
+        Filled::default()
     };
 
     match &keys.view {

@@ -62,11 +62,11 @@ impl<R: BufRead> CommandReader<R> {
                     "a command ends with its line, not with a semicolon; quote a semicolon that is part of a key or value",
                 ));
             }
-            let Some(words) = split(&text).filter(|_| !self.scanner.is_continued) else {
-                return Err(refuse(
-                    "a quote is not closed, or the last line ends with a backslash",
-                ));
-            };
+            let unfinished = "a quote is not closed, or the last line ends with a backslash";
+            if self.scanner.is_continued {
+                return Err(refuse(unfinished));
+            }
+            let words = split(&text).ok_or_else(|| refuse(unfinished))?;
             if !words.is_empty() {
                 return Ok(Some(ScriptCommand { line, words }));
             }
