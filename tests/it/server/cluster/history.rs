@@ -116,9 +116,10 @@ fn the_library_writes_neither_to_a_members_store_nor_to_its_raft_log() {
 fn the_printed_undo_leaves_later_writes_alone_in_a_cluster() {
     let servers = TestCluster::stable(2);
     for selector in [["--prefix", "cart:"], ["--match", "cart:*"]] {
-        servers.call(1, &["MSET", "cart:1", "paid", "cart:2", "sent"]);
+        servers.call(1, &["MSET", "cart:1", "paid", "cart:2", "sent", "cart:4", "paid"]);
         let (_, _, said) = beach(&servers.dir(1), &[&["del"], &selector[..]].concat());
-        servers.call(1, &["MSET", "cart:1", "refunded", "cart:3", "new"]);
+        servers.call(1, &["MSET", "cart:1", "refunded", "cart:3", "new", "cart:4", "again"]);
+        servers.call(1, &["DEL", "cart:4"]);
 
         let undo = said.lines().last().expect("a command");
         Command::new("sh").args(["-c", undo]).assert().success();
