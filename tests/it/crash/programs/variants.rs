@@ -116,7 +116,8 @@ fn a_log_line_does_not_hide_the_rest_of_the_first_start() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn learning_a_silent_service_leaves_time_for_its_kills() {
     // The kills get a quarter of the duration, which must be ample even on a busy machine.
-    let script = "while date >> log; do sleep 0.05; echo v2 > conf; sleep 0.05; done";
+    // The faulty step occurs once, so the timed kill that ends the first run cannot fall into it.
+    let script = "echo v2 > conf; while date >> log; do sleep 0.05; done";
     let (_, err) = Trial::empty().test(
         &format!("--dir d --duration 80 --wait 90 {}", JOBS[0].options),
         script,
