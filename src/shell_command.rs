@@ -46,12 +46,6 @@ impl ShellCommand {
         let separator = if is_like_option(&value) { '=' } else { ' ' };
         self.words(format_args!("{name}{separator}{}", quote(value)))
     }
-
-    /// Adds an option whose value is a shell command, which may have several lines.
-    pub(crate) fn script(self, name: &str, text: &str) -> ShellCommand {
-        let separator = if is_like_option(text) { '=' } else { ' ' };
-        self.words(format_args!("{name}{separator}{}", quote_lines(text.trim_end_matches('\n'))))
-    }
 }
 
 impl fmt::Display for ShellCommand {
@@ -89,39 +83,6 @@ pub(crate) fn is_printable(c: char) -> bool {
 pub(crate) fn quote(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref();
     if cfg!(windows) { quote_for_windows(&word.to_string_lossy()) } else { quote_for_unix(word) }
-}
-
-/// Like [`quote`], but keeps a program's text readable. Each of its lines becomes an argument of
-/// `printf`, on an indented line of its own.
-pub(crate) fn quote_lines(word: impl AsRef<OsStr>) -> String {
-    let word = word.as_ref();
-    let Some(text) = word.to_str() else { return quote(word) };
-    if cfg!(windows) {
-        return quote(word);
-    }
-
-    let body = text.trim_end_matches('\n');
-    let ending = quoted_line_feeds(text.len() - body.len());
-    if !body.contains('\n') {
-        return quote_line(body) + &ending;
-    }
-
-    let mut quoted = r#""$(printf '%s\n'"#.to_owned();
-    for line in body.split('\n') {
-        quoted += " \\\n    ";
-        quoted += &quote_line(line);
-    }
-    quoted + ")\"" + &ending
-}
-
-/// Quotes one line, and leaves only its unprintable characters to `printf`.
-fn quote_line(line: &str) -> String {
-    if line.is_empty() {
-        return quote(line);
-    }
-    let chars: Vec<char> = line.chars().collect();
-    let runs = chars.chunk_by(|a, b| is_printable(*a) == is_printable(*b));
-    runs.map(|run| quote(run.iter().collect::<String>())).collect()
 }
 
 /// A command substitution drops the line feeds at its end. Bash and zsh can add them back with this
@@ -251,35 +212,6 @@ mod tests {
             assert_eq!(quote_for_windows(word), windows);
         }
         assert_eq!(quote_for_unix(OsStr::new("a'\n\u{1b}")), r#""$(printf 'a\047\012\033')""#);
-    }
-
-    /// A real shell reads each quoted text back. The pieces include every kind of quoting and control.
-    #[test]
-    #[cfg(unix)]
-    #[allow(clippy::disallowed_methods, reason = "runs a shell")]
-    fn any_text_of_several_lines_is_quoted_exactly_and_without_control_characters() {
-        let pieces = [
-            "\n", "\n", " ", "\t", "a b", "'", "\"", "\\", "$(x)", "`", ")", "(", "#", "%s", "!",
-            "-", "\x1b[2J", "\r", "\u{202e}", "é",
-        ];
-        for number in 0..400_usize {
-            let digits = (0..6).map(|place| number.wrapping_mul(2_654_435_761) >> (4 * place));
-            let mut text: String = digits.map(|digit| pieces[digit % pieces.len()]).collect();
-            text += "\n.";
-
-            let quoted = quote_lines(&text);
-            assert!(quoted.replace("\\\n    ", "").chars().all(is_printable), "{quoted}");
-            let output = std::process::Command::new("sh")
-                .arg("-c")
-                .arg(format!("printf %s {quoted}"))
-                .output()
-                .unwrap();
-            assert_eq!(String::from_utf8_lossy(&output.stdout), text, "{quoted}");
-        }
-        assert_eq!(
-            quote_lines("a b\n\tc d"),
-            "\"$(printf '%s\\n' \\\n    'a b' \\\n    \"$(printf '\\011')\"'c d')\""
-        );
     }
 
     #[test]

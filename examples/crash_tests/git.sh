@@ -14,9 +14,8 @@ fsync=$1
 shift
 
 # Git must ignore your own settings. GIT_DIR keeps it out of any repository around ./scratch, even if a crash ruins .git.
-# Each command sets these variables itself, so that the command which reproduces a failure has them too.
 unset "${!GIT_@}"
-variables='export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_DIR=.git'
+export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_DIR=.git
 
 # The setup creates the starting contents, which count as durable.
 setup='
@@ -53,4 +52,4 @@ case $? in
   *) echo "grep failed"; exit 1 ;;
 esac'
 
-exec beach-crash "$@" --dir scratch --setup "$variables$setup" --check "$variables$check" -- sh -c "$variables$program"
+exec beach-crash "$@" --dir scratch --setup "$setup" --check "$check" -- sh -c "$program"

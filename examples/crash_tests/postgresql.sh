@@ -19,10 +19,9 @@ shift 2
 for bin in /usr/lib/postgresql/*/bin; do :; done
 
 # The server listens only on a socket in a temporary directory, so the clients cannot reach another PostgreSQL.
-# Each command sets these variables itself, so that the command which reproduces a failure has them too.
 unset "${!PG@}"
-variables="export PATH='$bin':\"\$PATH\" PGHOST='$(mktemp -d)' PGUSER=test PGDATABASE=postgres"
-eval "$variables"
+PGHOST=$(mktemp -d)
+export PATH=$bin:$PATH PGHOST PGUSER=test PGDATABASE=postgres
 
 # A killed server leaves a segment of shared memory behind. Remove each unused segment that one of our servers created.
 # After a failure, the temporary directory must stay, because the kept states link to it.
@@ -89,5 +88,5 @@ case $? in
   *) echo "grep failed"; exit 1 ;;
 esac'
 
-beach-crash "$@" --dir scratch --setup "$setup" --server "$variables; $server -c $setting" \
-    --ready "$variables; pg_isready -q" --check "$variables$check" -- sh -c "$variables; $program" sh "$rows"
+beach-crash "$@" --dir scratch --ignore "$PGHOST" --setup "$setup" --server "$server -c $setting" \
+    --ready 'pg_isready -q' --check "$check" -- sh -c "$program" sh "$rows"

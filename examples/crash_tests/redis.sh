@@ -27,7 +27,7 @@ if [ "$start" = repair ]; then
 fi
 
 # The program sets three keys, and acknowledges each key by printing it. BEACH_SEED gives each start its own keys.
-# The values are large, so that the log grows into new blocks.
+# The values are large, so that the writes cross block boundaries, where they can be torn.
 program='
 for n in 1 2 3; do
   reply=$(redis-cli -s redis.sock set "$BEACH_SEED-$n" "$(printf %03000d $n)")

@@ -19,7 +19,7 @@ shift 2
 setup="sqlite3 -init /dev/null shop.db 'pragma journal_mode = $journal_mode; create table orders (key text primary key, body)'"
 
 # The program commits three rows, and acknowledges each row by printing its key. BEACH_SEED gives each start its own keys.
-# The rows are large, so that the files grow into new blocks. Without stdbuf, sqlite3 could delay the printed keys.
+# The rows are large, so that each commit changes several pages. Without stdbuf, sqlite3 could delay the printed keys.
 program=$(cat <<'END'
 for n in 1 2 3; do
   echo "replace into orders values ('$BEACH_SEED-$n', zeroblob(3000)); select '$BEACH_SEED-$n';"

@@ -22,12 +22,10 @@ use std::process::ExitCode;
 use crate::cli::args::crash::{CrashArgs, CrashVerb};
 use crate::cli::{CliResult, CommandError, Output, run_program, signals};
 use crate::lab::error::{Interrupt, TestError};
+use crate::lab::program::saved_test::Origin;
 
 /// Tells a test about the signal that a `ShutdownGuard` has deferred.
 const INTERRUPT: Interrupt = Interrupt(signals::caught);
-
-/// The warning of all four tests about a check that passes whatever is lost.
-const BLIND_CHECK: &str = "the check accepts the starting contents together with everything that the program printed, so it cannot notice a lost write";
 
 impl From<TestError> for CommandError {
     fn from(error: TestError) -> CommandError {
@@ -47,20 +45,22 @@ impl From<TestError> for CommandError {
 /// Runs `beach-crash` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.into_iter().collect();
-    let has_separator = words.iter().any(|word| word == "--");
-    let work = |args: &CrashArgs, out: &mut Output| run_verb(&args.verb, has_separator, out);
-    run_program(words, |args| &args.common, work)
+    let work = |args: &CrashArgs, out: &mut Output| run_verb(&args.verb, &words, out);
+    run_program(words.clone(), |args| &args.common, work)
 }
 
-fn run_verb(verb: &CrashVerb, has_separator: bool, out: &mut Output) -> CliResult {
+fn run_verb(verb: &CrashVerb, words: &[OsString], out: &mut Output) -> CliResult {
+    let has_separator = words.iter().any(|word| word == "--");
+    if let Some(result) = program::test(verb, Origin::Typed(words), out) {
+        return result;
+    }
+
     match verb {
-        CrashVerb::Power { campaign, own, .. } if !own.trial.program.is_empty() => {
-            program::power(own, campaign.extent.duration, out)
-        }
         CrashVerb::Power { campaign, length, .. } => power::power(campaign, *length, out),
-        CrashVerb::DiskFull(options) => program::disk_full(options, out),
-        CrashVerb::FsyncFails(options) => program::fsync_fails(options, out),
+        CrashVerb::DiskFull(_) | CrashVerb::FsyncFails(_) => unreachable!("these test a program"),
         CrashVerb::WithServer(options) => user_commands::with_server(options),
+        #[cfg(target_os = "linux")]
+        CrashVerb::WithChildren { program } => user_commands::with_children(program),
         CrashVerb::Faults(options) => power::faults(options, out),
         CrashVerb::Variants(options) => power::variants(options, out),
         CrashVerb::Mixed(options) => power::mixed(options, out),

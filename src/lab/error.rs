@@ -10,10 +10,6 @@ pub(crate) enum TestError {
     /// The user's options or commands are wrong. The message says how.
     Usage(String),
     /// The test cannot judge the program, for this reason.
-    #[cfg_attr(
-        not(target_os = "linux"),
-        allow(dead_code, reason = "only a traced test has no verdict")
-    )]
     NoVerdict(String),
     /// An action, such as "read scratch/log", has failed with the system's error.
     Io(String, io::Error),

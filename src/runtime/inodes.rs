@@ -6,7 +6,8 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
 use rustix::fs::{
-    AtFlags, CWD, Mode, OFlags, SeekFrom, Timespec, Timestamps, open, seek, utimensat,
+    AtFlags, CWD, FileType, Mode, OFlags, SeekFrom, Timespec, Timestamps, XattrFlags, lgetxattr,
+    llistxattr, lsetxattr, mknodat, open, seek, utimensat,
 };
 use rustix::io::Errno;
 
@@ -38,9 +39,23 @@ pub(crate) fn set_times(path: &Path, time_ns: i64) -> io::Result<()> {
     Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-/// Creates a FIFO with the permissions of `mode`.
-pub(crate) fn create_fifo(path: &Path, mode: u32) -> io::Result<()> {
-    use rustix::fs::{CWD, FileType, Mode, mknodat};
+/// Creates a FIFO for its owner alone.
+pub(crate) fn create_fifo(path: &Path) -> io::Result<()> {
+    Ok(mknodat(CWD, path, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?)
+}
 
-    Ok(mknodat(CWD, path, FileType::Fifo, Mode::from_raw_mode(mode), 0)?)
+/// Copies the extended attributes of an entry, as far as the file systems and the user's rights allow.
+pub(crate) fn copy_extended_attributes(from: &Path, to: &Path) {
+    /// Linux limits a value, and the list of names, to this size.
+    const SIZE_MAX: usize = 64 << 10;
+
+    let Ok(size @ 1..) = llistxattr(from, &mut [0_u8; 0]) else { return };
+    let mut names = vec![0; size];
+    let mut value = vec![0; SIZE_MAX];
+    let size = llistxattr(from, &mut names[..]).unwrap_or(0);
+    for name in names[..size].split(|byte| *byte == 0) {
+        if let Ok(size) = lgetxattr(from, name, &mut value[..]) {
+            let _ = lsetxattr(to, name, &value[..size], XattrFlags::empty());
+        }
+    }
 }

@@ -24,17 +24,7 @@ impl ScratchDir {
         let builder = &mut Builder::new();
         #[cfg(unix)]
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-        ScratchDir::build(builder, purpose)
-    }
-
-    /// Like [`ScratchDir::create`], for files that a command of another user may have to read.
-    #[cfg(not(target_family = "wasm"))]
-    pub(crate) fn create_readable(purpose: &str) -> Result<ScratchDir> {
-        ScratchDir::build(&Builder::new(), purpose)
-    }
-
-    fn build(builder: &Builder<'_, '_>, purpose: &str) -> Result<ScratchDir> {
-        match builder.clone().prefix(&format!("beach-{purpose}-")).tempdir() {
+        match builder.prefix(&format!("beach-{purpose}-")).tempdir() {
             Ok(dir) => Ok(ScratchDir(dir)),
             Err(error) => Err(Error::io("create a directory in", std::env::temp_dir(), error)),
         }
@@ -49,6 +39,19 @@ impl ScratchDir {
     pub(crate) fn keep(mut self) {
         self.0.disable_cleanup(true);
     }
+}
+
+/// Takes all access to a file or directory away from other users. Windows leaves that to the parent directory.
+#[cfg(not(target_family = "wasm"))]
+#[cfg_attr(not(unix), allow(unused_variables, reason = "only Unix has permission bits"))]
+pub(crate) fn make_private(path: &Path) -> io::Result<()> {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::PermissionsExt;
+        let mode = std::fs::metadata(path)?.permissions().mode();
+        std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !0o077))?;
+    }
+    Ok(())
 }
 
 /// A private temporary file, which the operating system removes even if the process is killed. The

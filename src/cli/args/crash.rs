@@ -31,12 +31,12 @@ pub(crate) enum CrashVerb {
     /// Kill BeachDB or your own program with SIGKILL, then check its data; exit 7 on lost, torn or
     /// unexpected data
     ///
-    /// Without a program, BeachDB itself is killed and verified, in --dir or in a temporary
-    /// directory. With --db, that test runs on a copy of your store. It never uses BEACH_DB.
+    /// The test runs in --dir or in a temporary directory. With --db, it works on a copy of your store. It
+    /// never uses the store in your BEACH_DB. Without a program, BeachDB itself is killed and verified.
     ///
-    /// To test your own program, in any language, put
-    /// its command after `--`. The program must write to the store given by --db, or to any
-    /// database that --dump can print. No copy is made then, so name a scratch store. Before each operation, it must print that operation to
+    /// To test your own program, in any language, put its command after `--`. The program must write to the
+    /// store that the test names in BEACH_DB, or to any database that --dump can print. Before each
+    /// operation, it must print that operation to
     /// standard output, unbuffered, in the format of `beach apply`. It must print a line `ok` once
     /// the database has acknowledged all operations so far:
     ///
@@ -49,31 +49,32 @@ pub(crate) enum CrashVerb {
     ///
     /// The program and all its child processes are killed at system calls and at random moments.
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
-    /// time. It also fails the test if it hangs after a kill. To test power loss, use `power`.
+    /// time. It also fails the test if it hangs after a kill. The test stops the program before it
+    /// changes an existing file outside the test's directory, and then exits with 4. To test power loss, use `power`.
     #[command(override_usage = "beach-crash run [OPTIONS] [--db <DIR>]
-       beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>>
+       beach-crash run [OPTIONS] [--db <DIR>|--dump <CMD>|--check <CMD>]
            -- <PROGRAM>...")]
     Run(RunArgs),
     /// Simulate power losses to find missing fsyncs in your own program, or in BeachDB; exit 7 if a
     /// state fails its check
     ///
     /// To test your own program, in any language, put its command after `--`. The program runs once,
-    /// and its changes to --dir are recorded. The states that a power loss could leave are then built
-    /// in --dir, and --check judges each of them. The report names each missing fsync, and a failing
+    /// and its changes to the test's directory are recorded. The states that a power loss could leave are then
+    /// built in there, and --check judges each of them. The report names each missing fsync, and a failing
     /// state is kept in DIR.failed. The exit status is 4 if the test reaches no verdict.
     ///
-    /// The setup, the program and the check all run in --dir. A script that is named as in
+    /// The setup, the program and the check all run in --dir, or in a temporary directory. A script that is named as in
     /// `sh run.sh` or `./run.sh` is also found in the current directory, whose path is in
     /// BEACH_START_DIR. The test needs Linux and ptrace, but not root.
     ///
     /// Without a program, BeachDB itself is tested, with a power loss at every operation of a
     /// simulated disk and with every allowed outcome.
     #[command(
-        override_usage = "beach-crash power [OPTIONS] --dir <DIR>
+        override_usage = "beach-crash power [OPTIONS]
            <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...
        beach-crash power [OPTIONS]",
         mut_arg("profile", |it| it.hide_possible_values(true).help("The size of the test of BeachDB itself: ci takes about a minute, and full is the complete test")),
-        mut_arg("duration", |it| it.help("Start no further check of a program's states after SECS seconds [default: 60]. Without a program, stop starting new histories"))
+        mut_arg("duration", |it| it.help("Start no further check of a program's states after SECS seconds, and exit with 4 if selected states are left. Without a program, stop starting new histories"))
     )]
     Power {
         #[command(flatten)]
@@ -88,25 +89,25 @@ pub(crate) enum CrashVerb {
     /// Simulate a full disk for your own program; exit 7 if it destroys data or the program hangs
     ///
     /// Put the program's command after `--`. The program runs once with enough space, and then again
-    /// for each kind of call that needs space in --dir. That write is shortened, and later calls fail
+    /// for each kind of call that needs space. That write is shortened, and later calls fail
     /// with ENOSPC, for good or only for a moment. The program may fail, but --check must accept the
     /// files that it leaves. The check finds the program's exit status in BEACH_STATUS.
     ///
-    /// The setup, the program and the check all run in --dir, as for `power`. No real disk is filled.
+    /// The setup, the program and the check all run in one directory, as for `power`. No real disk is filled.
     /// The test needs Linux and ptrace, but not root.
-    #[command(override_usage = "beach-crash disk-full [OPTIONS] --dir <DIR>
+    #[command(override_usage = "beach-crash disk-full [OPTIONS]
            <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...")]
     DiskFull(FaultArgs),
     /// Make an fsync of your own program fail; exit 7 if it acknowledges or destroys the lost data
     ///
     /// On Linux, the data of a failed fsync is lost even if a later fsync succeeds. Put the program's
-    /// command after `--`. The program runs once, and then again for each sync of a file in --dir. That
+    /// command after `--`. The program runs once, and then again for each sync of a file. That
     /// sync fails with EIO. The check then sees the files without the bytes that the sync covered,
     /// unless the program has written them again. It finds the program's exit status in BEACH_STATUS.
     ///
-    /// The setup, the program and the check all run in --dir, as for `power`. The test needs Linux and
+    /// The setup, the program and the check all run in one directory, as for `power`. The test needs Linux and
     /// ptrace, but neither root nor a device.
-    #[command(override_usage = "beach-crash fsync-fails [OPTIONS] --dir <DIR>
+    #[command(override_usage = "beach-crash fsync-fails [OPTIONS]
            <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...")]
     FsyncFails(FaultArgs),
     /// Make each call to a simulated file system fail, once or permanently; exit 7 if a result is
@@ -141,6 +142,9 @@ pub(crate) enum CrashVerb {
     #[cfg(unix)]
     Mutants(MutantsArgs),
     /// Reproduce a recorded failure; exit 7 if it still fails
+    ///
+    /// The file of a test of your own program repeats that test with its directory, environment and
+    /// starting contents. Such a file holds shell commands, so replay only a file that you trust.
     Replay(ArtifactArgs),
     /// Shrink a recorded failure to a few operations, and print a test
     Minimize(ArtifactArgs),
@@ -174,6 +178,14 @@ pub(crate) enum CrashVerb {
     /// Start the server of --server, and then run the program or a check
     #[command(hide = true)]
     WithServer(WithServerArgs),
+    /// Run the program, and wait for all processes that it starts
+    #[cfg(target_os = "linux")]
+    #[command(hide = true)]
+    WithChildren {
+        /// The program and its arguments
+        #[arg(last = true, required = true)]
+        program: Vec<std::ffi::OsString>,
+    },
     /// Run the worker process that `run` and `bank` kill
     #[command(hide = true)]
     Worker {
@@ -189,10 +201,8 @@ pub(crate) enum CrashVerb {
 /// The arguments of `beach-crash run`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// The directory for testing BeachDB itself. It must be absent, empty, or left over from an
-    /// earlier test [default: a temporary directory, which is kept only after a violation]. With a
-    /// program, it is the working directory, as for `power`, and a failure keeps the data from before
-    /// the kill
+    /// The directory of the test, in which a program runs. It must be absent, empty, or left over from an
+    /// earlier test [default: a temporary directory, which is kept only after a violation]
     #[arg(long)]
     pub dir: Option<PathBuf>,
     #[command(flatten)]
@@ -298,7 +308,7 @@ pub(crate) struct MutantsArgs {
 /// `replay` and `minimize`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ArtifactArgs {
-    /// The artifact file written by a failed test campaign
+    /// The artifact file written by a failed test
     pub artifact: PathBuf,
 }
 

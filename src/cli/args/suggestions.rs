@@ -107,7 +107,7 @@ pub(super) fn improve(
 /// Names the way in which `beach-crash` combines a store with `--check`.
 fn conflict_tip(error: &clap::Error, typed: &str) -> Option<String> {
     let options = format!("{typed} {}", error.get(ContextKind::PriorArg)?);
-    let tip = "--db compares keys instead of running a check; to name the store for the program and its check, set BEACH_DB=DIR";
+    let tip = "--db compares keys instead of running a check; with --check alone, the program and its check get a new store in BEACH_DB";
     (options.contains("--db ") && options.contains("--check <")).then(|| tip.to_owned())
 }
 

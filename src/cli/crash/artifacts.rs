@@ -11,11 +11,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::cli::args::crash::ArtifactArgs;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::lab::model::oracle::Violation;
-use crate::lab::program::KEPT_STATES_INDEX;
+use crate::lab::program::{KEPT_STATES_INDEX, saved_test};
 use crate::lab::sim::artifact::Artifact;
 use crate::lab::sim::minimize;
 use crate::lab::{self, EarlyEnd};
 use crate::runtime::threads::ThreadRuntime;
+use crate::shell_command::ShellCommand;
 
 /// The prefix of artifact file names.
 const PREFIX: &str = "beach-crash-";
@@ -37,21 +38,23 @@ pub(super) fn write(dir: &Path, artifact: &Artifact) -> CliResult<PathBuf> {
     Ok(path)
 }
 
-/// Returns advice if a path is a directory of kept states, or lies directly in one.
-fn kept_states_advice(path: &Path) -> Option<String> {
-    let dir =
-        [path, parent_dir(path)].into_iter().find(|it| it.join(KEPT_STATES_INDEX).exists())?;
-    let dir = dir.display();
-    Some(format!(
-        "{dir} holds the states that a test of your own program kept, and no artifact; repeat \
-         that test, or run your check in a copy of a state N, with the file N.printed as BEACH_PRINTED"
-    ))
-}
-
 fn read(path: &Path) -> CliResult<Value> {
-    if let Some(advice) = kept_states_advice(path) {
-        return Err(CommandError::Usage(advice));
+    let results =
+        [path, parent_dir(path)].into_iter().find(|it| it.join(KEPT_STATES_INDEX).exists());
+    if let Some(results) = results
+        && path.is_dir()
+    {
+        let list = ShellCommand::new("beach-crash list").path(results);
+        let why = format!("it holds kept data; to find the file of its test, run: {list}");
+        return Err(invalid_artifact(path, why));
     }
+    if !path.exists() && parent_dir(path).extension().is_some_and(|it| it == "failed") {
+        return Err(CommandError::Usage(format!(
+            "{} does not exist; each test replaces the results of the previous test in its directory, so repeat the original command",
+            path.display()
+        )));
+    }
+
     let text = fs::read_to_string(path).map_err(CommandError::file("read", path))?;
     serde_json::from_str(&text).map_err(|error| invalid_artifact(path, error))
 }
@@ -67,6 +70,11 @@ fn parse(path: &Path) -> CliResult<Artifact> {
 /// Reproduces a failure. The exit status is 7 if it still fails.
 pub(super) fn replay(args: &ArtifactArgs, out: &mut Output) -> CliResult {
     let json = read(&args.artifact)?;
+    if json["kind"] == saved_test::KIND {
+        let test =
+            serde_json::from_value(json).map_err(|why| invalid_artifact(&args.artifact, why))?;
+        return super::program::replay::replay(&test, &args.artifact, out);
+    }
     if is_kill_artifact(&json) {
         return replay_kills(&json, parent_dir(&args.artifact), out);
     }
@@ -137,10 +145,11 @@ fn is_kill_artifact(json: &Value) -> bool {
 
 /// Shrinks a failure and prints a test for it.
 pub(super) fn minimize(args: &ArtifactArgs, out: &mut Output) -> CliResult {
-    if is_kill_artifact(&read(&args.artifact)?) {
+    let json = read(&args.artifact)?;
+    if is_kill_artifact(&json) || json["kind"] == saved_test::KIND {
         return Err(CommandError::Usage(
             "cannot minimize a run with real processes, because it is not reproducible; beach-crash replay \
-             rechecks the store that it left"
+             repeats it, or rechecks the store that it left"
                 .to_owned(),
         ));
     }
@@ -174,18 +183,15 @@ pub(super) fn minimize(args: &ArtifactArgs, out: &mut Output) -> CliResult {
 /// Prints a summary of each artifact.
 pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> CliResult {
     let mut table = TextTable::new("artifact\tkind\tsteps\twhat\texpected\tfound");
-    for advice in
-        paths.iter().filter(|path| path.is_dir()).filter_map(|dir| kept_states_advice(dir))
-    {
-        out.hint(advice);
-    }
-
     let mut artifacts = 0;
     for path in files(paths)? {
         let value = read(&path)?;
         let steps = value["setup"]["steps"].as_array().map_or(0, Vec::len);
         let what = match Artifact::from_json(&value) {
             Ok(artifact) => artifact.cause.to_string(),
+            Err(_) if value["kind"] == saved_test::KIND => {
+                format!("a test in {}", value["dir"].as_str().unwrap_or_default())
+            }
             Err(_) => format!("seed {}, cycle {}", value["seed"], value["cycle"]),
         };
         let [kind, expected, found] =

@@ -11,57 +11,38 @@ mod fsync_fails;
 mod power;
 #[cfg(target_os = "linux")]
 mod power_report;
+pub(super) mod replay;
 mod run;
 #[cfg(target_os = "linux")]
 mod shared;
 #[cfg(target_os = "linux")]
 mod time_limit;
 
-use crate::cli::args::crash::{FaultArgs, PowerLossArgs, RunArgs};
+use crate::cli::args::crash::CrashVerb;
 use crate::cli::{CliResult, CommandError, Output};
+use crate::lab::program::saved_test::Origin;
 
-/// Kills a program, and prints the result.
-pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
-    run::run(args, out).map_err(mention_input)
-}
-
-/// Tests a program for power loss, and prints the result. `duration` is in seconds.
-#[cfg(target_os = "linux")]
-pub(super) fn power(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output) -> CliResult {
-    power::run(args, duration, out).map_err(mention_input)
-}
-
-/// Tests a program on a full disk, and prints the result.
-#[cfg(target_os = "linux")]
-pub(super) fn disk_full(args: &FaultArgs, out: &mut Output) -> CliResult {
-    disk_full::run(&args.trial, args.duration, out).map_err(mention_input)
-}
-
-/// Tests a program while its syncs fail, and prints the result.
-#[cfg(target_os = "linux")]
-pub(super) fn fsync_fails(args: &FaultArgs, out: &mut Output) -> CliResult {
-    fsync_fails::run(&args.trial, args.duration, out).map_err(mention_input)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(super) fn power(_: &PowerLossArgs, _: Option<u64>, _: &mut Output) -> CliResult {
-    cannot_trace()
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(super) fn disk_full(_: &FaultArgs, _: &mut Output) -> CliResult {
-    cannot_trace()
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(super) fn fsync_fails(_: &FaultArgs, _: &mut Output) -> CliResult {
-    cannot_trace()
-}
-
-#[cfg(not(target_os = "linux"))]
-fn cannot_trace() -> CliResult {
-    let why = crate::lab::program::CANNOT_TRACE.to_owned();
-    Err(crate::lab::error::TestError::NoVerdict(why).into())
+/// Runs a test and prints its result. Returns `None` if the command tests no program of the user's.
+pub(super) fn test(verb: &CrashVerb, origin: Origin<'_>, out: &mut Output) -> Option<CliResult> {
+    let result = match verb {
+        CrashVerb::Run(args) if !args.own.program.is_empty() => run::run(args, origin, out),
+        CrashVerb::Power { own, .. } if own.trial.program.is_empty() => return None,
+        #[cfg(target_os = "linux")]
+        CrashVerb::Power { campaign, own, .. } => {
+            power::run(own, campaign.extent.duration, origin, out)
+        }
+        #[cfg(target_os = "linux")]
+        CrashVerb::DiskFull(args) => disk_full::run(&args.trial, args.duration, origin, out),
+        #[cfg(target_os = "linux")]
+        CrashVerb::FsyncFails(args) => fsync_fails::run(&args.trial, args.duration, origin, out),
+        #[cfg(not(target_os = "linux"))]
+        CrashVerb::Power { .. } | CrashVerb::DiskFull(_) | CrashVerb::FsyncFails(_) => {
+            let why = crate::lab::program::CANNOT_TRACE.to_owned();
+            Err(crate::lab::error::TestError::NoVerdict(why).into())
+        }
+        _ => return None,
+    };
+    Some(result.map_err(mention_input))
 }
 
 /// Explains a missing verdict further, if the user has redirected input that was meant for the program.

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::evidence::{EvidenceView, dump_commands};
-use super::program;
 use super::{artifacts, campaign};
 use crate::Db;
 use crate::backup::{self, CheckOptions};
@@ -53,12 +52,8 @@ pub(super) fn work(dir: &Path, bank: bool) -> CliResult {
     Ok(Status::Done)
 }
 
-/// `run`: tests the user's program if there is one, and otherwise BeachDB itself. `has_separator`
-/// says whether the command line contains `--`.
+/// `run` without a program, which tests BeachDB itself. `has_separator` says whether the command line contains `--`.
 pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliResult {
-    if !args.own.program.is_empty() {
-        return program::run(args, out);
-    }
     // With an empty variable, `run -- $PROGRAM` would test BeachDB instead, and pass.
     if has_separator && (args.dir.is_none() || args.own.db.is_some()) {
         let what = "no program follows --; name your program, or leave out -- to test BeachDB";
@@ -74,7 +69,10 @@ pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliR
     // The guard comes first, so that a signal cannot leave the temporary directory behind.
     let _shutdown = ShutdownGuard::begin();
     let place = match &args.dir {
-        Some(dir) => TestPlace::Named(dir),
+        Some(dir) => {
+            backup::expect_parent(dir)?;
+            TestPlace::Named(dir)
+        }
         None => TestPlace::Temporary(ScratchDir::create("crash")?),
     };
     let lock = match &args.own.db {
@@ -105,6 +103,7 @@ fn copy_store(store: &Path, dir: &Path) -> CliResult<Box<dyn Lock>> {
 /// `bank`: like `run`, but the workers transfer money between accounts.
 pub(super) fn bank(args: &BankArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
+    backup::expect_parent(&args.dir)?;
     let lock = controller::prepare(&args.dir, None)?;
     kill_and_verify(
         TestPlace::Named(&args.dir),

@@ -32,7 +32,7 @@ fn paste(message: &str) -> (Status, String) {
     let (_, command) = message.split_once(BEFORE_COMMAND).unwrap();
     let words = shlex::split(command).unwrap();
     assert_eq!(words[0], "beach-crash");
-    printed_by(|out| run_verb(&parse(words), /* has_separator */ false, out))
+    printed_by(|out| run_verb(&parse(words), &[], out))
 }
 
 #[test]

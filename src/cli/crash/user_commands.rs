@@ -32,6 +32,16 @@ pub(super) fn with_server(args: &WithServerArgs) -> CliResult {
     std::process::exit(exit_code(status))
 }
 
+/// Runs the program, waits for its descendants, and exits with the status of the program.
+#[cfg(target_os = "linux")]
+pub(super) fn with_children(words: &[std::ffi::OsString]) -> CliResult {
+    let mut program = Command::new(&words[0]);
+    program.args(&words[1..]);
+    let status = crate::lab::program::server::run_with_children(program)
+        .map_err(CommandError::trying(format!("run {}", words[0].display())))?;
+    std::process::exit(exit_code(status))
+}
+
 /// Parses the output of `--dump` as `beach load` would.
 pub(super) fn parse_dump(printed: Vec<u8>, add: &mut dyn FnMut(Record)) -> Result<(), String> {
     let reader = DumpReader::open(Box::new(Cursor::new(printed)), None, SheetArgs::default());

@@ -109,9 +109,6 @@ pub(crate) struct SearchReport {
     pub(crate) searched_calls_posix: usize,
     /// Whether there was time for any of the selected states.
     pub(crate) has_begun: bool,
-    /// Whether the check accepts the starting contents together with the program's whole output.
-    /// Such a check cannot notice a lost write.
-    pub(crate) is_check_blind: bool,
 }
 
 /// Searches both models for states that the checker rejects.
@@ -198,11 +195,6 @@ impl<'s, C: Checker> Search<'s, C> {
             && !self.checker.passes_before_last_kill().map_err(Stop::Checker)?
         {
             return Err(Stop::NoVerdict(NoVerdict::RejectsLastState(rejection)));
-        }
-
-        if self.printed_sizes[end] > 0 {
-            let all_lost = CrashState { cut: end, lost: (0..end).collect(), tears: Vec::new() };
-            self.report.is_check_blind = !self.fails(&all_lost)?;
         }
 
         self.is_preparing = false;

@@ -1,21 +1,35 @@
 //! Runs the user's shell commands, and starts the user's program.
+#![allow(clippy::disallowed_methods, reason = "creates the directories of another program")]
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use super::environment::program_variables;
 use super::excerpt::Excerpt;
 use super::pipes::CommandPipes;
+use super::printed::PrintedFile;
+use super::saved_test::Origin;
 use super::server::{ServerCommands, TestServer};
+use super::tree;
+use super::trial::TrialOptions;
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::lab::tracer::{Reply, Supervisor};
+use crate::lab::tracer::Supervisor;
+use crate::lab::tracer::boundary::Boundary;
+use crate::lab::tracer::guard::Guard;
 use crate::runtime::processes::{own_executable, shell_command};
+use crate::runtime::scratch::ScratchDir;
 use crate::runtime::waiting;
 
 /// The pause after a wait that brought no output. It prevents a busy loop on a closed pipe.
 const IDLE_PAUSE: Duration = Duration::from_micros(50);
+
+/// Why a test has no verdict if it had to kill a descendant of a program that had exited.
+pub(crate) const LEFT_PROCESS: &str = "the program exited, but a process that it had started did not \
+    end within --wait; let the program end that process, raise --wait, or start a server with --server";
 
 /// A shell command of the user's.
 pub(crate) struct UserCommand {
@@ -24,15 +38,26 @@ pub(crate) struct UserCommand {
     pub(crate) text: String,
     /// Whether the command has succeeded before.
     has_passed: Cell<bool>,
+    /// Whether the command itself has failed before. A server that is down does not count.
+    has_rejected: Cell<bool>,
 }
 
 impl UserCommand {
     pub(crate) fn new(option: &'static str, text: &str) -> UserCommand {
-        UserCommand { option, text: text.to_owned(), has_passed: Cell::new(false) }
+        UserCommand {
+            option,
+            text: text.to_owned(),
+            has_passed: Cell::new(false),
+            has_rejected: Cell::new(false),
+        }
     }
 
     pub(super) fn has_passed(&self) -> bool {
         self.has_passed.get()
+    }
+
+    pub(super) fn has_rejected(&self) -> bool {
+        self.has_rejected.get()
     }
 }
 
@@ -55,33 +80,98 @@ pub(crate) struct CommandRunner {
     pub(super) interrupt: Interrupt,
     /// The time limit of one command.
     pub(super) wait: Duration,
-    /// The working directory of the commands, if it is not the current directory.
-    pub(super) dir: Option<PathBuf>,
+    pub(super) guard: Guard,
+    /// For a replay, the environment of the original test, which replaces that of this process.
+    saved_environment: Option<Vec<(OsString, OsString)>>,
     /// The environment variables that every command and the program get.
-    pub(super) variables: Vec<(&'static str, OsString)>,
+    variables: Vec<(&'static str, OsString)>,
+    /// The further variables of the program.
+    pub(super) program_variables: Vec<(&'static str, OsString)>,
     /// The server that is started before every command, and before the program.
     pub(super) server: Option<TestServer>,
+    /// The whole output of the latest command, if that has failed.
+    pub(super) failure_output: RefCell<Vec<u8>>,
+    /// Holds the guard's temporary and exempt directories.
+    _scratch: ScratchDir,
 }
 
 impl CommandRunner {
-    /// Returns a runner that traces system calls if `wants_tracing` is set and the system allows it.
+    /// Returns a runner for commands in `dir`, which get the path `store` in `BEACH_DB`.
+    ///
+    /// # Errors
+    /// [`TestError::NoVerdict`] if the options want tracing, but the system does not allow it.
     pub(super) fn new(
-        wants_tracing: bool,
-        wait: Duration,
-        interrupt: Interrupt,
+        options: &TrialOptions<'_>,
+        dir: &Path,
+        start_dir: &Path,
+        store: &Path,
     ) -> TestResult<CommandRunner> {
-        let this = own_executable().map_err(TestError::trying("find this program"))?;
-        let mut probe = Command::new(this);
-        probe.arg("--version").stdout(Stdio::piped());
-        let supervisor = Supervisor::new(wants_tracing.then_some(probe));
+        let scratch = ScratchDir::create("program")?;
+        let create = |name: &str| {
+            let path = scratch.path().join(name);
+            let created = fs::create_dir(&path).and_then(|()| tree::canonical(&path));
+            created.map_err(TestError::file("create", &path))
+        };
+        let guard = Guard::new(Boundary {
+            dir: dir.to_owned(),
+            temporary_dir: create("tmp")?,
+            exempt_dir: create("cache")?,
+            patterns: options.ignore.to_vec(),
+            absolute_patterns: options
+                .ignore
+                .iter()
+                .map(|it| resolve(&start_dir.join(it)))
+                .collect(),
+        });
+
+        let mut supervisor = Supervisor::new();
+        if options.wants_tracing {
+            let this = own_executable().map_err(TestError::trying("find this program"))?;
+            let mut probe = Command::new(this);
+            probe.arg("--version").stdout(Stdio::piped());
+            supervisor.try_tracing(probe, &guard);
+            if !supervisor.is_tracing {
+                return Err(TestError::NoVerdict(super::CANNOT_TRACE.to_owned()));
+            }
+        }
+
+        let mut saved_environment = None;
+        let mut java_options = std::env::var_os("JAVA_TOOL_OPTIONS");
+        if let Origin::Replayed(replayed) = options.origin {
+            let saved = replayed.test.environment.iter();
+            let saved: Vec<_> = saved.map(|(name, value)| (name.get(), value.get())).collect();
+            let java = saved.iter().find(|(name, _)| name == "JAVA_TOOL_OPTIONS");
+            java_options = java.map(|(_, value)| value.clone());
+            saved_environment = Some(saved);
+        }
+
+        let Boundary { temporary_dir, exempt_dir, .. } = &guard.boundary;
         Ok(CommandRunner {
             supervisor,
-            interrupt,
-            wait,
-            dir: None,
-            variables: Vec::new(),
+            interrupt: options.interrupt,
+            wait: options.wait,
+            saved_environment,
+            variables: vec![
+                ("PWD", dir.into()),
+                ("BEACH_START_DIR", start_dir.into()),
+                ("BEACH_DB", store.into()),
+            ],
+            program_variables: program_variables(temporary_dir, exempt_dir, java_options),
+            guard,
             server: None,
+            failure_output: RefCell::default(),
+            _scratch: scratch,
         })
+    }
+
+    /// Removes the files that the program has created in its `TMPDIR`, and elsewhere outside the directory.
+    pub(super) fn forget_program(&self) -> TestResult {
+        self.guard.remove_created();
+        let dir = &self.guard.boundary.temporary_dir;
+        if tree::find(dir)?.is_some() {
+            tree::remove(dir)?;
+        }
+        fs::create_dir(dir).map_err(TestError::file("create", dir))
     }
 
     /// Starts this server for all later commands.
@@ -95,7 +185,9 @@ impl CommandRunner {
             let why = "--ready succeeds although the server has not been started; stop the other server, or give a command that fails until this one answers";
             return Err(TestError::Usage(why.to_owned()));
         }
-        self.server = Some(TestServer::new(commands)?);
+        self.server = Some(TestServer::new(commands, self.guard.boundary.exempt_dir.clone()));
+        // The server outlives the program, so `with-server` waits for the program's descendants instead.
+        self.supervisor.awaits_children = false;
         Ok(())
     }
 
@@ -110,15 +202,31 @@ impl CommandRunner {
             }
         };
 
-        // A confirmation that stays in a buffer would hide the loss of its write.
-        command.env("PYTHONUNBUFFERED", "1").env("BEACH_SEED", seed.to_string());
         self.set_up(&mut command);
+        command.envs(self.program_variables.iter().cloned()).env("BEACH_SEED", seed.to_string());
         Ok(command)
     }
 
     /// Returns the message for a server that did not come up for the last command or program.
     pub(super) fn server_failure(&self) -> Option<String> {
         self.server.as_ref()?.failure()
+    }
+
+    /// Runs `--check` on the present contents of the directory, and returns its rejection. `exit_code` is
+    /// that of the program, if the check is to get it.
+    pub(super) fn check(
+        &self,
+        check: &UserCommand,
+        printed: &[u8],
+        exit_code: Option<i32>,
+    ) -> TestResult<Option<String>> {
+        let file = PrintedFile::create(printed)?;
+        let status = exit_code.map(|code| code.to_string());
+        let mut variables = vec![file.variable()];
+        if let Some(status) = &status {
+            variables.push(("BEACH_STATUS", OsStr::new(status)));
+        }
+        self.rejection(check, &variables)
     }
 
     /// Runs a command with these further variables, and returns `None` if it succeeds. Otherwise
@@ -160,10 +268,13 @@ impl CommandRunner {
             Some(server) => server.before("--shell", &[user.text.clone().into()])?,
             None => shell_command(&user.text),
         };
-        self.set_up(command.envs(variables.iter().copied()));
+        self.set_up(&mut command);
+        command.envs(variables.iter().copied());
         let mut pipes = CommandPipes::of(&mut command).map_err(&failed)?;
         // The pipes now close when the command exits, which ends the wait below at once.
         pipes.close_writers();
+        pipes.begin_log();
+        self.failure_output.take();
 
         let began = waiting::now();
         let mut is_late = false;
@@ -179,11 +290,7 @@ impl CommandRunner {
             is_late = began.elapsed() >= self.wait;
             !is_late && self.interrupt.check().is_ok()
         };
-        let status = self
-            .supervisor
-            .untraced()
-            .run(command, |_| (), |_| Reply::Continue, listen)
-            .map_err(&failed)?;
+        let status = self.supervisor.run_unguarded(command, listen).map_err(&failed)?.status;
         self.interrupt.check()?;
         pipes.take(consume);
 
@@ -195,6 +302,7 @@ impl CommandRunner {
             return Ok(Ending::Passed);
         }
 
+        user.has_rejected.set(true);
         let could_not_start = matches!(status.code(), Some(126 | 127));
         if could_not_start && !(user.has_passed() && blames_a_file(status, &pipes.error_tail())) {
             return Err(TestError::Usage(format!(
@@ -203,6 +311,7 @@ impl CommandRunner {
             )));
         }
 
+        self.failure_output.replace(pipes.take_log());
         let has_hung = is_late && status.code().is_none();
         let how = if has_hung {
             format!("{option} did not finish within {} s (see --wait)", self.wait.as_secs_f64())
@@ -213,11 +322,21 @@ impl CommandRunner {
     }
 
     fn set_up(&self, command: &mut Command) {
-        command.envs(self.variables.iter().cloned());
-        if let Some(dir) = &self.dir {
-            command.current_dir(dir).env("PWD", dir);
+        if let Some(saved) = &self.saved_environment {
+            command.env_clear().envs(saved.iter().cloned());
+        }
+        command.envs(self.variables.iter().cloned()).current_dir(&self.guard.boundary.dir);
+    }
+}
+
+/// Returns an absolute path with the links in its existing part resolved.
+fn resolve(path: &Path) -> PathBuf {
+    for existing in path.ancestors() {
+        if let (Ok(real), Ok(rest)) = (tree::canonical(existing), path.strip_prefix(existing)) {
+            return real.components().chain(rest.components()).collect();
         }
     }
+    path.to_owned()
 }
 
 /// Whether a shell could not start a command because of a particular file, which a crash may have

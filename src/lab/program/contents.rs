@@ -82,7 +82,16 @@ fn read_served_store(runner: &CommandRunner, dir: &Path) -> TestResult<Reading> 
 
 /// Reads a store without changing it. Returns `None` if there is no store in `dir`.
 pub(super) fn read_store(dir: &Path) -> TestResult<Option<StoreContents>> {
-    match waiting::retry_while_moved(|| scan_store(dir)) {
+    if_store(dir, || scan_store(dir))
+}
+
+/// Whether there is a store in `dir`. Fails if the path names a file, or the store of another engine.
+pub(super) fn has_store(dir: &Path) -> TestResult<bool> {
+    Ok(if_store(dir, || Options::new().filters(false).open_read_only(dir))?.is_some())
+}
+
+fn if_store<T>(dir: &Path, read: impl FnMut() -> crate::Result<T>) -> TestResult<Option<T>> {
+    match waiting::retry_while_moved(read) {
         Err(Error::NoStore { .. }) if !dir.is_file() && !dir.join("CURRENT").exists() => Ok(None),
         Err(error @ Error::NoStore { .. }) => Err(TestError::NotAStore(error)),
         read => Ok(Some(read?)),

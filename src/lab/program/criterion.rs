@@ -10,7 +10,7 @@ use super::contents::{ContentSource, DumpParser};
 pub(crate) enum Criterion<'a> {
     Check(&'a str),
     Dump(&'a str, DumpParser),
-    /// The path of a BeachDB store, relative to the directory in which the program runs.
+    /// The value of `--db`.
     Db(&'a Path),
 }
 

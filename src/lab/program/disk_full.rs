@@ -9,11 +9,9 @@ mod diagnosis;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
-use super::recorder::{Allocation, Disk, Fault, Recorded, RunLimits};
+use super::recorder::{Allocation, CallId, Disk, Fault, Recorded};
 use super::rerun::{self, Failure, Outcome, Reruns};
-use super::trial::Trial;
 use crate::lab::error::TestResult;
-use crate::lab::name_mask::mask_name;
 use crate::lab::power_loss::{Effect, Node, NodeKind, PAGE_SIZE, Record};
 pub(crate) use diagnosis::Mistake;
 
@@ -26,32 +24,33 @@ pub(crate) struct FullDisk {
 
 pub(crate) type FullDiskFailure = Failure<FullDisk>;
 
-impl Trial<'_> {
-    /// Runs the program with plenty of space, and lists the calls that need some.
-    pub(crate) fn record_allocations(
-        &self,
-        while_running: &mut dyn FnMut(),
-    ) -> TestResult<Recorded> {
-        self.record_on(Disk::Watched, RunLimits::NONE, while_running)
-    }
+/// The call at which the disk becomes full, and whether the space comes back.
+pub(crate) struct PlannedFault {
+    pub(crate) call: CallId,
+    is_temporary: bool,
 }
 
 /// Runs the program with this fault, and then the check.
-pub(crate) fn try_fault(reruns: &mut Reruns<'_>, fault: &Fault) -> TestResult<Outcome<FullDisk>> {
-    reruns.run(Disk::Full(fault.clone()), |run| {
-        let first = run.allocations.iter().find(|it| it.fitted.is_some())?.clone();
-        Some((FullDisk { is_temporary: fault.is_temporary, first }, run.record.final_state()))
+pub(crate) fn try_fault(
+    reruns: &mut Reruns<'_>,
+    fault: &PlannedFault,
+) -> TestResult<Outcome<FullDisk>> {
+    let is_temporary = fault.is_temporary;
+    let disk = |chosen| Disk::Full(Fault { chosen, is_temporary });
+    reruns.run(&fault.call, disk, |run| {
+        let first = run.observed.allocations.iter().find(|it| it.fitted.is_some())?.clone();
+        Some((FullDisk { is_temporary, first }, run.record.final_state()))
     })
 }
 
 /// Returns the faults to try after this first run. Calls are of one kind if they and their
 /// neighbours have the same signatures, and if both or neither would be short writes. Each signature
 /// gets a turn before any gets a second one.
-pub(crate) fn faults(first: &Recorded) -> Vec<Fault> {
+pub(crate) fn faults(first: &Recorded) -> Vec<PlannedFault> {
     let mut kinds = HashSet::new();
     let mut turns = HashMap::<&str, usize>::new();
     let mut ranked = Vec::new();
-    for Allocation { index, call, would_be_short, .. } in &first.allocations {
+    for Allocation { index, call, would_be_short, .. } in &first.observed.allocations {
         let neighbours = rerun::neighbours(&first.record, *index);
         let is_new_kind = kinds.insert((&call.signature, would_be_short, neighbours));
         if !is_new_kind {
@@ -64,7 +63,7 @@ pub(crate) fn faults(first: &Recorded) -> Vec<Fault> {
         let is_name = !call.signature.starts_with("write ");
         for is_temporary in [false, true] {
             let rank = (*turn, is_temporary, is_name);
-            ranked.push((rank, Fault { call: call.clone(), is_temporary }));
+            ranked.push((rank, PlannedFault { call: call.clone(), is_temporary }));
         }
     }
 
@@ -73,12 +72,12 @@ pub(crate) fn faults(first: &Recorded) -> Vec<Fault> {
 }
 
 /// Returns the faults at the calls that `selected` leaves out, in the order of the run.
-pub(crate) fn further_faults(first: &Recorded, selected: &[Fault]) -> Vec<Fault> {
+pub(crate) fn further_faults(first: &Recorded, selected: &[PlannedFault]) -> Vec<PlannedFault> {
     let selected: HashSet<_> = selected.iter().map(|fault| &fault.call).collect();
     let mut faults = Vec::new();
-    for allocation in first.allocations.iter().filter(|it| !selected.contains(&it.call)) {
+    for allocation in first.observed.allocations.iter().filter(|it| !selected.contains(&it.call)) {
         for is_temporary in [false, true] {
-            faults.push(Fault { call: allocation.call.clone(), is_temporary });
+            faults.push(PlannedFault { call: allocation.call.clone(), is_temporary });
         }
     }
     faults
@@ -95,7 +94,7 @@ pub(crate) fn sparse_mapped_files(first: &Recorded) -> BTreeSet<&str> {
     }
 
     let mut paths = BTreeSet::new();
-    let mut allocations = first.allocations.iter().peekable();
+    let mut allocations = first.observed.allocations.iter().peekable();
     for (index, call) in calls.iter().enumerate() {
         // The record lacks a `fallocate` that leaves the size unchanged, but the allocations list it.
         while let Some(allocation) = allocations.next_if(|it| it.index <= index) {
@@ -138,39 +137,4 @@ fn starting_blocks(node: &Node) -> BTreeSet<u64> {
 
 fn touched_blocks(offset: u64, size: u64) -> Range<u64> {
     offset / PAGE_SIZE..(offset + size).div_ceil(PAGE_SIZE)
-}
-
-/// Returns the files that grew, but never needed a new block. A full disk could not stop their
-/// writes in this run, although it would in a longer one.
-pub(crate) fn untested_files(first: &Recorded) -> BTreeSet<&str> {
-    let tested: HashSet<&str> =
-        first.allocations.iter().map(|it| it.call.signature.as_str()).collect();
-    let is_tested = |path: &&str| {
-        ["write", "fallocate"]
-            .iter()
-            .any(|verb| tested.contains(format!("{verb} {}", mask_name(path)).as_str()))
-    };
-    grown_files(&first.record).into_iter().filter(|path| !is_tested(path)).collect()
-}
-
-/// Returns the path of each write that ends beyond its file's starting size, unless the program
-/// has resized that file.
-fn grown_files(record: &Record) -> Vec<&str> {
-    let mut resized = HashSet::new();
-    let mut grown = Vec::new();
-    for call in &record.calls {
-        match &call.effect {
-            Effect::Resize { node, .. } => {
-                resized.insert(*node);
-            }
-            Effect::Write { node, offset, bytes, .. } => {
-                let end = offset + bytes.len() as u64;
-                if !resized.contains(node) && end > record.nodes[*node].size() {
-                    grown.push(call.path.as_str());
-                }
-            }
-            _ => {}
-        }
-    }
-    grown
 }

@@ -10,7 +10,7 @@ use super::rerun::{self, Outcome, Reruns};
 use crate::lab::error::TestResult;
 use crate::lab::power_loss::{Effect, FailedSync, NodeKind, PAGE_SIZE, Record, SyncScope};
 
-/// The syncs of files that a run has made.
+/// The syncs of files that a run has made. A synchronous write and `syncfs` count too.
 #[derive(Default)]
 pub(crate) struct FileSyncs {
     /// The first sync of each kind.
@@ -23,13 +23,21 @@ impl FileSyncs {
         let mut syncs = FileSyncs::default();
         let mut counter = CallCounter::default();
         let mut kinds = HashSet::new();
+        let mut has_written = false;
         for (index, call) in record.calls.iter().enumerate() {
-            let Effect::Sync { scope, .. } = &call.effect else { continue };
-            let (SyncScope::Node(node) | SyncScope::Data(node) | SyncScope::Range(node, _)) = scope
-            else {
-                continue;
+            has_written |= matches!(call.effect, Effect::Write { .. });
+            let can_fail = match &call.effect {
+                Effect::Write { is_durable, .. } => *is_durable && call.verb == "write",
+                Effect::Sync { scope: SyncScope::Everything, .. } => {
+                    has_written && call.verb == "syncfs"
+                }
+                Effect::Sync {
+                    scope: SyncScope::Node(node) | SyncScope::Data(node) | SyncScope::Range(node, _),
+                    ..
+                } => matches!(record.nodes[*node].kind, NodeKind::File(_)),
+                _ => false,
             };
-            if !matches!(record.nodes[*node].kind, NodeKind::File(_)) {
+            if !can_fail {
                 continue;
             }
 
@@ -63,17 +71,5 @@ fn ends_a_page(record: &Record, sync: usize) -> bool {
 
 /// Runs the program while this sync fails, and then the check.
 pub(crate) fn try_fault(reruns: &mut Reruns<'_>, sync: &CallId) -> TestResult<Outcome<FailedSync>> {
-    reruns.run(Disk::FailingSync(sync.clone()), |run| FailedSync::of(&run.record))
-}
-
-/// Whether a run has made changes durable with calls that the test never fails: synchronous writes,
-/// a sync of the whole file system, or the fsync of a file before it was moved into the directory.
-pub(crate) fn has_untested_syncs(record: &Record) -> bool {
-    record.calls.iter().any(|call| {
-        matches!(
-            call.effect,
-            Effect::Write { is_durable: true, .. }
-                | Effect::Sync { scope: SyncScope::Everything, .. }
-        )
-    })
+    reruns.run(sync, Disk::FailingSync, |run| FailedSync::of(&run.record))
 }

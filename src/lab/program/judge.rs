@@ -1,15 +1,21 @@
 //! Decides whether one state is acceptable, with `--check`, `--dump` or `--db`.
 
 use std::collections::{HashMap, HashSet};
-use std::ffi::{OsStr, OsString};
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
+use std::path::Path;
+use std::rc::Rc;
 
-use super::commands::UserCommand;
+use super::commands::{CommandRunner, UserCommand};
 use super::contents::{ContentSource, Reading, empty_contents};
 use super::criterion::Method;
+use super::kept_states::KeptState;
+use super::output_pattern::UNFINISHED_LINE;
 use super::printed::PrintedFile;
+use super::recorder::Recorded;
+use super::server::TestServer;
 use super::transcript::{StoreContents, Transcript};
-use super::trial::Trial;
+use super::tree::writer::TreeWriter;
+use super::trial::{FinishedRun, Trial};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{DiskState, Record};
 use crate::shell_command::quote;
@@ -21,11 +27,19 @@ const CACHED_KEY_COUNT_MAX: usize = 1_000_000;
 /// The maximum number of wrong keys in a rejection.
 const LISTED_MAX: usize = 3;
 
+/// The advice for a check that cannot be trusted.
+pub(crate) const ACCEPT_START: &str =
+    "let the check accept those contents, or create the files that it needs with --setup";
+pub(crate) const ACCEPT_RESULT: &str =
+    "correct the check or the program, so that a normal run passes";
+pub(crate) const BE_STABLE: &str = "let the check give the same answer for the same files";
+
 pub(crate) struct Judge<'a> {
     pub(crate) trial: Trial<'a>,
-    /// The number of states that the dump could not read, but that passed because the database did
-    /// not have to exist yet.
-    pub(crate) forgiven_count: u64,
+    /// The number of states that the dump could not read before the database had to exist, apart from the
+    /// starting contents. They may be harmless or damaged.
+    pub(crate) unjudged_count: u64,
+    starting_hash: u128,
     /// The states that were judged, by the hash of the disk and the number of printed bytes.
     judged: HashSet<(u128, usize)>,
     /// The contents of the database in the starting state. It is `None` if the dump failed there.
@@ -33,7 +47,8 @@ pub(crate) struct Judge<'a> {
     /// The readings of the database, by the hash of the disk.
     readings: HashMap<u128, Reading>,
     cached_key_count: usize,
-    /// The hash of the state in which the check or the dump ran last. The server's log belongs to it.
+    /// The hash of the state in which the check or the dump ran last. The server's log and the
+    /// runner's output belong to it.
     last_examined: Option<u128>,
 }
 
@@ -42,7 +57,8 @@ impl<'a> Judge<'a> {
     pub(crate) fn new(trial: Trial<'a>, record: &Record) -> TestResult<Judge<'a>> {
         let mut judge = Judge {
             trial,
-            forgiven_count: 0,
+            unjudged_count: 0,
+            starting_hash: record.starting_state().hash,
             judged: HashSet::new(),
             before: None,
             readings: HashMap::new(),
@@ -50,7 +66,7 @@ impl<'a> Judge<'a> {
             last_examined: None,
         };
 
-        if let Method::Compare(source) = &judge.trial.method {
+        if let Method::Compare(source) = &*judge.trial.method {
             if parse(&record.printed, judge.trial.began_ms)?.confirmed == 0 {
                 let why = "the program acknowledged no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
                 return Err(TestError::NoVerdict(why.to_owned()));
@@ -80,12 +96,13 @@ impl<'a> Judge<'a> {
             self.readings.remove(&disk.hash);
         }
 
-        let source = match &self.trial.method {
+        let method = Rc::clone(&self.trial.method);
+        let source = match &*method {
             Method::Compare(source) => source,
             Method::Check(command) => {
                 self.trial.workspace.build(disk)?;
                 self.last_examined = Some(disk.hash);
-                return self.run_check(command, printed, exit_code);
+                return self.trial.runner.check(command, printed, exit_code);
             }
         };
 
@@ -113,18 +130,21 @@ impl<'a> Judge<'a> {
         if self.trial.runner.server.is_none() {
             return Ok(false);
         }
+        self.trial.runner.forget_program()?;
         self.trial.workspace.build(&record.starting_state())?;
         self.last_examined = None;
 
         let Trial { runner, words, began_ms, .. } = &self.trial;
         let file = PrintedFile::create(&[])?;
-        match &self.trial.method {
+        match &*self.trial.method {
             Method::Check(check) => {
-                let both = UserCommand::new("--check", &after_program(check, words, file.path()));
+                let both =
+                    UserCommand::new("--check", &after_program(check, runner, words, file.path()));
                 Ok(runner.rejection(&both, &[file.variable()])?.is_none())
             }
             Method::Compare(ContentSource::Command(dump, parser)) => {
-                let source = ContentSource::dump(&after_program(dump, words, file.path()), *parser);
+                let source =
+                    ContentSource::dump(&after_program(dump, runner, words, file.path()), *parser);
                 let Reading::Contents(found) = source.read(runner)? else { return Ok(false) };
                 let printed = file.read()?;
                 let empty = empty_contents();
@@ -135,36 +155,62 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Saves the failing state of a cause, and returns the path to show to the user.
+    /// Saves the failing state of a cause.
     pub(crate) fn keep(
         &mut self,
         number: usize,
         disk: &DiskState,
         printed: &[u8],
-    ) -> TestResult<PathBuf> {
-        let shown = self.trial.kept.keep(number, disk, printed)?;
-        if self.last_examined == Some(disk.hash)
-            && let Some(server) = &self.trial.runner.server
-        {
-            self.trial.kept.keep_log(number, &server.log_path())?;
+    ) -> TestResult<KeptState> {
+        let Trial { kept, runner, .. } = &mut self.trial;
+        let write = |dir: &Path| TreeWriter::new(dir.to_owned()).write(disk);
+        let mut state = kept.keep(&number.to_string(), printed, write)?;
+        if self.last_examined == Some(disk.hash) {
+            let log = runner.server.as_ref().map(TestServer::log_path);
+            kept.keep_messages(&mut state, &runner.failure_output.borrow(), log.as_deref())?;
         }
-        Ok(shown)
+        Ok(state)
     }
 
-    /// Runs `--check` on the present contents of the directory, and returns its rejection.
-    fn run_check(
-        &self,
-        command: &UserCommand,
-        printed: &[u8],
+    /// Fails with [`TestError::NoVerdict`] unless a test without a failure could have found one.
+    ///
+    /// `first` is the run without a fault, and `exit_code` is the value of `BEACH_STATUS` for it. `doubt`
+    /// is why one of its confirmations may have gone untested. Returns whether the check ignores the lines.
+    pub(crate) fn prove(
+        &mut self,
+        first: &Recorded,
         exit_code: Option<i32>,
-    ) -> TestResult<Option<String>> {
-        let file = PrintedFile::create(printed)?;
-        let status = exit_code.map(|code| code.to_string());
-        let mut variables = vec![file.variable()];
-        if let Some(status) = &status {
-            variables.push(("BEACH_STATUS", OsStr::new(status)));
+        doubt: Option<&str>,
+    ) -> TestResult<bool> {
+        if self.unjudged_count > 0 {
+            return Err(TestError::NoVerdict(format!(
+                "the dump failed on the starting contents, and in {} before the first `ok`, so the test cannot tell whether those are damaged; let --dump succeed and print nothing if there is no database yet, or create the database with --setup",
+                plural(self.unjudged_count, "later state")
+            )));
         }
-        self.trial.runner.rejection(command, &variables)
+
+        let lines = &first.record.printed;
+        let unfinished_line = &first.observed.unfinished_line;
+        let doubt = doubt.or((!unfinished_line.is_empty()).then_some(UNFINISHED_LINE));
+        if let Method::Check(check) = &*Rc::clone(&self.trial.method) {
+            self.trial.workspace.build(&first.record.final_state())?;
+            let run = FinishedRun { lines, unfinished_line, exit_code, doubt, has_restarts: false };
+            return self.trial.prove_check(check, &run);
+        }
+
+        if let Some(doubt) = doubt {
+            return Err(TestError::NoVerdict(doubt.to_owned()));
+        }
+        // Later operations may undo earlier ones, so the comparison gets ever more of the lines.
+        let starting = first.record.starting_state();
+        for (count, end) in (1_usize..).zip(memchr::memchr_iter(b'\n', lines)) {
+            let is_offered = count < 16 || count.is_power_of_two() || end + 1 == lines.len();
+            if is_offered && self.rejection(&starting, &lines[..=end], None)?.is_some() {
+                return Ok(false);
+            }
+        }
+        let why = "the starting contents already have every acknowledged write, so a lost write could not be detected; let the program put $BEACH_SEED into its values, and keep its data in its working directory";
+        Err(TestError::NoVerdict(why.to_owned()))
     }
 
     /// Compares the cached reading of a state with the printed operations.
@@ -172,7 +218,7 @@ impl<'a> Judge<'a> {
         let transcript = parse(printed, self.trial.began_ms)?;
         let reading = &self.readings[&hash];
         if reading.may_precede_creation(self.before.is_none(), transcript.confirmed) {
-            self.forgiven_count += 1;
+            self.unjudged_count += u64::from(hash != self.starting_hash);
             return Ok(None);
         }
 
@@ -215,9 +261,17 @@ impl<'a> Judge<'a> {
 
 /// Returns a shell command that runs the program and then `command`, so that both use the same start
 /// of the server. The program's output is appended to the file `printed`.
-fn after_program(command: &UserCommand, words: &[OsString], printed: &Path) -> String {
+fn after_program(
+    command: &UserCommand,
+    runner: &CommandRunner,
+    words: &[OsString],
+    printed: &Path,
+) -> String {
     let words: Vec<String> = words.iter().map(quote).collect();
-    let program = format!("export PYTHONUNBUFFERED=1 BEACH_SEED=1; exec {}", words.join(" "));
+    let variables = runner.program_variables.iter();
+    let variables: String =
+        variables.map(|(name, value)| format!(" {name}={}", quote(value))).collect();
+    let program = format!("export BEACH_SEED=1{variables}; exec {}", words.join(" "));
     format!("({program}) >> {} || exit 1\n{}", quote(printed), command.text)
 }
 

@@ -1,26 +1,37 @@
-//! Keeps the failing state of each cause in `DIR.failed/N`, its printed lines in `N.printed`, and
-//! the server's log in `N.log`.
+//! Keeps the results of a failed test in the private directory `DIR.failed`.
+//!
+//! | Entry | Contents |
+//! |---|---|
+//! | `N`, `start` | A failing state, and the starting contents |
+//! | `N.printed` | The lines that the program had printed by then |
+//! | `N.output`, `N.log` | The output of the check, and the server's log |
+//! | `beach-crash-ID.json` | The [saved test](super::saved_test) |
+//! | `replay` | The results of the latest replay, in the same form |
 //!
 //! An index file lists a fingerprint of each result. The next test removes the earlier results only
 //! if every one of them is listed, which proves that the user has added or changed nothing.
 #![allow(clippy::disallowed_methods, reason = "saves the files of another program")]
 
 use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::ffi::OsStrExt;
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
 use super::KEPT_STATES_INDEX;
-use super::tree::{self, Stamp, TreeWriter};
-use super::workspace::sibling;
+use super::saved_test::SavedTest;
+use super::snapshot::copy_contents;
+use super::tree::{self, Stamp};
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::power_loss::DiskState;
+use crate::runtime::threads::ThreadRuntime;
+use crate::runtime::{Runtime, scratch};
 
 const INDEX_HEADER: &str = "beach-crash power replaces the results that have these fingerprints:\n";
 
-/// The directory `DIR.failed`, which is created when the first state is kept.
+pub(crate) const START_STATE: &str = "start";
+pub(super) const REPLAY_DIR: &str = "replay";
+
+/// The directory of the results, which is created when the first state is kept.
 pub(super) struct KeptStates {
     path: PathBuf,
     /// The same path, in the form in which the user named `--dir`.
@@ -28,12 +39,23 @@ pub(super) struct KeptStates {
     index: Option<File>,
 }
 
+/// The paths of a kept state and of the files beside it, in the form that the user is shown.
+#[derive(Debug)]
+pub(crate) struct KeptState {
+    pub(crate) path: PathBuf,
+    /// The whole output of the check that has rejected the state.
+    pub(crate) output: Option<PathBuf>,
+    pub(crate) server_log: Option<PathBuf>,
+}
+
 impl KeptStates {
-    /// Removes the results of an earlier test of `dir`, which the user named `named`. Fails, and
-    /// removes nothing, if the directory holds anything else.
-    pub(super) fn prepare(dir: &Path, named: &Path, start_dir: &Path) -> TestResult<KeptStates> {
-        let path = sibling(dir, ".failed");
-        let shown = sibling(named, ".failed");
+    /// Removes the results of an earlier test. Fails, and removes nothing, if the directory holds
+    /// anything else.
+    pub(super) fn prepare(
+        path: PathBuf,
+        shown: PathBuf,
+        start_dir: &Path,
+    ) -> TestResult<KeptStates> {
         let refusal = |reason: &str| {
             let advice = "move or remove it, or name another --dir";
             let name = shown.display();
@@ -52,49 +74,93 @@ impl KeptStates {
         Ok(KeptStates { path, shown, index: None })
     }
 
-    /// Saves a failing state, and returns the path to show to the user.
-    pub(super) fn keep(
-        &mut self,
-        number: usize,
-        disk: &DiskState,
-        printed: &[u8],
-    ) -> TestResult<PathBuf> {
-        // `create_dir` fails if a command has put a link or a file here.
-        if !tree::find(&self.path)?.is_some_and(|found| found.is_dir()) {
-            fs::create_dir(&self.path).map_err(TestError::file("create", &self.path))?;
-            self.index = None;
-        }
-        let index_path = self.path.join(KEPT_STATES_INDEX);
-        let mut index = match self.index.take() {
-            Some(index) => index,
-            None => tree::create_file(&index_path, INDEX_HEADER.as_bytes())?,
-        };
-
-        let state = self.path.join(number.to_string());
-        fs::create_dir(&state).map_err(TestError::file("create", &state))?;
-        TreeWriter::new(state.clone()).write(disk)?;
-        let lines = sibling(&state, ".printed");
-        tree::create_file(&lines, printed)?;
-
-        for listed in [state, lines].iter().filter_map(|path| fingerprint(path)) {
-            writeln!(index, "{listed}").map_err(TestError::file("write", &index_path))?;
-        }
-        self.index = Some(index);
-        Ok(self.shown.join(number.to_string()))
+    pub(super) fn has_results(&self) -> bool {
+        self.index.is_some()
     }
 
-    /// Saves a copy of the server's log beside a state that has just been kept.
-    pub(super) fn keep_log(&mut self, number: usize, log: &Path) -> TestResult {
-        let path = self.path.join(format!("{number}.log"));
-        let mut source = File::open(log).map_err(TestError::file("open", log))?;
-        let mut copy = tree::create_file(&path, &[])?;
-        io::copy(&mut source, &mut copy).map_err(TestError::file("write", &path))?;
+    /// Saves a state, which `fill` writes into an empty directory, with the lines that belong to it.
+    pub(super) fn keep(
+        &mut self,
+        name: &str,
+        printed: &[u8],
+        fill: impl FnOnce(&Path) -> TestResult,
+    ) -> TestResult<KeptState> {
+        // `create_dir` fails if a command has put a link or a file here.
+        if !tree::find(&self.path)?.is_some_and(|found| found.is_dir()) {
+            let failed = TestError::file("create", &self.path);
+            fs::create_dir(&self.path).map_err(&failed)?;
+            scratch::make_private(&self.path).map_err(&failed)?;
+            self.index = None;
+        }
+        if self.index.is_none() {
+            let path = self.path.join(KEPT_STATES_INDEX);
+            self.index = Some(tree::create_file(&path, INDEX_HEADER.as_bytes())?);
+        }
 
+        let state = self.path.join(name);
+        fs::create_dir(&state).map_err(TestError::file("create", &state))?;
+        fill(&state)?;
+        self.list(&state)?;
+        self.keep_file(&format!("{name}.printed"), printed)?;
+        Ok(KeptState { path: self.shown.join(name), output: None, server_log: None })
+    }
+
+    /// Saves a copy of the directory `contents` as a state.
+    pub(super) fn keep_copy(
+        &mut self,
+        name: &str,
+        contents: &Path,
+        printed: &[u8],
+    ) -> TestResult<KeptState> {
+        self.keep(name, printed, |state| copy_contents(contents, state))
+    }
+
+    /// Saves the output of the check and a copy of the server's log beside a state.
+    pub(super) fn keep_messages(
+        &mut self,
+        state: &mut KeptState,
+        output: &[u8],
+        server_log: Option<&Path>,
+    ) -> TestResult {
+        let name = state.path.file_name().unwrap_or_default().to_string_lossy();
+        if !output.is_empty() {
+            state.output = Some(self.keep_file(&format!("{name}.output"), output)?);
+        }
+        if let Some(path) = server_log {
+            let log = File::open(path).map_err(TestError::file("open", path))?;
+            state.server_log = Some(self.keep_file(&format!("{name}.log"), log)?);
+        }
+        Ok(())
+    }
+
+    /// Saves the test, and returns the absolute path of its file. The name is random, so that the command
+    /// for this file can never repeat a later test.
+    pub(super) fn keep_test(&mut self, test: &SavedTest) -> TestResult<PathBuf> {
+        let name = format!("beach-crash-{:08x}.json", ThreadRuntime::default().random_u64() as u32);
+        let text = format!("{:#}\n", serde_json::json!(test));
+        self.keep_file(&name, text.as_bytes())?;
+        Ok(self.path.join(name))
+    }
+
+    /// Creates a private file, and returns the path to show to the user.
+    fn keep_file(&mut self, name: &str, mut contents: impl Read) -> TestResult<PathBuf> {
+        let path = self.path.join(name);
+        let failed = TestError::file("write", &path);
+        let mut file = tree::create_file(&path, &[])?;
+        scratch::make_private(&path).map_err(&failed)?;
+        io::copy(&mut contents, &mut file).map_err(&failed)?;
+        // Windows sets the time of a file when it is closed.
+        drop(file);
+        self.list(&path)?;
+        Ok(self.shown.join(name))
+    }
+
+    fn list(&mut self, result: &Path) -> TestResult {
         if let Some(index) = &mut self.index
-            && let Some(listed) = fingerprint(&path)
+            && let Some(listed) = fingerprint(result)
         {
-            let index_path = self.path.join(KEPT_STATES_INDEX);
-            writeln!(index, "{listed}").map_err(TestError::file("write", &index_path))?;
+            let path = self.path.join(KEPT_STATES_INDEX);
+            writeln!(index, "{listed}").map_err(TestError::file("write", &path))?;
         }
         Ok(())
     }
@@ -110,9 +176,17 @@ fn holds_only_results(dir: &Path) -> TestResult<bool> {
 
     let index = fs::read_to_string(&index_path).unwrap_or_default();
     let Some(listed) = index.strip_prefix(INDEX_HEADER) else { return Ok(false) };
-    let is_listed =
-        |path: &Path| fingerprint(path).is_some_and(|found| listed.lines().any(|it| it == found));
-    Ok(entries.iter().all(|path| *path == index_path || is_listed(path)))
+    for path in entries.iter().filter(|path| **path != index_path) {
+        let is_result = if path.ends_with(REPLAY_DIR) && tree::inspect(path)?.is_dir() {
+            holds_only_results(path)?
+        } else {
+            fingerprint(path).is_some_and(|found| listed.lines().any(|it| it == found))
+        };
+        if !is_result {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Hashes the paths and stamps of an entry and everything below it. Returns `None` if a part of it
@@ -120,7 +194,7 @@ fn holds_only_results(dir: &Path) -> TestResult<bool> {
 fn fingerprint(root: &Path) -> Option<String> {
     let mut hash = Xxh3::new();
     let walked = tree::walk(root, &mut |path, metadata| {
-        hash.update(path.as_os_str().as_bytes());
+        hash.update(path.as_os_str().as_encoded_bytes());
         hash.update(format!("\0{:?}", Stamp::of(metadata)).as_bytes());
     });
     walked.ok()?;

@@ -4,12 +4,12 @@
 //! all: a `--dump` or `--check` command may repair the data, and the program's own recovery would
 //! then never run. A store given by `--db` is opened read-only, so it is checked after every cycle.
 //!
-//! Two kinds of execution are not cycles. Those of `first_start` come before the cycles. After the
-//! cycles, one more start may have to show that the program does not hang.
+//! Two kinds of execution are not cycles. Those of `learn` and `first_start` come before the cycles. After
+//! the cycles, one more start may have to show that the program does not hang.
 //!
 //! The test has three parts:
 //!
-//! 1. It *observes*. The `planner` aims a kill, and the `monitor` follows the `execution` up to it.
+//! 1. It *observes*. The `planner` makes a `plan`, and the `monitor` follows the `execution` with a `trace`.
 //!    `data_check` looks at the data, and `controls` runs the program without kills. The results are
 //!    the `history` and the `facts`.
 //! 2. `verdict` *decides* from those alone, and `rounds` carries its decisions out.
@@ -20,95 +20,75 @@ mod controls;
 pub(crate) mod data_check;
 mod execution;
 pub(crate) mod facts;
-pub(crate) mod first_start;
+mod first_start;
 pub(crate) mod history;
 pub(crate) mod kill_point;
+mod learn;
 mod monitor;
-mod place;
+mod output;
+mod plan;
 mod planner;
+pub(crate) mod replay;
 mod rounds;
 mod steps;
+mod trace;
 pub(crate) mod verdict;
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::path::Path;
-use std::time::Duration;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
 
-use super::commands::CommandRunner;
-use super::criterion::Criterion;
-use super::printed::PrintedFile;
-use super::server::{ServerCommands, TestServer};
-use super::transcript::{Transcript, WrongKey};
+use super::criterion::Method;
+use super::kept_states::KeptState;
+use super::server::TestServer;
+use super::snapshot::Snapshot;
+use super::transcript::WrongKey;
+use super::trial::{Trial, TrialOptions};
 use crate::lab::SeededRng;
-use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::runtime::threads::ThreadRuntime;
-use crate::runtime::{Runtime, waiting};
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::tracer::guard::Runs;
+use crate::runtime::waiting;
 use activity::Activity;
 use controls::UndisturbedStarts;
 use data_check::DataCheck;
-use execution::{Aim, KillPlan, OkWait, ProgramExecution, ProgramOutput};
-use facts::{DataFinding, ProgramCounts, RoundFacts, TestFacts};
-use first_start::{FirstStartCoverage, ProgramKind};
+use execution::ProgramExecution;
+use facts::{DataFinding, ProgramCounts, ProgramKind, RoundFacts, TestFacts};
 use history::{History, PastExecution, Round};
-use kill_point::{KillPoint, KillSite, KillTrigger};
-pub(crate) use place::KeptData;
-use place::{OwnDir, Place};
-use planner::{KillPlanner, NEXT_CALL};
-use rounds::Failure;
+use kill_point::KillPoint;
+use plan::{KillPlan, KillReason, Proof, Until};
+use planner::KillPlanner;
+use replay::SavedKill;
+use rounds::{Failure, FirstOutput};
 use steps::StepCoverage;
-use verdict::{Outcome, Reason, Warning};
+use verdict::{Outcome, Reason};
 
-/// The least time that `--dump` and `--check` get, so that a short `--wait` gives no false alarm.
-const COMMAND_WAIT_MIN: Duration = Duration::from_secs(2);
-/// The executions that are not cycles get seeds from this far beyond the first cycle's seed.
-const EXTRA_SEED_OFFSET: u64 = 1_000_000_000;
+/// The name of the kept state from before the suspected kills.
+pub(crate) const STATE_BEFORE_KILLS: &str = "1";
+const STATE_AFTER_KILLS: &str = "2";
 
 /// The settings of a kill test.
+#[derive(Clone)]
 pub(crate) struct KillOptions<'a> {
-    /// The program and its arguments.
-    pub(crate) program: &'a [OsString],
-    pub(crate) criterion: Criterion<'a>,
-    /// The working directory, if it is not the current one.
-    pub(crate) dir: Option<&'a Path>,
-    pub(crate) setup: Option<&'a str>,
-    pub(crate) server: Option<ServerCommands>,
+    pub(crate) trial: TrialOptions<'a>,
     /// The points at which consecutive cycles are killed. If there are none, the test chooses.
     pub(crate) kill_at: &'a [KillPoint],
-    pub(crate) wants_tracing: bool,
-    /// How long to wait for the next `ok`, and for a command.
+    /// How long to wait for the next `ok`, and for the exit of a job.
     pub(crate) wait: Duration,
     /// The time for the whole test, if it is limited.
     pub(crate) duration: Option<Duration>,
     /// The number of cycles, if it is limited.
     pub(crate) cycles: Option<u64>,
-    /// Whether an incomplete test has no verdict.
-    pub(crate) must_be_complete: bool,
     /// The seed of the first cycle.
     pub(crate) seed: u64,
-    pub(crate) interrupt: Interrupt,
-}
-
-impl KillOptions<'_> {
-    fn command_wait(&self) -> Duration {
-        self.wait.max(COMMAND_WAIT_MIN)
-    }
-
-    /// Whether the undisturbed start gets the whole wait to exit. A program that prints `ok`, or the
-    /// client of a server, shows earlier that it works.
-    pub(crate) fn awaits_exit(&self) -> bool {
-        self.dir.is_some() && matches!(self.criterion, Criterion::Check(_)) && self.server.is_none()
-    }
 }
 
 /// Receives the progress of a test, in the order of these methods.
 pub(crate) trait KillObserver {
     type Error: From<TestError>;
 
-    /// `key_count` is the number of keys in the starting contents.
-    fn test_begins(&mut self, is_tracing: bool, key_count: u64);
-    fn first_start_begins(&mut self);
-    fn first_start_was_killed(&mut self);
+    fn first_run_begins(&mut self);
+    fn first_start_was_killed(&mut self, kill_count: u64, expected_count: u64);
     /// `suspects` is empty unless the first start has failed.
     fn first_start_ends(
         &mut self,
@@ -124,24 +104,32 @@ pub(crate) trait KillObserver {
 /// The result of a test, and the facts that explain it.
 pub(crate) struct KillReport {
     pub(crate) outcome: Outcome,
-    pub(crate) warnings: Vec<Warning>,
     pub(crate) test: TestFacts,
     pub(crate) history: History,
     /// The round that has ended the test early.
     pub(crate) round: Option<RoundFacts>,
-    /// Advice about paths, if the first run in `--dir` has ended the test.
+    /// Advice about paths, if the first run has ended the test.
     pub(crate) advice: String,
-    /// The data of a violation, if `--dir` holds it.
+    /// The data of a violation.
     pub(crate) kept: Option<KeptData>,
-    /// Whether the check or the dump fails on the data from before the suspects, which lacks its files.
-    pub(crate) rejects_earlier_data: bool,
+    /// Whether the check has passed a test without looking at the printed lines.
+    pub(crate) ignores_lines: bool,
     /// The number of kinds of step in the cycles.
     pub(crate) step_kinds: u64,
     pub(crate) step_kinds_killed: u64,
-    /// The number of kinds of step in the undisturbed start at which no kill happened.
-    pub(crate) skipped_first_steps: u64,
+    /// The number of kinds of step in the first run that were only another order of its calls.
+    pub(crate) reordered_steps: u64,
     /// The names of the system calls that the cycles have made.
     pub(crate) call_names: BTreeSet<&'static str>,
+}
+
+/// The data from before the suspected kills and from after them, and the file that repeats the test.
+pub(crate) struct KeptData {
+    pub(crate) before: KeptState,
+    pub(crate) after: KeptState,
+    /// The path of the store in `after`, with `--db`.
+    pub(crate) store: Option<PathBuf>,
+    pub(crate) saved_test: PathBuf,
 }
 
 impl KillReport {
@@ -167,83 +155,101 @@ pub(crate) fn run<O: KillObserver>(
     options: &KillOptions<'_>,
     observer: &mut O,
 ) -> Result<KillReport, O::Error> {
-    let mut test = KillTest::begin(options)?;
-    observer.test_begins(test.runner.supervisor.is_tracing, test.data.key_count());
+    let trial = Trial::begin(options.trial.clone())?;
+    let method = Rc::clone(&trial.method);
+    let mut test = KillTest::begin(options, trial, &method)?;
     let failure = test.run_rounds(observer)?;
     observer.rounds_end()?;
     Ok(test.finish(failure)?)
 }
 
+/// Makes only these kills, and returns the report if they lead to a violation.
+pub(crate) fn repeat<O: KillObserver>(
+    options: &KillOptions<'_>,
+    kills: &[SavedKill],
+    observer: &mut O,
+) -> Result<Option<KillReport>, O::Error> {
+    let trial = Trial::begin(options.trial.clone())?;
+    let method = Rc::clone(&trial.method);
+    let mut test = KillTest::begin(options, trial, &method)?;
+    let failure = test.repeat_kills(kills, observer)?;
+    observer.rounds_end()?;
+    Ok(failure.map(|failure| test.finish(Some(failure))).transpose()?)
+}
+
 struct KillTest<'a> {
     options: &'a KillOptions<'a>,
-    /// Runs `--dump` and `--check`.
-    runner: CommandRunner,
-    data: DataCheck,
+    began: Instant,
+    data: DataCheck<'a>,
     planner: KillPlanner,
     counts: ProgramCounts,
-    /// The program and its arguments.
-    words: Vec<OsString>,
-    dir: Option<Box<dyn OwnDir>>,
-    /// Holds the directory instead of `dir`, if the program's data lies outside it.
-    unrestored_dir: Option<Box<dyn OwnDir>>,
-    undisturbed: Option<UndisturbedStarts>,
-    /// See [`OkWait::before_idle`].
-    before_idle: Option<Activity>,
+    history: History,
+    /// The executions since the data was last found acceptable.
+    unchecked: Vec<ProgramExecution>,
+    /// The data from before the suspects.
+    before_suspects: Rc<Snapshot>,
+    /// The data on which the program last worked before a kill.
+    before_working: Rc<Snapshot>,
+
     kind: ProgramKind,
-    first_start: FirstStartCoverage,
-    /// The steps of the first start.
     first_steps: StepCoverage,
+    first_output: FirstOutput,
+    undisturbed: Option<UndisturbedStarts>,
+    /// See [`plan::Expectation::before_idle`].
+    before_idle: Option<Activity>,
     /// The points of `--kill-at` at which no cycle has been killed.
     unreached_points: Vec<KillPoint>,
     /// The names of the system calls that the cycles have made.
     call_names: BTreeSet<&'static str>,
-    history: History,
-    /// The executions since the data was last found acceptable.
-    unchecked: Vec<ProgramExecution>,
+    trial: Trial<'a>,
 }
 
 impl<'a> KillTest<'a> {
-    fn begin(options: &'a KillOptions<'a>) -> TestResult<KillTest<'a>> {
-        // The setup may write the lines that belong to its data, as the command that repeats a failure does.
-        let printed = PrintedFile::create(&[])?;
-        let Place { runner, method, words, mut dir } =
-            Place::prepare(options, &[printed.variable()])?;
-        let is_tracing = runner.supervisor.is_tracing;
-        let names_call =
-            options.kill_at.iter().any(|point| !matches!(point.trigger, KillTrigger::Delay(_)));
-        if names_call && !is_tracing {
+    fn begin(
+        options: &'a KillOptions<'a>,
+        trial: Trial<'a>,
+        method: &'a Method,
+    ) -> TestResult<KillTest<'a>> {
+        let is_tracing = trial.runner.supervisor.is_tracing;
+        if !is_tracing && options.kill_at.iter().any(KillPoint::is_at_call) {
             let why =
                 "--kill-at names a system call, but system calls cannot be traced without ptrace";
             return Err(TestError::Usage(why.to_owned()));
         }
 
-        let data = DataCheck::begin(method, printed.read()?, &runner)?;
-        // The check or the dump may have created the data, which is the program's own job.
-        if let Some(dir) = &mut dir {
-            dir.restore_start()?;
-        }
-
+        let data = DataCheck::new(method, &trial.starting_lines)?;
         let needs_oks = matches!(data, DataCheck::Keys(_));
-        let may_repair = options.server.is_some() || !matches!(options.criterion, Criterion::Db(_));
-        Ok(KillTest {
-            unreached_points: options.kill_at.to_vec(),
-            call_names: BTreeSet::new(),
+        let may_repair = trial.runner.server.is_some() || data.store().is_none();
+        let mut test = KillTest {
             options,
-            runner,
+            began: waiting::now(),
             data,
             planner: KillPlanner::new(is_tracing, needs_oks, may_repair),
             counts: ProgramCounts::default(),
-            words,
-            dir,
-            unrestored_dir: None,
-            undisturbed: None,
-            before_idle: None,
-            kind: ProgramKind::Unknown,
-            first_start: FirstStartCoverage::Untested,
-            first_steps: StepCoverage::default(),
             history: History::default(),
             unchecked: Vec::new(),
-        })
+            before_suspects: Rc::clone(&trial.starting),
+            before_working: Rc::clone(&trial.starting),
+            kind: ProgramKind::Unknown,
+            first_steps: StepCoverage::default(),
+            first_output: FirstOutput::default(),
+            undisturbed: None,
+            before_idle: None,
+            unreached_points: options.kill_at.to_vec(),
+            call_names: BTreeSet::new(),
+            trial,
+        };
+
+        // The server, the check and the dump may create the data, which is the program's own job.
+        test.try_server()?;
+        test.data.examine_start(&test.trial.runner)?;
+        test.trial.restore_start()?;
+        Ok(test)
+    }
+
+    /// The rest of `--duration`.
+    fn time_left(&self) -> Duration {
+        self.options.duration.map_or(Duration::MAX, |it| it.saturating_sub(self.began.elapsed()))
     }
 
     /// Kills the first start and the cycles, and returns the first failure.
@@ -251,14 +257,17 @@ impl<'a> KillTest<'a> {
         &mut self,
         observer: &mut O,
     ) -> Result<Option<Failure>, O::Error> {
-        let KillOptions { cycles, duration, .. } = *self.options;
-        let began = waiting::now();
-        let is_late = || duration.is_some_and(|duration| began.elapsed() >= duration);
-
+        let cycles = self.options.cycles;
         if self.facts().chooses_steps() && cycles != Some(0) {
-            observer.first_start_begins();
-            let failure = self.kill_first_start(&mut || observer.first_start_was_killed())?;
-            let suspects = if failure.is_some() { self.history.suspects() } else { &[] };
+            observer.first_run_begins();
+            let failure = match self.learn()? {
+                Ok(learned) => self.kill_first_start(&learned, &mut |count, expected| {
+                    observer.first_start_was_killed(count, expected);
+                })?,
+                Err(failure) => Some(failure),
+            };
+            let is_of_round = failure.as_ref().is_some_and(|it| it.round.is_some());
+            let suspects = if is_of_round { self.history.suspects() } else { &[] };
             observer.first_start_ends(&self.facts(), suspects)?;
             if failure.is_some() || self.kind == ProgramKind::OneTimeJob {
                 return Ok(failure);
@@ -267,17 +276,17 @@ impl<'a> KillTest<'a> {
 
         observer.cycles_begin();
         for cycle in 1..=cycles.unwrap_or(u64::MAX) {
-            let seed = self.options.seed.wrapping_add(cycle - 1);
-            let execution = self.execute(Round::Cycle(cycle), seed, self.plan(cycle, seed))?;
-            let is_check_planned = execution.plan.is_checked || cycles == Some(cycle) || is_late();
-
             // The cycle gets its row even if its check was interrupted.
-            let failure = self.end_round(execution, is_check_planned);
+            let execution = self.run_cycle(cycle)?;
+            let is_last = cycles == Some(cycle) || self.time_left().is_zero();
+            let is_check_planned = execution.plan.is_checked || is_last;
+            let failure =
+                self.end_round(execution, RoundFacts { is_check_planned, ..RoundFacts::default() });
             observer.round_ends(self.history.last())?;
             if let Some(failure) = failure? {
                 return Ok(Some(failure));
             }
-            if self.history.last().is_checked && is_late() {
+            if self.history.last().is_checked && self.time_left().is_zero() {
                 break;
             }
         }
@@ -285,142 +294,102 @@ impl<'a> KillTest<'a> {
         if !verdict::needs_last_start(&self.facts(), &self.history) {
             return Ok(None);
         }
-        let failure = self.start(Round::LastStart, Aim::Progress)?;
+        let last = self.start(Round::LastStart, KillPlan::until(Until::Works(Proof::Progress)))?;
+        let failure = self.end_round(last, RoundFacts::checked())?;
         observer.round_ends(self.history.last())?;
         Ok(failure)
     }
 
+    fn run_cycle(&mut self, cycle: u64) -> TestResult<ProgramExecution> {
+        let KillOptions { kill_at, wait, seed, .. } = *self.options;
+        let round = Round::Cycle(cycle);
+        let seed = seed.wrapping_add(cycle - 1);
+        if kill_at.is_empty() {
+            let plan = self.planner.plan(cycle, &mut SeededRng::new(seed, 0));
+            return self.execute(round, seed, plan);
+        }
+
+        let index = ((cycle - 1) % kill_at.len() as u64) as usize;
+        let point = kill_at[index];
+        let plan = KillPlan { is_checked: index + 1 == kill_at.len(), ..KillPlan::at(point, wait) };
+        let execution = self.execute(round, seed, plan)?;
+        let is_reached = match execution.reason() {
+            Some(reason) if point.is_at_call() => reason == KillReason::AtTarget,
+            Some(_) => execution.trace.armed_at.is_some(),
+            None => false,
+        };
+        if is_reached {
+            self.unreached_points.retain(|other| *other != point);
+        }
+        Ok(execution)
+    }
+
     /// Gets the outcome, and keeps the data of a violation.
     fn finish(mut self, failure: Option<Failure>) -> TestResult<KillReport> {
-        let test = self.facts();
-        let outcome = match &failure {
-            Some(failure) => failure.outcome,
-            None => verdict::at_end(&test, &self.history),
+        let Failure { mut outcome, round } = match failure {
+            Some(failure) => failure,
+            None => Failure { outcome: self.decide_at_end()?, round: None },
         };
 
-        let mut warnings = Vec::new();
-        if let Outcome::Passed | Outcome::NoVerdict(Reason::Incomplete) = outcome {
-            warnings = verdict::warnings(&test, &self.history);
-            if self.is_check_blind()? {
-                warnings.push(Warning::BlindCheck);
+        let mut ignores_lines = false;
+        if outcome == Outcome::Passed {
+            ignores_lines = self.prove_check()?;
+            if self.kind == ProgramKind::Unknown && self.has_data_outside()? {
+                outcome = Outcome::NoVerdict(Reason::DataOutside);
             }
         }
 
         let mut advice = String::new();
-        if let (Some(failure), Some(dir), [_first_run]) =
-            (&failure, &self.dir, &self.history.all[..])
-        {
-            advice = dir.advice(&failure.round.errors, self.options.program);
+        if let (Some(round), [_first_run]) = (&round, &self.history.all[..]) {
+            advice = self.trial.scripts().program_advice(&round.errors, self.options.trial.program);
         }
+        let kept = match (outcome, &round) {
+            (Outcome::Violated(_), Some(round)) => Some(self.keep_data(round)?),
+            _ => None,
+        };
 
-        let kept = if let Outcome::Violated(_) = outcome { self.keep_data()? } else { None };
-        let suspects_first_start = self.history.suspects.start == self.history.restored;
+        let first_kinds = self.first_steps.kinds.len() as u64;
         Ok(KillReport {
             outcome,
-            warnings,
-            test,
-            round: failure.map(|failure| failure.round),
+            test: self.facts(),
+            round,
             advice,
             kept,
-            rejects_earlier_data: suspects_first_start && self.data.rejects_start(),
+            ignores_lines,
             step_kinds: self.planner.coverage.kinds.len() as u64,
             step_kinds_killed: self.planner.coverage.killed_count(),
-            skipped_first_steps: self.skipped_first_steps(),
+            reordered_steps: first_kinds - self.first_steps.killed_count(),
             history: self.history,
             call_names: self.call_names,
         })
     }
 
-    /// With `--dir`, keeps the data and the lines from before the suspected kills, and from after them.
-    fn keep_data(&mut self) -> TestResult<Option<KeptData>> {
-        let Some(dir) = &mut self.dir else { return Ok(None) };
-        let lines = self.data.lines()?;
-        let suspected_size: usize = self.history.suspects().iter().map(|it| it.printed_size).sum();
-        let earlier_lines = &lines[..lines.len().saturating_sub(suspected_size)];
-        let log = self.runner.server.as_ref().map(TestServer::log_path);
-        dir.keep(earlier_lines, &lines, log.as_deref()).map(Some)
+    fn decide_at_end(&mut self) -> TestResult<Outcome> {
+        // Without a first run, no execution of a service has been examined for this.
+        if self.kind == ProgramKind::Unknown {
+            self.trial.runner.guard.expect_no_data_outside(Runs::All)?;
+        }
+        if verdict::may_have_given_up(&self.facts(), &self.history) {
+            self.undisturbed_starts()?;
+        }
+        Ok(verdict::at_end(&self.facts(), &self.history))
     }
 
-    fn plan_from_start(&self, aim: Aim) -> KillPlan {
-        KillPlan {
-            aim,
-            ..KillPlan::at(KillPoint { oks: 0, trigger: NEXT_CALL }, self.options.wait)
-        }
-    }
+    /// Keeps the data and the lines from before the suspected kills and from after them, and saves the test.
+    fn keep_data(&mut self, round: &RoundFacts) -> TestResult<KeptData> {
+        let (earlier_lines, lines) = self.data.lines(self.history.suspects(), &self.unchecked)?;
+        let Trial { kept, workspace, runner, .. } = &mut self.trial;
+        let before =
+            kept.keep_copy(STATE_BEFORE_KILLS, &self.before_suspects.path(), &earlier_lines)?;
+        let present = Snapshot::of(workspace.path())?;
+        let mut after = kept.keep_copy(STATE_AFTER_KILLS, &present.path(), &lines)?;
+        let log = runner.server.as_ref().map(TestServer::log_path);
+        kept.keep_messages(&mut after, &round.check_output, log.as_deref())?;
 
-    fn new_output(&self) -> ProgramOutput {
-        match &self.data {
-            DataCheck::Keys(_) => {
-                ProgramOutput::Operations(Transcript::since(ThreadRuntime::default().now_ms()))
-            }
-            DataCheck::Command(_) => ProgramOutput::Text(Vec::new()),
-        }
-    }
-
-    fn plan(&self, cycle: u64, seed: u64) -> KillPlan {
-        let KillOptions { kill_at, wait, .. } = *self.options;
-        if kill_at.is_empty() {
-            return self.planner.plan(cycle, &mut SeededRng::new(seed, 0));
-        }
-
-        let index = ((cycle - 1) % kill_at.len() as u64) as usize;
-        let is_checked = index + 1 == kill_at.len();
-        KillPlan { is_checked, ..KillPlan::at(kill_at[index], wait) }
-    }
-
-    /// Runs the program up to its kill. The caller must pass the result to [`KillTest::end_round`].
-    fn execute(&mut self, round: Round, seed: u64, plan: KillPlan) -> TestResult<ProgramExecution> {
-        if self.history.suspects.is_empty()
-            && let Some(dir) = &mut self.dir
-        {
-            dir.remember()?;
-        }
-
-        let command = self.runner.program(&self.words, seed)?;
-        let output = self.new_output();
-        let wait = OkWait {
-            time: self.options.wait,
-            may_hang: self.history.last_working.is_some(),
-            before_idle: self.before_idle.as_ref(),
-        };
-        let coverage = match round {
-            Round::Learning | Round::FirstStart => &mut self.first_steps,
-            Round::Restart => &mut StepCoverage::default(),
-            Round::Cycle(_) | Round::LastStart => &mut self.planner.coverage,
-        };
-        let execution = ProgramExecution::run(&self.runner, wait, command, plan, output, coverage)?;
-
-        self.data.add_lines(&execution)?;
-        self.count(round, &execution);
-        self.history.push(PastExecution::new(round, seed, &execution, &self.runner));
-        Ok(execution)
-    }
-
-    fn count(&mut self, round: Round, execution: &ProgramExecution) {
-        let kills = u64::from(execution.site.is_some());
-        let kills_at_calls = u64::from(execution.site.as_ref().is_some_and(KillSite::is_at_call));
-        match round {
-            Round::Learning | Round::FirstStart | Round::Restart => {
-                self.counts.first_start_kills += kills;
-                self.counts.first_start_kills_at_calls += kills_at_calls;
-                self.counts.first_start_operations += execution.confirmed();
-                if let Some(step) = execution.killed_step {
-                    self.first_steps.kinds[step].is_tried = true;
-                    self.first_steps.kinds[step].kills += 1;
-                }
-            }
-            Round::Cycle(_) => {
-                self.counts.cycles += 1;
-                self.counts.kills += kills;
-                self.counts.kills_at_calls += kills_at_calls;
-                self.counts.oks += execution.oks;
-                self.counts.operations += execution.confirmed();
-                self.call_names.extend(&execution.call_names);
-                if execution.has_reached_point() {
-                    self.unreached_points.retain(|point| *point != execution.plan.point);
-                }
-            }
-            Round::LastStart => {}
-        }
+        let store = self.data.store().and_then(|store| store.strip_prefix(workspace.path()).ok());
+        let store = store.map(|store| after.path.join(store));
+        let kills = self.history.suspects().iter().map(SavedKill::of).collect();
+        let saved_test = self.trial.save(Some(self.options.seed), kills)?;
+        Ok(KeptData { before, after, store, saved_test })
     }
 }

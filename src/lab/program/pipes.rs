@@ -14,6 +14,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The maximum capacity of a pipe, so that one read empties it.
 const PIPE_SIZE: usize = 1 << 20;
 
+/// The most bytes of a command's output that are kept.
+const LOG_SIZE_MAX: usize = 64 << 20;
+
 /// Non-blocking pipes for a command's standard output and standard error.
 pub(crate) struct CommandPipes {
     /// The read ends for standard output and standard error, in this order.
@@ -27,6 +30,19 @@ struct Buffers {
     /// Receives the bytes of one read.
     read: Vec<u8>,
     errors: Excerpt,
+    /// Both streams in the order of their arrival, if they are kept.
+    log: Option<Vec<u8>>,
+}
+
+fn append(log: &mut Option<Vec<u8>>, bytes: &[u8]) {
+    if let Some(log) = log
+        && log.len() < LOG_SIZE_MAX
+    {
+        log.extend_from_slice(bytes);
+        if log.len() >= LOG_SIZE_MAX {
+            log.extend_from_slice(b"\n[the rest was not kept]\n");
+        }
+    }
 }
 
 impl CommandPipes {
@@ -35,7 +51,8 @@ impl CommandPipes {
         let (output, to_output) = nonblocking_pipe()?;
         let (errors, to_errors) = nonblocking_pipe()?;
         command.stdin(Stdio::null()).stdout(to_output.try_clone()?).stderr(to_errors.try_clone()?);
-        let buffers = Mutex::new(Buffers { read: vec![0; PIPE_SIZE], errors: Excerpt::default() });
+        let buffers =
+            Mutex::new(Buffers { read: vec![0; PIPE_SIZE], errors: Excerpt::default(), log: None });
         Ok(CommandPipes { pipes: [output, errors], writers: vec![to_output, to_errors], buffers })
     }
 
@@ -44,20 +61,31 @@ impl CommandPipes {
         self.writers.clear();
     }
 
+    /// Keeps the whole output from now on.
+    pub(super) fn begin_log(&mut self) {
+        self.buffers.get_mut().log = Some(Vec::new());
+    }
+
+    pub(super) fn take_log(&self) -> Vec<u8> {
+        self.wait(Duration::ZERO);
+        self.buffers.lock().log.take().unwrap_or_default()
+    }
+
     /// Waits briefly for output on either pipe, then reads any available standard error.
     pub(crate) fn wait(&self, longest: Duration) {
         await_any(&self.pipes, longest.min(POLL_INTERVAL));
-        let Buffers { read, errors } = &mut *self.buffers.lock();
+        let Buffers { read, errors, log } = &mut *self.buffers.lock();
         let size = (&self.pipes[1]).read(read).unwrap_or(0);
         errors.push(&read[..size]);
+        append(log, &read[..size]);
     }
 
     /// Passes the available bytes of standard output to `consume`.
     pub(crate) fn take<T>(&self, consume: impl FnOnce(&[u8]) -> T) -> T {
-        let mut buffers = self.buffers.lock();
-        let buffer = &mut buffers.read;
-        let size = (&self.pipes[0]).read(buffer).unwrap_or(0);
-        consume(&buffer[..size])
+        let Buffers { read, log, .. } = &mut *self.buffers.lock();
+        let size = (&self.pipes[0]).read(read).unwrap_or(0);
+        append(log, &read[..size]);
+        consume(&read[..size])
     }
 
     /// Returns the end of standard error, formatted for appending to an error message.

@@ -4,7 +4,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::lab::error::{TestError, TestResult};
 use crate::runtime::scratch::ScratchDir;
@@ -19,7 +19,7 @@ pub(super) struct PrintedFile {
 impl PrintedFile {
     /// Creates a file with these lines in a temporary directory of its own.
     pub(super) fn create(lines: &[u8]) -> TestResult<PrintedFile> {
-        let scratch = ScratchDir::create_readable("printed")?;
+        let scratch = ScratchDir::create("printed")?;
         let path = scratch.path().join("printed");
         let path = std::path::absolute(&path).map_err(TestError::file("find", &path))?;
         let file = File::options().append(true).create_new(true).open(&path);
@@ -38,7 +38,8 @@ impl PrintedFile {
         fs::read(&self.path).map_err(TestError::file("read", &self.path))
     }
 
-    pub(super) fn path(&self) -> &Path {
+    #[cfg(target_os = "linux")]
+    pub(super) fn path(&self) -> &std::path::Path {
         &self.path
     }
 

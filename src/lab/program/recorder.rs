@@ -31,14 +31,15 @@ use std::time::Duration;
 use super::commands::CommandRunner;
 use super::pipes::CommandPipes;
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::power_loss::{DiskState, Record};
+use crate::lab::power_loss::Record;
 use crate::lab::tracer::calls::NATIVE_ARCHITECTURE;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, waiting};
 use builder::RecordBuilder;
-pub(crate) use call_id::{CallCounter, CallId};
+pub(crate) use call_id::{CallCounter, CallId, ChosenCall};
 use handle::Handle;
-use observer::{Observations, Recorder};
+pub(crate) use observer::Observations;
+use observer::Recorder;
 pub(crate) use space::{Allocation, Fault};
 
 /// The most bytes in a record: its starting contents, the written bytes and the output.
@@ -46,29 +47,32 @@ const RECORD_SIZE_MAX: u64 = 1 << 30;
 /// The most calls in a record.
 const CALL_COUNT_MAX: usize = 1_000_000;
 
+/// In a test with faults, reports use this name for a new file that the program writes outside the directory.
+pub(super) const TEMPORARY: &str = "(temporary)";
+
 /// Whether a path, relative to the recorded directory, is left out of the record.
 type IgnoreRule<'a> = &'a (dyn Fn(&Path) -> bool + Sync);
 
 /// How the disk behaves in a run.
-pub(super) enum Disk {
+pub(crate) enum Disk {
     /// Every call succeeds, and the space is not tracked.
     Unlimited,
-    /// The calls that need space are listed, and succeed.
+    /// Every call succeeds. This is the first run of a test with faults, so the calls that need space are listed.
     Watched,
     Full(Fault),
-    /// This sync of a file fails with EIO.
-    FailingSync(CallId),
+    /// This sync fails with EIO.
+    FailingSync(ChosenCall),
 }
 
 /// A run counts as a hang beyond these limits, because the program may be retrying for ever.
 #[derive(Clone, Copy)]
-pub(super) struct RunLimits {
+pub(crate) struct RunLimits {
     pub(super) time: Duration,
     pub(super) calls: usize,
 }
 
 impl RunLimits {
-    pub(super) const NONE: RunLimits = RunLimits { time: Duration::MAX, calls: usize::MAX };
+    pub(crate) const NONE: RunLimits = RunLimits { time: Duration::MAX, calls: usize::MAX };
 }
 
 /// One complete run of the program.
@@ -79,13 +83,10 @@ pub(crate) struct Recorded {
     pub(crate) has_hung: bool,
     /// The end of the program's standard error: see [`CommandPipes::errors`].
     pub(crate) errors: String,
-    /// Sentences for the user, such as that io_uring was refused.
-    pub(crate) notices: Vec<String>,
-    /// The calls that needed space, if the disk was [`Disk::Watched`] or [`Disk::Full`].
-    pub(crate) allocations: Vec<Allocation>,
+    pub(crate) observed: Observations,
 }
 
-/// Runs the command until it exits, and records its changes to `dir`, which must be canonical. The
+/// Runs the command until it exits, and records its changes to the test's directory. The
 /// program hangs if it makes no recorded call for the time `runner.wait`. `while_running` is called
 /// every few milliseconds.
 ///
@@ -95,8 +96,6 @@ pub(crate) struct Recorded {
 pub(super) fn record(
     runner: &CommandRunner,
     mut command: Command,
-    dir: &Path,
-    is_ignored: IgnoreRule<'_>,
     disk: Disk,
     limits: RunLimits,
     while_running: &mut dyn FnMut(),
@@ -112,9 +111,12 @@ pub(super) fn record(
         output_file().map_err(TestError::trying("create a file for the program's output"))?;
     command.stdout(to_output);
 
+    let boundary = &runner.guard.boundary;
+    let dir = &boundary.dir;
+    let is_ignored = &|path: &Path| boundary.is_ignored_inside(path);
     let call_count = AtomicUsize::new(0);
     let builder = RecordBuilder::scan(dir, is_ignored)?;
-    let mut recorder = Recorder::new(builder, output, &call_count, disk);
+    let mut recorder = Recorder::new(builder, boundary, output, &call_count, disk);
 
     let began = waiting::now();
     let mut last_count = 0;
@@ -133,24 +135,20 @@ pub(super) fn record(
             || count > limits.calls;
         !is_late && runner.interrupt.check().is_ok()
     };
-    let status = runner
+    let ended = runner
         .supervisor
-        .run_observed(command, |_| (), &mut recorder, meanwhile)
+        .run_observed(command, &runner.guard, |_| (), &mut recorder, meanwhile)
         .map_err(&failed)?;
     runner.interrupt.check()?;
+    runner.guard.expect_no_refusal()?;
 
-    let Observations { record, notices, allocations } = recorder.finish()?;
+    let (record, observed) = recorder.finish()?;
     // The program may have exited just before the kill.
-    let has_hung = is_late && status.code().is_none();
+    let has_hung = is_late && ended.was_killed();
     if !has_hung {
         verify::compare(&record, dir, is_ignored)?;
     }
-    Ok(Recorded { record, status, has_hung, errors: pipes.errors(), notices, allocations })
-}
-
-/// Reads the present contents of `dir`, which must be canonical.
-pub(super) fn read_contents(dir: &Path) -> TestResult<DiskState> {
-    Ok(RecordBuilder::scan(dir, &|_| false)?.finish().starting_state())
+    Ok(Recorded { record, status: ended.status, has_hung, errors: pipes.errors(), observed })
 }
 
 /// Creates a file without a name for the program's standard output, and returns its writing end

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::judge::Judge;
-use super::recorder::{Disk, Recorded, RunLimits};
+use super::judge::{self, Judge};
+use super::recorder::{CallId, ChosenCall, Disk, Recorded, RunLimits};
 use super::trial::Trial;
 use crate::lab::error::TestResult;
 use crate::lab::power_loss::{DiskState, Record};
@@ -12,6 +12,9 @@ use crate::runtime::processes::exit_code;
 
 /// A run with a fault counts as a hang after this many calls more than the first run made.
 const EXTRA_CALLS_MAX: usize = 100_000;
+
+/// The number of runs in which a call is sought. Threads can make it come and go.
+const ATTEMPTS: usize = 3;
 
 /// The result of one run with a fault.
 pub(crate) enum Outcome<C> {
@@ -34,8 +37,6 @@ pub(crate) struct Failure<C> {
 
 pub(crate) struct Reruns<'a> {
     pub(crate) judge: Judge<'a>,
-    /// Whether the check accepts the starting contents together with the program's whole output.
-    pub(crate) is_check_blind: bool,
     starting: DiskState,
     limits: RunLimits,
 }
@@ -56,26 +57,40 @@ impl<'a> Reruns<'a> {
         if let Some(rejection) = judge.rejection(&starting, &[], Some(1))? {
             let what =
                 "rejects the starting contents, which a program that fails at once would leave";
-            return Err(judge.trial.faulty_check(what, &rejection));
+            return Err(judge.trial.faulty_check(what, judge::ACCEPT_START, &rejection));
         }
         if let Some(rejection) = judge.rejection(&record.final_state(), &record.printed, Some(0))? {
             let what = "rejects the final contents, although no call failed";
-            return Err(judge.trial.faulty_check(what, &rejection));
+            return Err(judge.trial.faulty_check(what, judge::ACCEPT_RESULT, &rejection));
         }
-        let is_check_blind = !record.printed.is_empty()
-            && judge.rejection(&starting, &record.printed, Some(0))?.is_none();
-        Ok(Reruns { judge, is_check_blind, starting, limits })
+        Ok(Reruns { judge, starting, limits })
     }
 
     /// Runs the program on the starting contents, and then the check. `examine` returns the details of
     /// the fault and the contents to check, or `None` if the fault did not happen.
     pub(super) fn run<C>(
         &mut self,
+        call: &CallId,
+        disk: impl Fn(ChosenCall) -> Disk,
+        examine: impl Fn(&Recorded) -> Option<(C, DiskState)>,
+    ) -> TestResult<Outcome<C>> {
+        for attempt in 0..ATTEMPTS {
+            let chosen = ChosenCall { call: call.clone(), is_by_position: attempt > 0 };
+            let outcome = self.run_once(disk(chosen), &examine)?;
+            if !matches!(outcome, Outcome::Missed) {
+                return Ok(outcome);
+            }
+        }
+        Ok(Outcome::Missed)
+    }
+
+    fn run_once<C>(
+        &mut self,
         disk: Disk,
-        examine: impl FnOnce(&Recorded) -> Option<(C, DiskState)>,
+        examine: impl Fn(&Recorded) -> Option<(C, DiskState)>,
     ) -> TestResult<Outcome<C>> {
         self.judge.trial.workspace.build(&self.starting)?;
-        let run = self.judge.trial.record_on(disk, self.limits, &mut || ())?;
+        let run = self.judge.trial.record(disk, self.limits, &mut || ())?;
         let Some((cause, disk)) = examine(&run) else {
             self.judge.trial.expect_success(&run)?;
             self.judge.trial.expect_change(&run.record)?;
@@ -89,7 +104,7 @@ impl<'a> Reruns<'a> {
             let Some(text) = check()? else { return Ok(Outcome::Passed) };
             if check()?.is_none() {
                 let what = "rejected a state, and then accepted the same state";
-                return Err(self.judge.trial.faulty_check(what, &text));
+                return Err(self.judge.trial.faulty_check(what, judge::BE_STABLE, &text));
             }
             rejection = Some(text);
         }

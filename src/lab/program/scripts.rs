@@ -1,26 +1,26 @@
-//! Finds the user's scripts, although the commands run in `--dir`.
+//! Finds the user's scripts, although the commands run in the test's directory.
 //!
 //! In `sh run.sh` or `./run.sh`, the user means a file in the directory where `beach-crash` was
-//! started. Such a word is made absolute, unless the name also exists in `--dir`.
+//! started. Such a word is made absolute, unless the name also exists in the test's directory.
 //!
 //! Only the argument of a known interpreter counts as a script. Otherwise a command such as
 //! `rm notes` or `sqlite3 shop.db` could be turned against a file of the user's.
 
 use std::ffi::{OsStr, OsString};
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, is_separator};
 
 use crate::shell_command;
 
 /// The names of interpreters, without a version number.
 const INTERPRETERS: &str = "sh ash bash dash ksh zsh fish python pypy node nodejs deno bun tsx \
-    perl ruby php lua luajit tclsh java julia elixir escript Rscript";
+    perl ruby php lua luajit tclsh java julia elixir escript Rscript go cmd powershell pwsh";
 
 /// The commands that only run another command.
 const WRAPPERS: [&str; 3] = ["exec", "env", "stdbuf"];
 
 /// The options of an interpreter that may come before its script.
-const PLAIN_OPTIONS: [&str; 10] =
-    ["-jar", "-u", "-B", "-S", "-w", "-e", "-x", "-eu", "-ex", "-eux"];
+const PLAIN_OPTIONS: [&str; 13] =
+    ["-jar", "-u", "-B", "-S", "-w", "-e", "-x", "-eu", "-ex", "-eux", "/c", "/C", "-File"];
 
 /// The characters that separate the words and the simple commands of a shell command.
 const SEPARATORS: [char; 6] = [' ', '\t', '\n', ';', '&', '|'];
@@ -59,7 +59,7 @@ impl ScriptFinder<'_> {
     /// The text is left unchanged from the first `cd`, or from the first word that contains a quote,
     /// an expansion or other syntax. The meaning of later words is not known without a full parser.
     pub(super) fn in_shell(&self, text: &str) -> String {
-        let is_plain = |c: char| c.is_alphanumeric() || "_-./+,:=@%".contains(c);
+        let is_plain = |c: char| c.is_alphanumeric() || is_separator(c) || "_-.+,:=@%".contains(c);
         let mut result = String::new();
         let mut rest = text;
         let mut role = Role::Command;
@@ -92,7 +92,7 @@ impl ScriptFinder<'_> {
     /// Returns advice for the end of a message about the failure of this program in its first run.
     pub(super) fn program_advice(&self, message: &str, program: &[OsString]) -> String {
         let Some(name) = self.misplaced_file(message) else {
-            return "\n  the program runs in --dir, so a file in the current directory needs its full path".to_owned();
+            return "\n  the program runs in the test's directory, so a file in the current directory needs its full path".to_owned();
         };
         // No shell of the test reads the program's words, so the user's own shell must expand the path.
         let is_the_file = |word: &OsString| {
@@ -129,9 +129,11 @@ impl ScriptFinder<'_> {
             }
             Role::Command => {
                 *role = if is_interpreter(&text) { Role::Script } else { Role::Argument };
-                text.contains('/')
+                text.contains(is_separator)
             }
             Role::Script if PLAIN_OPTIONS.contains(&&*text) => false,
+            // This word is a subcommand in `go run` and `deno run`.
+            Role::Script if text == "run" && !self.start_dir.join(word).is_file() => false,
             Role::Script => {
                 *role = Role::Argument;
                 true
@@ -159,13 +161,13 @@ fn advise(name: &Path, variable: &str) -> String {
         format!("\"${variable}\"/{quoted}")
     };
     format!(
-        "\n  the commands run in --dir; to use {} from the current directory, write {path}",
+        "\n  the commands run in the test's directory; to use {} from the current directory, write {path}",
         name.display()
     )
 }
 
 fn is_interpreter(command: &str) -> bool {
-    let name = command.rsplit('/').next().unwrap_or(command);
+    let name = command.rsplit(is_separator).next().unwrap_or(command).trim_end_matches(".exe");
     let name = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
     INTERPRETERS.split_whitespace().any(|known| known == name)
 }
@@ -193,6 +195,7 @@ mod tests {
             ("sh a.sh; echo 'x; sh a.sh y'", "sh '@/a.sh'; echo 'x; sh a.sh y'"),
             ("stdbuf -oL ./a.sh", "stdbuf -oL '@/./a.sh'"),
             ("stdbuf -oL rm ./a.sh", "stdbuf -oL rm ./a.sh"),
+            ("go run a.sh", "go run '@/a.sh'"),
             ("rm a.sh", "rm a.sh"),
             ("python3 -mgzip a.sh", "python3 -mgzip a.sh"),
             ("a.sh", "a.sh"),

@@ -2,7 +2,8 @@
 //!
 //! The hidden subcommand `with-server` starts the server, waits for it, and then runs the program or
 //! the check. All of them are thus descendants of one process, which the test traces and kills as it
-//! would a script of the user's.
+//! would a script of the user's. The hidden subcommand `with-children` lies between that process and the
+//! program. It waits for the program's descendants, which the test cannot tell from those of the server.
 #![allow(clippy::disallowed_methods, reason = "the server's log is not part of a store")]
 
 use std::cell::Cell;
@@ -16,7 +17,6 @@ use std::time::Duration;
 use super::excerpt::Excerpt;
 use crate::lab::error::{TestError, TestResult};
 use crate::runtime::processes::{own_executable, shell_command};
-use crate::runtime::scratch::ScratchDir;
 use crate::runtime::waiting;
 
 /// The start of the message for a server that did not come up.
@@ -43,15 +43,11 @@ pub(super) struct TestServer {
     /// The absolute path of the directory with the log.
     dir: PathBuf,
     has_run: Cell<bool>,
-    _scratch: ScratchDir,
 }
 
 impl TestServer {
-    pub(super) fn new(commands: ServerCommands) -> TestResult<TestServer> {
-        let scratch = ScratchDir::create("server")?;
-        let dir =
-            std::path::absolute(scratch.path()).map_err(TestError::file("find", scratch.path()))?;
-        Ok(TestServer { commands, dir, has_run: Cell::new(false), _scratch: scratch })
+    pub(super) fn new(commands: ServerCommands, dir: PathBuf) -> TestServer {
+        TestServer { commands, dir, has_run: Cell::new(false) }
     }
 
     /// Begins a new log, and returns the command that starts the server and then runs `words`.
@@ -62,7 +58,7 @@ impl TestServer {
         }
 
         let this = own_executable().map_err(TestError::trying("find this program"))?;
-        let mut command = Command::new(this);
+        let mut command = Command::new(&this);
         command.args([
             "with-server",
             "--server",
@@ -70,7 +66,11 @@ impl TestServer {
             "--ready",
             &self.commands.ready,
         ]);
-        command.arg("--dir").arg(&self.dir).arg(option).args(words);
+        command.arg("--dir").arg(&self.dir).arg(option);
+        if option == "--" && cfg!(target_os = "linux") {
+            command.arg(this).args(["with-children", "--"]);
+        }
+        command.args(words);
         Ok(command)
     }
 
@@ -145,4 +145,15 @@ pub(crate) fn run_with_server(
 
     fs::remove_file(dir.join(STARTING_NAME))?;
     then.status()
+}
+
+/// Does the work of `with-children`: runs the program, and waits for its descendants if it succeeds.
+#[cfg(target_os = "linux")]
+pub(crate) fn run_with_children(mut program: Command) -> io::Result<ExitStatus> {
+    crate::lab::tracer::adopt_orphans();
+    let status = program.status()?;
+    if status.success() {
+        crate::lab::tracer::await_children();
+    }
+    Ok(status)
 }

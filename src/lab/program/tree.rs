@@ -1,54 +1,60 @@
-//! Writes a disk state into a real directory, and removes directory trees.
+//! Inspects and removes directory trees.
 //!
-//! Invariants:
-//!
-//! - No symbolic link is followed.
-//! - No existing file is opened for writing. A file is removed and created again, so a hard link
-//!   cannot carry a write to a file outside the directory.
-//! - No mount point is entered.
+//! Invariants: no symbolic link is followed, and no mount point is removed.
 //!
 //! No other process changes the directory meanwhile, because the supervisor ends every process that
 //! a command has started.
 #![allow(clippy::disallowed_methods, reason = "builds the files of another program")]
 
-use std::collections::HashMap;
+#[cfg(target_os = "linux")]
+pub(super) mod attributes;
+#[cfg(target_os = "linux")]
+pub(super) mod writer;
+
 use std::fs::{self, File, Metadata, Permissions};
-use std::io::{self, BufWriter, ErrorKind, Seek, SeekFrom, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
+use std::io::{self, ErrorKind, Write};
+#[cfg(unix)]
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::power_loss::{Attributes, DiskEntry, DiskState, EntryKind, NodeId};
-use crate::runtime::inodes::set_times;
-use crate::vfs::sim::FileContent;
 
-/// A write changes a file's modification time unless that time is this close to the present.
-const CLOCK_TICK: Duration = Duration::from_millis(20);
-/// The same limit for a file system that keeps only whole seconds.
-const COARSE_CLOCK_TICK: Duration = Duration::from_secs(2);
-
-/// Where times are unreliable, a file up to this size is reused if its bytes are unchanged.
-const COMPARED_SIZE_MAX: u64 = 1 << 20;
-
-const PERMISSION_BITS: u32 = 0o7777;
-const OWNER_ACCESS: u32 = 0o700;
-
-/// The device and the inode number of a file or directory.
+/// Two numbers that distinguish a file or directory from any other: the device and the inode number.
+/// Windows does not reveal those, so the birth time serves there.
 pub(super) fn identity(metadata: &Metadata) -> (u64, u64) {
-    (metadata.dev(), metadata.ino())
+    cfg_select! {
+        unix => (metadata.dev(), metadata.ino()),
+        _ => (0, since_1970(metadata.created()).as_nanos() as u64),
+    }
 }
 
-pub(super) fn attributes(metadata: &Metadata) -> Attributes {
-    Attributes {
-        mode: metadata.mode() & PERMISSION_BITS,
-        owner: metadata.uid(),
-        group: metadata.gid(),
-        modified_ns: metadata
-            .mtime()
-            .saturating_mul(1_000_000_000)
-            .saturating_add(metadata.mtime_nsec()),
+/// When an entry was last changed in any way, as the time since 1970.
+pub(super) fn change_time(metadata: &Metadata) -> Duration {
+    cfg_select! {
+        unix => Duration::new(metadata.ctime().max(0) as u64, metadata.ctime_nsec() as u32),
+        _ => since_1970(metadata.modified()),
     }
+}
+
+/// Returns zero for a time that the system does not keep.
+pub(super) fn since_1970(time: io::Result<SystemTime>) -> Duration {
+    time.ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default()
+}
+
+#[cfg_attr(not(unix), allow(unused_variables, reason = "Windows does not count a file's names"))]
+pub(super) fn has_several_names(file: &Metadata) -> bool {
+    cfg_select! {
+        unix => file.nlink() > 1,
+        _ => false,
+    }
+}
+
+/// Returns the absolute path of an existing entry. On Unix, it has no symbolic links. The canonical
+/// paths of Windows begin with `\\?\`, which `cmd.exe` and many programs refuse.
+pub(super) fn canonical(path: &Path) -> io::Result<PathBuf> {
+    let resolved = fs::canonicalize(path)?;
+    if cfg!(windows) { std::path::absolute(path) } else { Ok(resolved) }
 }
 
 /// The metadata that shows whether an entry was replaced or a file was changed.
@@ -63,174 +69,27 @@ impl Stamp {
         if metadata.is_dir() {
             return Stamp::Directory(identity(metadata));
         }
-        Stamp::Other {
-            identity: identity(metadata),
-            size: metadata.len(),
-            mode: metadata.mode(),
-            link_count: metadata.nlink(),
-            times: [
-                metadata.mtime(),
-                metadata.mtime_nsec(),
-                metadata.ctime(),
-                metadata.ctime_nsec(),
-            ],
-        }
-    }
-}
-
-/// Everything that must be equal for an entry of one state to serve in the next state.
-#[derive(PartialEq, Eq)]
-enum Version {
-    Directory(NodeId),
-    File { node: NodeId, hash: u64, attributes: Attributes, is_allocated: bool },
-}
-
-/// Builds one state after another in a directory, and reuses the entries that have not changed.
-pub(super) struct TreeWriter {
-    root: PathBuf,
-    /// Whether every write changes a file's timestamps. On tmpfs, a write through a mapping may not.
-    has_reliable_times: bool,
-    /// The entries of the previous state that can be reused, by their full paths.
-    written: HashMap<PathBuf, (Version, Stamp)>,
-}
-
-impl TreeWriter {
-    /// `root` must be an existing directory.
-    pub(super) fn new(root: PathBuf) -> TreeWriter {
-        TreeWriter { has_reliable_times: !is_on_tmpfs(&root), root, written: HashMap::new() }
-    }
-
-    /// Makes the directory hold exactly this state.
-    pub(super) fn write(&mut self, disk: &DiskState) -> TestResult {
-        let entries: Vec<(PathBuf, &DiskEntry)> =
-            disk.entries.iter().map(|entry| (self.root.join(&entry.path), entry)).collect();
-        let wanted = self.take_reusable(&entries);
-        let mut kept_entries = HashMap::new();
-        prune(&self.root, &wanted, &mut kept_entries)?;
-
-        let mut first_names: HashMap<NodeId, &Path> =
-            kept_entries.iter().map(|(path, node)| (*node, path.as_path())).collect();
-        for (path, entry) in entries.iter().filter(|(path, _)| !kept_entries.contains_key(path)) {
-            let created = match (&entry.kind, first_names.get(&entry.node)) {
-                (EntryKind::Directory, _) => fs::create_dir(path),
-                (_, Some(first_name)) => fs::hard_link(first_name, path),
-                (EntryKind::File(content), None) => write_file(path, content, entry.is_allocated),
-                (EntryKind::Symlink(target), None) => symlink(target, path),
-            };
-            created.map_err(TestError::file("create", path))?;
-            first_names.entry(entry.node).or_insert(path.as_path());
-        }
-
-        // Children come first, because the permissions of a directory may deny access to them.
-        for (path, entry) in entries.into_iter().rev() {
-            let metadata = restore_attributes(&path, entry.attributes)?;
-            if let Some(version) = version(entry)
-                && (metadata.is_dir() || shows_next_write(&metadata))
-            {
-                self.written.insert(path, (version, Stamp::of(&metadata)));
+        let identity = identity(metadata);
+        let size = metadata.len();
+        cfg_select! {
+            unix => Stamp::Other {
+                identity,
+                size,
+                mode: metadata.mode(),
+                link_count: metadata.nlink(),
+                times: [
+                    metadata.mtime(),
+                    metadata.mtime_nsec(),
+                    metadata.ctime(),
+                    metadata.ctime_nsec(),
+                ],
+            },
+            _ => {
+                let times = [change_time(metadata).as_nanos() as i64; 4];
+                Stamp::Other { identity, size, mode: 0, link_count: 1, times }
             }
         }
-        restore_attributes(&self.root, disk.root)?;
-        Ok(())
     }
-
-    /// Forgets the previous state, and returns its entries that `entries` contains unchanged.
-    fn take_reusable(
-        &mut self,
-        entries: &[(PathBuf, &DiskEntry)],
-    ) -> HashMap<PathBuf, (NodeId, Stamp)> {
-        let mut previous = std::mem::take(&mut self.written);
-        let mut reusable = HashMap::new();
-        for (path, entry) in entries {
-            let Some((old_version, stamp)) = previous.remove(path) else { continue };
-            let is_same = Some(old_version) == version(entry)
-                && (self.has_reliable_times || has_same_bytes(path, &stamp, entry));
-            if is_same {
-                reusable.insert(path.clone(), (entry.node, stamp));
-            }
-        }
-        reusable
-    }
-}
-
-/// Returns `None` for a symbolic link, which is never reused.
-fn version(entry: &DiskEntry) -> Option<Version> {
-    let DiskEntry { node, attributes, is_allocated, .. } = *entry;
-    match &entry.kind {
-        EntryKind::File(content) => {
-            Some(Version::File { node, hash: content.hash(), attributes, is_allocated })
-        }
-        EntryKind::Directory => Some(Version::Directory(node)),
-        EntryKind::Symlink(_) => None,
-    }
-}
-
-/// Whether a write from now on would give the file another modification time.
-fn shows_next_write(file: &Metadata) -> bool {
-    let Ok(modified) = file.modified() else { return false };
-    let distance = match SystemTime::now().duration_since(modified) {
-        Ok(age) => age,
-        Err(ahead) => ahead.duration(),
-    };
-    let tick = if file.ctime_nsec() == 0 { COARSE_CLOCK_TICK } else { CLOCK_TICK };
-    distance > tick
-}
-
-/// Whether the entry is not a file, or is still the stamped file and has the right bytes.
-fn has_same_bytes(path: &Path, stamp: &Stamp, entry: &DiskEntry) -> bool {
-    let EntryKind::File(content) = &entry.kind else { return true };
-    // A larger file may be sparse, and is then written faster than it is read.
-    content.size() <= COMPARED_SIZE_MAX
-        && inspect(path).is_ok_and(|found| Stamp::of(&found) == *stamp)
-        && fs::read(path).is_ok_and(|bytes| bytes == content.to_vec())
-}
-
-/// Gives an entry these attributes, unless it has them, and returns its metadata.
-fn restore_attributes(path: &Path, wanted: Attributes) -> TestResult<Metadata> {
-    let metadata = inspect(path)?;
-    let found = attributes(&metadata);
-    if found == wanted {
-        return Ok(metadata);
-    }
-
-    let restore = || -> io::Result<()> {
-        // A new owner clears the set-user-ID bit, so the permissions come second.
-        let has_owner = (found.owner, found.group) == (wanted.owner, wanted.group);
-        if !has_owner {
-            lchown(path, Some(wanted.owner), Some(wanted.group))?;
-        }
-        if (!has_owner || found.mode != wanted.mode) && !metadata.is_symlink() {
-            fs::set_permissions(path, Permissions::from_mode(wanted.mode))?;
-        }
-        // Only the owner may set a time, and `--dir` itself can belong to another user.
-        let timed = set_times(path, wanted.modified_ns);
-        if metadata.is_dir() { Ok(()) } else { timed }
-    };
-    restore().map_err(TestError::file("restore the attributes of", path))?;
-    inspect(path)
-}
-
-/// Removes everything below `dir`, except for the `wanted` entries that still have their stamps.
-/// Adds those entries to `kept`. A mount changes the stamp of its mount point.
-fn prune(
-    dir: &Path,
-    wanted: &HashMap<PathBuf, (NodeId, Stamp)>,
-    kept: &mut HashMap<PathBuf, NodeId>,
-) -> TestResult {
-    change_mode(dir, |mode| mode | OWNER_ACCESS)?;
-    for path in children(dir)? {
-        let metadata = inspect(&path)?;
-        match wanted.get(&path) {
-            Some((node, stamp)) if *stamp == Stamp::of(&metadata) => {
-                if metadata.is_dir() {
-                    prune(&path, wanted, kept)?;
-                }
-                kept.insert(path, *node);
-            }
-            _ => remove(&path)?,
-        }
-    }
-    Ok(())
 }
 
 /// Removes an entry with everything below it. Fails at a mount point.
@@ -244,10 +103,7 @@ pub(super) fn remove(path: &Path) -> TestResult {
     // comparison of devices, this also detects a bind mount.
     match fs::remove_dir(path) {
         Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
-            change_mode(path, |mode| mode | OWNER_ACCESS)?;
-            for child in children(path)? {
-                remove(&child)?;
-            }
+            empty(path)?;
             fs::remove_dir(path).map_err(failed)
         }
         Err(error) if error.kind() == ErrorKind::ResourceBusy => {
@@ -255,6 +111,15 @@ pub(super) fn remove(path: &Path) -> TestResult {
         }
         removed => removed.map_err(failed),
     }
+}
+
+/// Removes everything below a directory.
+pub(super) fn empty(dir: &Path) -> TestResult {
+    grant_access(dir)?;
+    for child in children(dir)? {
+        remove(&child)?;
+    }
+    Ok(())
 }
 
 /// Calls `visit` for an entry and for everything below it, in the order of their names.
@@ -302,46 +167,48 @@ pub(super) fn create_file(path: &Path, bytes: &[u8]) -> TestResult<File> {
     create().map_err(TestError::file("create", path))
 }
 
-/// Changes the permissions of a directory, unless they are already right.
-fn change_mode(dir: &Path, change: impl FnOnce(u32) -> u32) -> TestResult {
-    let old_mode = inspect(dir)?.mode() & PERMISSION_BITS;
-    let mode = change(old_mode) & PERMISSION_BITS;
-    if mode == old_mode {
-        return Ok(());
-    }
-    fs::set_permissions(dir, Permissions::from_mode(mode))
-        .map_err(TestError::file("change the permissions of", dir))
+/// Lets the owner of a directory list it, enter it and change it.
+pub(super) fn grant_access(dir: &Path) -> TestResult {
+    add_permissions(dir, &inspect(dir)?, 0o700).map(drop)
 }
 
-/// Creates a file. Unless it must be allocated, each page of zeros becomes a hole.
-fn write_file(path: &Path, content: &FileContent, is_allocated: bool) -> io::Result<()> {
-    let mut file = File::create_new(path)?;
-    if is_allocated {
-        return file.write_all(&content.to_vec());
-    }
-
-    let mut writer = BufWriter::with_capacity(256 << 10, &file);
-    let mut position = 0;
-    for (offset, bytes) in content.nonzero_pages() {
-        if offset != position {
-            writer.seek(SeekFrom::Start(offset))?;
-        }
-        writer.write_all(bytes)?;
-        position = offset + bytes.len() as u64;
-    }
-    writer.flush()?;
-
-    if position != content.size() {
-        file.set_len(content.size())?;
+/// Runs `read` while the owner may read this file or directory, whatever its permissions are.
+pub(super) fn with_access(
+    path: &Path,
+    metadata: &Metadata,
+    read: impl FnOnce() -> TestResult,
+) -> TestResult {
+    let has_changed =
+        add_permissions(path, metadata, if metadata.is_dir() { 0o500 } else { 0o400 })?;
+    read()?;
+    if has_changed {
+        set_permissions(path, metadata.permissions())?;
     }
     Ok(())
 }
 
-fn is_on_tmpfs(dir: &Path) -> bool {
-    let Ok(metadata) = fs::metadata(dir) else { return false };
-    let device = format!("{}:{}", libc::major(metadata.dev()), libc::minor(metadata.dev()));
-    let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
-    let is_match =
-        |line: &str| line.split(' ').nth(2) == Some(device.as_str()) && line.contains(" - tmpfs ");
-    String::from_utf8_lossy(&mounts).lines().any(is_match)
+/// Adds these permission bits of Unix to an entry, and returns whether it lacked any.
+#[cfg_attr(not(unix), allow(unused_variables, reason = "Windows has no such bits"))]
+fn add_permissions(path: &Path, metadata: &Metadata, bits: u32) -> TestResult<bool> {
+    #[cfg(unix)]
+    if metadata.mode() & bits != bits {
+        set_permissions(path, Permissions::from_mode(metadata.mode() | bits))?;
+        return Ok(true);
+    }
+    Ok(false)
+}
+
+/// Inverts each permission of a file except the owner's right to read it.
+pub(super) fn invert_permissions(path: &Path, file: &Metadata) -> TestResult {
+    let mut permissions = file.permissions();
+    cfg_select! {
+        unix => permissions.set_mode(file.mode() ^ 0o377),
+        _ => permissions.set_readonly(!permissions.readonly()),
+    }
+    set_permissions(path, permissions)
+}
+
+fn set_permissions(path: &Path, permissions: Permissions) -> TestResult {
+    fs::set_permissions(path, permissions)
+        .map_err(TestError::file("change the permissions of", path))
 }

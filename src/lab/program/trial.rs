@@ -1,34 +1,47 @@
-//! The steps that the tests which record a program share: claim the directory, run the setup, and
-//! record the program.
+//! The steps that all four tests share: claim a directory, create the starting contents, and keep what
+//! a failure leaves.
+//!
+//! Invariant: the setup, the program and the check run only in a directory that the test owns.
+#![allow(clippy::disallowed_methods, reason = "manages the files of another program")]
 
-use std::ffi::{OsStr, OsString};
-use std::path::{Component, Path, PathBuf};
+mod check_control;
+#[cfg(target_os = "linux")]
+mod recording;
+mod store;
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
 
-use super::CANNOT_TRACE;
 use super::commands::{CommandRunner, UserCommand};
 use super::contents::ContentSource;
 use super::criterion::{Criterion, Method};
-use super::kept_states::KeptStates;
-use super::recorder::{self, Disk, Recorded, RunLimits};
+use super::kept_states::{KeptStates, REPLAY_DIR, START_STATE};
+use super::kill::replay::SavedKill;
+use super::printed::PrintedFile;
+use super::saved_test::{self, Origin, SavedTest, Word};
 use super::scripts::ScriptFinder;
 use super::server::ServerCommands;
-use super::workspace::Workspace;
+use super::snapshot::Snapshot;
+use super::tree;
+use super::workspace::{Workspace, sibling};
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::lab::power_loss::Record;
-use crate::runtime::Runtime;
-use crate::runtime::threads::ThreadRuntime;
-use crate::text::glob;
+use crate::runtime::scratch::ScratchDir;
+pub(super) use check_control::FinishedRun;
+pub(crate) use store::DEFAULT_STORE;
 
 /// The settings of a trial.
+#[derive(Clone)]
 pub(crate) struct TrialOptions<'a> {
-    /// The working directory, as the user named it.
-    pub(crate) dir: &'a Path,
+    pub(crate) origin: Origin<'a>,
+    /// The value of `--dir`.
+    pub(crate) dir: Option<&'a Path>,
     pub(crate) setup: Option<&'a str>,
-    /// The environment variables that only the setup gets.
-    pub(crate) setup_variables: &'a [(&'a str, &'a OsStr)],
     pub(crate) criterion: Criterion<'a>,
     pub(crate) server: Option<ServerCommands>,
+    pub(crate) wants_tracing: bool,
     /// The time limit of a command, and of the wait for the program's next call.
     pub(crate) wait: Duration,
     /// The patterns of the files that are left out.
@@ -43,39 +56,66 @@ pub(crate) struct Trial<'a> {
     pub(crate) options: TrialOptions<'a>,
     pub(super) runner: CommandRunner,
     pub(super) workspace: Workspace,
-    pub(super) method: Method,
+    /// The directory's path for messages.
+    #[cfg(target_os = "linux")]
+    pub(crate) shown_dir: PathBuf,
     /// The directory in which `beach-crash` was started.
-    pub(super) start_dir: PathBuf,
-    pub(super) kept: KeptStates,
-    /// When the setup ended, in milliseconds since 1970.
-    pub(super) began_ms: u64,
+    start_dir: PathBuf,
+    pub(super) method: Rc<Method>,
     /// The program and its arguments, with the path of its script.
     pub(super) words: Vec<OsString>,
+    pub(super) starting: Rc<Snapshot>,
+    /// The lines that the setup has written to `BEACH_PRINTED`.
+    pub(super) starting_lines: Vec<u8>,
+    pub(super) kept: KeptStates,
+    /// When the setup ended, in milliseconds since 1970.
+    #[cfg(target_os = "linux")]
+    pub(super) began_ms: u64,
+    /// Without `--dir`, the parent of the directory and of the kept states. It is dropped last.
+    home: Option<ScratchDir>,
 }
 
 impl<'a> Trial<'a> {
     pub(crate) fn begin(options: TrialOptions<'a>) -> TestResult<Trial<'a>> {
-        let mut runner =
-            CommandRunner::new(/* wants_tracing */ true, options.wait, options.interrupt)?;
-        if !runner.supervisor.is_tracing {
-            return Err(TestError::NoVerdict(CANNOT_TRACE.to_owned()));
+        let start_dir = match options.origin {
+            Origin::Typed(_) => {
+                std::env::current_dir().map_err(TestError::trying("find the current directory"))?
+            }
+            Origin::Replayed(replayed) => replayed.test.start_dir.get().into(),
+        };
+        let mut home = None;
+        let shown_dir = match (options.origin, options.dir) {
+            (Origin::Replayed(replayed), _) => replayed.test.dir.get().into(),
+            (_, Some(dir)) => dir.to_owned(),
+            (_, None) => home.insert(ScratchDir::create("crash")?).path().join("work"),
+        };
+
+        let mut workspace = Workspace::claim(&shown_dir, &start_dir)?;
+        let dir = workspace.path().to_owned();
+        let store = store::place(options.criterion, &dir)?;
+        let mut runner = CommandRunner::new(&options, &dir, &start_dir, &store)?;
+        let scripts = ScriptFinder { start_dir: &start_dir, dir: &dir };
+
+        let kept;
+        let starting_lines;
+        if let Origin::Replayed(replayed) = options.origin {
+            let results = replayed.beside(REPLAY_DIR);
+            kept = KeptStates::prepare(results.clone(), results, &start_dir)?;
+            workspace.restore(&replayed.beside(replayed.state))?;
+            let lines = replayed.beside(&format!("{}.printed", replayed.state));
+            starting_lines = fs::read(&lines).map_err(TestError::file("read", &lines))?;
+        } else {
+            let shown = sibling(&shown_dir, ".failed");
+            kept = KeptStates::prepare(sibling(&dir, ".failed"), shown, &start_dir)?;
+            if let Criterion::Db(db) = options.criterion {
+                store::copy_existing(&start_dir.join(db), &store, &dir)?;
+            }
+            starting_lines = run_setup(&runner, &scripts, options.setup)?;
         }
 
-        let start_dir =
-            std::env::current_dir().map_err(TestError::trying("find the current directory"))?;
-        let workspace = Workspace::claim(options.dir, &start_dir)?;
-        let dir = workspace.path();
-        runner.dir = Some(dir.to_owned());
-        runner.variables.push(("BEACH_START_DIR", start_dir.clone().into()));
-        if let Criterion::Db(db) = options.criterion {
-            runner.variables.push(("BEACH_DB", store_path(db, dir)?.into()));
-        }
-        let kept = KeptStates::prepare(dir, options.dir, &start_dir)?;
-
-        let scripts = ScriptFinder { start_dir: &start_dir, dir };
-        if let Some(setup) = options.setup {
-            run_setup(&runner, &scripts, setup, options.setup_variables)?;
-        }
+        // The copy ends any hard link that the setup has made to a file outside.
+        let starting = Rc::new(Snapshot::of(&dir)?);
+        workspace.restore(&starting.path())?;
 
         // The setup may have created a link on the way to the store, and scripts in the directory.
         let method = match options.criterion {
@@ -85,7 +125,9 @@ impl<'a> Trial<'a> {
             Criterion::Dump(text, parser) => {
                 Method::Compare(ContentSource::dump(&scripts.in_shell(text), parser))
             }
-            Criterion::Db(db) => Method::Compare(ContentSource::Store(store_path(db, dir)?)),
+            Criterion::Db(_) => {
+                Method::Compare(ContentSource::Store(store::place(options.criterion, &dir)?))
+            }
         };
         if let Some(ServerCommands { start, ready }) = &options.server {
             runner.add_server(ServerCommands {
@@ -93,127 +135,88 @@ impl<'a> Trial<'a> {
                 ready: scripts.in_shell(ready),
             })?;
         }
-        let words = scripts.in_words(options.program);
-        let began_ms = ThreadRuntime::default().now_ms();
-        Ok(Trial { options, runner, workspace, method, start_dir, kept, began_ms, words })
+        Ok(Trial {
+            words: scripts.in_words(options.program),
+            options,
+            runner,
+            workspace,
+            shown_dir,
+            start_dir,
+            method: Rc::new(method),
+            starting,
+            starting_lines,
+            kept,
+            #[cfg(target_os = "linux")]
+            began_ms: super::contents::empty_contents().now_ms,
+            home,
+        })
     }
 
-    /// Runs the program on the present contents of the directory, with plenty of space.
-    pub(crate) fn record(&self, while_running: &mut dyn FnMut()) -> TestResult<Recorded> {
-        self.record_on(Disk::Unlimited, RunLimits::NONE, while_running)
+    /// Restores the starting contents, and removes the files that the program has left elsewhere.
+    pub(super) fn restore_start(&mut self) -> TestResult {
+        self.runner.forget_program()?;
+        self.workspace.restore(&self.starting.path())
     }
 
-    pub(super) fn record_on(
-        &self,
-        disk: Disk,
-        limits: RunLimits,
-        while_running: &mut dyn FnMut(),
-    ) -> TestResult<Recorded> {
-        let command = self.runner.program(&self.words, 1)?;
-        let patterns = self.options.ignore;
-        recorder::record(
-            &self.runner,
-            command,
-            self.workspace.path(),
-            &|path| is_ignored(patterns, path),
-            disk,
-            limits,
-            while_running,
-        )
-    }
-
-    /// Fails with [`TestError::NoVerdict`] unless the last run, which met no fault, has succeeded.
-    pub(crate) fn expect_success(&self, run: &Recorded) -> TestResult {
-        let Recorded { status, errors, .. } = run;
-        let reason = if let Some(why) = self.runner.server_failure() {
-            indented(&why)
-        } else if run.has_hung {
-            let wait = self.options.wait.as_secs_f64();
-            format!(
-                "the program was killed because it changed no file and printed no line for {wait} s; if it needs longer, raise --wait{errors}"
-            )
-        } else if !status.success() {
-            let advice = self.scripts().program_advice(errors, self.options.program);
-            return Err(TestError::NoVerdict(format!(
-                "the program failed ({status}){errors}{advice}"
-            )));
-        } else {
-            return Ok(());
+    /// Saves the test beside its kept states, and returns the absolute path of the file that repeats it.
+    pub(crate) fn save(&mut self, seed: Option<u64>, kills: Vec<SavedKill>) -> TestResult<PathBuf> {
+        let words = match self.options.origin {
+            Origin::Typed(words) => words,
+            Origin::Replayed(replayed) => return Ok(replayed.file.to_owned()),
         };
-        Err(self.no_verdict(reason))
+        let variables = std::env::vars_os();
+        let test = SavedTest {
+            kind: saved_test::KIND.to_owned(),
+            words: words.iter().map(Word::new).collect(),
+            start_dir: Word::new(&self.start_dir),
+            dir: Word::new(self.workspace.path()),
+            environment: variables
+                .map(|(name, value)| (Word::new(name), Word::new(value)))
+                .collect(),
+            seed,
+            kills,
+        };
+        self.kept.keep_copy(START_STATE, &self.starting.path(), &self.starting_lines)?;
+        self.kept.keep_test(&test)
     }
 
-    /// Fails with [`TestError::NoVerdict`] unless a run has changed a file.
-    pub(crate) fn expect_change(&self, record: &Record) -> TestResult {
-        if record.calls.iter().any(|call| call.effect.sync_target().is_some()) {
-            return Ok(());
-        }
-        let dir = self.options.dir.display();
-        Err(self.no_verdict(format!(
-            "the program changed nothing in {dir}; it runs in that directory, and must write its files there"
-        )))
-    }
-
-    /// Returns the error for a check that did `what`, with this rejection, and so cannot be trusted.
-    pub(crate) fn faulty_check(&self, what: &str, rejection: &str) -> TestError {
-        self.no_verdict(format!("the check {what}: {}", indented(rejection)))
-    }
-
-    fn scripts(&self) -> ScriptFinder<'_> {
+    pub(super) fn scripts(&self) -> ScriptFinder<'_> {
         ScriptFinder { start_dir: &self.start_dir, dir: self.workspace.path() }
     }
+}
 
-    fn no_verdict(&self, reason: String) -> TestError {
-        let advice = self.scripts().advice(&reason);
-        TestError::NoVerdict(reason + &advice)
+impl Drop for Trial<'_> {
+    fn drop(&mut self) {
+        if self.kept.has_results()
+            && let Some(home) = self.home.take()
+        {
+            home.keep();
+        }
     }
 }
 
-/// Returns the absolute path of `--db`, which must lie inside `dir`.
-fn store_path(db: &Path, dir: &Path) -> TestResult<PathBuf> {
-    let path: PathBuf = dir.join(db).components().collect();
-    let existing = path.ancestors().find_map(|part| part.canonicalize().ok());
-    let has_parent_step = path.components().any(|part| part == Component::ParentDir);
-    let is_inside = existing.is_some_and(|existing| existing.starts_with(dir));
-    if has_parent_step || !is_inside {
-        return Err(TestError::Usage(format!(
-            "--db {} must lie inside --dir; give a path relative to that directory",
-            db.display()
-        )));
-    }
-    Ok(path)
-}
-
+/// Runs the setup, if there is one, and returns the lines that it has written to `BEACH_PRINTED`.
 fn run_setup(
     runner: &CommandRunner,
     scripts: &ScriptFinder<'_>,
-    text: &str,
-    variables: &[(&str, &OsStr)],
-) -> TestResult {
+    text: Option<&str>,
+) -> TestResult<Vec<u8>> {
+    let Some(text) = text else { return Ok(Vec::new()) };
+    let printed = PrintedFile::create(&[])?;
     let setup = UserCommand::new("--setup", &scripts.in_shell(text));
-    if let Some(rejection) = runner.rejection(&setup, variables)? {
+    if let Some(rejection) = runner.rejection(&setup, &[printed.variable()])? {
         let reason =
             format!("--setup failed: {}{}", indented(&rejection), scripts.advice(&rejection));
         return Err(TestError::NoVerdict(reason));
     }
 
     let dir = scripts.dir;
-    let still_exists = dir.is_dir() && dir.canonicalize().is_ok_and(|found| found == dir);
+    let still_exists = dir.is_dir() && tree::canonical(dir).is_ok_and(|found| found == dir);
     if !still_exists {
-        let reason = "--setup removed the directory that --dir names";
+        let reason = "--setup removed the test's directory; let it create its files in there";
         return Err(TestError::NoVerdict(reason.to_owned()));
     }
-    Ok(())
-}
-
-/// Whether a pattern matches the path or the name of this entry, or of a directory above it.
-fn is_ignored(patterns: &[OsString], path: &Path) -> bool {
-    let matches = |text: &OsStr| {
-        patterns.iter().any(|it| glob::matches(it.as_encoded_bytes(), text.as_encoded_bytes()))
-    };
-    path.ancestors().any(|entry| {
-        entry.file_name().is_some_and(|name| matches(name) || matches(entry.as_os_str()))
-    })
+    printed.read()
 }
 
 /// Indents the continuation lines of a text, as an error message requires.

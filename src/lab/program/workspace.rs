@@ -1,4 +1,4 @@
-//! Takes over the directory that `--dir` names for the length of one test.
+//! Takes over the test's directory for the length of one test.
 //!
 //! The test deletes everything in that directory many times, so the directory must be absent or
 //! empty at the start. It is left empty at the end, and nothing then marks it as ours.
@@ -10,15 +10,19 @@
 #![allow(clippy::disallowed_methods, reason = "manages the directory of another program")]
 
 use std::fs::{self, File, Metadata, TryLockError};
-use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
-use super::tree::{self, TreeWriter, identity};
+use super::snapshot::{Snapshot, copy_contents};
+#[cfg(target_os = "linux")]
+use super::tree::writer::TreeWriter;
+use super::tree::{self, change_time, identity};
+use crate::backup;
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::power_loss::{Attributes, DiskState};
+#[cfg(target_os = "linux")]
+use crate::lab::power_loss::DiskState;
 
 const MARKER_HEADER: &str = "beach-crash power is using the directory ";
 
@@ -31,10 +35,13 @@ const HEARTBEAT_TOLERANCE: Duration = Duration::from_millis(500);
 /// The locked directory of a test. Dropping it empties the directory and removes the marker.
 pub(super) struct Workspace {
     path: PathBuf,
-    /// The directory is held open, so that a replacement cannot get its inode number.
-    handle: File,
+    identity: (u64, u64),
+    /// Unix lets the directory be held open, so that a replacement cannot get its inode number.
+    _handle: Option<File>,
     parent_identity: (u64, u64),
-    original: Attributes,
+    /// The empty directory, with the attributes that it had before the test.
+    original: Snapshot,
+    #[cfg(target_os = "linux")]
     writer: TreeWriter,
     marker: Marker,
     /// The heartbeat ends when this sender is dropped.
@@ -63,18 +70,20 @@ impl Workspace {
             }
         }
 
-        let mut workspace = Workspace {
-            handle: File::open(&path).map_err(TestError::file("open", named))?,
+        tree::empty(&path)?;
+        let found = tree::inspect(&path)?;
+        marker.describe(&found)?;
+        Ok(Workspace {
+            identity: identity(&found),
+            _handle: File::open(&path).ok(),
             parent_identity: parent_identity(&path)?,
-            original: tree::attributes(&tree::inspect(&path)?),
+            original: Snapshot::of(&path)?,
+            #[cfg(target_os = "linux")]
             writer: TreeWriter::new(path.clone()),
             _heartbeat: marker.start_heartbeat().map_err(TestError::trying("start a thread"))?,
             marker,
             path,
-        };
-        workspace.marker.describe(&tree::inspect(&workspace.path)?)?;
-        workspace.clear()?;
-        Ok(workspace)
+        })
     }
 
     /// The canonical path of the directory.
@@ -82,7 +91,15 @@ impl Workspace {
         &self.path
     }
 
-    /// Makes the directory hold exactly this state, whatever the previous command did to it.
+    /// Makes the directory a copy of the directory `contents`, whatever the previous command did to it.
+    pub(super) fn restore(&mut self, contents: &Path) -> TestResult {
+        self.restore_root()?;
+        tree::empty(&self.path)?;
+        copy_contents(contents, &self.path)
+    }
+
+    /// Like [`Workspace::restore`], for a state of a record.
+    #[cfg(target_os = "linux")]
     pub(super) fn build(&mut self, disk: &DiskState) -> TestResult {
         self.restore_root()?;
         self.writer.write(disk)
@@ -92,47 +109,46 @@ impl Workspace {
     fn restore_root(&mut self) -> TestResult {
         let path = &self.path;
         if parent_identity(path)? != self.parent_identity {
-            let reason = format!("the parent of {} was replaced during the test", path.display());
+            let reason = format!(
+                "the parent of {} was replaced during the test; name another --dir",
+                path.display()
+            );
             return Err(TestError::NoVerdict(reason));
         }
 
-        let ours = self.handle.metadata().map_err(TestError::file("inspect", path))?;
         match tree::find(path)? {
-            Some(found) if identity(&found) == identity(&ours) => return Ok(()),
+            Some(found) if identity(&found) == self.identity => return Ok(()),
             Some(_) => tree::remove(path)?,
             None => {}
         }
 
         fs::create_dir(path).map_err(TestError::file("create", path))?;
-        self.handle = File::open(path).map_err(TestError::file("open", path))?;
-        self.marker.describe(&tree::inspect(path)?)
-    }
-
-    fn clear(&mut self) -> TestResult {
-        self.build(&DiskState { root: self.original, ..DiskState::default() })
+        let found = tree::inspect(path)?;
+        self.identity = identity(&found);
+        self._handle = File::open(path).ok();
+        self.marker.describe(&found)
     }
 }
 
 impl Drop for Workspace {
     fn drop(&mut self) {
         // If files remain, the marker lets the next test remove them, or report why it cannot.
-        self.marker.is_kept = self.clear().is_err();
+        self.marker.is_kept = self.restore(&self.original.path()).is_err();
     }
 }
 
 /// Returns the canonical path of the directory, without following a link in its last component.
 fn resolve(named: &Path, start_dir: &Path) -> TestResult<PathBuf> {
     let whole = start_dir.join(named);
-    if fs::canonicalize(&whole).is_ok_and(|path| start_dir.starts_with(path)) {
+    if tree::canonical(&whole).is_ok_and(|path| start_dir.starts_with(path)) {
         return Err(refusal(named, "is the current directory or contains it"));
     }
     let (Some(parent), Some(name)) = (whole.parent(), whole.file_name()) else {
         return Err(refusal(named, "does not end with a name"));
     };
 
-    let failed = TestError::file("create", named);
-    fs::create_dir_all(parent).map_err(&failed)?;
-    let parent = fs::canonicalize(parent).map_err(&failed)?;
+    backup::expect_parent(&whole)?;
+    let parent = tree::canonical(parent).map_err(TestError::file("create", named))?;
     Ok(parent.join(name))
 }
 
@@ -192,7 +208,8 @@ impl Marker {
     fn describe(&self, dir: &Metadata) -> TestResult {
         let text = marker_text(dir);
         let failed = TestError::file("write", &self.path);
-        self.file.write_all_at(text.as_bytes(), 0).map_err(&failed)?;
+        (&self.file).rewind().map_err(&failed)?;
+        (&self.file).write_all(text.as_bytes()).map_err(&failed)?;
         self.file.set_len(text.len() as u64).map_err(&failed)
     }
 
@@ -201,9 +218,8 @@ impl Marker {
         let (sender, receiver) = mpsc::channel::<()>();
         std::thread::Builder::new().spawn(move || {
             while receiver.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                // Writing the header again updates the change time. After a failure, the next test
-                // merely refuses the directory.
-                let _ = file.write_all_at(MARKER_HEADER.as_bytes(), 0);
+                // After a failure, the next test merely refuses the directory.
+                let _ = file.set_modified(SystemTime::now());
             }
         })?;
         Ok(sender)
@@ -256,11 +272,6 @@ fn is_named(file: &File, path: &Path) -> bool {
 
 fn marker_text(dir: &Metadata) -> String {
     let (device, inode) = identity(dir);
-    let birth = dir.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let birth_ns = birth.unwrap_or_default().as_nanos();
+    let birth_ns = tree::since_1970(dir.created()).as_nanos();
     format!("{MARKER_HEADER}with device {device}, inode {inode} and birth time {birth_ns}\n")
-}
-
-fn change_time(metadata: &Metadata) -> Duration {
-    Duration::new(metadata.ctime().max(0) as u64, metadata.ctime_nsec() as u32)
 }

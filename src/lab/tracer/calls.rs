@@ -25,6 +25,14 @@ const REFLINK_REQUESTS: [i32; 2] = [0x4004_9409, 0x4020_940d];
 /// All three flags of `sync_file_range`.
 const WRITE_AND_WAIT: i32 = 7;
 
+/// `IORING_SETUP_SQPOLL`.
+const POLLED_RING: u32 = 1 << 1;
+/// `IORING_ENTER_REGISTERED_RING`.
+const REGISTERED_RING: i32 = 1 << 4;
+
+/// The verb of a call that sets or removes an extended attribute with a program's own data.
+pub(crate) const SET_EXTENDED_ATTRIBUTE: &str = "setxattr";
+
 type CallTable = &'static [(c_long, &'static str)];
 
 /// The system calls that change a file or a directory, or send output. Crash tests kill a process
@@ -52,7 +60,6 @@ const CHANGING_CALLS: CallTable = &[
     (libc::SYS_copy_file_range, "copy_file_range"),
     (libc::SYS_msync, "msync"),
     (libc::SYS_io_submit, "io_submit"),
-    (libc::SYS_io_uring_enter, "io_uring_enter"),
     (libc::SYS_openat, "openat"),
     (libc::SYS_openat2, "openat2"),
     (libc::SYS_mkdirat, "mkdirat"),
@@ -84,20 +91,14 @@ const ARCHITECTURE_CALLS: CallTable = &[(38, "renameat"), (84, "sync_file_range"
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 const ARCHITECTURE_CALLS: CallTable = &[];
 
-/// The calls that are no kill points, but that a record of the changes must take into account.
-const PREPARING_CALLS: CallTable = &[
-    #[cfg(target_pointer_width = "64")]
-    (libc::SYS_mmap, "mmap"),
-    (libc::SYS_mprotect, "mprotect"),
-    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
-    (libc::SYS_pkey_mprotect, "pkey_mprotect"),
-    (libc::SYS_madvise, "madvise"),
-    (libc::SYS_ioctl, "ioctl"),
-    (libc::SYS_io_uring_setup, "io_uring_setup"),
+/// The changing calls that set the permissions, the owner, the times or an extended attribute.
+const ATTRIBUTE_CALLS: CallTable = &[
     (libc::SYS_fchmod, "fchmod"),
     (libc::SYS_fchmodat, "fchmodat"),
     // New calls have the same number on every architecture.
     (452, "fchmodat2"),
+    (463, "setxattrat"),
+    (466, "removexattrat"),
     (libc::SYS_fchown, "fchown"),
     (libc::SYS_fchownat, "fchownat"),
     (libc::SYS_utimensat, "utimensat"),
@@ -113,6 +114,25 @@ const PREPARING_CALLS: CallTable = &[
     (libc::SYS_utimes, "utimes"),
     #[cfg(target_arch = "x86_64")]
     (libc::SYS_futimesat, "futimesat"),
+    (libc::SYS_setxattr, "setxattr"),
+    (libc::SYS_lsetxattr, "lsetxattr"),
+    (libc::SYS_fsetxattr, "fsetxattr"),
+    (libc::SYS_removexattr, "removexattr"),
+    (libc::SYS_lremovexattr, "lremovexattr"),
+    (libc::SYS_fremovexattr, "fremovexattr"),
+];
+
+/// The calls that are no kill points, but that a record of the changes must take into account.
+const PREPARING_CALLS: CallTable = &[
+    #[cfg(target_pointer_width = "64")]
+    (libc::SYS_mmap, "mmap"),
+    (libc::SYS_mprotect, "mprotect"),
+    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+    (libc::SYS_pkey_mprotect, "pkey_mprotect"),
+    (libc::SYS_madvise, "madvise"),
+    (libc::SYS_ioctl, "ioctl"),
+    (libc::SYS_io_uring_setup, "io_uring_setup"),
+    (libc::SYS_io_uring_enter, "io_uring_enter"),
 ];
 
 /// The kill points of 32-bit programs on a 64-bit system. These calls have the same numbers on x86
@@ -160,11 +180,14 @@ pub(crate) enum Operation {
     /// Writes to a socket or a pipe, and never to a file.
     Send(i32),
     /// Opens a file with `O_CREAT` or `O_TRUNC`.
-    Open(PathArgument),
+    Open {
+        path: PathArgument,
+        truncates: bool,
+    },
     /// Creates or removes one name.
     ChangeName(PathArgument),
-    /// Changes the permissions, the owner or the times of a file. The verb is `chmod`, `chown` or
-    /// `utime`. A path at address 0, or an empty one, stands for its directory descriptor.
+    /// Changes the permissions, the owner or the times of a file. The verb is `chmod`, `chown`,
+    /// `utime` or [`SET_EXTENDED_ATTRIBUTE`]. A path at address 0, or an empty one, stands for its directory descriptor.
     SetAttributes {
         verb: &'static str,
         path: PathArgument,
@@ -208,8 +231,15 @@ pub(crate) enum Operation {
         count: u64,
         address: u64,
     },
-    SetUpIoUring,
-    EnterIoUring,
+    /// `is_polled` is whether a thread of the kernel takes the ring's requests.
+    SetUpIoUring {
+        is_polled: bool,
+    },
+    /// Submits `count` requests. `ring` is `None` if the call does not name it by its descriptor.
+    EnterIoUring {
+        ring: Option<i32>,
+        count: u32,
+    },
     /// Creates a shared mapping of a file.
     MapShared(i32),
     /// Makes mapped memory writable.
@@ -250,7 +280,10 @@ pub(super) const VECTOR_SIZE: u64 = 16;
 
 /// The names of the calls that can be kill points.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    CHANGING_CALLS.iter().chain(ARCHITECTURE_CALLS).map(|(_, name)| *name)
+    [CHANGING_CALLS, ARCHITECTURE_CALLS, ATTRIBUTE_CALLS]
+        .into_iter()
+        .flatten()
+        .map(|(_, name)| *name)
 }
 
 impl RawCall {
@@ -270,7 +303,9 @@ impl RawCall {
 
     fn name(&self) -> Option<&'static str> {
         let tables: &[CallTable] = match self.architecture {
-            _ if !self.is_foreign() => &[CHANGING_CALLS, ARCHITECTURE_CALLS, PREPARING_CALLS],
+            _ if !self.is_foreign() => {
+                &[CHANGING_CALLS, ARCHITECTURE_CALLS, ATTRIBUTE_CALLS, PREPARING_CALLS]
+            }
             I386 | ARM => &[CALLS_32_BIT],
             _ => return (self.number == X32_BIT + 1).then_some("write"),
         };
@@ -308,7 +343,19 @@ impl RawCall {
                 follows_link: flags & libc::AT_SYMLINK_NOFOLLOW == 0,
             };
         let own_file = relative_to(int(0), 0);
-        let creates_or_truncates = |flags: i32| flags & (libc::O_CREAT | libc::O_TRUNC) != 0;
+        // `sed -i` and `cp -p` set a file's permissions through its access control list.
+        let set_extended = |path: PathArgument, flags: i32, name_index: usize| {
+            let name = self.thread.read_path(relative_to(0, arguments[name_index]))?;
+            let name = name.to_string_lossy();
+            let is_permission = name.starts_with("system.") || name == "security.selinux";
+            let verb = if is_permission { "chmod" } else { SET_EXTENDED_ATTRIBUTE };
+            Some(set_attributes(verb, path, flags))
+        };
+        let open = |path: PathArgument, flags: i32| {
+            let truncates = flags & (libc::O_TRUNC | libc::O_EXCL) == libc::O_TRUNC;
+            (flags & (libc::O_CREAT | libc::O_TRUNC) != 0)
+                .then_some(Operation::Open { path, truncates })
+        };
 
         Some(match name {
             "write" => write(int(0), None, 0, buffer),
@@ -326,14 +373,14 @@ impl RawCall {
             }
             "sendto" | "sendmsg" | "sendmmsg" | "vmsplice" => Operation::Send(int(0)),
             "tee" => Operation::Send(int(1)),
-            "creat" => Operation::Open(path(0)),
-            "open" if creates_or_truncates(int(1)) => Operation::Open(path(0)),
-            "openat" if creates_or_truncates(int(2)) => Operation::Open(path_at(0)),
+            "creat" => open(path(0), libc::O_CREAT | libc::O_TRUNC)?,
+            "open" => open(path(0), int(1))?,
+            "openat" => open(path_at(0), int(2))?,
             // `struct open_how` has three fields of 8 bytes: the flags, the mode and `resolve`.
-            "openat2" if creates_or_truncates(pointed_to(2)? as i32) => {
+            "openat2" => {
                 let resolve = self.thread.read_bytes(arguments[2].checked_add(16)?)?;
                 let is_in_root = u64::from_ne_bytes(resolve) & libc::RESOLVE_IN_ROOT != 0;
-                Operation::Open(PathArgument { is_in_root, ..path_at(0) })
+                open(PathArgument { is_in_root, ..path_at(0) }, pointed_to(2)? as i32)?
             }
             "mkdir" | "mknod" | "unlink" | "rmdir" => Operation::ChangeName(path(0)),
             "mkdirat" | "mknodat" | "unlinkat" => Operation::ChangeName(path_at(0)),
@@ -354,6 +401,10 @@ impl RawCall {
             "utime" | "utimes" => set_attributes("utime", path(0), 0),
             "futimesat" => set_attributes("utime", path_at(0), 0),
             "utimensat" => set_attributes("utime", path_at(0), int(3)),
+            "setxattr" | "removexattr" => set_extended(path(0), 0, 1)?,
+            "lsetxattr" | "lremovexattr" => set_extended(path(0), libc::AT_SYMLINK_NOFOLLOW, 1)?,
+            "fsetxattr" | "fremovexattr" => set_extended(own_file, 0, 1)?,
+            "setxattrat" | "removexattrat" => set_extended(path_at(0), int(2), 3)?,
             "truncate" => Operation::TruncatePath(path(0)),
             "ftruncate" => Operation::Truncate(int(0)),
             "fallocate" => Operation::Allocate {
@@ -377,8 +428,15 @@ impl RawCall {
                 waits: int(3) == WRITE_AND_WAIT,
             },
             "io_submit" => Operation::SubmitAio { count: arguments[1], address: arguments[2] },
-            "io_uring_setup" => Operation::SetUpIoUring,
-            "io_uring_enter" => Operation::EnterIoUring,
+            // The flags follow two fields of 4 bytes in `struct io_uring_params`.
+            "io_uring_setup" => {
+                let flags = self.thread.read_bytes(arguments[1].checked_add(8)?)?;
+                Operation::SetUpIoUring { is_polled: u32::from_ne_bytes(flags) & POLLED_RING != 0 }
+            }
+            "io_uring_enter" => Operation::EnterIoUring {
+                ring: (int(3) & REGISTERED_RING == 0).then_some(int(0)),
+                count: arguments[1] as u32,
+            },
             "mmap" if int(3) & (libc::MAP_SHARED | libc::MAP_ANONYMOUS) == libc::MAP_SHARED => {
                 Operation::MapShared(int(4))
             }

@@ -10,11 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::{fs, io};
 
 use rustix::io::retry_on_intr;
 use rustix::process::{self, Pid, Signal, WaitOptions, WaitStatus};
 
+use super::Ended;
 use super::calls::RawCall;
 use super::ptrace::{self, CallStop};
 use super::short_write::ShortWrite;
@@ -58,11 +60,45 @@ pub(crate) trait Observer {
     }
 }
 
+/// This observer lets every call run.
+impl Observer for () {
+    fn on_start(&mut self, _: Tracee) {}
+
+    fn on_entry(&mut self, _: &RawCall) -> Action {
+        Action::Run
+    }
+
+    fn on_exit(&mut self, _: Tracee, _: i64) -> bool {
+        true
+    }
+}
+
+/// Lets another thread end a run whose root process has exited, and has left descendants behind.
+#[derive(Default)]
+pub(super) struct Survivors {
+    must_end: AtomicBool,
+    /// The id of one of the descendants, or 0. Its death wakes the tracer.
+    one: AtomicI32,
+}
+
+impl Survivors {
+    pub(super) fn end(&self) {
+        self.must_end.store(true, Ordering::SeqCst);
+        kill(self.one.load(Ordering::SeqCst));
+    }
+}
+
 /// Traces a process that [`ptrace::prepare`] has prepared, and its descendants, until that process
 /// exits or the observer ends the run. Then kills them all.
-pub(super) fn follow(root: Pid, observer: &mut dyn Observer) -> io::Result<ExitStatus> {
+///
+/// With `survivors`, the descendants of a process that has succeeded may run on until they exit too.
+pub(super) fn follow(
+    root: Pid,
+    observer: &mut dyn Observer,
+    survivors: Option<&Survivors>,
+) -> io::Result<Ended> {
     if let Some(status) = seize(root)? {
-        return Ok(ExitStatus::from_raw(status.as_raw()));
+        return Ok(Ended::from(ExitStatus::from_raw(status.as_raw())));
     }
 
     let mut tracer = Tracer {
@@ -79,12 +115,16 @@ pub(super) fn follow(root: Pid, observer: &mut dyn Observer) -> io::Result<ExitS
 
     let all_tracees =
         WaitOptions::from_bits_retain((libc::__WALL | libc::__WNOTHREAD).cast_unsigned());
-    let mut ended = None;
+    let mut ended: Option<ExitStatus> = None;
+    let mut has_killed = false;
     loop {
         let (id, status) = match process::wait(all_tracees) {
             Ok(Some(found)) => found,
             Ok(None) | Err(rustix::io::Errno::INTR) => continue,
-            Err(error) => return ended.ok_or(error.into()),
+            Err(error) => {
+                let status = ended.ok_or(error)?;
+                return Ok(Ended { status, has_killed_children: has_killed && status.success() });
+            }
         };
 
         let thread = Tracee(id.as_raw_pid());
@@ -97,9 +137,24 @@ pub(super) fn follow(root: Pid, observer: &mut dyn Observer) -> io::Result<ExitS
                 tracer.remove(thread);
                 if id == root && ended.is_none() {
                     ended = Some(ExitStatus::from_raw(status.as_raw()));
+                } else if let Some(survivors) = survivors {
+                    let is_ending = tracer.is_over || survivors.must_end.load(Ordering::SeqCst);
+                    has_killed |= is_ending && status.terminating_signal() == Some(libc::SIGKILL);
+                }
+            }
+        }
+
+        match (ended, survivors) {
+            (None, _) => {}
+            (Some(status), Some(survivors)) if status.success() => {
+                // The id is stored first, so that `end` either kills it or is seen here.
+                let one = tracer.threads.first().map_or(0, |thread| thread.0);
+                survivors.one.store(one, Ordering::SeqCst);
+                if survivors.must_end.load(Ordering::SeqCst) {
                     tracer.kill_all();
                 }
             }
+            (Some(_), _) => tracer.kill_all(),
         }
         tracer.release_held();
     }
@@ -263,9 +318,14 @@ impl Tracer<'_> {
 /// Makes this process the parent of its orphaned descendants (a subreaper), and returns whether
 /// that succeeded. Does nothing if the process already has children, because `end_orphans` must not
 /// kill those.
-pub(super) fn adopt_orphans() -> bool {
+pub(crate) fn adopt_orphans() -> bool {
     let is_childless = children().is_some_and(|children| children.is_empty());
     is_childless && process::set_child_subreaper(Some(process::getpid())).is_ok()
+}
+
+/// Waits until this process has no children. As a subreaper, it then has no descendants either.
+pub(crate) fn await_children() {
+    while retry_on_intr(|| process::wait(WaitOptions::empty())).is_ok() {}
 }
 
 /// Kills and reaps the children of this process. Repeats until none is left, because this process

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
+use super::boundary::{Area, Boundary};
 use super::calls::{Operation, RawCall, WriteRequest, WriteSource};
+use super::touches::{Touch, TouchKind, touches};
 use super::tracee::Tracee;
 use super::{Action, CallEvent, FileChange, Observer, Reply, SystemCall};
 
@@ -13,7 +15,8 @@ const PAGE_SIZE: u64 = 4096;
 
 /// An observer that calls `on_event` before each call with a visible effect, and after every system
 /// call.
-pub(super) struct KillPoints<F> {
+pub(super) struct KillPoints<'b, F> {
+    boundary: &'b Boundary,
     on_event: F,
     /// The change that the running call of each thread makes if it succeeds.
     changes: BTreeMap<Tracee, FileChange>,
@@ -24,9 +27,15 @@ pub(super) struct KillPoints<F> {
     standard_output: Option<PathBuf>,
 }
 
-impl<F> KillPoints<F> {
-    pub(super) fn new(on_event: F) -> KillPoints<F> {
-        KillPoints { on_event, changes: BTreeMap::new(), tearing: None, standard_output: None }
+impl<'b, F> KillPoints<'b, F> {
+    pub(super) fn new(boundary: &'b Boundary, on_event: F) -> KillPoints<'b, F> {
+        KillPoints {
+            boundary,
+            on_event,
+            changes: BTreeMap::new(),
+            tearing: None,
+            standard_output: None,
+        }
     }
 
     /// Describes the call, unless it has no visible effect.
@@ -35,6 +44,7 @@ impl<F> KillPoints<F> {
         thread: Tracee,
         name: &'static str,
         operation: Operation,
+        touches: &[Touch],
     ) -> Option<SystemCall> {
         let file = match operation {
             Operation::Write(WriteRequest { descriptor, .. })
@@ -44,19 +54,19 @@ impl<F> KillPoints<F> {
             | Operation::SyncFile(descriptor)
             | Operation::SyncFileSystem(Some(descriptor))
             | Operation::StartWriteback { descriptor, .. } => file_of(thread, descriptor),
-            Operation::Open(path)
+            Operation::Open { path, .. }
             | Operation::ChangeName(path)
             | Operation::TruncatePath(path)
             | Operation::Link { from: path, .. }
             | Operation::Rename { from: path, .. } => thread
                 .read_path(path)
                 .map(|spelled| file_of(thread, path.directory).unwrap_or_default().join(spelled)),
+            Operation::SetAttributes { .. } => touches.first().map(|touch| touch.path.clone()),
             Operation::SyncFileSystem(None)
             | Operation::SyncMemory { .. }
-            | Operation::SubmitAio { .. }
-            | Operation::EnterIoUring => None,
-            Operation::SetUpIoUring
-            | Operation::SetAttributes { .. }
+            | Operation::SubmitAio { .. } => None,
+            Operation::SetUpIoUring { .. }
+            | Operation::EnterIoUring { .. }
             | Operation::MapShared(_)
             | Operation::AllowStores
             | Operation::RemoveMemory { .. }
@@ -75,11 +85,12 @@ impl<F> KillPoints<F> {
             Operation::Write(request) => torn_size(thread, request),
             _ => None,
         };
-        Some(SystemCall { name, file, thread: thread.0, is_standard_output, torn_size })
+        let truncates = matches!(operation, Operation::Open { truncates: true, .. });
+        Some(SystemCall { name, file, thread: thread.0, is_standard_output, truncates, torn_size })
     }
 }
 
-impl<F: FnMut(CallEvent) -> Reply> Observer for KillPoints<F> {
+impl<F: FnMut(CallEvent) -> Reply> Observer for KillPoints<'_, F> {
     fn on_start(&mut self, thread: Tracee) {
         if self.standard_output.is_none() {
             self.standard_output = Some(file_of(thread, 1).unwrap_or_default());
@@ -89,11 +100,22 @@ impl<F: FnMut(CallEvent) -> Reply> Observer for KillPoints<F> {
     fn on_entry(&mut self, call: &RawCall) -> Action {
         let thread = call.thread;
         let Some((name, operation)) = call.decode() else { return Action::Run };
-        if let Some(change) = file_change(thread, operation) {
+        let touches = touches(thread, name, operation).unwrap_or_default();
+        let area = |touch: &Touch| self.boundary.area(&touch.path);
+        if !touches.is_empty() && touches.iter().all(|touch| area(touch) == Area::Exempt) {
+            return Action::Run;
+        }
+
+        // A rename touches its destination last.
+        if let Some(touch) = touches.iter().rfind(|touch| area(touch) == Area::Inside)
+            && let Some(change) = file_change(operation, touch)
+        {
             self.changes.insert(thread, change);
         }
 
-        let Some(mut traced) = self.describe(thread, name, operation) else { return Action::Run };
+        let Some(mut traced) = self.describe(thread, name, operation, &touches) else {
+            return Action::Run;
+        };
         // The arguments of a foreign call cannot be changed.
         if call.is_foreign() {
             traced.torn_size = None;
@@ -116,28 +138,16 @@ impl<F: FnMut(CallEvent) -> Reply> Observer for KillPoints<F> {
     }
 }
 
-/// Returns the effect that a call has on a file if it succeeds.
-fn file_change(thread: Tracee, operation: Operation) -> Option<FileChange> {
-    let is_file = |descriptor: i32| {
-        fs::metadata(thread.descriptor_link(descriptor)).is_ok_and(|file| file.is_file())
-    };
+/// Returns the effect that a call has on an entry of the test's directory if it succeeds.
+fn file_change(operation: Operation, touch: &Touch) -> Option<FileChange> {
     let is_changed = match operation {
-        Operation::MapShared(descriptor) => {
-            let is_writable = thread.descriptor_state(descriptor)?.flags & libc::O_RDWR != 0;
-            return (is_writable && is_file(descriptor)).then_some(FileChange::Mapped);
-        }
-        Operation::Write(request) => is_file(request.descriptor),
-        // A program that waits for a lock may open the lock file again and again.
-        Operation::Open(path) => !thread.resolve(path)?.exists(),
-        Operation::ChangeName(_)
-        | Operation::Link { .. }
-        | Operation::Rename { .. }
-        | Operation::TruncatePath(_)
-        | Operation::Truncate(_)
-        | Operation::Allocate { .. }
-        | Operation::SubmitAio { .. }
-        | Operation::EnterIoUring => true,
-        _ => false,
+        Operation::MapShared(_) => return Some(FileChange::Mapped),
+        _ if touch.kind == TouchKind::Remove => return Some(FileChange::Removed),
+        Operation::Write(_) => touch.path.metadata().map_or(true, |file| file.is_file()),
+        // A program that waits for a lock may open or touch the lock file again and again.
+        Operation::Open { .. } => !touch.path.exists(),
+        Operation::SetAttributes { verb, .. } => verb != "utime",
+        _ => true,
     };
     is_changed.then_some(FileChange::Changed)
 }

@@ -21,17 +21,25 @@ const OWN_PATHS: [(&str, &str); 7] = [
 ];
 
 /// The most symbolic links that Linux follows in one path.
-pub(crate) const SYMLINK_COUNT_MAX: usize = 40;
+const SYMLINK_COUNT_MAX: usize = 40;
+
+/// The AIO commands `PWRITE`, `FSYNC`, `FDSYNC` and `PWRITEV`.
+const AIO_WRITE_COMMANDS: [u16; 4] = [1, 2, 3, 8];
+
+/// Why a test has no verdict if [`Tracee::is_hidden`] holds.
+pub(crate) const HIDDEN_PROCESS: &str = "a process of the program has made itself non-dumpable, so \
+    its calls cannot be examined; run the test as root, or leave out that step";
 
 /// The id of a traced thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Tracee(pub(crate) i32);
 
-/// The position and the `O_*` flags of an open file.
+/// The position, the `O_*` flags and the mount of an open file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DescriptorState {
     pub(crate) position: u64,
     pub(crate) flags: i32,
+    pub(crate) mount_id: u64,
 }
 
 /// A shared mapping in a process.
@@ -79,12 +87,18 @@ impl Tracee {
         self.proc_path(&format!("fd/{descriptor}"))
     }
 
+    /// Returns the text in which Linux describes an open file.
+    pub(super) fn descriptor_info(self, descriptor: i32) -> Option<String> {
+        fs::read_to_string(self.proc_path(&format!("fdinfo/{descriptor}"))).ok()
+    }
+
     pub(crate) fn descriptor_state(self, descriptor: i32) -> Option<DescriptorState> {
-        let text = fs::read_to_string(self.proc_path(&format!("fdinfo/{descriptor}"))).ok()?;
+        let text = self.descriptor_info(descriptor)?;
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
         Some(DescriptorState {
             position: field("pos:")?.trim().parse().ok()?,
             flags: i32::from_str_radix(field("flags:")?.trim(), 8).ok()?,
+            mount_id: field("mnt_id:")?.trim().parse().ok()?,
         })
     }
 
@@ -109,6 +123,30 @@ impl Tracee {
         fs::File::open(self.proc_path("mem")).ok()?.read_exact_at(&mut bytes, address).ok()?;
         let (words, _) = bytes.as_chunks();
         Some(words.iter().skip(1).step_by(2).copied().map(u64::from_ne_bytes).collect())
+    }
+
+    /// Returns the descriptors that these AIO requests write or sync. `address` points to an array of
+    /// the requests' addresses.
+    pub(crate) fn aio_descriptors(self, count: u64, address: u64) -> Option<Vec<i32>> {
+        let mut descriptors = Vec::new();
+        for index in 0..count {
+            let pointer = self.read_bytes(address.checked_add(index * 8)?)?;
+            // These are the fields `aio_lio_opcode` and `aio_fildes` of `struct iocb`.
+            let field = |offset: u64| u64::from_ne_bytes(pointer).saturating_add(offset);
+            if AIO_WRITE_COMMANDS.contains(&u16::from_ne_bytes(self.read_bytes(field(16))?)) {
+                descriptors.push(i32::from_ne_bytes(self.read_bytes(field(20))?));
+            }
+        }
+        Some(descriptors)
+    }
+
+    /// Follows the symbolic links in the last component of a resolved path. The result need not exist.
+    pub(crate) fn follow_links(self, mut path: PathBuf) -> Option<PathBuf> {
+        for _ in 0..SYMLINK_COUNT_MAX {
+            let Ok(target) = fs::read_link(&path) else { break };
+            path = self.resolve_from(path.parent()?, &target);
+        }
+        Some(path)
     }
 
     /// Like [`Tracee::resolve`], but a missing or empty path stands for its directory descriptor.
@@ -141,7 +179,7 @@ impl Tracee {
     }
 
     /// Like [`Tracee::resolve`], for a path that is absolute or relative to `directory`.
-    pub(crate) fn resolve_from(self, directory: &Path, path: &Path) -> PathBuf {
+    fn resolve_from(self, directory: &Path, path: &Path) -> PathBuf {
         for (prefix, place) in OWN_PATHS {
             if let Ok(rest) = path.strip_prefix(prefix) {
                 let mut resolved = self.proc_path(place);

@@ -59,7 +59,11 @@ fn a_row_says_that_a_flush_or_a_compaction_was_in_progress() {
 /// The first kill leaves a write without its fsync. The second comes when recovery has copied it.
 #[test]
 fn an_interrupted_recovery_is_not_called_a_torn_tail() {
-    let kill = "beach-crash run --check true --cycles 1 --kill-at";
+    // The check rejects any change of the store, so that the test keeps the store as the kill left it.
+    let kill = r#"kill_at() {
+        beach-crash run --dir d --setup 'cp -a ../s store' --check 'diff -r ../s store' --kill-at "$@" > /dev/null ||
+        { [ $? = 7 ] && rm -rf $BEACH_DB && cp -a d.failed/2/store $BEACH_DB; }
+    }; kill_at"#;
     let place = prepared(&format!("beach put apple 1; {kill} 0:fdatasync:1 -- beach put banana 2"));
 
     let mut copy_count = 0;
@@ -96,14 +100,15 @@ fn a_running_test_keeps_its_directory_and_prints_its_summary_after_a_signal() {
 }
 
 #[test]
-fn the_copy_of_a_store_is_private_but_the_printed_lines_are_not() {
+fn the_copy_of_a_store_and_the_printed_lines_are_private() {
     let script = r#"umask 022; mkdir t; export TMPDIR=$PWD/t
         beach-crash run --db s --duration 60 --json > out & until [ -s out ]; do sleep 0.05; done
         stat -c %a t/* > modes; kill $!; wait
-        beach-crash run --cycles 2 --dir d --check 'stat -c %a "${BEACH_PRINTED%/*}" > ../mode' -- mkdir -p a
-        cat modes mode"#;
+        beach-crash run --cycles 2 --dir d --check 'stat -c %a "${BEACH_PRINTED%/*}" > ../mode; ! grep -s . a' -- touch a
+        beach-crash run --db s --dir e --cycles 1
+        cat modes mode; stat -c %a e"#;
     let shown = printed(&prepared("beach put token secret"), script, 0);
-    assert!(shown.ends_with("700\n755\n"), "{shown}");
+    assert!(shown.ends_with("700\n700\n700\n"), "{shown}");
 }
 
 #[test]

@@ -103,10 +103,8 @@ impl Case {
         if !has(Need::Strace, "strace -f -o /dev/null true") {
             return;
         }
-        let seconds = by_tier(20, 120);
         let scripts = "--setup 'cp -a ../start/. .' --check 'sh ../check.sh' -- sh ../command.sh";
-        let line =
-            format!("beach-crash {crash_test} --duration {seconds} --dir work {scripts} >&2");
+        let line = format!("beach-crash {crash_test} --dir work {scripts} >&2");
         shell(&self.prepare(), &line).expect(0);
     }
 

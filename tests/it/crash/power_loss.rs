@@ -31,6 +31,10 @@ use crate::support::skips::{Need, has};
 /// The options that test the scripts of a [`Trial`].
 const SCRIPTS: &str = "--dir scratch --setup 'sh setup.sh' --check 'sh check.sh' -- sh run.sh";
 
+/// A check for the tests that are about something else. It accepts whatever a program writes, and rejects
+/// only the garbled files with which `beach-crash` makes sure that it can fail.
+const NOT_GARBLED: &str = "! grep -rqs garbled .";
+
 /// Whether this machine allows ptrace. Records a skip if it does not.
 fn can_trace() -> bool {
     has(Need::Strace, "strace -f -o /dev/null true")

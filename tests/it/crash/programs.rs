@@ -9,11 +9,16 @@ mod generated_jobs;
 #[cfg(target_os = "linux")]
 mod jobs;
 #[cfg(target_os = "linux")]
+mod omissions;
+#[cfg(target_os = "linux")]
+mod outside;
+#[cfg(target_os = "linux")]
+mod replay;
+#[cfg(target_os = "linux")]
 mod reports;
 #[cfg(target_os = "linux")]
 mod variants;
 
-use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Output;
 
@@ -58,7 +63,16 @@ impl Trial {
 /// The option that dumps a toy database: the file `db` has a line for each write, and the last line
 /// for a key wins.
 const FILE: &str = "--dump 'touch db; cat db'";
-const HONEST: &str = r#"for n in $(seq 500); do say k$n $BEACH_SEED; printf 'k%s\t%s\n' $n $BEACH_SEED >> db; echo ok; done"#;
+const FINITE: &str = r#"for n in $(seq 20); do say k$n $BEACH_SEED; printf 'k%s\t%s\n' $n $BEACH_SEED >> db; echo ok; done"#;
+
+/// A program that passes all four tests, and a check that requires its write.
+#[cfg(target_os = "linux")]
+const SAFE_APPEND: &str = "echo row >> log && sync log . && echo saved || exit 1";
+#[cfg(target_os = "linux")]
+const HAS_ROW: &str = "--check '! grep -q saved $BEACH_PRINTED || grep -q row log'";
+
+#[cfg(target_os = "linux")]
+const TESTS: [&str; 4] = ["run --cycles 2", "power", "disk-full", "fsync-fails"];
 
 /// Appends a new value of the key `k` to the file `db` forever. The shell function `after` runs
 /// after each `ok`, and `before` runs before each write.
@@ -70,6 +84,12 @@ const ENDLESS: &str = r#"while n=$((n+1)); v=$n.$BEACH_SEED; say k $v; do before
 /// writes may run out, and a script that then sleeps counts as hanging.
 fn endless(before: &str, after: &str) -> String {
     format!("before() {{ {before}; }}; after() {{ {after}; }}; {ENDLESS}")
+}
+
+/// Like [`endless`], for a job that ends after this many writes.
+#[cfg(target_os = "linux")]
+fn job(count: u64, before: &str, after: &str) -> String {
+    endless(before, &format!("{after}; [ $n != {count} ] || exit 0"))
 }
 
 /// The words with which an error says that `--wait` has expired.
@@ -122,7 +142,7 @@ fn only_an_expired_wait_repeats_a_test() {
 
 /// Returns the command at the end of an error message.
 pub(super) fn repeat_command(err: &str) -> &str {
-    let start = err.rfind("\n  beach-crash run ").unwrap_or_else(|| panic!("no command: {err}"));
+    let start = err.rfind("\n  beach-crash replay ").unwrap_or_else(|| panic!("no command: {err}"));
     err[start..].trim()
 }
 
@@ -174,14 +194,14 @@ fn writers_that_use_a_server_lose_nothing() {
         {"op":"put","key":"gone","value":"1","expires_ms":1}
         {"op":"commit"}'
         echo "$batch"; echo "$batch" | beach apply --batch 0 && echo ok
-        rm -f said; beach serve --listen 127.0.0.1:0 > said & echo $! >> pids
+        rm -f said; beach serve --listen 127.0.0.1:0 > said & echo $! >> $BEACH_START_DIR/pids
         until [ -s said ]; do sleep 0.01; done
         for w in a b c; do
           while n=$((n+1)); say shared $w$n.$BEACH_SEED ',"writer":"'$w'"'; do
             beach put shared $w$n.$BEACH_SEED || exit; echo ok $w
           done &
         done; wait"#;
-    let (objects, _) = yard.test("--db db --cycles 10 --wait 60", script, 0);
+    let (objects, _) = yard.test("--db db --ignore pids --kill-at 9:any:3 --wait 60", script, 0);
     let summary = objects.last().expect("a summary");
     assert!(summary["kills"] == 10 && summary["operations"].as_u64() >= Some(10), "{summary}");
     assert_eq!(yard.run("beach --db db get old", 0).0, "1\n");
@@ -193,7 +213,7 @@ fn writers_that_use_a_server_lose_nothing() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_system_call_at_which_data_is_lost_is_reported() {
-    let script = r#"while n=$((n+1)); say k $n.$BEACH_SEED; do printf 'k\t%s\n' $n.$BEACH_SEED > db; echo ok; done"#;
+    let script = r#"for n in 1 2 3 4 5; do say k $n.$BEACH_SEED; printf 'k\t%s\n' $n.$BEACH_SEED > db; echo ok; done"#;
     let (objects, _) = Trial::empty().test(FILE, script, 7);
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
     let (objects, err) = Trial::empty().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
@@ -214,17 +234,24 @@ fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
 
 /// A `beach-crash` that runs under another `beach-crash` is not allowed to use ptrace.
 #[test]
-fn without_ptrace_kills_come_at_random_moments() {
+fn without_ptrace_only_an_explicit_option_allows_timed_kills() {
     let yard = Trial::empty();
     yard.script(&endless(":", ":"));
-    let inner = format!("beach-crash run --seed 1 {FILE} --cycles 6 -- sh w.sh > out 2>&1");
-    fs::write(yard.path("inner.sh"), inner).expect("a file");
-    yard.run("beach-crash run --dump true --cycles 1 --kill-at 1:0us --wait 60 -- sh inner.sh", 4);
+    let inner = format!("beach-crash run --seed 1 {FILE} --cycles 6");
+    yard.write("inner.sh", &format!("cd $BEACH_START_DIR; {inner} -- sh w.sh 2> refusal; {inner} --no-trace -- sh w.sh > out"));
+    if cfg!(target_os = "linux") {
+        yard.run("beach-crash run --dump true --ignore $PWD --kill-at 1:0us --cycles 1 --wait 60 -- sh inner.sh", 4);
+        assert!(
+            yard.run("cat refusal", 0).0.contains("no verdict: tracing a program needs ptrace")
+        );
+    } else {
+        yard.run(&format!("{inner} -- sh w.sh > out"), 0);
+    }
+
     let (out, _) = yard.run("cat out", 0);
-    assert!(
-        out.contains("only at random moments") && out.contains("6 kills (0 at system calls)"),
-        "{out}"
-    );
+    let limits =
+        "the kills were only timed, and files outside the test's directory were not guarded\n";
+    assert!(out.ends_with(limits) && out.contains("6 kills (0 at system calls)"), "{out}");
     yard.test(&format!("{FILE} --no-trace"), "say a 1; echo ok; sleep 60", 7);
 }
 
@@ -232,10 +259,10 @@ fn without_ptrace_kills_come_at_random_moments() {
 fn a_run_that_could_not_find_anything_does_not_pass() {
     let once = r#"say a 1; printf 'a\t1\n' >> db; echo ok"#;
     let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
+    let setup = r#"--setup 'printf "a\t0\n" > db'"#;
     let check = |options: &str, script: &str, code: i32, why: &str| {
         let yard = Trial::empty();
-        yard.run(r"printf 'a\t0\n' > db", 0);
-        let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
+        let (objects, err) = yard.test(&format!("{setup} {FILE} {options}"), script, code);
         assert!(
             err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"),
             "{script}: {err}"
@@ -244,9 +271,9 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
 
     for (options, script, code, why) in [
         ("--cycles 3", "echo hello", 4, "no operation was acknowledged"),
-        ("--cycles 0", HONEST, 4, "no operation was acknowledged"),
+        ("--cycles 0", FINITE, 4, "no operation was acknowledged"),
         ("--kill-at 2:0us", once, 4, "no cycle reached --kill-at 2:0us"),
-        ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed no value"),
+        ("--cycles 1", r"say a 0; printf 'a\t0\n' >> db; echo ok", 4, "changed no value"),
         (
             "",
             "echo no such thing >&2; exit 3",
@@ -260,20 +287,17 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
     }
     for (script, why) in [("sleep 60", "no `ok` within"), (buffered, "flush each line")] {
         let out = with_growing_wait(0.3, 4, why, |wait| {
-            let yard = Trial::empty();
-            yard.run(r"printf 'a\t0\n' > db", 0);
-            yard.attempt(&format!("--json {FILE} --wait {wait}"), script)
+            Trial::empty().attempt(&format!("--json {setup} {FILE} --wait {wait}"), script)
         });
         assert!(out.lines().all(|line| line.starts_with(r#"{"t":"cycle""#)), "{out}");
     }
 
     let yard = Trial::empty();
-    assert!(yard.test("--dump false", HONEST, 4).1.contains("--dump failed"));
+    assert!(yard.test("--dump false", FINITE, 4).1.contains("--dump failed"));
     assert!(
         yard.run("beach-crash run --db new -- ./absent", 5).1.contains("could not start ./absent")
     );
-    assert!(yard.run("beach-crash run -- true", 2).1.contains("--db DIR"));
-    assert!(yard.run("beach-crash run --dir db -- true", 2).1.contains("--db DIR"));
+    assert!(yard.run("beach-crash run --cycles 1 -- true", 4).1.contains("give --check COMMAND"));
 }
 
 /// `beach-crash` kills even a process that has left its session. This holds with and without
@@ -281,16 +305,18 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
 #[cfg(target_os = "linux")]
 #[test]
 fn no_child_process_outlives_beach_crash() {
-    let daemon = "rm -f up; (setsid sh -c 'echo $$ >> pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
-    for options in ["", "--no-trace"] {
+    let daemon = "rm -f up; (setsid sh -c 'echo $$ >> $BEACH_START_DIR/pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
+    for options in ["--ignore pids", "--no-trace"] {
         let yard = Trial::empty();
         yard.test(
-            &format!("{FILE} {options} --cycles 3"),
+            &format!("{FILE} {options} --cycles 3 --kill-at 2:0us"),
             &format!("{daemon}; {}", endless(":", ":")),
             0,
         );
         yard.assert_no_process_left();
-        yard.script(&format!("{daemon}; echo $$ >> pids; kill -TERM $PPID; sleep 600"));
+        yard.script(&format!(
+            "{daemon}; echo $$ >> $BEACH_START_DIR/pids; kill -TERM $PPID; sleep 600"
+        ));
         yard.run(&format!("beach-crash run {FILE} {options} --wait 600 -- sh w.sh; exit $?"), 143);
         yard.assert_no_process_left();
     }
@@ -303,14 +329,13 @@ fn a_database_that_a_kill_makes_unreadable_is_a_violation() {
     let (objects, err) = Trial::empty().test(options, &endless(":", "[ $n != 3 ] || : > db"), 7);
     assert!(err.contains("cannot be read after this kill: --dump failed"), "{err}");
     assert!(err.contains("write (standard output), after ok number 3"), "{err}");
-    assert!(repeat_command(&err).contains("--seed 1 --kill-at 3:write:1"), "{err}");
     assert_eq!(objects.last().expect("a summary")["violations"], 1);
 }
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_dump_that_hangs_after_a_kill_is_a_violation() {
-    let options = "--dump '[ ! -e db ] || sleep 600' --wait 2";
+    let options = "--dump '[ ! -e db ] || sleep 600' --wait 2 --setup ': > up' --kill-at 1:0us";
     let (_, err) = Trial::empty().test(options, &endless(":", ":"), 7);
     assert!(err.contains("after this kill: --dump did not finish within 2 s"), "{err}");
 }
@@ -324,8 +349,8 @@ fn the_recovery_of_the_program_is_killed_too() {
         apply() { printf 'a\t%s\n' $v >> db; printf 'b\t%s\n' $v >> db; }
         if [ -s journal ]; then read v < journal; : > journal; apply; fi
         if [ "$1" = dump ]; then touch db; exec cat db; fi
-        while n=$((n+1)); v=$n.$BEACH_SEED; do
-          say a $v; say b $v; echo '{"op":"commit"}'
+        for n in 1 2 3; do
+          v=$n.$BEACH_SEED; say a $v; say b $v; echo '{"op":"commit"}'
           echo $v > journal; apply; : > journal; echo ok
         done"#;
     let (dump, yard) = ("--dump 'sh w.sh dump'", Trial::empty());
@@ -357,8 +382,8 @@ fn a_key_that_goes_back_to_an_older_value_is_lost() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_rare_step_is_killed() {
     let rarely = |command: &str| format!("[ $((n % 300)) != 0 ] || {command}");
-    let moving = endless(":", &rarely("{ mv db old; mv old db; }"));
-    for script in [moving, endless(&rarely("echo ok"), ":")] {
+    let moving = job(400, ":", &rarely("{ mv db old; mv old db; }"));
+    for script in [moving, job(400, &rarely("echo ok"), ":")] {
         let (objects, _) = Trial::empty().test(FILE, &script, 7);
         assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
     }
@@ -369,7 +394,7 @@ fn a_rare_step_is_killed() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn few_kills_are_spent_on_standard_output_and_the_coverage_is_reported() {
-    let (objects, _) = Trial::empty().test(&format!("{FILE} --cycles 30"), &endless(":", ":"), 0);
+    let (objects, _) = Trial::empty().test(&format!("{FILE} --cycles 30"), &job(400, ":", ":"), 0);
     let is_at_call = |it: &&Value| it["kill_at"].as_str().is_some_and(|at| !at.ends_with("us"));
     let (at_output, at_files): (Vec<&Value>, Vec<&Value>) =
         objects.iter().filter(is_at_call).partition(|it| it["file"] == "standard output");
@@ -381,26 +406,23 @@ fn few_kills_are_spent_on_standard_output_and_the_coverage_is_reported() {
     );
 }
 
-#[cfg(target_os = "linux")]
 #[test]
-fn a_timed_kill_is_repeated_at_a_system_call() {
-    let (options, script) = ("--dump true --kill-at 1:0us", "say a 1; say b 1; echo ok; sleep 60");
-    let (_, err) = Trial::empty().test(options, script, 7);
-    assert!(repeat_command(&err).contains("--kill-at 1:any:1"), "{err}");
+fn a_dump_that_never_prints_a_key_is_named_as_a_possible_cause() {
+    let (_, err) =
+        Trial::empty().test("--dump true --kill-at 1:0us", "say a 1; echo ok; sleep 60", 7);
     assert!(err.contains("the dump has never printed a key") && !err.contains("threads"), "{err}");
-    let (_, err) = Trial::empty().test(&format!("{options} --no-trace"), script, 7);
-    assert!(repeat_command(&err).contains("1:0us") && err.contains("may differ"), "{err}");
 }
 
 /// The dump fails before the first cycle, because the file does not exist yet.
+#[cfg(target_os = "linux")]
 #[test]
 fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
     let yard = Trial::empty();
-    yard.script(&endless(":", ":"));
+    yard.script(&job(5, ":", ":"));
     let (out, err) = yard.run("beach-crash run --seed 1 --dump 'cat db' --cycles 2 -- sh w.sh", 0);
     let last = "nothing was lost: after each kill, every acknowledged write was there";
     assert!(out.lines().last() == Some(last) && !err.contains("--dump"), "{out}{err}");
-    let (objects, err) = yard.test("--dump no-such-command", HONEST, 2);
+    let (objects, err) = yard.test("--dump no-such-command", FINITE, 2);
     assert!(
         objects.is_empty() && err.contains("--dump names a command that was not found"),
         "{err}"
@@ -422,22 +444,8 @@ fn a_kill_point_that_no_cycle_reaches_is_named_with_the_calls_that_were_seen() {
     });
 
     let both = format!("{options} 0:fsync:1,0:fdatasync:1");
-    let (_, err) = Trial::empty().test(&both, job, 0);
-    assert!(err.contains("warning: no cycle reached --kill-at 0:fsync:1;"), "{err}");
-    Trial::empty().test(&format!("--require-complete {both}"), job, 4);
-}
-
-/// The program cannot run without the directory that the setup creates.
-#[cfg(target_os = "linux")]
-#[test]
-fn the_command_that_repeats_a_kill_repeats_the_setup() {
-    let yard = Trial::empty();
-    let options = "--setup 'mkdir data && echo 0 > data/total' --check 'test -s data/total'";
-    let (_, err) = yard.test(options, "while echo 1 > data/total; do echo saved; done", 7);
-
-    let (_, repeated) = yard.run(&format!("rm -r data; {}", repeat_command(&err)), 7);
-    assert!(repeated.contains("the check fails after this kill"), "{repeated}");
-    assert!(err.contains("remove the files that the setup and the program created"), "{err}");
+    let (_, err) = Trial::empty().test(&both, job, 4);
+    assert!(err.contains("no cycle reached --kill-at 0:fsync:1;"), "{err}");
 }
 
 /// The script confirms a write that it never makes, so the test ends before its first cycle.
@@ -463,15 +471,15 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
         0,
     );
     assert!(objects.last().expect("a summary")["kills"].as_u64() > Some(0), "{objects:?}");
-    for script in ["while :; do echo a > file; echo saved; done", "echo a > file"] {
+    for script in ["for n in 1 2 3; do echo a > file; echo saved; done", "echo a > file"] {
         let yard = Trial::empty();
         let (_, err) = yard.test(check, script, 7);
         assert!(err.contains("the check fails after this kill"), "{script}: {err}");
-        yard.run(&format!("rm file; {}", repeat_command(&err)), 7);
+        yard.run(repeat_command(&err), 7);
     }
     for (options, code, why) in [
         ("--check 'echo never; false'", 4, "the check has not passed"),
-        ("--check true --cycles 2", 4, "the run proves nothing"),
+        ("--check true --cycles 2", 4, "changed no file"),
         ("--check true --db db", 2, "cannot be used with"),
         ("--check true --dump true", 2, "cannot be used with"),
     ] {
@@ -484,7 +492,7 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
 #[test]
 fn the_check_sees_the_whole_lines_of_all_cycles() {
     let yard = Trial::empty();
-    let options = r#"--check 'cp "$BEACH_PRINTED" seen' --kill-at 1:openat:1 --cycles 2"#;
+    let options = r#"--check '[ -e file ] && cp "$BEACH_PRINTED" "$BEACH_START_DIR/seen"' --kill-at 1:openat:1 --cycles 2"#;
     yard.test(options, "echo 1 > file; echo saved $BEACH_SEED; printf half; : > file", 0);
     assert_eq!(yard.run("cat seen", 0).0, "saved 1\nsaved 2\n");
 }
@@ -514,7 +522,7 @@ fn sigstop_pauses_a_traced_process() {
         sleep 0.2; [ ! -e resumed ] || exit 1
         until [ -e resumed ]; do kill -CONT $!; sleep 0.01; done"#;
     let script = format!("{pause}\n{}", endless(":", ":"));
-    Trial::empty().test(&format!("{FILE} --cycles 1"), &script, 0);
+    Trial::empty().test(&format!("{FILE} --cycles 1 --kill-at 1:any:1"), &script, 0);
 }
 
 /// The script takes a lock for each update, and waits for ever if a kill has left the lock behind.
@@ -558,29 +566,31 @@ fn a_program_that_changes_no_file_gets_no_verdict() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_first_start_is_killed_at_each_step() {
-    let script = "[ -e db ] || echo header > db; while echo row >> db; do echo saved; done";
+    let script = "[ -e db ] || echo header > db; echo row >> db; echo saved";
     let check = "--check '[ ! -e db ] || head -n 1 db | grep -q header'";
     let (_, err) = Trial::empty().test(check, script, 7);
     assert!(err.contains("the first start, killed at the system call write (db)"), "{err}");
 }
 
-/// One check outlasts both the delay of a progress bar and the first start's share of the time.
+/// The checks together outlast the delay of a progress bar.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_slow_first_start_shows_its_progress_and_names_the_time_limit() {
+fn the_terminal_shows_the_wait_for_an_exit_and_the_progress_of_the_first_start() {
     use crate::cli::terminal;
 
     if !terminal::is_available() {
         return;
     }
     let yard = Trial::empty();
-    yard.script("while echo row >> db; do echo saved; done");
-    let mut command = yard.shell("beach-crash run --duration 2 --check 'sleep 1' -- sh w.sh > out");
+    yard.script("echo row >> db; echo saved");
+    let check = "sleep 0.3";
+    let mut command =
+        yard.shell(&format!("beach-crash run --cycles 1 --check '{check}' -- sh w.sh > out"));
     command.env("TERM", "xterm");
 
     let (_, shown) = terminal::run(command);
     assert!(shown.contains("steps of the first start "), "{shown}");
-    assert!(shown.contains("raise --duration"), "{shown}");
+    assert!(shown.contains("waiting up to 30 s for the program to exit"), "{shown}");
 }
 
 /// The script appends a record of 20,000 bytes with one write.
@@ -598,5 +608,5 @@ fn a_large_write_is_ended_at_a_page_boundary_and_the_data_from_before_is_kept() 
     );
 
     yard.run(repeat_command(&err), 7);
-    yard.run("cmp scratch.failed/2/log scratch.again.failed/2/log", 0);
+    yard.run("cmp scratch.failed/2/log scratch.failed/replay/2/log", 0);
 }

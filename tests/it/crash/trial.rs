@@ -8,15 +8,20 @@ use tempfile::TempDir;
 
 use crate::support::process::Command;
 
-pub(super) struct Trial(TempDir);
+pub(super) struct Trial {
+    dir: TempDir,
+    /// The `TMPDIR` of the commands, in which a failed test leaves its results.
+    temporary_dir: TempDir,
+}
 
 impl Trial {
     pub(super) fn empty() -> Trial {
-        Trial(tempfile::tempdir().expect("a directory"))
+        let create = || tempfile::tempdir().expect("a directory");
+        Trial { dir: create(), temporary_dir: create() }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.dir.path().join(name)
     }
 
     pub(super) fn write(&self, name: &str, text: &str) {
@@ -25,7 +30,7 @@ impl Trial {
 
     pub(super) fn shell(&self, text: &str) -> Command {
         let mut shell = Command::new("sh");
-        shell.args(["-c", text]).current_dir(&self.0);
+        shell.args(["-c", text]).current_dir(&self.dir).env("TMPDIR", self.temporary_dir.path());
         shell
     }
 

@@ -34,8 +34,8 @@ pub(crate) struct ProgramArgs {
     /// A shell command that creates the starting contents, before the first cycle
     #[arg(long, value_name = "COMMAND", requires = "program")]
     pub setup: Option<String>,
-    /// Without a program: the store whose copy is tested. With a program: the store that it writes
-    /// to, whose path it gets in BEACH_DB [default with a program: $BEACH_DB]
+    /// The store to test. The test works on a copy, whose path a program gets in BEACH_DB [default:
+    /// a new store]
     #[arg(long, value_name = "DIR", conflicts_with = "dump", help_heading = None::<&str>)]
     pub db: Option<PathBuf>,
     /// To test another database: a shell command that prints all its keys and values in the format
@@ -55,16 +55,21 @@ pub(crate) struct ProgramArgs {
     /// commas, kill consecutive cycles, and the data is checked only after the last point
     #[arg(long, value_name = "POINT", value_delimiter = ',', requires = "program")]
     pub kill_at: Vec<KillPoint>,
-    /// Do not trace system calls with ptrace; kill only at random moments
+    /// Do not trace system calls with ptrace; kill only at random moments, and do not guard the files
+    /// outside the test's directory
     #[arg(long, requires = "program")]
     pub no_trace: bool,
-    /// How long to wait for the next `ok`, and for a command to finish. With --dir and --check, a
+    /// How long to wait for the next `ok`, and for a command to finish. A
     /// program is tested as a job if it exits within this time. A program hangs if it does
     /// nothing for this time after a kill. Give a number of seconds, or a duration such as 2m
     #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, requires = "program")]
     pub wait: Duration,
-    /// Exit with 4 instead of 0 if the time or the cycles ran out before the test was complete
-    #[arg(long, requires = "program")]
+    /// Let the program change the files that match GLOB, and make no kill at its calls on them. GLOB is a
+    /// name, a path below the test's directory, or a path outside. This option may be repeated
+    #[arg(long, value_name = "GLOB", requires = "program")]
+    pub ignore: Vec<OsString>,
+    /// An incomplete test always exits with 4
+    #[arg(long, hide = true, requires = "program")]
     pub require_complete: bool,
     /// The program to kill, and its arguments
     #[arg(last = true, value_name = "PROGRAM")]
@@ -77,7 +82,8 @@ pub(crate) struct ProgramArgs {
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the test needs ptrace"))]
 pub(crate) struct TrialArgs {
     /// The working directory of the setup, the program and the check. It must be absent or empty,
-    /// because it is rebuilt for every state
+    /// because it is rebuilt for every state [default: a temporary directory, which is kept only after a
+    /// failure]
     #[arg(long, value_name = "DIR", requires = "program")]
     pub dir: Option<PathBuf>,
     /// A shell command that creates the starting contents, which count as durable
@@ -91,9 +97,9 @@ pub(crate) struct TrialArgs {
     /// of --check if the program prints its operations, as `beach-crash help run` describes
     #[arg(long, value_name = "COMMAND", group = "judge", requires = "program")]
     pub dump: Option<String>,
-    /// The program's BeachDB store, relative to --dir. Use it in place of --check if the program
-    /// prints its operations, as `beach-crash help run` describes. The setup and the program get the
-    /// path in BEACH_DB
+    /// The program's BeachDB store. Use it in place of --check if the program prints its operations, as
+    /// `beach-crash help run` describes. An existing store is copied into the test's directory, and all
+    /// commands get the path in there in BEACH_DB
     #[arg(long, value_name = "DIR", group = "judge", requires = "program")]
     pub db: Option<PathBuf>,
     #[command(flatten)]
@@ -101,15 +107,15 @@ pub(crate) struct TrialArgs {
     /// How long to wait for the setup, for one check, or for the program's next recorded call
     #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, requires = "program")]
     pub wait: Duration,
-    /// Leave out of the record and the states every file or directory whose name, or whose path
-    /// below --dir, matches GLOB. This option may be repeated
+    /// Let the program change the files that match GLOB, and leave them out of the record and the states.
+    /// GLOB is a name, a path below the test's directory, or a path outside. This option may be repeated
     #[arg(long, value_name = "GLOB", requires = "program")]
     pub ignore: Vec<OsString>,
     /// List the recorded calls
     #[arg(long, requires = "program")]
     pub calls: bool,
-    /// Exit with 4 instead of 0 if the time ran out before the test was complete
-    #[arg(long, requires = "program")]
+    /// An incomplete test always exits with 4
+    #[arg(long, hide = true, requires = "program")]
     pub require_complete: bool,
     /// The program to record, and its arguments
     #[arg(last = true, value_name = "PROGRAM")]
@@ -135,7 +141,7 @@ pub(crate) struct PowerLossArgs {
 #[command(mut_arg("program", |it| it.required(true)))]
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the test needs ptrace"))]
 pub(crate) struct FaultArgs {
-    /// Start no further run of the program after SECS seconds [default: 60]
+    /// Start no further run of the program after SECS seconds. A test that this cuts short exits with 4
     #[arg(long, value_name = "SECS", value_parser = super::parse_seconds)]
     pub duration: Option<u64>,
     #[command(flatten)]

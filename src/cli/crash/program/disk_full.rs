@@ -1,7 +1,5 @@
 //! `beach-crash disk-full`: tries each fault, and prints the report.
 
-use std::path::Path;
-
 use indicatif::HumanCount;
 
 use super::fault_search::{FaultSearch, FaultTest, print_ending};
@@ -11,57 +9,66 @@ use crate::cli::args::crash::TrialArgs;
 use crate::cli::{ByteString, CliResult, Output, ShutdownGuard, counted, fields, waiting};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::Effect;
-use crate::lab::program::disk_full::{self, FullDisk, FullDiskFailure, Mistake};
-use crate::lab::program::recorder::{Allocation, CallId, Fault};
+use crate::lab::program::disk_full::{self, FullDisk, FullDiskFailure, Mistake, PlannedFault};
+use crate::lab::program::kept_states::KeptState;
+use crate::lab::program::recorder::{Allocation, CallId, Disk, Recorded, RunLimits};
 use crate::lab::program::rerun::{Outcome, Reruns};
+use crate::lab::program::saved_test::Origin;
 
 /// The most calls that are shown after the first one that the full disk affected.
 const LATER_CALLS_MAX: usize = 4;
 
 /// Runs the test. No run of the program begins after `duration` seconds.
-pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> CliResult {
+pub(super) fn run(
+    args: &TrialArgs,
+    duration: Option<u64>,
+    origin: Origin<'_>,
+    out: &mut Output,
+) -> CliResult {
     // The guard is declared first, so that it still defers a signal while the directory is emptied.
     let _shutdown = ShutdownGuard::begin();
-    let trial = args.begin()?;
+    let trial = args.begin(origin)?;
     let started = waiting::now();
-    let first = trial.record_allocations(&mut explain_long_run(duration, out))?;
+    let first =
+        trial.record(Disk::Watched, RunLimits::NONE, &mut explain_long_run(duration, out))?;
     args.accept(&trial, &first, out)?;
     trial.expect_change(&first.record)?;
-    if first.allocations.is_empty() {
-        let why = "the program needed no new space; let it create a file, or write past the next multiple of 4,096 bytes";
+    if first.observed.allocations.is_empty() {
+        let why = "the program needed no new space; let it create a file, or append to one";
         return Err(TestError::NoVerdict(why.to_owned()).into());
     }
 
     let time_limit = TimeLimit::begin(duration);
     let reruns = Reruns::begin(trial, &first.record, started.elapsed())?;
-    for path in disk_full::untested_files(&first) {
-        out.warn(format_args!("{path} grew only within its last block, so a full disk could not stop those writes; let it grow past a multiple of 4,096 bytes"));
-    }
-    for path in disk_full::sparse_mapped_files(&first) {
-        out.warn(format_args!("the stores to the mapped file {path} were not tested, and a real full disk ends a store into a hole with SIGBUS; reserve the file's blocks with fallocate"));
-    }
 
     let selected = disk_full::faults(&first);
     let further = disk_full::further_faults(&first, &selected);
     let search = FaultSearch::new(args, reruns, time_limit);
-    search.run::<DiskFull>(&selected, &further, first.allocations.len(), out)
+    search.run::<DiskFull>(&selected, &further, &first, first.observed.allocations.len(), out)
 }
 
 struct DiskFull;
 
 impl FaultTest for DiskFull {
-    type Fault = Fault;
+    type Fault = PlannedFault;
     type Cause = FullDisk;
 
     const CONDITION: &str = "on a full disk";
     const AFFECTED: &str = "needed space";
 
-    fn call(fault: &Fault) -> &CallId {
+    fn call(fault: &PlannedFault) -> &CallId {
         &fault.call
     }
 
-    fn try_fault(reruns: &mut Reruns<'_>, fault: &Fault) -> TestResult<Outcome<FullDisk>> {
+    fn try_fault(reruns: &mut Reruns<'_>, fault: &PlannedFault) -> TestResult<Outcome<FullDisk>> {
         disk_full::try_fault(reruns, fault)
+    }
+
+    fn omission(first: &Recorded) -> Option<String> {
+        let path = disk_full::sparse_mapped_files(first).pop_first()?;
+        Some(format!(
+            "the stores to the mapped file {path} were not tested, and a real full disk ends a store into a hole with SIGBUS; reserve the file's blocks with fallocate"
+        ))
     }
 
     /// A file that is changed in place needs one fix, whichever call has failed first.
@@ -74,7 +81,7 @@ impl FaultTest for DiskFull {
         args: &TrialArgs,
         number: usize,
         failure: &FullDiskFailure,
-        kept: &Path,
+        kept: &KeptState,
         out: &mut Output,
     ) -> CliResult<()> {
         print_failure(args, number, failure, kept, out)
@@ -85,7 +92,7 @@ fn print_failure(
     args: &TrialArgs,
     number: usize,
     failure: &FullDiskFailure,
-    kept: &Path,
+    kept: &KeptState,
     out: &mut Output,
 ) -> CliResult<()> {
     let mistake = failure.mistake();
@@ -122,7 +129,7 @@ fn print_failure(
         what,
         fix,
         complaint: &failure.rejection,
-        kept: ByteString::of(kept),
+        kept: ByteString::of(&kept.path),
     ))?;
     out.flush_stdout()
 }
@@ -148,7 +155,7 @@ fn line_of(failure: &FullDiskFailure, index: usize) -> String {
     let record = &failure.run.record;
     let is_affected = |it: &&Allocation| it.index == index && it.fitted.is_some();
     let Some(Allocation { size, fitted: Some(fitted), .. }) =
-        failure.run.allocations.iter().find(is_affected)
+        failure.run.observed.allocations.iter().find(is_affected)
     else {
         return call_line(index, &describe(record, index), "");
     };

@@ -1,17 +1,20 @@
 //! The search and the summary that `disk-full` and `fsync-fails` share.
 
 use std::collections::HashSet;
-use std::path::Path;
 
-use super::shared::{MORE_CAUSES, print_forgiven, where_kept};
+use super::replay::where_kept;
+use super::shared::{IGNORES_LINES, MORE_CAUSES, MORE_TIME, end_violated, save};
 use super::time_limit::TimeLimit;
 use crate::cli::args::crash::TrialArgs;
-use crate::cli::crash::BLIND_CHECK;
 use crate::cli::{CliResult, Output, Status, counted, fields, plural};
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::program::recorder::CallId;
+use crate::lab::program::kept_states::KeptState;
+use crate::lab::program::recorder::{CallId, Recorded};
 use crate::lab::program::rerun::{Failure, Outcome, Reruns};
 use crate::runtime::processes::exit_code;
+
+/// The advice of a test that could not make a selected call fail.
+const SAME_CALLS: &str = "the search is incomplete; let the program make the same calls in each run, or leave the files that vary out with --ignore";
 
 /// The parts in which the two tests differ.
 pub(super) trait FaultTest {
@@ -32,12 +35,17 @@ pub(super) trait FaultTest {
         None
     }
 
-    /// Prints a failure, whose state is in the directory `kept`.
+    /// Describes the work of the first run that no fault of this test can affect, if there is any.
+    fn omission(_first: &Recorded) -> Option<String> {
+        None
+    }
+
+    /// Prints a failure.
     fn print(
         args: &TrialArgs,
         number: usize,
         failure: &Failure<Self::Cause>,
-        kept: &Path,
+        kept: &KeptState,
         out: &mut Output,
     ) -> CliResult<()>;
 }
@@ -88,6 +96,7 @@ impl<'a> FaultSearch<'a> {
         mut self,
         selected: &[T::Fault],
         further: &[T::Fault],
+        first: &Recorded,
         calls: usize,
         out: &mut Output,
     ) -> CliResult {
@@ -99,7 +108,7 @@ impl<'a> FaultSearch<'a> {
         let (untried, missed) =
             self.try_faults::<T>(further, |time| time.elapsed() >= spare_until, out)?;
         self.counts.further_untried = untried + missed;
-        self.conclude::<T>(calls, out)
+        self.conclude::<T>(first, calls, out)
     }
 
     /// Tries the faults in order until `is_late` holds. Returns the number of untried faults, and the
@@ -155,52 +164,69 @@ impl<'a> FaultSearch<'a> {
     }
 
     /// Prints the summary and the verdict, and returns the exit status.
-    fn conclude<T: FaultTest>(&self, calls: usize, out: &mut Output) -> CliResult {
+    fn conclude<T: FaultTest>(
+        &mut self,
+        first: &Recorded,
+        calls: usize,
+        out: &mut Output,
+    ) -> CliResult {
         let counts = &self.counts;
         let condition = T::CONDITION;
         if counts.runs == 0 {
             let why = match counts.missed {
                 0 => format!("time ran out before the first run {condition}; raise --duration"),
                 _ => format!(
-                    "the program made different calls in each run, so it never ran {condition}"
+                    "the program made different calls in each run, so it never ran {condition}; leave the files that vary out with --ignore"
                 ),
             };
             return Err(TestError::NoVerdict(why).into());
         }
 
-        let forgiven = self.reruns.judge.forgiven_count;
         let is_complete = counts.untried == 0 && counts.missed == 0;
-        let elapsed_ms = self.time_limit.elapsed().as_millis() as u64;
-        out.summary(
-            fields!(calls, ..counts: counts, forgiven, search_complete: is_complete, elapsed_ms),
-        )?;
+        let judge = &mut self.reruns.judge;
+        let mut again = None;
+        let mut ignores_lines = false;
+        if counts.violations > 0 {
+            again = Some(save(&mut judge.trial)?);
+        } else if let Some(why) = T::omission(first) {
+            return Err(TestError::NoVerdict(why).into());
+        } else if is_complete {
+            ignores_lines = judge.prove(first, Some(0), None)?;
+        }
+
+        out.summary(fields!(
+            calls,
+            ..counts: counts,
+            forgiven: judge.unjudged_count,
+            search_complete: is_complete,
+            elapsed_ms: self.time_limit.elapsed().as_millis() as u64,
+            again: &again,
+        ))?;
         out.line(format_args!(
             "{} {} in {}; ran the program {} {condition}",
             counted(calls as u64, "call"),
             T::AFFECTED,
-            self.reruns.judge.trial.options.dir.display(),
+            judge.trial.shown_dir.display(),
             plural(counts.runs, "time")
         ))?;
-        print_forgiven(forgiven, out)?;
         print_untried(counts, out)?;
-        if self.reruns.is_check_blind && counts.violations == 0 {
-            out.warn(BLIND_CHECK);
-        }
 
-        match (counts.violations, is_complete) {
-            (0, true) => {
-                out.line("No failure was found: the check passes after every run.")?;
-                Ok(Status::Done)
+        if let Some(again) = again {
+            if !is_complete {
+                out.line(MORE_CAUSES)?;
             }
-            (0, false) => self.args.end_incomplete(out),
-            (count, _) => {
-                if !is_complete {
-                    out.line(MORE_CAUSES)?;
-                }
-                out.error(format_args!("{} {condition}", plural(count as u64, "failure")));
-                Ok(Status::Violated)
-            }
+            let failures = format!("{} {condition}", plural(counts.violations as u64, "failure"));
+            return end_violated(&failures, &again, out);
         }
+        if !is_complete {
+            let why = if counts.untried > 0 { MORE_TIME } else { SAME_CALLS };
+            return Err(TestError::NoVerdict(why.to_owned()).into());
+        }
+        if ignores_lines {
+            out.line(IGNORES_LINES)?;
+        }
+        out.line("No failure was found: the check passes after every run.")?;
+        Ok(Status::Done)
     }
 }
 
@@ -225,7 +251,7 @@ pub(super) fn print_ending<C>(
     args: &TrialArgs,
     failure: &Failure<C>,
     fix: &str,
-    kept: &Path,
+    kept: &KeptState,
     out: &mut Output,
 ) -> CliResult<Option<i32>> {
     let status = (!failure.run.has_hung).then(|| exit_code(failure.run.status));
@@ -236,7 +262,7 @@ pub(super) fn print_ending<C>(
         _ => out.line("   Your program did not end in time (see --wait), and was killed.")?,
     }
     out.line(format_args!("   Fix: {fix}."))?;
-    out.line(format_args!("   {}", where_kept(kept)))?;
+    out.line(format_args!("   The state is kept in {}.", where_kept(kept)))?;
     out.line("")?;
     Ok(status)
 }

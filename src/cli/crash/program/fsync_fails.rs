@@ -1,7 +1,5 @@
 //! `beach-crash fsync-fails`: fails each sync in turn, and prints the report.
 
-use std::path::Path;
-
 use super::fault_search::{FaultSearch, FaultTest, print_ending};
 use super::shared::{call_line, describe};
 use super::time_limit::{TimeLimit, explain_long_run};
@@ -10,34 +8,37 @@ use crate::cli::{ByteString, CliResult, Output, ShutdownGuard, fields, waiting};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Effect, FailedSync};
 use crate::lab::program::fsync_fails::{self, FileSyncs};
-use crate::lab::program::recorder::CallId;
+use crate::lab::program::kept_states::KeptState;
+use crate::lab::program::recorder::{CallId, Disk, RunLimits};
 use crate::lab::program::rerun::{Failure, Outcome, Reruns};
+use crate::lab::program::saved_test::Origin;
 
 /// Runs the test. No run of the program begins after `duration` seconds.
-pub(super) fn run(args: &TrialArgs, duration: Option<u64>, out: &mut Output) -> CliResult {
+pub(super) fn run(
+    args: &TrialArgs,
+    duration: Option<u64>,
+    origin: Origin<'_>,
+    out: &mut Output,
+) -> CliResult {
     // The guard is declared first, so that it still defers a signal while the directory is emptied.
     let _shutdown = ShutdownGuard::begin();
-    let trial = args.begin()?;
+    let trial = args.begin(origin)?;
     let started = waiting::now();
-    let first = trial.record(&mut explain_long_run(duration, out))?;
+    let first =
+        trial.record(Disk::Watched, RunLimits::NONE, &mut explain_long_run(duration, out))?;
     args.accept(&trial, &first, out)?;
     trial.expect_change(&first.record)?;
 
     let FileSyncs { selected, further } = FileSyncs::of(&first.record);
     if selected.is_empty() {
-        let why = "the program called no fsync, fdatasync or msync on a file; `beach-crash power` finds the syncs that are missing";
+        let why = "the program made no sync of a file that could fail; `beach-crash power` finds the syncs that are missing";
         return Err(TestError::NoVerdict(why.to_owned()).into());
-    }
-    if fsync_fails::has_untested_syncs(&first.record) {
-        out.warn(
-            "the program also uses synchronous writes, sync, syncfs or an fsync outside --dir, which this test never fails",
-        );
     }
 
     let time_limit = TimeLimit::begin(duration);
     let reruns = Reruns::begin(trial, &first.record, started.elapsed())?;
     let search = FaultSearch::new(args, reruns, time_limit);
-    search.run::<FsyncFails>(&selected, &further, selected.len() + further.len(), out)
+    search.run::<FsyncFails>(&selected, &further, &first, selected.len() + further.len(), out)
 }
 
 struct FsyncFails;
@@ -61,7 +62,7 @@ impl FaultTest for FsyncFails {
         args: &TrialArgs,
         number: usize,
         failure: &Failure<FailedSync>,
-        kept: &Path,
+        kept: &KeptState,
         out: &mut Output,
     ) -> CliResult<()> {
         let record = &failure.run.record;
@@ -91,7 +92,7 @@ impl FaultTest for FsyncFails {
             what,
             fix,
             complaint: &failure.rejection,
-            kept: ByteString::of(kept),
+            kept: ByteString::of(&kept.path),
         ))?;
         out.flush_stdout()
     }

@@ -2,20 +2,30 @@
 
 use std::time::Duration;
 
-use super::power_report::Report;
+use super::power_report::{Ending, Report};
+use super::shared::save;
 use super::time_limit::{TimeLimit, explain_long_run};
 use crate::cli::args::crash::PowerLossArgs;
 use crate::cli::{CliResult, CommandError, Output, ProgressBar, ShutdownGuard};
-use crate::lab::error::TestError;
+use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Cause, Checker, DiskModel, DiskState, NoVerdict, search};
-use crate::lab::program::judge::Judge;
+use crate::lab::program::judge::{ACCEPT_RESULT, ACCEPT_START, BE_STABLE, Judge};
+use crate::lab::program::output_pattern::BUFFERED;
+use crate::lab::program::recorder::{Disk, Recorded, RunLimits};
+use crate::lab::program::saved_test::Origin;
 
 /// Runs the test. `duration` limits the time for checking states, in seconds.
-pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output) -> CliResult {
+pub(super) fn run(
+    args: &PowerLossArgs,
+    duration: Option<u64>,
+    origin: Origin<'_>,
+    out: &mut Output,
+) -> CliResult {
     // The guard is declared first, so that it still defers a signal while the directory is emptied.
     let shutdown = ShutdownGuard::begin();
-    let trial = args.trial.begin()?;
-    let run = trial.record(&mut explain_long_run(duration, out))?;
+    let trial = args.trial.begin(origin)?;
+    let run =
+        trial.record(Disk::Unlimited, RunLimits::NONE, &mut explain_long_run(duration, out))?;
     args.trial.accept(&trial, &run, out)?;
     let record = &run.record;
     // A server that changes no file may hold confirmed changes in memory, which the search reveals.
@@ -29,7 +39,8 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
     }
 
     let model = if args.model == "posix" { DiskModel::Posix } else { DiskModel::Ext4 };
-    let report = Report { record, model, dir: trial.options.dir, args: &args.trial };
+    let dir = trial.shown_dir.clone();
+    let report = Report { record, model, dir: &dir, args: &args.trial };
     let time_limit = TimeLimit::begin(duration);
     let judge = Judge::new(trial, record)?;
     let mut checking = Checking {
@@ -50,32 +61,49 @@ pub(super) fn run(args: &PowerLossArgs, duration: Option<u64>, out: &mut Output)
         checking.judge.trial.expect_change(record)?;
     }
     let found = searched.map_err(|reason| {
-        let (what, rejection) = match reason {
+        let (what, advice, rejection) = match reason {
             NoVerdict::RejectsFirstState(rejection) => {
-                ("rejects the starting contents, before the program has run", rejection)
-            }
-            NoVerdict::RejectsLastState(rejection) if args.trial.server.server.is_some() => {
-                let what = match args.trial.db {
-                    Some(_) => "rejects the final contents, perhaps because the final kill of the server lost data",
-                    None => "rejects the final contents, and did not pass against the running server either",
-                };
-                (what, rejection)
+                ("rejects the starting contents, before the program has run", ACCEPT_START, rejection)
             }
             NoVerdict::RejectsLastState(rejection) => {
-                ("rejects the final contents, so the data or the check is wrong without any crash", rejection)
+                let what = match (&args.trial.server.server, &args.trial.db) {
+                    (None, _) => "rejects the final contents, so the data or the check is wrong without any crash",
+                    (Some(_), Some(_)) => "rejects the final contents, perhaps because the final kill of the server lost data",
+                    (Some(_), None) => "rejects the final contents, and did not pass against the running server either",
+                };
+                (what, ACCEPT_RESULT, rejection)
             }
             NoVerdict::Unstable(rejection) => {
-                ("rejected a state, and then accepted the same state", rejection)
+                ("rejected a state, and then accepted the same state", BE_STABLE, rejection)
             }
         };
-        checking.judge.trial.faulty_check(what, &rejection)
+        checking.judge.trial.faulty_check(what, advice, &rejection)
     })?;
     if !found.has_begun {
         let why = "time ran out before any selected state was checked; raise --duration";
         return Err(TestError::NoVerdict(why.to_owned()).into());
     }
     let elapsed = checking.time_limit.elapsed();
-    report.conclude(&found, checking.judge.forgiven_count, elapsed, checking.out)
+    let judge = &mut checking.judge;
+    let ending = if checking.violation_count > 0 {
+        Ending::Violated { again: save(&mut judge.trial)? }
+    } else if report.unchecked(&found) > 0 {
+        Ending::Incomplete
+    } else {
+        Ending::Passed { ignores_lines: prove(judge, &run)? }
+    };
+    report.conclude(&found, &ending, judge.unjudged_count, elapsed, checking.out)
+}
+
+/// Fails with no verdict if a record without a failing state may still hide one.
+fn prove(judge: &mut Judge<'_>, run: &Recorded) -> TestResult<bool> {
+    let observed = &run.observed;
+    if observed.has_skipped_stores {
+        let why = "the mapped files are too large to be compared before each call, so some of their states were not tested; test with smaller files, or with fewer calls";
+        return Err(TestError::NoVerdict(why.to_owned()));
+    }
+    let buffered = observed.seems_buffered.then_some(BUFFERED);
+    judge.prove(run, None, buffered.or(observed.early_reply.as_deref()))
 }
 
 struct Checking<'a> {

@@ -3,12 +3,28 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::shared::{MORE_CAUSES, call_line, describe, print_forgiven, where_kept};
+use super::replay::where_kept;
+use super::shared::{IGNORES_LINES, MORE_CAUSES, MORE_TIME, call_line, describe, end_violated};
 use crate::cli::args::crash::TrialArgs;
 use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
+use crate::lab::error::TestError;
 use crate::lab::power_loss::{Cause, CauseKind, DiskModel, Effect, NodeKind, Record, SearchReport};
+use crate::lab::program::kept_states::KeptState;
 
 const POWER_CUT: &str = "         -- power loss --";
+
+/// The result of a search.
+pub(super) enum Ending {
+    Passed {
+        ignores_lines: bool,
+    },
+    /// No state has failed, but `--duration` has left selected states unchecked.
+    Incomplete,
+    /// `again` is the command that repeats the test.
+    Violated {
+        again: String,
+    },
+}
 
 /// The report on one record.
 pub(super) struct Report<'a> {
@@ -31,7 +47,7 @@ impl Report<'_> {
         &self,
         number: usize,
         cause: &Cause,
-        kept: &Path,
+        kept: &KeptState,
         out: &mut Output,
     ) -> CliResult<()> {
         let place = match cause.model {
@@ -51,9 +67,9 @@ impl Report<'_> {
             (places, CauseKind::MissingSync { .. }) => format!("This happens {places} times. "),
             (places, _) => format!("The program makes {places} similar calls. "),
         };
-        out.line(format_args!("   {repeats}{}", where_kept(kept)))?;
+        out.line(format_args!("   {repeats}The state is kept in {}.", where_kept(kept)))?;
         out.line("")?;
-        self.print_object(cause, Some(kept), out)
+        self.print_object(cause, Some(&kept.path), out)
     }
 
     /// Prints the JSON object of a cause, and flushes the output.
@@ -98,11 +114,20 @@ impl Report<'_> {
         out.flush_stdout()
     }
 
+    /// The number of selected states that decide the verdict, and were not checked.
+    pub(super) fn unchecked(&self, search: &SearchReport) -> u64 {
+        match self.model {
+            DiskModel::Ext4 => search.unchecked_ext4,
+            DiskModel::Posix => search.unchecked_ext4 + search.unchecked_posix,
+        }
+    }
+
     /// Prints everything that follows the violations, and returns the exit status.
     pub(super) fn conclude(
         &self,
         search: &SearchReport,
-        forgiven: u64,
+        ending: &Ending,
+        unjudged_count: u64,
         elapsed: Duration,
         out: &mut Output,
     ) -> CliResult {
@@ -120,10 +145,10 @@ impl Report<'_> {
             out.line("")?;
         }
 
-        let (unchecked, unchecked_other) = match self.model {
-            DiskModel::Ext4 => (search.unchecked_ext4, search.unchecked_posix),
-            DiskModel::Posix => (search.unchecked_ext4 + search.unchecked_posix, 0),
-        };
+        let unchecked = self.unchecked(search);
+        let unchecked_other = search.unchecked_ext4 + search.unchecked_posix - unchecked;
+        let ignores_lines = matches!(ending, Ending::Passed { ignores_lines: true });
+        let again = if let Ending::Violated { again } = ending { Some(again) } else { None };
         let searched_calls = match self.model {
             DiskModel::Ext4 => search.searched_calls_ext4,
             DiskModel::Posix => search.searched_calls_ext4.min(search.searched_calls_posix),
@@ -140,11 +165,12 @@ impl Report<'_> {
             unchecked_other,
             search_complete: unchecked == 0,
             searched_calls,
-            forgiven,
-            blind_check: search.is_check_blind,
+            forgiven: unjudged_count,
+            blind_check: ignores_lines,
             syncs_suffice,
             other_causes: others.len(),
             violations: violations.len(),
+            again,
         ))?;
 
         let seconds = elapsed.as_secs_f64();
@@ -155,24 +181,25 @@ impl Report<'_> {
             plural(search.checked, "state"),
             precision = usize::from(seconds < 1.0),
         ))?;
-        print_forgiven(forgiven, out)?;
         if unchecked == 0 && searched_calls < self.record.calls.len() {
             let covered = plural(searched_calls as u64, "call");
             out.line(format_args!("Beyond the selected states, there was time for those of the first {covered}; raise --duration for more."))?;
         }
         print_limits(unchecked, unchecked_other, out)?;
-        if search.is_check_blind {
-            out.warn(crate::cli::crash::BLIND_CHECK);
+        if ignores_lines {
+            out.line(IGNORES_LINES)?;
         }
 
         // Without this qualification, the sentences would be false for the other causes.
         let scope = if others.is_empty() && unchecked_other == 0 { "" } else { " on ext4" };
-        if violations.is_empty() && unchecked > 0 {
-            return self.args.end_incomplete(out);
-        } else if violations.is_empty() {
-            out.line(format_args!("No failure was found: every state checked passes{scope}."))?;
-            return Ok(Status::Done);
-        }
+        let again = match ending {
+            Ending::Violated { again } => again,
+            Ending::Incomplete => return Err(TestError::NoVerdict(MORE_TIME.to_owned()).into()),
+            Ending::Passed { .. } => {
+                out.line(format_args!("No failure was found: every state checked passes{scope}."))?;
+                return Ok(Status::Done);
+            }
+        };
 
         if syncs_suffice {
             let syncs = if violations.len() == 1 { "this sync" } else { "these syncs" };
@@ -180,8 +207,7 @@ impl Report<'_> {
         } else if unchecked > 0 {
             out.line(MORE_CAUSES)?;
         }
-        out.error(count_by_kind(&violations));
-        Ok(Status::Violated)
+        end_violated(&count_by_kind(&violations), again, out)
     }
 
     fn headline(&self, kind: CauseKind) -> &'static str {

@@ -1,27 +1,22 @@
 //! The parts of the command line and of the report that the tests which record a program share.
 
-use std::path::Path;
-
+use super::replay::{TO_REPEAT, replay_command};
 use crate::cli::args::crash::TrialArgs;
 use crate::cli::crash::INTERRUPT;
 use crate::cli::crash::user_commands::parse_dump;
-use crate::cli::{ByteString, CliResult, CommandError, Output, Status, counted, fields, plural};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, plural};
 use crate::lab::power_loss::{Effect, Record};
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::recorder::Recorded;
+use crate::lab::program::saved_test::Origin;
 use crate::lab::program::server::SERVER_DOWN;
 use crate::lab::program::trial::{Trial, TrialOptions};
 use crate::text::excerpt;
 
 impl TrialArgs {
     /// Claims the directory, and runs the setup.
-    pub(super) fn begin(&self) -> CliResult<Trial<'_>> {
+    pub(super) fn begin<'a>(&'a self, origin: Origin<'a>) -> CliResult<Trial<'a>> {
         let usage = |message: &str| CommandError::Usage(message.to_owned());
-        let dir = self.dir.as_deref().ok_or_else(|| {
-            usage(
-                "no directory named; give --dir DIR, an absent or empty directory for the program",
-            )
-        })?;
         let criterion = match (&self.check, &self.dump, &self.db) {
             (Some(check), ..) => Criterion::Check(check),
             (_, Some(dump), _) => Criterion::Dump(dump, parse_dump),
@@ -34,9 +29,10 @@ impl TrialArgs {
         };
 
         Ok(Trial::begin(TrialOptions {
-            dir,
+            origin,
+            dir: self.dir.as_deref(),
             setup: self.setup.as_deref(),
-            setup_variables: &[],
+            wants_tracing: true,
             criterion,
             server: self.server.commands(),
             wait: self.wait,
@@ -46,18 +42,13 @@ impl TrialArgs {
         })?)
     }
 
-    /// Prints the notices and the calls of the first run, and fails unless that run has succeeded.
+    /// Prints the calls of the first run, and fails unless that run has succeeded.
     pub(super) fn accept(
         &self,
         trial: &Trial<'_>,
         run: &Recorded,
         out: &mut Output,
     ) -> CliResult<()> {
-        if !run.has_hung {
-            for notice in &run.notices {
-                out.warn(notice);
-            }
-        }
         if self.calls {
             print_calls(&run.record, out)?;
         }
@@ -80,36 +71,27 @@ impl TrialArgs {
         }
         Ok(())
     }
-
-    /// Ends a test that found no failure, but did not try everything.
-    pub(super) fn end_incomplete(&self, out: &mut Output) -> CliResult {
-        out.line("No failure was found so far, but the search is incomplete.")?;
-        if self.require_complete {
-            return Err(CommandError::Vacuous("no verdict: the search is incomplete".to_owned()));
-        }
-        Ok(Status::Done)
-    }
 }
 
 /// The last line of an incomplete test that has found a failure.
 pub(super) const MORE_CAUSES: &str = "The search is incomplete, so there may be further causes.";
 
-/// Returns the sentence that names a kept state, and the server's log if that is kept beside it.
-pub(super) fn where_kept(state: &Path) -> String {
-    let log = state.with_extension("log");
-    if !log.exists() {
-        return format!("The state is kept in {}.", state.display());
-    }
-    format!("The state is kept in {}, and the server's log in {}.", state.display(), log.display())
+/// The line of a summary about a check that passes whatever the program has printed.
+pub(super) const IGNORES_LINES: &str = "The check takes no printed line as a confirmation, so it tested only that the files stay intact.";
+
+/// The advice of a test that found no failure before `--duration` ended it.
+pub(super) const MORE_TIME: &str = "the search is incomplete; raise --duration, or leave it out";
+
+/// Saves the test, and returns the command that repeats it.
+pub(super) fn save(trial: &mut Trial<'_>) -> CliResult<String> {
+    Ok(replay_command(&trial.save(None, Vec::new())?))
 }
 
-/// Says how many states passed only because `--dump` cannot read a new database.
-pub(super) fn print_forgiven(count: u64, out: &mut Output) -> CliResult<()> {
-    if count == 0 {
-        return Ok(());
-    }
-    let states = counted(count, "state");
-    out.line(format_args!("The dump failed in {states} before the first `ok`. These count as passes, because it also fails on the starting contents."))
+/// Ends a test that has found these failures.
+pub(super) fn end_violated(failures: &str, again: &str, out: &mut Output) -> CliResult {
+    out.error(format_args!("{failures}; {TO_REPEAT}"));
+    out.command_after_error(again);
+    Ok(Status::Violated)
 }
 
 /// Lists the whole record, for `--calls`.

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use crate::cli::{Output, waiting};
 
-/// The default of `--duration`.
-const DEFAULT_DURATION: Duration = Duration::from_secs(60);
+/// Without `--duration`, the test explains a first run that takes longer than this.
+const LONG_RUN: Duration = Duration::from_secs(60);
 
-/// Without `--duration`, a search beyond the selection takes at most this long.
+/// Without `--duration`, a search beyond the selection takes this long.
 const DEFAULT_SPARE_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct TimeLimit {
@@ -32,22 +32,19 @@ impl TimeLimit {
     /// Returns the elapsed time at which a search beyond the selection must end, if it begins now. It
     /// gets half of the time that is left, so that its failures can still be explained.
     pub(super) fn end_of_spare_time(&self) -> Duration {
-        let mut spare_time = self.left() / 2;
-        if self.duration.is_none() {
-            spare_time = spare_time.min(DEFAULT_SPARE_TIME);
-        }
+        let spare_time = if self.duration.is_some() { self.left() / 2 } else { DEFAULT_SPARE_TIME };
         self.elapsed() + spare_time
     }
 
     fn left(&self) -> Duration {
-        self.duration.unwrap_or(DEFAULT_DURATION).saturating_sub(self.elapsed())
+        self.duration.map_or(Duration::MAX, |duration| duration.saturating_sub(self.elapsed()))
     }
 }
 
 /// Returns a function for the first run of the program. Once `--duration` has passed, it says why the
 /// test still waits. It does not end the run, because a slow program can still get its verdict.
 pub(super) fn explain_long_run(seconds: Option<u64>, out: &mut Output) -> impl FnMut() + '_ {
-    let time_limit = TimeLimit::begin(seconds);
+    let time_limit = TimeLimit::begin(seconds.or(Some(LONG_RUN.as_secs())));
     let mut has_explained = false;
     move || {
         if !has_explained && time_limit.is_late() {

@@ -72,7 +72,6 @@ fn causes(
 ) -> Vec<(CauseKind, DiskModel, usize)> {
     let report = search_within(u64::MAX, record, accepts).expect("a verdict");
     assert_eq!((report.unchecked_ext4, report.unchecked_posix), (0, 0));
-    assert!(!report.is_check_blind);
     assert!(report.causes.iter().all(|cause| cause.rejection == REJECTION));
     report.causes.iter().map(|cause| (cause.kind, cause.model, cause.places)).collect()
 }
@@ -152,12 +151,6 @@ fn a_gap_ends_at_the_call_that_closes_it() {
     let script = repeated(6, |_| format!("truncate data 0; {writes}"));
     let found = causes(&record("data:40", &script), |data, _| data.len() == 40);
     assert_eq!(found, [(CauseKind::Gap { after: 0, before: 4 }, DiskModel::Ext4, 6)]);
-}
-
-#[test]
-fn a_check_that_ignores_the_output_is_reported_as_blind() {
-    let report = search_within(u64::MAX, &replacing("rename new data"), |_, _| true);
-    assert!(report.expect("a verdict").is_check_blind);
 }
 
 #[test]

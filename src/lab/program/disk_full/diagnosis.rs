@@ -28,7 +28,7 @@ impl FullDiskFailure {
 
         // A program often outlives a failed save. Handling the error would not save a file that it has
         // already given up, and that need not be the file of the first failed call.
-        let affected = self.run.allocations.iter().filter(|it| it.fitted.is_some());
+        let affected = self.run.observed.allocations.iter().filter(|it| it.fitted.is_some());
         let mut seen = HashSet::new();
         for index in affected.map(|allocation| allocation.index) {
             if seen.insert(&self.run.record.calls[index].path)

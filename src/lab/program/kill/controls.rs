@@ -5,10 +5,15 @@ use std::ffi::OsString;
 use super::KillTest;
 use super::activity::Activity;
 use super::data_check::DataCheck;
-use super::execution::{Aim, OkWait, ProgramExecution};
+use super::execution::{Launch, ProgramExecution};
 use super::facts::ControlResult;
+use super::history::Round;
+use super::plan::{Expectation, KillPlan, KillReason, Until};
 use super::steps::StepCoverage;
 use crate::lab::error::TestResult;
+use crate::lab::program::output_pattern::{BUFFERED, UNFINISHED_LINE};
+use crate::lab::program::snapshot::Snapshot;
+use crate::lab::program::trial::FinishedRun;
 
 /// Runs a program, and outlives it for a moment after SIGTERM. A wrapper such as `sh -c` dies at
 /// once, and the test would then kill the service behind it during its cleanup.
@@ -19,40 +24,50 @@ const PATIENT_SHELL: [&str; 4] = ["sh", "-c", r#"trap 'sleep 1' TERM; "$@""#, "s
 pub(super) struct UndisturbedStarts {
     /// Whether the second start worked as the first did.
     pub(super) works_twice: bool,
-    /// Whether the first start exited with 0, and the second with an error.
-    pub(super) runs_once: bool,
     /// If the first start became idle, the work that both starts did.
     before_idle: Option<Activity>,
-    /// The number of calls with which the second start changed a file.
-    pub(super) second_change_count: u64,
+    pub(super) second: Activity,
+    /// Whether the second start changed a file, or without tracing, printed an `ok`.
+    pub(super) has_second_worked: bool,
+}
+
+impl UndisturbedStarts {
+    /// `idle_first` is the activity of the first start, if that became idle.
+    pub(super) fn of(
+        idle_first: Option<&Activity>,
+        second: &ProgramExecution,
+    ) -> UndisturbedStarts {
+        let has_stalled = second.reason() == Some(KillReason::Stalled);
+        let is_traced = second.trace.last_call.is_some();
+        UndisturbedStarts {
+            works_twice: !second.has_failed() && (idle_first.is_some() || !has_stalled),
+            before_idle: idle_first.map(|first| first.shared_with(&second.trace.activity)),
+            second: second.trace.activity.clone(),
+            has_second_worked: if is_traced {
+                second.has_changed_file()
+            } else {
+                second.trace.oks() > 0
+            },
+        }
+    }
 }
 
 impl KillTest<'_> {
     /// Runs the program from the starting contents as often as it has run on the present data, and then
-    /// runs the check or the dump. It needs `--dir`.
+    /// runs the check or the dump.
     pub(super) fn check_without_kills(&mut self) -> TestResult<ControlResult> {
-        let mut result = ControlResult::DidNotFinish;
-        let Some(mut dir) = self.dir.take() else { return Ok(result) };
-        let ran = dir.with_start(&mut || {
-            result = self.run_without_kills()?;
-            Ok(true)
-        });
-        self.dir = Some(dir);
-        ran?;
-        Ok(result)
-    }
-
-    fn run_without_kills(&self) -> TestResult<ControlResult> {
-        let mut finished = Vec::new();
-        for number in 0..self.history.since_start().len() as u64 {
-            let run = self.run_undisturbed(number)?;
-            if run.site.is_some() {
-                return Ok(ControlResult::DidNotFinish);
+        self.with_start(|test| {
+            let mut finished = Vec::new();
+            for number in 0..test.history.since_start().len() as u64 {
+                let run = test.run_undisturbed(number)?;
+                if run.kill().is_some() {
+                    return Ok(ControlResult::DidNotFinish);
+                }
+                finished.push(run);
             }
-            finished.push(run);
-        }
-        let passes = self.data.passes_after(&self.runner, &finished)?;
-        Ok(if passes { ControlResult::Passed } else { ControlResult::Failed })
+            let passes = test.data.passes_after(&test.trial.runner, &finished)?;
+            Ok(if passes { ControlResult::Passed } else { ControlResult::Failed })
+        })
     }
 
     /// Whether the last execution, which has stalled, is only idle, as the program is without a kill.
@@ -61,20 +76,13 @@ impl KillTest<'_> {
         let (Some(stalled), Some(usual)) = (self.unchecked.last(), &self.before_idle) else {
             return Ok(false);
         };
-        Ok(stalled.activity.includes(usual))
+        Ok(stalled.trace.activity.includes(usual))
     }
 
-    /// Runs the program twice from the starting contents, unless that has been done. It needs `--dir`.
+    /// Runs the program twice from the starting contents, unless that has been done.
     pub(super) fn undisturbed_starts(&mut self) -> TestResult<&UndisturbedStarts> {
-        if self.undisturbed.is_none()
-            && let Some(mut dir) = self.dir.take()
-        {
-            let ran = dir.with_start(&mut || {
-                self.undisturbed = Some(self.start_twice()?);
-                Ok(true)
-            });
-            self.dir = Some(dir);
-            ran?;
+        if self.undisturbed.is_none() {
+            self.undisturbed = Some(self.with_start(KillTest::start_twice)?);
         }
         Ok(self.undisturbed.get_or_insert_default())
     }
@@ -85,46 +93,81 @@ impl KillTest<'_> {
             return Ok(UndisturbedStarts::default());
         }
 
-        let second = self.run_undisturbed(1)?;
         // A program that never changes a file may hang on the starting contents already.
-        let becomes_idle = first.has_stalled && first.has_changed_file;
-        Ok(UndisturbedStarts {
-            works_twice: !second.has_failed() && (becomes_idle || !second.has_stalled),
-            runs_once: first.site.is_none() && second.has_failed(),
-            before_idle: becomes_idle.then(|| first.activity.shared_with(&second.activity)),
-            second_change_count: second.activity.change_count,
-        })
+        let becomes_idle = first.reason() == Some(KillReason::Stalled) && first.has_changed_file();
+        let second = self.run_undisturbed(1)?;
+        Ok(UndisturbedStarts::of(becomes_idle.then_some(&first.trace.activity), &second))
     }
 
-    fn run_undisturbed(&self, number: u64) -> TestResult<ProgramExecution> {
-        let words = [&PATIENT_SHELL.map(OsString::from), &self.words[..]].concat();
-        let command = self.runner.program(&words, self.options.seed.wrapping_add(number))?;
-        let wait = OkWait { time: self.options.wait, may_hang: true, before_idle: None };
-        let plan = self.plan_from_start(Aim::Exit);
-        let steps = &mut StepCoverage::default();
-        ProgramExecution::run(&self.runner, wait, command, plan, self.new_output(), steps)
-    }
-
-    /// Whether restoring `--dir` fails to undo the undisturbed start, which had this activity.
-    pub(super) fn has_data_outside(&mut self, learned: &Activity) -> TestResult<bool> {
-        let Some(dir) = &mut self.dir else { return Ok(false) };
-        // The calls do not name every file that changes, such as a mapped file or the target of a rename.
-        if learned.change_count > 0 && !learned.has_used_dir && dir.is_unchanged()? {
-            return Ok(true);
+    pub(super) fn run_undisturbed(&self, number: u64) -> TestResult<ProgramExecution> {
+        let mut words = self.trial.words.clone();
+        if cfg!(unix) {
+            words.splice(..0, PATIENT_SHELL.map(OsString::from));
         }
-        dir.with_start(&mut || self.data.differs_from_start(&self.runner))
+        self.run_control(&words, self.options.seed.wrapping_add(number))
     }
 
-    /// Whether `--check` passes although every write is lost. Without `--dir`, the test cannot undo
-    /// the writes, and only notices a check that ignores the printed lines.
-    pub(super) fn is_check_blind(&mut self) -> TestResult<bool> {
+    /// Starts the user's server once under the guard, because the checks start it without.
+    pub(super) fn try_server(&mut self) -> TestResult {
+        if self.trial.runner.server.is_some() && self.trial.runner.supervisor.is_tracing {
+            self.run_control(&["true".into()], self.options.seed)?;
+        }
+        Ok(())
+    }
+
+    fn run_control(&self, words: &[OsString], seed: u64) -> TestResult<ProgramExecution> {
+        let runner = &self.trial.runner;
+        let launch = Launch {
+            round: Round::Control,
+            plan: KillPlan::until(Until::Exit(self.options.wait)),
+            expected: Expectation { may_hang: true, before_idle: None, ..self.expectation() },
+            output: self.new_output(),
+            coverage: &mut StepCoverage::default(),
+        };
+        launch.run(runner, runner.program(words, seed)?)
+    }
+
+    /// Whether the data still differs from the starting contents after those have been restored.
+    pub(super) fn has_data_outside(&mut self) -> TestResult<bool> {
+        self.trial.restore_start()?;
+        self.data.differs_from_start(&self.trial.runner)
+    }
+
+    /// Fails with no verdict unless `--check` could have noticed harm. Returns whether it ignores the
+    /// printed lines. The directory's contents are lost afterwards.
+    pub(super) fn prove_check(&mut self) -> TestResult<bool> {
         let DataCheck::Command(check) = &self.data else { return Ok(false) };
-        if self.counts.oks == 0 {
-            return Ok(false);
+        let first = &self.first_output;
+        let doubt = if first.seems_buffered {
+            Some(BUFFERED)
+        } else {
+            (!first.unfinished_line.is_empty()).then_some(UNFINISHED_LINE)
+        };
+
+        // The cycles may have printed nothing, and a kill may have left hardly any change.
+        let mut lines = check.printed.read()?;
+        if let Some((contents, first_lines)) = &first.result {
+            self.trial.workspace.restore(&contents.path())?;
+            lines.clone_from(first_lines);
         }
-        match &mut self.dir {
-            Some(dir) => dir.with_start(&mut || check.passes(&self.runner)),
-            None => check.ignores_lines(&self.runner),
-        }
+        let unfinished_line = &first.unfinished_line;
+        let run = FinishedRun {
+            lines: &lines,
+            unfinished_line,
+            exit_code: None,
+            doubt,
+            has_restarts: true,
+        };
+        self.trial.prove_check(check.command, &run)
+    }
+
+    /// Runs `work` on the starting contents, and then puts the present contents back.
+    fn with_start<T>(&mut self, work: impl FnOnce(&Self) -> TestResult<T>) -> TestResult<T> {
+        let present = Snapshot::of(self.trial.workspace.path())?;
+        self.trial.restore_start()?;
+        let answer = work(self)?;
+        self.trial.runner.forget_program()?;
+        self.trial.workspace.restore(&present.path())?;
+        Ok(answer)
     }
 }

@@ -3,47 +3,73 @@
 mod command;
 mod keys;
 
+use std::path::Path;
+
 use super::execution::ProgramExecution;
 use super::facts::{DataFinding, JudgedBy, KeyChanges};
+use super::history::PastExecution;
 use crate::lab::error::TestResult;
 use crate::lab::evidence::Replay;
 use crate::lab::program::commands::CommandRunner;
+use crate::lab::program::contents::ContentSource;
 use crate::lab::program::criterion::Method;
 use command::CommandCheck;
 use keys::KeyCheck;
 
 pub(crate) const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
 
-pub(super) enum DataCheck {
-    Keys(KeyCheck),
-    Command(CommandCheck),
+pub(super) enum DataCheck<'m> {
+    Keys(KeyCheck<'m>),
+    Command(CommandCheck<'m>),
 }
 
-impl DataCheck {
-    /// Looks at the starting contents. The check gets `starting_lines` before the program's own lines.
-    pub(super) fn begin(
-        method: Method,
-        starting_lines: Vec<u8>,
-        runner: &CommandRunner,
-    ) -> TestResult<DataCheck> {
+impl<'m> DataCheck<'m> {
+    /// The check gets `starting_lines` before the program's own lines.
+    pub(super) fn new(method: &'m Method, starting_lines: &[u8]) -> TestResult<DataCheck<'m>> {
         Ok(match method {
             Method::Check(command) => {
-                DataCheck::Command(CommandCheck::begin(command, starting_lines, runner)?)
+                DataCheck::Command(CommandCheck::new(command, starting_lines)?)
             }
-            Method::Compare(source) => DataCheck::Keys(KeyCheck::begin(source, runner)?),
+            Method::Compare(source) => DataCheck::Keys(KeyCheck::new(source)),
         })
+    }
+
+    /// Looks at the starting contents, before the first execution.
+    pub(super) fn examine_start(&mut self, runner: &CommandRunner) -> TestResult {
+        match self {
+            DataCheck::Keys(keys) => keys.examine_start(runner),
+            DataCheck::Command(command) => command.examine_start(runner),
+        }
     }
 
     /// Adds the lines of an execution to `BEACH_PRINTED`.
     pub(super) fn add_lines(&mut self, execution: &ProgramExecution) -> TestResult {
         let DataCheck::Command(command) = self else { return Ok(()) };
-        command.printed.append(execution.whole_lines())
+        command.printed.append(execution.trace.output.whole_lines())
     }
 
-    /// Returns the contents of `BEACH_PRINTED`.
-    pub(super) fn lines(&self) -> TestResult<Vec<u8>> {
-        let DataCheck::Command(command) = self else { return Ok(Vec::new()) };
-        command.printed.read()
+    /// Returns the lines that belong to the data from before the suspects, and to the present data. A
+    /// comparison of keys uses only the lines since the last check.
+    pub(super) fn lines(
+        &self,
+        suspects: &[PastExecution],
+        unchecked: &[ProgramExecution],
+    ) -> TestResult<(Vec<u8>, Vec<u8>)> {
+        let DataCheck::Command(command) = self else {
+            let lines = unchecked.iter().flat_map(|it| it.trace.output.whole_lines());
+            return Ok((Vec::new(), lines.copied().collect()));
+        };
+        let lines = command.printed.read()?;
+        let suspected_size: usize = suspects.iter().map(|it| it.printed_size).sum();
+        Ok((lines[..lines.len().saturating_sub(suspected_size)].to_vec(), lines))
+    }
+
+    /// Returns the path of the store, with `--db`.
+    pub(super) fn store(&self) -> Option<&'m Path> {
+        match self {
+            DataCheck::Keys(KeyCheck { source: ContentSource::Store(dir), .. }) => Some(dir),
+            _ => None,
+        }
     }
 
     /// Looks at the data after the executions since the last check. `was_killed` is whether one of them
@@ -106,23 +132,9 @@ impl DataCheck {
         }
     }
 
-    /// Whether `--check` or `--dump` fails on the starting contents.
-    pub(super) fn rejects_start(&self) -> bool {
-        match self {
-            DataCheck::Keys(keys) => keys.rejects_start(),
-            DataCheck::Command(command) => !command.accepts_start,
-        }
-    }
-
     /// Whether `--check` has rejected the starting contents, and everything since.
     pub(super) fn lacks_files(&self) -> bool {
         matches!(self, DataCheck::Command(command) if !command.has_accepted_data)
-    }
-
-    /// Returns the number of keys at the last reading.
-    pub(super) fn key_count(&self) -> u64 {
-        let DataCheck::Keys(keys) = self else { return 0 };
-        keys.contents.pairs.len() as u64
     }
 
     pub(super) fn key_changes(&self) -> KeyChanges {

@@ -1,248 +1,180 @@
-//! One execution of the user's program: runs it up to the planned kill, and records where the kill
-//! happened.
+//! One execution of the user's program: starts the process, connects it to a `monitor`, and holds the result.
 
-use std::collections::BTreeSet;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::activity::Activity;
-use super::kill_point::{KillPoint, KillSite, KillTrigger};
-use super::monitor::Monitor;
+use super::history::Round;
+use super::kill_point::KillSite;
+use super::monitor::{Monitor, Phase};
+use super::output::ProgramOutput;
+use super::plan::{Expectation, KillPlan, KillReason};
 use super::steps::{StepCoverage, StepId};
+use super::trace::Trace;
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::commands::CommandRunner;
 use crate::lab::program::pipes::CommandPipes;
-use crate::lab::program::transcript::Transcript;
-use crate::lab::tracer::CallEvent;
+use crate::lab::tracer::{CallEvent, Ended, Reply};
+use crate::runtime::waiting;
 
-/// An execution counts as long if it runs for this time after its first `ok`. This is also the
-/// usual wait for the system call of a planned kill.
-pub(crate) const LONG_EXECUTION: Duration = Duration::from_millis(500);
-
-/// When to kill one execution.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KillPlan {
-    pub(crate) point: KillPoint,
-    pub(crate) aim: Aim,
-    /// How long to wait for the right system call, once the `ok` lines of `point` have arrived.
-    pub(crate) patience: Duration,
-    /// Whether the data is checked after this execution. If not, the next execution must recover
-    /// it.
-    pub(crate) is_checked: bool,
-}
-
-impl KillPlan {
-    pub(crate) fn at(point: KillPoint, patience: Duration) -> KillPlan {
-        KillPlan { point, aim: Aim::Point, patience, is_checked: true }
-    }
-}
-
-/// Selects the system call of a kill, once the `ok` lines of the kill point have arrived.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Aim {
-    /// The call that the kill point names.
-    Point,
-    /// The first untried step. An exploration looks for steps that have never been seen.
-    Untried { is_exploration: bool },
-    /// The n-th occurrence of this step. In a checked execution, an earlier untried step is taken.
-    Step(StepId, u64),
-    /// Like `Step`, but no later than the first call after the first `ok`.
-    Startup(Option<(StepId, u64)>),
-    /// The first untried step. Without one, the program is killed at its first confirmation.
-    FirstStart,
-    /// No call. The program is killed once it has printed a line, or has kept changing files.
-    Progress,
-    /// No call. The program is killed at its first confirmation.
-    Confirmation,
-    /// The program may run until its start is over, whatever it prints.
-    Whole(WholeStart),
-    /// No call. The program gets SIGTERM if it has not exited within the wait.
-    Exit,
-    /// No call. A job runs to its exit, for which it gets twice its usual time and the wait.
-    Finish { usual_time: Duration },
-}
-
-impl Aim {
-    pub(super) fn is_of_cycle(self) -> bool {
-        matches!(self, Aim::Point | Aim::Untried { .. } | Aim::Step(..) | Aim::Startup(_))
-    }
-}
-
-/// A start that ends when the program no longer makes [new calls](super::activity).
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct WholeStart {
-    pub(crate) goal: StartGoal,
-    /// How long the program must go without a new call.
-    pub(crate) settling_time: Duration,
-    /// Whether the start cannot be over before its first `ok`.
-    pub(crate) needs_ok: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum StartGoal {
-    /// Learns the steps, at least up to the first confirmation. A program that has changed a file
-    /// runs no longer than the time limit. With `awaits_exit`, it gets the whole wait to exit.
-    Learn { time_limit: Duration, awaits_exit: bool },
-    /// Kills the program at this occurrence of an untried kind of step.
-    Kill { occurrence: u64 },
-    /// Shows that a service works after a kill: it repeats its calls, or becomes idle as it did in
-    /// its undisturbed start.
-    Restart { becomes_idle: bool },
-}
-
-/// The standard output of one execution.
-#[derive(Debug)]
-pub(crate) enum ProgramOutput {
-    /// Operations and `ok` lines.
-    Operations(Transcript),
-    /// Any text, for `--check`. Every whole line counts as an `ok`.
-    Text(Vec<u8>),
-}
-
-/// The longest times for which a program has printed no `ok`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct OkGaps {
-    pub(crate) before_first: Duration,
-    pub(crate) between: Duration,
-}
-
-/// How long an execution may go without an `ok`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct OkWait<'a> {
-    pub(crate) time: Duration,
-    /// Whether a kill may have made the program hang. To tell that, the time begins again at a
-    /// change of a file in its first half.
-    pub(crate) may_hang: bool,
-    /// For a service that becomes idle even without a kill, the work that it always does first.
-    pub(super) before_idle: Option<&'a Activity>,
-}
-
-/// One finished execution of the program.
 #[derive(Debug)]
 pub(crate) struct ProgramExecution {
-    pub(crate) plan: KillPlan,
-    pub(crate) pid: u32,
-    pub(super) activity: Activity,
-    /// The names of the system calls that the tracer saw.
-    pub(super) call_names: BTreeSet<&'static str>,
-    /// The time from the last change of a file, or else from the start, to the end.
-    pub(super) idle_time: Duration,
-    /// Whether the time limit of [`StartGoal::Learn`] ended the execution.
-    pub(super) was_out_of_time: bool,
-    pub(crate) output: ProgramOutput,
-    pub(crate) oks: u64,
-    /// Where the program was killed. `None` if it exited by itself.
-    pub(crate) site: Option<KillSite>,
-    pub(crate) killed_step: Option<StepId>,
-    pub(crate) status: ExitStatus,
+    pub(super) round: Round,
+    pub(super) plan: KillPlan,
+    pub(super) pid: u32,
+    pub(super) trace: Trace,
+    /// The time from the start to the end.
+    pub(super) length: Duration,
+    pub(super) end: End,
+    /// Whether the program itself had succeeded, and the kill has hit only its descendants.
+    pub(super) has_left_process: bool,
     /// The end of the program's standard error: see [`CommandPipes::errors`].
-    pub(crate) errors: String,
-    /// The number of threads and processes that were seen writing to standard output.
-    pub(crate) printing_threads: usize,
-    /// Whether the tracer saw the program change or map a file.
-    pub(crate) has_changed_file: bool,
-    /// Whether the program confirmed an operation, or printed a line after changing a file.
-    pub(crate) has_started: bool,
-    /// Whether the program was killed after it had made no progress for the whole wait.
-    pub(crate) has_stalled: bool,
-    pub(crate) gaps: OkGaps,
-    /// The time from the first `ok` to the last.
-    pub(crate) ok_span: Duration,
-    /// The time from the first `ok` to the end. Without an `ok`, it is the time from the start.
-    pub(crate) working_time: Duration,
+    pub(super) errors: String,
+}
+
+/// Why an execution has ended.
+#[derive(Debug)]
+pub(super) enum End {
+    Exited(ExitStatus),
+    Killed(Kill),
+}
+
+#[derive(Debug)]
+pub(super) struct Kill {
+    pub(super) reason: KillReason,
+    pub(super) site: KillSite,
+    /// The kind of the step that the kill has interrupted.
+    pub(super) step: Option<StepId>,
+}
+
+/// The settings of an execution.
+pub(super) struct Launch<'a> {
+    pub(super) round: Round,
+    pub(super) plan: KillPlan,
+    pub(super) expected: Expectation<'a>,
+    pub(super) output: ProgramOutput,
+    pub(super) coverage: &'a mut StepCoverage,
+}
+
+impl Launch<'_> {
+    /// Runs the command until its plan ends it. A control then gets SIGTERM, and the whole wait to exit.
+    pub(super) fn run(
+        self,
+        runner: &CommandRunner,
+        mut command: Command,
+    ) -> TestResult<ProgramExecution> {
+        let Launch { round, plan, expected, output, coverage } = self;
+        let failed = TestError::trying(format!("start {}", command.get_program().display()));
+        let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
+        let dir = &runner.guard.boundary.dir;
+        let mut trace = Trace::new(output);
+        trace.arm_after(plan.after_oks);
+        let phase = Phase::Running;
+        let monitor = Mutex::new(Monitor { plan: &plan, expected, dir, coverage, trace, phase });
+
+        // The output is read before each event, while the traced thread is stopped. The same system
+        // calls therefore follow the same `ok` in each execution.
+        let began = waiting::now();
+        let read_output = || {
+            let mut monitor = monitor.lock();
+            pipes.take(|bytes| monitor.on_output(bytes, began.elapsed()));
+            monitor
+        };
+        let ends_gently = round == Round::Control && cfg!(unix);
+        let at_call = |event: CallEvent| {
+            let reply = match event {
+                CallEvent::Entry(call) => read_output().on_call(&call, began.elapsed()),
+                CallEvent::Exit(change) => read_output().on_return(change, began.elapsed()),
+            };
+            if ends_gently { Reply::Continue } else { reply }
+        };
+
+        let pid = Mutex::new(0);
+        let mut terminated_at = None;
+        let meanwhile = || {
+            let time_left = monitor.lock().time_left(began.elapsed());
+            pipes.wait(time_left.unwrap_or(Duration::from_millis(1)));
+            let mut may_continue = read_output().may_continue(began.elapsed());
+            if !may_continue && ends_gently {
+                let since = terminated_at.get_or_insert_with(|| {
+                    #[cfg(unix)]
+                    crate::runtime::processes::terminate_group(*pid.lock());
+                    waiting::now()
+                });
+                may_continue = since.elapsed() < expected.wait;
+            }
+            may_continue && runner.interrupt.check().is_ok()
+        };
+
+        let on_start = |id| *pid.lock() = id;
+        let ended = runner.supervisor.run(command, &runner.guard, on_start, at_call, meanwhile);
+        let ended: Ended = ended.map_err(&failed)?;
+        runner.interrupt.check()?;
+        runner.guard.expect_no_refusal()?;
+
+        let length = began.elapsed();
+        drop(read_output());
+        let Monitor { mut trace, phase, .. } = monitor.into_inner();
+        let end = match phase {
+            Phase::Failed(error) => return Err(error),
+            Phase::Killed(kill) | Phase::Tearing(kill, _)
+                if ended.was_killed() || terminated_at.is_some() =>
+            {
+                End::Killed(kill)
+            }
+            // The program may have exited just before the kill.
+            _ => End::Exited(ended.status),
+        };
+        // For a program that prints nothing, the first gap is the whole execution.
+        if matches!(end, End::Exited(_)) || (trace.oks() == 0 && plan.after_oks > 0) {
+            trace.end_gap(length);
+        }
+
+        Ok(ProgramExecution {
+            round,
+            plan,
+            pid: pid.into_inner(),
+            trace,
+            length,
+            end,
+            has_left_process: ended.has_killed_children,
+            errors: pipes.errors(),
+        })
+    }
 }
 
 impl ProgramExecution {
-    /// Runs the command until the planned kill, or until it has printed no `ok` for too long.
-    pub(super) fn run(
-        runner: &CommandRunner,
-        wait: OkWait<'_>,
-        mut command: Command,
-        plan: KillPlan,
-        output: ProgramOutput,
-        coverage: &mut StepCoverage,
-    ) -> TestResult<ProgramExecution> {
-        let failed = TestError::trying(format!("start {}", command.get_program().display()));
-        let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
-        let monitor = Mutex::new(Monitor::new(runner, wait, plan, output, coverage));
-
-        // Read the output while the traced thread is stopped at its system call, so that the same
-        // system calls follow the same `ok` in each execution.
-        let at_call = |event: CallEvent| monitor.lock().reply(&pipes, event);
-        let meanwhile = || {
-            let left = monitor.lock().time_left();
-            pipes.wait(left);
-            monitor.lock().may_continue(&pipes) && runner.interrupt.check().is_ok()
-        };
-
-        let on_start = |pid| monitor.lock().pid = pid;
-        let ended = runner.supervisor.run(command, on_start, at_call, meanwhile);
-        let status = ended.map_err(&failed)?;
-        runner.interrupt.check()?;
-        monitor.into_inner().finish(&pipes, status)
+    /// Returns `None` if the program exited by itself.
+    pub(super) fn kill(&self) -> Option<&Kill> {
+        let End::Killed(kill) = &self.end else { return None };
+        Some(kill)
     }
 
-    /// The number of operations that the program confirmed.
-    pub(crate) fn confirmed(&self) -> u64 {
-        match &self.output {
-            ProgramOutput::Operations(transcript) => transcript.confirmed,
-            ProgramOutput::Text(_) => 0,
-        }
+    pub(super) fn reason(&self) -> Option<KillReason> {
+        self.kill().map(|kill| kill.reason)
     }
 
-    /// Returns the output for `--check`, without an unfinished last line.
-    pub(super) fn whole_lines(&self) -> &[u8] {
-        let ProgramOutput::Text(text) = &self.output else { return &[] };
-        let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
-        &text[..end]
+    pub(super) fn killed_step(&self) -> Option<StepId> {
+        self.kill()?.step
     }
 
-    /// The number of operations that the program printed.
-    pub(super) fn printed_count(&self) -> u64 {
-        self.confirmed() + self.in_flight().unwrap_or(0)
+    /// Whether the program was killed because a wait ran out.
+    pub(super) fn is_overdue(&self) -> bool {
+        matches!(self.reason(), Some(KillReason::TimedOut | KillReason::Stalled))
     }
 
-    /// The number of operations that the program printed but did not confirm, if it prints any.
-    pub(crate) fn in_flight(&self) -> Option<u64> {
-        match &self.output {
-            ProgramOutput::Operations(transcript) => {
-                Some(transcript.printed() - transcript.confirmed)
-            }
-            ProgramOutput::Text(_) => None,
-        }
-    }
-
-    /// Whether the program was killed because its first `ok` did not arrive in time.
-    pub(crate) fn has_timed_out(&self) -> bool {
-        let has_waited = match self.plan.aim {
-            Aim::FirstStart | Aim::Confirmation => self.killed_step.is_none(),
-            Aim::Whole(start) => start.needs_ok && self.killed_step.is_none(),
-            _ => self.plan.point.oks > 0,
-        };
-        self.site.is_some() && self.oks == 0 && has_waited
-    }
-
-    /// Whether the program was killed at the point of its plan, and not because a wait ran out.
-    pub(super) fn has_reached_point(&self) -> bool {
-        let Some(site) = &self.site else { return false };
-        match self.plan.point.trigger {
-            KillTrigger::Delay(_) => site.point.oks >= self.plan.point.oks,
-            KillTrigger::Call(..) | KillTrigger::Halfway(..) => site.is_at_call(),
-        }
+    pub(super) fn has_succeeded(&self) -> bool {
+        matches!(self.end, End::Exited(status) if status.success())
     }
 
     /// Whether the program exited by itself with an error.
-    pub(crate) fn has_failed(&self) -> bool {
-        self.site.is_none() && !self.status.success()
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(self.end, End::Exited(status) if !status.success())
     }
 
-    /// Whether the program has reached its regular work. A single line may be only a greeting.
-    pub(super) fn is_past_startup(&self) -> bool {
-        self.site.is_none()
-            || self.confirmed() > 0
-            || (self.has_started && self.oks > 1)
-            || self.activity.has_repeated_work()
+    /// Whether the tracer saw the program change or map a file.
+    pub(super) fn has_changed_file(&self) -> bool {
+        self.trace.last_change.is_some()
     }
 }

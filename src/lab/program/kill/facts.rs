@@ -2,7 +2,6 @@
 
 use serde::Serialize;
 
-use super::first_start::{FirstStartCoverage, ProgramKind};
 use super::kill_point::KillPoint;
 use crate::lab::program::transcript::WrongKey;
 
@@ -11,18 +10,14 @@ use crate::lab::program::transcript::WrongKey;
 pub(crate) struct TestFacts {
     pub(crate) judged_by: JudgedBy,
     pub(crate) is_tracing: bool,
-    /// Whether the test can restore the starting contents.
-    pub(crate) restores: bool,
-    /// Whether `--dir` was given, but does not hold the program's data.
-    pub(crate) is_data_outside: bool,
-    /// Whether `--require-complete` was given.
-    pub(crate) must_be_complete: bool,
 
     pub(crate) kind: ProgramKind,
     /// Whether the program printed a line when nothing disturbed it.
     pub(crate) prints_lines: bool,
     /// Whether a control has shown that the program becomes idle even without a kill.
     pub(crate) becomes_idle: bool,
+    /// Whether a control has shown that a second start without a kill has work to do.
+    pub(crate) has_second_start_worked: bool,
 
     /// Whether `--check` or `--dump` has ever succeeded.
     pub(crate) has_command_passed: bool,
@@ -33,9 +28,6 @@ pub(crate) struct TestFacts {
     pub(crate) key_changes: KeyChanges,
 
     pub(crate) counts: ProgramCounts,
-    pub(crate) first_start: FirstStartCoverage,
-    /// Whether the cycles have left a kind of step untried.
-    pub(crate) has_untried_steps: bool,
     /// The points of `--kill-at`.
     pub(crate) kill_at: Vec<KillPoint>,
     /// The points of `--kill-at` at which no cycle has been killed.
@@ -51,6 +43,24 @@ impl TestFacts {
     /// Whether the test chooses the system calls at which it kills.
     pub(crate) fn chooses_steps(&self) -> bool {
         self.is_tracing && self.kill_at.is_empty()
+    }
+}
+
+/// The kind of program that the first run has shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ProgramKind {
+    /// The test does not choose its steps, so there was no such run.
+    #[default]
+    Unknown,
+    Job,
+    /// A job that fails once it has been done, and therefore gets no cycles.
+    OneTimeJob,
+    Service,
+}
+
+impl ProgramKind {
+    pub(crate) fn is_job(self) -> bool {
+        matches!(self, ProgramKind::Job | ProgramKind::OneTimeJob)
     }
 }
 
@@ -72,6 +82,8 @@ pub(crate) struct KeyChanges {
     pub(crate) changed: u64,
     /// The number of keys that were set to their existing value before a kill.
     pub(crate) unchanged: u64,
+    /// Whether most keys that the first execution wrote had that value already.
+    pub(crate) is_first_repeating: bool,
 }
 
 /// The totals of a test.
@@ -105,6 +117,12 @@ pub(crate) struct RoundFacts {
     pub(super) has_stalled: bool,
     /// Whether the execution is the restart of a job, which must run to its exit.
     pub(super) must_finish: bool,
+    /// Whether `--duration` has ended the first run before `--wait` did.
+    pub(super) was_cut_short: bool,
+    /// Whether the first run has exited, and has left a process that the test had to kill.
+    pub(super) has_left_process: bool,
+    /// The work of a killed start that two restarts in a row have left out, although they succeeded.
+    pub(super) unfinished: Option<UnfinishedWork>,
     /// The end of the program's standard error, formatted for a message.
     pub(crate) errors: String,
     /// The message about a server that did not come up for the program.
@@ -119,6 +137,21 @@ pub(crate) struct RoundFacts {
     /// Whether the program can start twice in a row without a kill.
     pub(super) works_twice: Option<bool>,
     pub(super) without_kills: Option<ControlResult>,
+    /// The whole output of a check or a dump that has failed.
+    pub(super) check_output: Vec<u8>,
+}
+
+impl RoundFacts {
+    pub(super) fn checked() -> RoundFacts {
+        RoundFacts { is_check_planned: true, ..RoundFacts::default() }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UnfinishedWork {
+    /// A second start without a kill does this work too.
+    OfEveryStart,
+    OfFirstStart,
 }
 
 /// The result of a look at the data.

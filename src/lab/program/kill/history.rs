@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::process::ExitStatus;
 
-use super::execution::{ProgramExecution, ProgramOutput};
-use super::kill_point::{KillPoint, KillSite};
+use super::execution::{End, ProgramExecution};
+use super::kill_point::KillSite;
+use super::plan::KillReason;
 use crate::lab::evidence::{Evidence, Verdict};
-use crate::lab::program::commands::CommandRunner;
 
 /// The purpose of an execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub(crate) enum Round {
     Cycle(u64),
     /// Shows whether the program still works after the last cycle.
     LastStart,
+    /// Shows what the program does without a kill. It is no part of the history.
+    Control,
 }
 
 /// How an execution has ended.
@@ -41,8 +43,7 @@ pub(crate) struct PastExecution {
     pub(crate) ending: Ending,
     /// Whether the data is checked after this execution.
     pub(crate) is_checked: bool,
-    /// The kill point that repeats the execution.
-    pub(crate) repeat_point: KillPoint,
+    pub(super) has_stalled: bool,
     pub(crate) evidence: Evidence,
     pub(super) oks: u64,
     /// The number of operations that the program confirmed.
@@ -52,42 +53,29 @@ pub(crate) struct PastExecution {
     pub(crate) has_changed_file: bool,
     /// Whether the program acknowledged a write, and did not fail afterwards.
     pub(super) has_worked: bool,
-    /// See [`ProgramExecution::is_past_startup`].
-    pub(super) is_past_startup: bool,
 }
 
 impl PastExecution {
-    pub(super) fn new(
-        round: Round,
-        seed: u64,
-        execution: &ProgramExecution,
-        runner: &CommandRunner,
-    ) -> PastExecution {
-        let planned = execution.plan.point;
-        let repeat_point = match &execution.site {
-            Some(site) => site.repeat_point,
-            // The test must wait for a line that never comes, so that the program exits again.
-            None => KillPoint { oks: planned.oks.max(execution.oks + 1), ..planned },
+    pub(super) fn new(seed: u64, execution: &ProgramExecution, has_server: bool) -> PastExecution {
+        let ending = match &execution.end {
+            End::Killed(kill) => Ending::Killed(kill.site.clone()),
+            End::Exited(status) if !status.success() => Ending::Failed(*status),
+            End::Exited(_) if has_server => Ending::ServerKilled,
+            End::Exited(_) => Ending::Exited,
         };
-        let ending = match &execution.site {
-            Some(site) => Ending::Killed(site.clone()),
-            None if execution.has_failed() => Ending::Failed(execution.status),
-            None if runner.server.is_some() => Ending::ServerKilled,
-            None => Ending::Exited,
-        };
+        let trace = &execution.trace;
         PastExecution {
-            round,
+            round: execution.round,
             seed,
             ending,
             is_checked: false,
-            repeat_point,
-            evidence: evidence_of(round, execution),
-            oks: execution.oks,
-            confirmed: execution.confirmed(),
-            printed_size: execution.whole_lines().len(),
-            has_changed_file: execution.has_changed_file,
-            has_worked: execution.has_started && !execution.has_failed(),
-            is_past_startup: execution.is_past_startup(),
+            has_stalled: execution.reason() == Some(KillReason::Stalled),
+            evidence: evidence_of(execution),
+            oks: trace.oks(),
+            confirmed: trace.output.confirmed(),
+            printed_size: trace.output.whole_lines().len(),
+            has_changed_file: execution.has_changed_file(),
+            has_worked: trace.has_started && !execution.has_failed(),
         }
     }
 
@@ -185,11 +173,6 @@ impl History {
         matches!(self.since_start(), [.., previous, _] if previous.was_killed())
     }
 
-    /// Whether the undisturbed start was still running when the test ended it.
-    pub(crate) fn is_of_service(&self) -> bool {
-        self.all.first().is_some_and(|it| it.round == Round::Learning && it.was_killed())
-    }
-
     /// Returns the most `ok` lines that one execution has printed.
     pub(crate) fn most_oks(&self) -> u64 {
         self.all.iter().map(|it| it.oks).max().unwrap_or(0)
@@ -205,36 +188,37 @@ impl History {
         self.since_start().windows(2).any(|pair| !pair[0].was_killed() && pair[1].has_worked)
     }
 
-    /// Whether the program has exited without any work after a kill, and has done none since.
+    /// Whether a kill may have interrupted the program's last work, and later starts have only exited.
     pub(super) fn has_stopped_working(&self, is_tracing: bool) -> bool {
-        let is_idle =
-            |it: &PastExecution| if is_tracing { !it.has_changed_file } else { it.oks == 0 };
-        let pairs = self.since_start().windows(2).rev();
-        pairs
-            .take_while(|pair| is_idle(&pair[1]))
-            .any(|pair| pair[0].was_killed() && !pair[1].was_killed())
+        let has_worked =
+            |it: &PastExecution| if is_tracing { it.has_changed_file } else { it.oks > 0 };
+        let Some(last_work) = self.since_start().iter().rposition(has_worked) else { return false };
+        let since_work = &self.since_start()[last_work..];
+
+        // Without tracing, a start that printed nothing may still have taken a lock.
+        let suspects = if is_tracing { &since_work[..1] } else { since_work };
+        let first_kill = suspects.iter().position(PastExecution::was_killed);
+        first_kill.is_some_and(|kill| since_work[kill..].iter().any(|it| !it.was_killed()))
     }
 }
 
 /// Returns the evidence of an execution that has not been judged yet.
-fn evidence_of(round: Round, execution: &ProgramExecution) -> Evidence {
-    let label = match round {
+fn evidence_of(execution: &ProgramExecution) -> Evidence {
+    let label = match execution.round {
         Round::Learning => "learn".to_owned(),
         Round::FirstStart => "first".to_owned(),
-        Round::Restart | Round::LastStart => "again".to_owned(),
+        Round::Restart | Round::LastStart | Round::Control => "again".to_owned(),
         Round::Cycle(cycle) => cycle.to_string(),
     };
-    let acknowledged = match execution.output {
-        ProgramOutput::Operations(_) => execution.confirmed(),
-        ProgramOutput::Text(_) => execution.oks,
-    };
+    let output = &execution.trace.output;
+    let acknowledged = if output.transcript.is_some() { output.confirmed() } else { output.oks };
     Evidence {
         label,
         pid: execution.pid,
-        killed_at: execution.site.as_ref().map(KillSite::brief),
+        killed_at: execution.kill().map(|kill| kill.site.brief()),
         background_work: None,
         acknowledged,
-        in_flight: execution.in_flight(),
+        in_flight: output.in_flight(),
         replay: None,
         verdict: Verdict::Open,
     }

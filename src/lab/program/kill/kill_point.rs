@@ -1,8 +1,11 @@
 //! Names the moments at which a program is killed.
 
 use std::fmt;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::lab::tracer::SystemCall;
 
@@ -22,6 +25,24 @@ pub(crate) enum KillTrigger {
     Halfway(&'static str, u64),
     /// After this time.
     Delay(Duration),
+}
+
+impl KillPoint {
+    pub(super) fn is_at_call(&self) -> bool {
+        !matches!(self.trigger, KillTrigger::Delay(_))
+    }
+}
+
+impl Serialize for KillPoint {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for KillPoint {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<KillPoint, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+    }
 }
 
 /// Formats as `12:fdatasync:2`, `12:write:2:half` or `12:350us`.
@@ -73,8 +94,46 @@ impl FromStr for KillPoint {
 #[derive(Clone, Debug)]
 pub(crate) struct ShownCall {
     pub(crate) name: &'static str,
-    /// A path, or a description such as "standard output".
-    pub(crate) file: Option<String>,
+    pub(crate) file: Option<CallFile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum CallFile {
+    /// A path inside the test's directory is relative.
+    Path(String),
+    StandardOutput,
+    Pipe,
+    Socket,
+    Semaphore,
+}
+
+impl ShownCall {
+    /// `dir` is the test's directory.
+    pub(super) fn of(call: &SystemCall, dir: &Path) -> ShownCall {
+        let file = call.file.as_deref().map(|file| {
+            match &*file.strip_prefix(dir).unwrap_or(file).to_string_lossy() {
+                _ if call.is_standard_output => CallFile::StandardOutput,
+                name if name.starts_with("pipe:[") => CallFile::Pipe,
+                name if name.starts_with("socket:[") => CallFile::Socket,
+                name if name.starts_with("/dev/shm/sem.") => CallFile::Semaphore,
+                "" => CallFile::Path(".".to_owned()),
+                path => CallFile::Path(path.to_owned()),
+            }
+        });
+        ShownCall { name: call.name, file }
+    }
+}
+
+impl fmt::Display for CallFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            CallFile::Path(path) => path,
+            CallFile::StandardOutput => "standard output",
+            CallFile::Pipe => "a pipe",
+            CallFile::Socket => "a socket",
+            CallFile::Semaphore => "a semaphore",
+        })
+    }
 }
 
 impl fmt::Display for ShownCall {
@@ -91,9 +150,8 @@ impl fmt::Display for ShownCall {
 #[derive(Clone, Debug)]
 pub(crate) struct KillSite {
     pub(crate) point: KillPoint,
-    /// The kill point that repeats this kill. For a timed kill of a traced program, it is the
-    /// position of the next system call, which does not depend on the speed of the machine.
-    pub(crate) repeat_point: KillPoint,
+    /// For a timed kill of a traced program, the position of the next system call.
+    pub(super) next_call: Option<KillPoint>,
     /// The system call that the kill prevented. For a timed kill, the last call that had started.
     pub(crate) call: Option<ShownCall>,
     /// Whether several threads or processes had made calls, whose order may differ next time.
@@ -103,10 +161,6 @@ pub(crate) struct KillSite {
 }
 
 impl KillSite {
-    pub(crate) fn is_at_call(&self) -> bool {
-        !matches!(self.point.trigger, KillTrigger::Delay(_))
-    }
-
     /// Describes the kill in a few words, as in `at write total`.
     pub(crate) fn brief(&self) -> String {
         let Some(call) = &self.call else { return "by the clock".to_owned() };
@@ -115,21 +169,13 @@ impl KillSite {
             KillTrigger::Halfway(..) => "in",
             KillTrigger::Delay(_) => "after",
         };
-        let name = match call.file.as_deref().unwrap_or_default() {
-            "standard output" => "stdout",
-            path => path.rsplit('/').next().unwrap_or(path),
+        let name = match &call.file {
+            Some(CallFile::StandardOutput) => "stdout".to_owned(),
+            Some(CallFile::Path(path)) => path.rsplit('/').next().unwrap_or(path).to_owned(),
+            Some(other) => other.to_string(),
+            None => String::new(),
         };
         format!("{place} {} {name}", call.name)
-    }
-
-    /// Returns the reason why `repeat_point` may have another result, if there is one.
-    pub(crate) fn why_unrepeatable(&self) -> Option<&'static str> {
-        // The repetition of a stall waits for the next line, so its timing does not matter.
-        let is_stall = self.repeat_point.oks > self.point.oks;
-        if !self.is_at_call() && !is_stall {
-            return Some("the kill is timed");
-        }
-        self.has_several_threads.then_some("several threads or processes made calls")
     }
 }
 
@@ -179,7 +225,7 @@ mod tests {
             let point: KillPoint = point.parse().unwrap();
             let site = KillSite {
                 point,
-                repeat_point: point,
+                next_call: None,
                 call: None,
                 has_several_threads: false,
                 unit: "ok",

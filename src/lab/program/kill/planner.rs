@@ -7,9 +7,11 @@
 
 use std::time::Duration;
 
-use super::execution::{Aim, KillPlan, LONG_EXECUTION, OkGaps, ProgramExecution};
-use super::kill_point::{KillPoint, KillSite, KillTrigger};
-use super::steps::{StepCoverage, StepId, StepKind};
+use super::execution::ProgramExecution;
+use super::kill_point::{KillPoint, KillTrigger};
+use super::plan::{KillPlan, KillReason, Target};
+use super::steps::{LONG_EXECUTION, StepCoverage, StepId, StepKind};
+use super::trace::OkGaps;
 use crate::lab::SeededRng;
 
 /// If a program repeats the same writes in every execution, it is killed after its first `ok`, then
@@ -97,7 +99,7 @@ impl KillPlanner {
             2 | 8 => self.at_random_moment(oks, rng),
             _ if !self.is_tracing => self.at_random_moment(oks, rng),
             _ if skips_check => self.at_step(oks, rng, |kind| {
-                u64::from(kind.is_output || kind.is_startup || kind.misses > kind.kills)
+                u64::from(kind.is_output() || kind.step.is_startup || kind.misses > kind.kills)
             }),
             _ => self.search(cycle).unwrap_or_else(|| self.at_step(oks, rng, kill_share)),
         };
@@ -107,9 +109,11 @@ impl KillPlanner {
     /// Takes the result of an execution into account. `is_repeating` is whether the program's
     /// writes often leave the values unchanged.
     pub(crate) fn learn(&mut self, execution: &ProgramExecution, is_repeating: bool) {
-        let ProgramExecution { plan, oks, working_time, .. } = *execution;
+        let ProgramExecution { plan, trace, .. } = execution;
+        let oks = trace.oks();
+        let working_time = trace.working_time(execution.length);
         let mut was_untried = false;
-        if let Some(id) = execution.killed_step {
+        if let Some(id) = execution.killed_step() {
             let kind = &mut self.coverage.kinds[id];
             was_untried = plan.is_checked && !kind.is_tried;
             kind.kills += 1;
@@ -118,16 +122,9 @@ impl KillPlanner {
             }
         }
 
-        let is_at_call = execution.site.as_ref().is_some_and(KillSite::is_at_call);
-        match plan.aim {
-            Aim::Point
-            | Aim::FirstStart
-            | Aim::Progress
-            | Aim::Confirmation
-            | Aim::Whole(_)
-            | Aim::Exit
-            | Aim::Finish { .. } => {}
-            Aim::Step(id, _) => {
+        let is_at_call = execution.reason() == Some(KillReason::AtTarget);
+        match plan.target {
+            Target::Step(id, _) => {
                 if !is_at_call {
                     self.coverage.kinds[id].misses += 1;
                 }
@@ -135,7 +132,7 @@ impl KillPlanner {
                     self.frontier = self.frontier.max(Some(working_time));
                 }
             }
-            Aim::Startup(target) => {
+            Target::Startup(target) => {
                 self.has_startup_frontier = was_untried;
                 if let Some((id, _)) = target
                     && (oks > 0 || !is_at_call)
@@ -143,7 +140,7 @@ impl KillPlanner {
                     self.coverage.kinds[id].misses += 1;
                 }
             }
-            Aim::Untried { is_exploration } => {
+            Target::Untried { is_exploration } => {
                 self.search_time += working_time.saturating_sub(LONG_EXECUTION / 2);
                 if was_untried {
                     self.frontier = self.frontier.max(Some(working_time));
@@ -157,20 +154,22 @@ impl KillPlanner {
                     }
                 }
             }
+            _ => {}
         }
 
         // A search may run far longer than the ordinary executions should.
-        if matches!(plan.aim, Aim::Untried { .. }) {
+        if matches!(plan.target, Target::Untried { .. }) {
             self.furthest = self.furthest.max(oks.min(1));
         } else {
             self.furthest = self.furthest.max(oks);
-            self.was_long |= execution.ok_span > LONG_EXECUTION;
+            self.was_long |=
+                trace.first_ok.is_some_and(|first| trace.last_ok - first > LONG_EXECUTION);
         }
         self.is_repeating = is_repeating;
-        self.has_end |= oks < plan.point.oks;
-        self.has_exited |= execution.site.is_none();
-        self.gaps.before_first = self.gaps.before_first.max(execution.gaps.before_first);
-        self.gaps.between = self.gaps.between.max(execution.gaps.between);
+        self.has_end |= oks < plan.after_oks;
+        self.has_exited |= execution.kill().is_none();
+        self.gaps.before_first = self.gaps.before_first.max(trace.gaps.before_first);
+        self.gaps.between = self.gaps.between.max(trace.gaps.between);
     }
 
     /// Whether the executions have stopped growing longer.
@@ -192,15 +191,15 @@ impl KillPlanner {
         !kind.is_tried && kind.misses < MISSES_MAX && self.is_ordinary(kind)
     }
 
-    /// Whether further cycles would kill the program at a kind of step that is still untried.
-    pub(crate) fn has_untried_steps(&self) -> bool {
-        self.coverage.kinds.iter().any(|kind| self.is_wanted(kind))
+    fn at_point(&self, oks: u64, trigger: KillTrigger) -> KillPlan {
+        KillPlan::at(KillPoint { oks, trigger }, self.patience(oks))
     }
 
-    fn at_point(&self, oks: u64, trigger: KillTrigger) -> KillPlan {
+    /// How long to wait for the call of a kill after `oks` lines.
+    fn patience(&self, oks: u64) -> Duration {
         let startup =
             if oks == 0 { self.gaps.before_first.min(STARTUP_ALLOWANCE) } else { Duration::ZERO };
-        KillPlan::at(KillPoint { oks, trigger }, LONG_EXECUTION + startup)
+        LONG_EXECUTION + startup
     }
 
     fn at_random_moment(&self, oks: u64, rng: &mut SeededRng) -> KillPlan {
@@ -218,13 +217,13 @@ impl KillPlanner {
         }
 
         let rank = |kind: &StepKind| {
-            let penalty = if kind.is_startup { 1 } else { 4 };
+            let penalty = if kind.step.is_startup { 1 } else { 4 };
             (kind.first_oks == 0).then(|| kill_share(kind) * penalty)
         };
         let wants_untried = self.has_startup_frontier || rng.below(3) == 0;
         let chosen = self.choose(rng, rank);
         let target = if wants_untried { None } else { chosen };
-        KillPlan { aim: Aim::Startup(target), ..self.at_point(0, NEXT_CALL) }
+        KillPlan { target: Target::Startup(target), ..self.at_point(0, NEXT_CALL) }
     }
 
     /// Plans a kill at a step of the lowest rank, if possible after `oks` lines.
@@ -239,7 +238,7 @@ impl KillPlanner {
         let StepKind { first_oks, last_oks, .. } = self.coverage.kinds[id];
         let may_go_further = !self.is_settled() && last_oks > 0 && last_oks + 1 >= self.furthest;
         let oks = if may_go_further { oks } else { oks.clamp(first_oks, last_oks) };
-        KillPlan { aim: Aim::Step(id, number), ..self.at_point(oks, NEXT_CALL) }
+        KillPlan { target: Target::Step(id, number), ..self.at_point(oks, NEXT_CALL) }
     }
 
     /// Chooses a random occurrence of a random step among those of the lowest rank.
@@ -267,7 +266,7 @@ impl KillPlanner {
         }
 
         let wanted = self.coverage.kinds.iter().filter(|kind| self.is_wanted(kind));
-        let known = wanted.map(|kind| kind.first_seen_after);
+        let known = wanted.map(|kind| kind.positions[0].working_time);
         let expected = known.max().max(self.frontier).map(|time| time * 2);
 
         let factor = 2_u64.saturating_pow(self.explorations);
@@ -275,14 +274,15 @@ impl KillPlanner {
         let exploration_time = is_due.then(|| Duration::from_secs(factor));
         let extension = expected.max(exploration_time)?;
 
-        let plan = self.at_point(u64::from(self.needs_oks), NEXT_CALL);
-        let aim = Aim::Untried { is_exploration: is_due };
-        Some(KillPlan { aim, patience: plan.patience + extension, ..plan })
+        let oks = u64::from(self.needs_oks);
+        let plan =
+            KillPlan::at(KillPoint { oks, trigger: NEXT_CALL }, self.patience(oks) + extension);
+        Some(KillPlan { target: Target::Untried { is_exploration: is_due }, ..plan })
     }
 }
 
 /// Ranks a kind of step by the attention that it has had. The lowest rank gets the next kill.
 fn kill_share(kind: &StepKind) -> u64 {
     let share = 1 + kind.kills + 2 * kind.misses;
-    if kind.is_output { share * OUTPUT_PENALTY } else { share }
+    if kind.is_output() { share * OUTPUT_PENALTY } else { share }
 }

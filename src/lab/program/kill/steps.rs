@@ -7,44 +7,58 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::kill_point::ShownCall;
+use super::kill_point::{CallFile, ShownCall};
 use crate::lab::name_mask::mask_name;
 
-/// Further kinds are not counted. A program that names its files after its keys has unlimited
-/// kinds.
-const KINDS_MAX: usize = 10_000;
+/// Further kinds are not counted. A program that names its files after its keys has unlimited kinds.
+pub(crate) const KINDS_MAX: usize = 100_000;
+/// A step or a call that occurs more often than this belongs to a loop.
+pub(super) const OCCURRENCES_MAX: u64 = 4;
+/// The usual wait for the call of a planned kill. An execution counts as long if it runs for this time
+/// after its first `ok`.
+pub(super) const LONG_EXECUTION: Duration = Duration::from_millis(500);
 
 /// An index into [`StepCoverage::kinds`].
 pub(crate) type StepId = usize;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum StepEvent {
+    #[default]
     Start,
     /// A write to standard output that completed an `ok` line.
     Acknowledgment,
     /// Any other write to standard output.
     Output,
     /// The name of a system call, and its masked file name.
-    Call(&'static str, String),
+    OnFile(&'static str, String),
+    OnSocket(&'static str),
+    /// A call on a pipe or a POSIX semaphore.
+    Coordination(&'static str),
     /// The second half of a large write.
     RestOfWrite,
 }
 
 impl StepEvent {
-    pub(crate) fn of(call: &ShownCall) -> StepEvent {
-        StepEvent::Call(call.name, call.file.as_deref().map(mask_name).unwrap_or_default())
+    /// An open that `truncates` its file destroys data, so it differs from any other open.
+    pub(super) fn of(call: &ShownCall, truncates: bool) -> StepEvent {
+        let name = if truncates { "open and truncate" } else { call.name };
+        match &call.file {
+            Some(CallFile::StandardOutput) => StepEvent::Output,
+            Some(CallFile::Socket) => StepEvent::OnSocket(call.name),
+            Some(CallFile::Pipe | CallFile::Semaphore) => StepEvent::Coordination(call.name),
+            Some(CallFile::Path(path)) => StepEvent::OnFile(name, mask_name(path)),
+            None => StepEvent::OnFile(name, String::new()),
+        }
     }
 
-    /// Whether this is a call on a pipe or a POSIX semaphore, which is no step. Such a call changes
-    /// no data, and the processes of a pool make these calls in ever new orders.
-    pub(super) fn is_coordination(&self) -> bool {
-        let StepEvent::Call(_, file) = self else { return false };
-        file == "a pipe" || file.starts_with("/dev/shm/sem.")
+    /// Coordination changes no data, and the processes of a pool make its calls in ever new orders.
+    pub(super) fn is_step(&self) -> bool {
+        !matches!(self, StepEvent::Coordination(_))
     }
 
     /// Whether this is a call that cannot be a log line on standard output or standard error.
     pub(super) fn is_on_file(&self) -> bool {
-        matches!(self, StepEvent::Call(_, file) if file != "a socket") && !self.is_coordination()
+        matches!(self, StepEvent::OnFile(..))
     }
 }
 
@@ -52,52 +66,91 @@ impl StepEvent {
 pub(crate) struct Step {
     /// Whether the program had printed no operation yet. Recovery often makes the same calls as
     /// normal writing, and this field keeps the two apart.
-    pub(crate) is_startup: bool,
+    pub(super) is_startup: bool,
     /// In the first start, the last call on a file. Without it, log lines would make different
     /// steps look alike.
-    pub(crate) last_on_file: Option<StepEvent>,
-    pub(crate) previous: StepEvent,
-    pub(crate) call: StepEvent,
+    pub(super) last_on_file: Option<StepEvent>,
+    pub(super) previous: StepEvent,
+    pub(super) call: StepEvent,
 }
 
-/// The observations of one kind of step in the cycles so far.
-#[derive(Debug, Default)]
+/// How far a program had come before a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Position {
+    pub(super) oks: u64,
+    pub(super) change_count: u64,
+    pub(super) step_count: u64,
+    pub(super) working_time: Duration,
+}
+
+/// The observations of one kind of step.
+#[derive(Debug)]
 pub(crate) struct StepKind {
-    pub(crate) is_startup: bool,
-    /// Whether the call writes to standard output.
-    pub(crate) is_output: bool,
+    pub(super) step: Step,
+    /// The positions of the first occurrences, up to one more than [`OCCURRENCES_MAX`].
+    pub(super) positions: Vec<Position>,
     /// The lowest number of `ok` lines after which the step has occurred.
-    pub(crate) first_oks: u64,
+    pub(super) first_oks: u64,
     /// The highest such number.
-    pub(crate) last_oks: u64,
-    /// How long the program had been working when the step was first seen.
-    pub(crate) first_seen_after: Duration,
+    pub(super) last_oks: u64,
     /// The most occurrences between two consecutive `ok` lines.
-    pub(crate) repeats: u64,
-    /// The number of occurrences in the undisturbed start.
-    pub(crate) learned: u64,
-    pub(crate) kills: u64,
+    pub(super) repeats: u64,
+    pub(super) kills: u64,
     /// Whether the data was checked directly after a kill at this step. A restart before the check
     /// can overwrite the damage, so such a kill does not count here.
-    pub(crate) is_tried: bool,
+    pub(super) is_tried: bool,
     /// The number of executions that waited for this step in vain.
-    pub(crate) misses: u64,
+    pub(super) misses: u64,
 }
 
-/// The kinds of step that all executions so far have made.
+impl StepKind {
+    pub(super) fn is_output(&self) -> bool {
+        self.step.call == StepEvent::Output
+    }
+
+    /// Notes that the step has occurred `count` times since an `ok`, which lies `since_ok` back.
+    pub(super) fn note_repeats(&mut self, count: u64, since_ok: Duration) {
+        // An ordinary execution does not wait long enough for later occurrences.
+        if since_ok < LONG_EXECUTION {
+            self.repeats = self.repeats.max(count);
+        }
+    }
+}
+
+/// The executions whose steps a [`StepCoverage`] gets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum StepSource {
+    #[default]
+    Cycles,
+    FirstRun,
+    /// Starts that repeat the first run, and so add nothing.
+    Repetitions,
+}
+
+/// The kinds of step that a series of executions has made.
 #[derive(Debug, Default)]
 pub(crate) struct StepCoverage {
+    pub(super) source: StepSource,
     ids: HashMap<Step, StepId>,
-    pub(crate) kinds: Vec<StepKind>,
+    pub(super) kinds: Vec<StepKind>,
 }
 
 impl StepCoverage {
-    /// Records an occurrence of a step. Returns `None` if there are too many kinds already.
-    pub(crate) fn record(&mut self, step: Step, oks: u64, after: Duration) -> Option<StepId> {
+    /// Records an occurrence of a step. Returns `None` if its kind is new and cannot be added.
+    pub(super) fn record(&mut self, mut step: Step, at: Position) -> Option<StepId> {
+        match self.source {
+            StepSource::Cycles => step.last_on_file = None,
+            StepSource::FirstRun => {}
+            StepSource::Repetitions => return self.ids.get(&step).copied(),
+        }
+
         if let Some(&id) = self.ids.get(&step) {
             let kind = &mut self.kinds[id];
-            kind.first_oks = kind.first_oks.min(oks);
-            kind.last_oks = kind.last_oks.max(oks);
+            kind.first_oks = kind.first_oks.min(at.oks);
+            kind.last_oks = kind.last_oks.max(at.oks);
+            if kind.positions.len() as u64 <= OCCURRENCES_MAX {
+                kind.positions.push(at);
+            }
             return Some(id);
         }
 
@@ -105,21 +158,22 @@ impl StepCoverage {
         if id == KINDS_MAX {
             return None;
         }
+        self.ids.insert(step.clone(), id);
         self.kinds.push(StepKind {
-            is_startup: step.is_startup,
-            is_output: step.call == StepEvent::Output,
-            first_oks: oks,
-            last_oks: oks,
-            first_seen_after: after,
+            step,
+            positions: vec![at],
+            first_oks: at.oks,
+            last_oks: at.oks,
             repeats: 1,
-            ..StepKind::default()
+            kills: 0,
+            is_tried: false,
+            misses: 0,
         });
-        self.ids.insert(step, id);
         Some(id)
     }
 
     /// The number of kinds at which the program was killed.
-    pub(crate) fn killed_count(&self) -> u64 {
+    pub(super) fn killed_count(&self) -> u64 {
         self.kinds.iter().filter(|kind| kind.kills > 0).count() as u64
     }
 }

@@ -6,9 +6,11 @@
 //! Invariant: a failure is a violation only if a kill explains it. The exception is a wrong key or a
 //! corrupt store, which no mistake in the use of the test can cause.
 
-use super::facts::{ControlResult, DataFinding, JudgedBy, RoundFacts, TestFacts};
-use super::first_start::{FirstStartCoverage, ProgramKind};
+use super::facts::{
+    ControlResult, DataFinding, JudgedBy, ProgramKind, RoundFacts, TestFacts, UnfinishedWork,
+};
 use super::history::{Ending, History, PastExecution, Round};
+use super::kill_point::KillPoint;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -33,6 +35,8 @@ pub(crate) enum Violation {
     Hang,
     /// The program fails after a kill, although it can start twice without one.
     FailedStart,
+    /// The program exits without its work after a kill, although a second start does that work otherwise.
+    GaveUp,
 }
 
 /// Why the test has no verdict, in the order of "Reasons for no verdict" in the reference.
@@ -45,11 +49,18 @@ pub(crate) enum Reason {
     RejectedWithoutKill,
     NoFileChanged,
 
-    // The kills have tested nothing.
+    // The test has left out a part of the program's work.
     NoKill,
+    FirstRunCutShort,
     OutOfTime,
+    TooManySteps,
+    /// A first start ran out of time before its step.
+    StepNotReached,
+    /// Several first starts ended before the position of a step.
+    StepNotRepeated,
     PointsNotReached,
-    Incomplete,
+    LeftProcess,
+    DataOutside,
 
     // A lost write could not have been detected.
     BufferedOutput,
@@ -60,7 +71,6 @@ pub(crate) enum Reason {
     NoValueChanged,
 
     // The check or the dump fails after an exit, and the control does not blame a kill.
-    ControlNeedsDir,
     ControlFailedToo,
     ControlDidNotFinish,
 
@@ -68,18 +78,7 @@ pub(crate) enum Reason {
     JobDidNotFinish,
     OneTimeJobFailed,
     MayHang,
-}
-
-/// A doubt about a test that has found no violation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Warning {
-    PointsNotReached,
-    MostWritesChangedNothing,
-    /// The program exits without any work, although it was not seen to finish. That is the only sign
-    /// of a stale lock behind `mkdir lock || exit 0`.
     MayHaveGivenUp,
-    /// The check passes although every write is lost. A control finds that out.
-    BlindCheck,
 }
 
 /// The next step of a round.
@@ -125,8 +124,33 @@ pub(super) fn needs_check(history: &History, round: &RoundFacts) -> bool {
     round.is_check_planned || round.has_timed_out || !history.last().was_killed()
 }
 
-/// Decides what follows the last execution of the history. The first rule that applies wins.
+/// Decides what follows the last execution of the history.
 pub(super) fn after_round(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
+    let next = judge_round(test, history, round);
+    if matches!(next, Next::Observe(_) | Next::Stop(Outcome::Violated(_), _)) {
+        return next;
+    }
+
+    // Rule 6: the first run must have shown all of the program's work. That explains any lesser failure.
+    if round.was_cut_short {
+        return Next::no_verdict(Reason::FirstRunCutShort, Suspects::Recent);
+    }
+    if round.has_left_process {
+        return Next::no_verdict(Reason::LeftProcess, Suspects::Recent);
+    }
+
+    // Rule 7: a restart must do the work that the kill has prevented.
+    match round.unfinished {
+        Some(UnfinishedWork::OfEveryStart) => Next::violated(Violation::GaveUp, Suspects::All),
+        Some(UnfinishedWork::OfFirstStart) => {
+            Next::no_verdict(Reason::MayHaveGivenUp, Suspects::All)
+        }
+        None => next,
+    }
+}
+
+/// Looks for a failure of the last execution. The first rule that applies wins.
+fn judge_round(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
     let last = history.last();
 
     // Rule 1: the server must come up, unless a planned kill came first.
@@ -211,7 +235,7 @@ fn judge_data(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
 /// the earlier kills are to blame only if as many runs without a kill leave acceptable data.
 fn judge_rejection(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
     let is_directly_after_kill = history.last().ends_with_kill();
-    let needs_control = !is_directly_after_kill && history.has_kill() && test.restores;
+    let needs_control = !is_directly_after_kill && history.has_kill();
 
     // A check that needs the program's files may pass for the first time in the control.
     let may_pass_in_control = test.has_command_passed || test.judged_by == JudgedBy::Check;
@@ -224,11 +248,8 @@ fn judge_rejection(test: &TestFacts, history: &History, round: &RoundFacts) -> N
     if is_directly_after_kill {
         return Next::violated(Violation::RejectedAfterKill, Suspects::Recent);
     }
-    if !history.has_kill() {
-        return Next::no_verdict(Reason::RejectedWithoutKill, Suspects::Recent);
-    }
     let Some(control) = round.without_kills else {
-        return Next::no_verdict(Reason::ControlNeedsDir, Suspects::Recent);
+        return Next::no_verdict(Reason::RejectedWithoutKill, Suspects::Recent);
     };
 
     // A check of the final result cannot tell which kill did the harm.
@@ -273,37 +294,32 @@ pub(super) fn needs_last_start(test: &TestFacts, history: &History) -> bool {
     test.chooses_steps() && is_unproven && history.last_working.is_some()
 }
 
+/// Whether the program has done no work since a kill. The restarts of a job have been examined for that.
+pub(super) fn may_have_given_up(test: &TestFacts, history: &History) -> bool {
+    !test.kind.is_job() && history.has_stopped_working(test.is_tracing)
+}
+
 /// Decides on a test in which no round has failed.
 pub(super) fn at_end(test: &TestFacts, history: &History) -> Outcome {
-    if let Some(reason) = why_nothing_is_proven(test, history) {
-        return Outcome::NoVerdict(reason);
-    }
-    if test.must_be_complete && !is_complete(test) {
-        return Outcome::NoVerdict(Reason::Incomplete);
-    }
-    Outcome::Passed
+    why_nothing_is_proven(test, history).map_or(Outcome::Passed, Outcome::NoVerdict)
 }
 
 /// Returns the reason why the test could not have detected a lost write. The first rule that applies wins.
 fn why_nothing_is_proven(test: &TestFacts, history: &History) -> Option<Reason> {
     let counts = &test.counts;
-    let has_points = !test.kill_at.is_empty();
-    let is_start_covered = test.restores && counts.first_start_kills > 0;
-
-    // Rule 6: a kill must have interrupted the program's work.
-    if has_missed_work(test, history) {
-        return Some(Reason::OutOfTime);
-    }
-
-    // Rule 7: the kills of the first start test a job, so its cycles may have nothing left to do.
-    if test.kind.is_job() && is_start_covered && test.key_changes.has_any {
-        return None;
-    }
+    let changes = &test.key_changes;
+    // The kills of the first start test a job, so its cycles may have nothing left to do.
+    let is_tested_job = test.kind.is_job() && changes.has_any;
 
     // Rule 8: a comparison of keys needs an acknowledged operation.
-    if test.compares_keys() && counts.operations == 0 {
+    if test.compares_keys()
+        && counts.operations == 0
+        && !is_tested_job
+        && !changes.is_first_repeating
+    {
+        let is_early = |point: &KillPoint| point.oks == 0;
         let are_kills_too_early =
-            has_points && counts.kills > 0 && test.kill_at.iter().all(|point| point.oks == 0);
+            !test.kill_at.is_empty() && counts.kills > 0 && test.kill_at.iter().all(is_early);
         return Some(if are_kills_too_early {
             Reason::KilledBeforeFirstOk
         } else {
@@ -311,77 +327,39 @@ fn why_nothing_is_proven(test: &TestFacts, history: &History) -> Option<Reason> 
         });
     }
 
-    // Rule 9: a kill must have been made.
-    if has_points && test.unreached_points == test.kill_at {
+    // Rule 9: each wanted kill must have been made.
+    if !test.unreached_points.is_empty() {
         return Some(Reason::PointsNotReached);
     }
-    if counts.kills == 0 && !is_start_covered {
+    if counts.kills + counts.first_start_kills == 0 {
         return Some(Reason::NoKill);
     }
 
     // Rule 10: the program must have written something that it could lose.
-    if test.compares_keys() && test.key_changes.changed == 0 {
+    let is_repeating = match test.kind {
+        ProgramKind::Unknown => changes.unchanged > changes.changed,
+        _ => changes.is_first_repeating,
+    };
+    if test.compares_keys() && (is_repeating || (changes.changed == 0 && !is_tested_job)) {
         return Some(Reason::NoValueChanged);
     }
-    if !test.compares_keys() && test.is_tracing && !history.any(|it| it.has_changed_file) {
+    if test.is_tracing && !history.any(|it| it.has_changed_file) {
         return Some(Reason::NoFileChanged);
     }
 
     // Rule 11: a program that acknowledges its writes must do so in the cycles, unless it has finished.
+    let are_cycles_silent =
+        test.prints_lines && counts.oks == 0 && counts.kills > 0 && !test.becomes_idle;
     let has_finished = history.any(|it| it.round != Round::FirstStart && !it.was_killed());
-    if are_cycles_silent(test) && !has_finished {
+    if are_cycles_silent && !has_finished {
         return Some(Reason::SilentCycles);
     }
+
+    // Rule 12: a program that has work at each start must not have stopped for good after a kill.
+    if may_have_given_up(test, history) && test.has_second_start_worked {
+        return Some(Reason::MayHaveGivenUp);
+    }
     None
-}
-
-/// Whether `--duration` ended the test before any kill had interrupted the program's work.
-fn has_missed_work(test: &TestFacts, history: &History) -> bool {
-    let mut tested = history.all.iter().filter(|it| match it.round {
-        Round::FirstStart | Round::Cycle(_) => true,
-        Round::Learning => test.first_start.has_every_kind(),
-        Round::Restart | Round::LastStart => false,
-    });
-    if test.kind == ProgramKind::CutShort {
-        return !tested.any(|it| it.is_past_startup);
-    }
-    test.first_start == FirstStartCoverage::OutOfTime
-        && !tested.any(|it| it.was_killed() && it.has_changed_file)
-}
-
-/// Whether the program prints acknowledgments, but printed none in the cycles.
-fn are_cycles_silent(test: &TestFacts) -> bool {
-    test.prints_lines && test.counts.oks == 0 && test.counts.kills > 0 && !test.becomes_idle
-}
-
-/// Whether the test has left out no kill that more time or more cycles would have made.
-pub(crate) fn is_complete(test: &TestFacts) -> bool {
-    if !test.chooses_steps() {
-        return test.unreached_points.is_empty();
-    }
-    test.kind != ProgramKind::CutShort
-        && test.first_start == FirstStartCoverage::EveryKind
-        && !test.has_untried_steps
-}
-
-/// Returns the doubts that need no control.
-pub(super) fn warnings(test: &TestFacts, history: &History) -> Vec<Warning> {
-    let mut warnings = Vec::new();
-    if !test.unreached_points.is_empty() {
-        warnings.push(Warning::PointsNotReached);
-    }
-    if test.key_changes.unchanged > test.key_changes.changed {
-        warnings.push(Warning::MostWritesChangedNothing);
-    }
-
-    let is_seen_to_finish =
-        matches!(test.kind, ProgramKind::Job { resumes: true } | ProgramKind::OneTimeJob);
-    if !is_seen_to_finish
-        && (history.has_stopped_working(test.is_tracing) || are_cycles_silent(test))
-    {
-        warnings.push(Warning::MayHaveGivenUp);
-    }
-    warnings
 }
 
 #[cfg(test)]

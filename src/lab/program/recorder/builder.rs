@@ -12,6 +12,7 @@ use super::tree::Tree;
 use super::{CALL_COUNT_MAX, IgnoreRule, RECORD_SIZE_MAX};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Call, Effect, NodeId, NodeKind, Record, SyncScope};
+use crate::lab::program::output_pattern::OutputPattern;
 use crate::lab::program::tree::attributes;
 
 /// This many bytes of a hole count as one byte towards [`RECORD_SIZE_MAX`]. A hole takes a pointer
@@ -31,8 +32,9 @@ pub(super) struct RecordBuilder<'a> {
     size: u64,
     /// The largest size that each file has had.
     peak_sizes: HashMap<NodeId, u64>,
-    /// The number of writes that have completed a line of output.
-    print_count: usize,
+    pub(super) output_pattern: OutputPattern,
+    /// The file of the program's latest write.
+    pub(super) last_written: Option<NodeId>,
     /// Whether the starting contents are still being read. They change the tree, but add no calls.
     is_scanning: bool,
 }
@@ -47,7 +49,8 @@ impl<'a> RecordBuilder<'a> {
             dir,
             record: Record::default(),
             lines_size: 0,
-            print_count: 0,
+            output_pattern: OutputPattern::default(),
+            last_written: None,
             size: 0,
             peak_sizes: HashMap::new(),
             is_scanning: true,
@@ -62,19 +65,9 @@ impl<'a> RecordBuilder<'a> {
         Ok(builder)
     }
 
-    /// Whether the output ends in a line without a newline.
-    pub(super) fn has_unfinished_line(&self) -> bool {
-        self.record.printed.len() > self.lines_size
-    }
-
-    /// Whether several lines arrived in one write after the last change, and no other line did.
-    pub(super) fn seems_buffered(&self) -> bool {
-        let calls = &self.record.calls;
-        let first_line = calls.iter().position(|call| matches!(call.effect, Effect::Print(_)));
-        let rest = &calls[first_line.unwrap_or(calls.len())..];
-        self.print_count == 1
-            && rest.get(1).is_some_and(|call| matches!(call.effect, Effect::Print(_)))
-            && rest.iter().all(|call| call.effect.sync_target().is_none())
+    /// Returns the output after the last newline.
+    pub(super) fn unfinished_line(&self) -> &[u8] {
+        &self.record.printed[self.lines_size..]
     }
 
     /// Returns the record, and closes all its files.
@@ -122,7 +115,7 @@ impl<'a> RecordBuilder<'a> {
 
     /// Records the real permissions, owner and modification time of a node.
     pub(super) fn update_attributes(&mut self, verb: &'static str, node: NodeId) -> TestResult {
-        let attributes = attributes(&self.inspect(node, Handle::metadata)?);
+        let attributes = attributes::of(&self.inspect(node, Handle::metadata)?);
         self.push_for(verb, node, Effect::SetAttributes { node, attributes })
     }
 
@@ -180,9 +173,7 @@ impl<'a> RecordBuilder<'a> {
     pub(super) fn print(&mut self, output: &Handle, range: Range<u64>) -> TestResult {
         self.count(range.end - range.start)?;
         let bytes = output.read(&range).map_err(TestError::trying("read the program's output"))?;
-        if bytes.contains(&b'\n') {
-            self.print_count += 1;
-        }
+        self.output_pattern.add_write(&bytes);
 
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.record.printed.extend_from_slice(part);
@@ -207,9 +198,13 @@ impl<'a> RecordBuilder<'a> {
             return Err(TestError::NoVerdict(why.to_owned()));
         }
 
+        if let Effect::Write { node, .. } = call.effect {
+            self.last_written = Some(node);
+        }
         if let Some(node) = call.effect.sync_target() {
+            self.output_pattern.add_change();
             let metadata = self.inspect(node, Handle::metadata)?;
-            call.modified_ns = Some(attributes(&metadata).modified_ns);
+            call.modified_ns = Some(attributes::of(&metadata).modified_ns);
         }
         self.record.calls.push(call);
         Ok(())

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::lab::power_loss::{Node, NodeKind};
 use crate::lab::program::tree::attributes;
+use crate::lab::tracer::tracee::Tracee;
 use crate::runtime::inodes::{next_data, open_inode};
 use crate::vfs::sim::FileContent;
 
@@ -63,7 +64,7 @@ impl Handle {
             _ => return Ok(None),
         };
         let is_allocated = metadata.blocks() * 512 >= metadata.len();
-        let node = Node { kind, attributes: attributes(&metadata), is_allocated };
+        let node = Node { kind, attributes: attributes::of(&metadata), is_allocated };
         Ok(Some(Handle { file, identity: identity(&metadata), node }))
     }
 
@@ -78,6 +79,11 @@ impl Handle {
 
     pub(super) fn metadata(&self) -> io::Result<Metadata> {
         self.file.metadata()
+    }
+
+    pub(super) fn mount_id(&self) -> Option<u64> {
+        let this = Tracee(std::process::id().cast_signed());
+        Some(this.descriptor_state(self.file.as_raw_fd())?.mount_id)
     }
 
     /// Opens an entry of this directory, as [`Handle::open`] does.

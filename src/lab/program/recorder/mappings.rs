@@ -8,8 +8,10 @@ use crate::lab::error::TestResult;
 use crate::lab::power_loss::{NodeId, SyncScope};
 use crate::lab::tracer::tracee::Tracee;
 
-/// If the mapped files hold more data than this, they are compared only at syncs and printed lines.
-const FREQUENT_SIZE_MAX: u64 = 64 << 20;
+/// Mapped files with more data than this are large.
+const SMALL_SIZE_MAX: u64 = 64 << 20;
+/// After comparisons of this many bytes, large files are compared only at syncs and printed lines.
+const LARGE_COST_MAX: u64 = 16 << 30;
 /// Listing the mappings of one thread takes about as long as comparing this many bytes.
 const LISTING_COST: u64 = 2 << 20;
 /// Comparing an empty file takes about as long as comparing this many bytes.
@@ -19,8 +21,9 @@ const FILE_COST: u64 = 32 << 10;
 pub(super) struct Mappings {
     /// The threads that may be alive.
     pub(super) threads: BTreeSet<Tracee>,
-    /// Whether a comparison has been left out because of [`FREQUENT_SIZE_MAX`].
+    /// Whether a comparison has been left out because of [`LARGE_COST_MAX`].
     pub(super) has_skipped: bool,
+    large_cost: u64,
     /// The node of each recorded file that has been mapped, by its identity in lists of mappings.
     nodes: HashMap<String, NodeId>,
     /// The files that may have a writable mapping, each with the size of its last comparison.
@@ -77,15 +80,19 @@ impl Mappings {
     }
 
     /// Records the stores since the last comparison. Unless `is_required` is set, this does nothing
-    /// if the files are large.
+    /// if the files are large, and have taken too much time.
     pub(super) fn compare(
         &mut self,
         builder: &mut RecordBuilder<'_>,
         is_required: bool,
     ) -> TestResult {
-        if !is_required && self.watched.values().sum::<u64>() > FREQUENT_SIZE_MAX {
-            self.has_skipped = true;
-            return Ok(());
+        let size: u64 = self.watched.values().sum();
+        if !is_required && size > SMALL_SIZE_MAX {
+            self.large_cost += size;
+            if self.large_cost > LARGE_COST_MAX {
+                self.has_skipped = true;
+                return Ok(());
+            }
         }
 
         // The listing comes first, so that a file is compared once more after its last store.

@@ -80,8 +80,10 @@ impl RecordBuilder<'_> {
             NodeKind::File(_) => {
                 let is_durable =
                     self.synced_outside.contains(&self.inspect(node, Handle::metadata)?);
+                // The durable contents of a file that arrives are no synchronous write of the program.
+                let verb = if is_durable { "import" } else { "write" };
                 for chunk in self.inspect(node, |handle| handle.data_chunks(0..u64::MAX))? {
-                    self.write("write", node, chunk, is_durable)?;
+                    self.write(verb, node, chunk, is_durable)?;
                 }
                 self.update_size("truncate", node)?;
             }

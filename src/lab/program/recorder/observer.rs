@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Disk;
 use super::builder::{RecordBuilder, shown};
-use super::call_id::{CallCounter, CallId};
+use super::call_id::{CallCounter, ChosenCall};
 use super::handle::Handle;
 use super::mappings::Mappings;
 use super::plan::{Decision, Plan, Planner, Target};
@@ -19,19 +19,11 @@ use super::replies::Replies;
 use super::space::{Allocation, Space};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Call, Effect, NodeKind, Record, SyncScope};
-use crate::lab::tracer::calls::{Operation, RawCall, WriteRequest};
-use crate::lab::tracer::tracee::Tracee;
+use crate::lab::tracer::boundary::Boundary;
+use crate::lab::tracer::calls::{Operation, RawCall, SET_EXTENDED_ATTRIBUTE, WriteRequest};
+use crate::lab::tracer::tracee::{HIDDEN_PROCESS, Tracee};
 use crate::lab::tracer::{Action, Observer};
 use crate::runtime::limits;
-
-const IO_URING_NOTICE: &str = "the program asked for io_uring, which cannot be recorded, so the \
-    request failed with ENOSYS; most programs then use ordinary system calls";
-const UNFINISHED_LINE_NOTICE: &str =
-    "the program's last line has no newline, so the check never sees it";
-const BUFFERED_NOTICE: &str = "all lines arrived in one write after the last change, so the program \
-    probably buffers its output, and the test cannot see an early confirmation; flush each line";
-const LARGE_MAPPINGS_NOTICE: &str = "the mapped files hold more than 64 MiB, so stores to them \
-    were recorded only at syncs and printed lines";
 
 /// A system call whose effect is recorded when it returns.
 struct RunningCall {
@@ -42,15 +34,23 @@ struct RunningCall {
     allocation: Option<Allocation>,
 }
 
-/// The results of a recorder.
-pub(super) struct Observations {
-    pub(super) record: Record,
-    pub(super) notices: Vec<String>,
-    pub(super) allocations: Vec<Allocation>,
+/// The facts about a run that its record lacks.
+pub(crate) struct Observations {
+    /// The calls that needed space, if the disk was [`Disk::Watched`] or [`Disk::Full`].
+    pub(crate) allocations: Vec<Allocation>,
+    /// The output after the last newline.
+    pub(crate) unfinished_line: Vec<u8>,
+    pub(crate) seems_buffered: bool,
+    /// A sentence about the first reply that was sent between a write and its sync.
+    pub(crate) early_reply: Option<String>,
+    /// Whether mapped files were too large to be compared with the record before each call.
+    pub(crate) has_skipped_stores: bool,
 }
 
 pub(super) struct Recorder<'a> {
     builder: RecordBuilder<'a>,
+    /// In a test with faults, tells the program's new files outside the directory, whose calls can fail too.
+    boundary: Option<&'a Boundary>,
     mappings: Mappings,
     replies: Replies,
     output: Handle,
@@ -60,12 +60,11 @@ pub(super) struct Recorder<'a> {
     /// The simulated disk space, in the test of a full disk.
     space: Option<Space>,
     /// The sync that must fail, in the test of a failing fsync.
-    failing_sync: Option<CallId>,
+    failing_sync: Option<ChosenCall>,
     syncs: CallCounter,
     /// The thread whose call is changing a recorded file.
     turn: Option<Tracee>,
     has_started: bool,
-    has_refused_io_uring: bool,
     /// The first error. Nothing is recorded after it, and the program is killed.
     failure: Option<TestError>,
 }
@@ -73,10 +72,12 @@ pub(super) struct Recorder<'a> {
 impl<'a> Recorder<'a> {
     pub(super) fn new(
         builder: RecordBuilder<'a>,
+        boundary: &'a Boundary,
         output: Handle,
         call_count: &'a AtomicUsize,
         disk: Disk,
     ) -> Recorder<'a> {
+        let has_faults = !matches!(disk, Disk::Unlimited);
         let (space, failing_sync) = match disk {
             Disk::Unlimited => (None, None),
             Disk::Watched => (Some(Space::new(None)), None),
@@ -85,6 +86,7 @@ impl<'a> Recorder<'a> {
         };
         Recorder {
             builder,
+            boundary: has_faults.then_some(boundary),
             mappings: Mappings::default(),
             replies: Replies::default(),
             output,
@@ -95,42 +97,35 @@ impl<'a> Recorder<'a> {
             syncs: CallCounter::default(),
             turn: None,
             has_started: false,
-            has_refused_io_uring: false,
             failure: None,
         }
     }
 
     /// Returns the results, after all processes have ended.
-    pub(super) fn finish(mut self) -> TestResult<Observations> {
+    pub(super) fn finish(mut self) -> TestResult<(Record, Observations)> {
         if let Some(failure) = self.failure {
             return Err(failure);
         }
         self.mappings.compare(&mut self.builder, /* is_required */ true)?;
 
-        let notices = [
-            self.has_refused_io_uring.then_some(IO_URING_NOTICE),
-            self.mappings.has_skipped.then_some(LARGE_MAPPINGS_NOTICE),
-            self.builder.has_unfinished_line().then_some(UNFINISHED_LINE_NOTICE),
-            self.builder.seems_buffered().then_some(BUFFERED_NOTICE),
-        ];
-        let mut notices: Vec<String> = notices.into_iter().flatten().map(str::to_owned).collect();
+        let unfinished_line = self.builder.unfinished_line().to_vec();
+        let seems_buffered = self.builder.output_pattern.seems_buffered();
         let record = self.builder.finish();
-        // An early reply matters only to the test of a power loss.
-        if self.space.is_none() {
-            notices.extend(self.replies.notice(&record));
-        }
-        Ok(Observations {
-            record,
-            notices,
+        let observations = Observations {
             allocations: self.space.map(|space| space.allocations).unwrap_or_default(),
-        })
+            unfinished_line,
+            seems_buffered,
+            early_reply: self.replies.describe_early_reply(&record),
+            has_skipped_stores: self.mappings.has_skipped,
+        };
+        Ok((record, observations))
     }
 
     fn begin_call(&mut self, call: &RawCall) -> TestResult<Action> {
         let thread = call.thread;
         if call.is_foreign() {
             return Err(TestError::NoVerdict(format!(
-                "{} makes the system calls of a 32-bit architecture, which cannot be recorded",
+                "{} makes the system calls of a 32-bit architecture, which cannot be recorded; use a 64-bit build of it",
                 thread.program().unwrap_or_else(|_| "the program".into()).display()
             )));
         }
@@ -149,16 +144,11 @@ impl<'a> Recorder<'a> {
             mappings: &self.mappings,
             output: self.output.identity,
         };
-        planner.import_unnamed_file(operation)?;
+        planner.import_unnamed_file(operation, self.boundary)?;
         match planner.decide(name, operation) {
             None => self.pass_over(thread, operation),
             Some(Decision::Record(plan)) => self.start(thread, name, operation, plan),
-            Some(Decision::Fail(error_number)) => {
-                if matches!(operation, Operation::SetUpIoUring) {
-                    self.has_refused_io_uring = true;
-                }
-                Ok(Action::Fail(error_number))
-            }
+            Some(Decision::Fail(error_number)) => Ok(Action::Fail(error_number)),
             Some(Decision::Refuse(why)) => Err(TestError::NoVerdict(why)),
         }
     }
@@ -166,9 +156,7 @@ impl<'a> Recorder<'a> {
     /// Lets a call run that seems to concern no recorded file.
     fn pass_over(&mut self, thread: Tracee, operation: Operation) -> TestResult<Action> {
         if thread.is_hidden() {
-            let why = "a process of the program has made itself non-dumpable, so its calls cannot be \
-                       examined; run the test as root, or leave out that step";
-            return Err(TestError::NoVerdict(why.to_owned()));
+            return Err(TestError::NoVerdict(HIDDEN_PROCESS.to_owned()));
         }
         if let Operation::Send(descriptor) | Operation::Write(WriteRequest { descriptor, .. }) =
             operation
@@ -242,19 +230,41 @@ impl<'a> Recorder<'a> {
 
     /// Records a failure and returns true, if this call is the sync that must fail.
     fn fail_sync_if_chosen(&mut self, plan: &Plan) -> TestResult<bool> {
-        let (Some(chosen), Plan::Sync { verb, scopes }) = (&self.failing_sync, plan) else {
-            return Ok(false);
-        };
-        for scope in scopes {
-            let (node, range) = match scope {
-                SyncScope::Node(node) | SyncScope::Data(node) => (*node, 0..u64::MAX),
-                SyncScope::Range(node, range) => (*node, range.clone()),
-                SyncScope::Everything => continue,
-            };
+        let Some(chosen) = &self.failing_sync else { return Ok(false) };
+        let whole = 0..u64::MAX;
+        let mut syncs = Vec::new();
+        match plan {
+            Plan::Write { target: Target::Node(node), offset, is_durable: true, .. } => {
+                syncs.push(("write", *node, *offset..offset.saturating_add(1)));
+            }
+            Plan::Sync { verb, scopes } => {
+                for scope in scopes {
+                    match scope {
+                        SyncScope::Node(node) | SyncScope::Data(node) => {
+                            syncs.push((verb, *node, whole.clone()));
+                        }
+                        SyncScope::Range(node, range) => syncs.push((verb, *node, range.clone())),
+                        // `sync` has no result that could report an error.
+                        SyncScope::Everything if *verb == "sync" => {}
+                        SyncScope::Everything => {
+                            syncs.extend(
+                                self.builder.last_written.map(|it| (*verb, it, whole.clone())),
+                            );
+                        }
+                    }
+                }
+            }
+            _ => {}
+        }
+
+        for (verb, node, range) in syncs {
+            let path =
+                if verb == "syncfs" { String::new() } else { shown(&self.builder.tree.path(node)) };
             let is_file = matches!(self.builder.tree.contents(node), NodeKind::File(_));
-            if is_file && self.syncs.next(verb, &shown(&self.builder.tree.path(node))) == *chosen {
+            if is_file && chosen.matches(&self.syncs.next(verb, &path)) {
                 self.builder.push_for(verb, node, Effect::FailedSync { node, range })?;
                 self.call_count.store(self.builder.call_count(), Ordering::Relaxed);
+                self.failing_sync = None;
                 return Ok(true);
             }
         }
@@ -333,6 +343,12 @@ impl<'a> Recorder<'a> {
                     self.replies.add_sync(&scope, builder.call_count());
                     builder.sync(verb, scope, began)?;
                 }
+            }
+            Plan::SetAttributes { verb: SET_EXTENDED_ATTRIBUTE, node } => {
+                let path = shown(&builder.tree.path(node));
+                return Err(TestError::NoVerdict(format!(
+                    "the program changes an extended attribute of {path}, which cannot be recorded; test it with `beach-crash run`"
+                )));
             }
             Plan::SetAttributes { verb, node } => builder.update_attributes(verb, node)?,
             Plan::Writeback(node, range) => {

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use super::TEMPORARY;
 use super::builder::{RecordBuilder, shown};
 use super::handle::{Handle, Identity, PAGE_SIZE, identity};
 use super::mappings::Mappings;
@@ -15,11 +16,9 @@ use super::names::NameCall;
 use super::tree::Place;
 use crate::lab::error::TestResult;
 use crate::lab::power_loss::{NodeId, ROOT, SyncScope};
+use crate::lab::tracer::boundary::{Area, Boundary};
 use crate::lab::tracer::calls::{Operation, PathArgument, WriteRequest, WriteSource};
-use crate::lab::tracer::tracee::{ResolvedPath, SYMLINK_COUNT_MAX, Tracee};
-
-/// The AIO commands `PWRITE`, `FSYNC`, `FDSYNC` and `PWRITEV`.
-const AIO_WRITE_COMMANDS: [u16; 4] = [1, 2, 3, 8];
+use crate::lab::tracer::tracee::{ResolvedPath, Tracee};
 
 /// Reports use this name for a file that has none.
 const UNNAMED: &str = "(unnamed)";
@@ -85,7 +84,13 @@ pub(super) struct Planner<'p, 'a> {
 impl Planner<'_, '_> {
     /// Adds the file of this call to the record, if the program has opened it with `O_TMPFILE` in a
     /// recorded directory. Its writes and syncs can then fail like those of any other file.
-    pub(super) fn import_unnamed_file(&mut self, operation: Operation) -> TestResult {
+    ///
+    /// With a `boundary`, the same holds for a new file outside, which the program may move in later.
+    pub(super) fn import_unnamed_file(
+        &mut self,
+        operation: Operation,
+        boundary: Option<&Boundary>,
+    ) -> TestResult {
         let (Operation::Write(WriteRequest { descriptor, .. })
         | Operation::Truncate(descriptor)
         | Operation::Allocate { descriptor, .. }
@@ -95,11 +100,20 @@ impl Planner<'_, '_> {
             return Ok(());
         };
 
-        if let Some(directory) = self.directory_of_unnamed_file(descriptor)
-            && let Ok(Some(handle)) =
-                Handle::open_descriptor(&self.thread.descriptor_link(descriptor))
+        let link = self.thread.descriptor_link(descriptor);
+        let path = if let Some(directory) = self.directory_of_unnamed_file(descriptor) {
+            self.builder.tree.path(directory).join(UNNAMED)
+        } else if let Some(boundary) = boundary
+            && matches!(operation, Operation::Write(_) | Operation::Allocate { .. })
+            && self.file(descriptor).is_some_and(|it| it.is_file() && it.nlink() > 0)
+            && let Ok(path) = fs::read_link(&link)
+            && matches!(boundary.area(&path), Area::Temporary | Area::Outside)
         {
-            let path = self.builder.tree.path(directory).join(UNNAMED);
+            PathBuf::from(TEMPORARY)
+        } else {
+            return Ok(());
+        };
+        if let Ok(Some(handle)) = Handle::open_descriptor(&link) {
             self.builder.import(handle, path)?;
         }
         Ok(())
@@ -109,7 +123,7 @@ impl Planner<'_, '_> {
     pub(super) fn decide(&mut self, name: &'static str, operation: Operation) -> Option<Decision> {
         let plan = match operation {
             Operation::Write(request) => self.write(request)?,
-            Operation::Open(path) => self.open(path)?,
+            Operation::Open { path, .. } => self.open(path)?,
             Operation::ChangeName(path) => Plan::Names(NameCall::Single(self.place(path)?)),
             Operation::Link { from, to } => {
                 let to = self.place(to)?;
@@ -147,8 +161,7 @@ impl Planner<'_, '_> {
             }
             Operation::SyncFileSystem(descriptor) => {
                 if let Some(descriptor) = descriptor
-                    && self.file(descriptor)?.dev()
-                        != self.builder.tree.handle(ROOT).identity.device
+                    && !self.is_on_recorded_file_system(descriptor)?
                 {
                     return None;
                 }
@@ -178,12 +191,12 @@ impl Planner<'_, '_> {
                 let is_recorded = self.target(&self.file(descriptor)?).is_some();
                 return is_recorded.then_some(Decision::Fail(libc::EOPNOTSUPP));
             }
-            Operation::SetUpIoUring => return Some(Decision::Fail(libc::ENOSYS)),
             Operation::SubmitAio { count, address } => return self.submit_aio(count, address),
             Operation::Send(_)
             | Operation::SyncMemory { waits: false, .. }
             | Operation::StartWriteback { waits: false, .. }
-            | Operation::EnterIoUring => return None,
+            | Operation::SetUpIoUring { .. }
+            | Operation::EnterIoUring { .. } => return None,
         };
         Some(Decision::Record(plan))
     }
@@ -243,15 +256,12 @@ impl Planner<'_, '_> {
     /// Plans an open that truncates an existing file or creates a new one. An open of a FIFO can
     /// block, but gets no plan, because a FIFO is never recorded.
     fn open(&self, path: PathArgument) -> Option<Plan> {
-        let mut path = self.thread.resolve(path)?;
+        let path = self.thread.resolve(path)?;
         if let Ok(file) = fs::metadata(&path) {
             return self.truncate(&file);
         }
         // A dangling symbolic link makes the call create the target of the link.
-        for _ in 0..SYMLINK_COUNT_MAX {
-            let Ok(target) = fs::read_link(&path) else { break };
-            path = self.thread.resolve_from(path.parent()?, &target);
-        }
+        let path = self.thread.follow_links(path)?;
         Some(Plan::Names(NameCall::Single(self.place_of(&path)?)))
     }
 
@@ -264,7 +274,7 @@ impl Planner<'_, '_> {
         let tree = &self.builder.tree;
         if mode & (libc::FALLOC_FL_COLLAPSE_RANGE | libc::FALLOC_FL_INSERT_RANGE) != 0 {
             return Some(Decision::Refuse(format!(
-                "the program shifts the bytes of {} with fallocate, which cannot be recorded",
+                "the program shifts the bytes of {} with fallocate, which cannot be recorded; test it with `beach-crash run`",
                 shown(&tree.path(node))
             )));
         }
@@ -289,7 +299,7 @@ impl Planner<'_, '_> {
             }
             _ => {
                 let why = "the program punches holes into several mappings with one madvise, which \
-                           cannot be recorded";
+                           cannot be recorded; test it with `beach-crash run`";
                 Some(Decision::Refuse(why.to_owned()))
             }
         }
@@ -307,18 +317,8 @@ impl Planner<'_, '_> {
 
     /// Refuses AIO requests that write or sync a recorded file. They finish without a system call.
     fn submit_aio(&self, count: u64, address: u64) -> Option<Decision> {
-        for index in 0..count {
-            let pointer = self.thread.read_bytes(address.checked_add(index * 8)?)?;
-            // These are the fields `aio_lio_opcode` and `aio_fildes` of `struct iocb`.
-            let field = |offset: u64| u64::from_ne_bytes(pointer).saturating_add(offset);
-            let command = u16::from_ne_bytes(self.thread.read_bytes(field(16))?);
-            let descriptor = i32::from_ne_bytes(self.thread.read_bytes(field(20))?);
-            let target = self.target(&self.file(descriptor)?);
-            if !AIO_WRITE_COMMANDS.contains(&command) {
-                continue;
-            }
-
-            let path = match target {
+        for descriptor in self.thread.aio_descriptors(count, address)? {
+            let path = match self.target(&self.file(descriptor)?) {
                 Some(Target::Node(node)) => shown(&self.builder.tree.path(node)),
                 Some(Target::Output) => "its standard output".to_owned(),
                 None => continue,
@@ -329,6 +329,16 @@ impl Planner<'_, '_> {
             )));
         }
         None
+    }
+
+    /// On an overlay, a file can have another device number than its directory, but has the same mount.
+    fn is_on_recorded_file_system(&self, descriptor: i32) -> Option<bool> {
+        let root = self.builder.tree.handle(ROOT);
+        let mount_id = self.thread.descriptor_state(descriptor)?.mount_id;
+        Some(
+            self.file(descriptor)?.dev() == root.identity.device
+                || Some(mount_id) == root.mount_id(),
+        )
     }
 
     fn file(&self, descriptor: i32) -> Option<Metadata> {

@@ -12,6 +12,7 @@ use std::os::unix::fs::FileTypeExt;
 
 use crate::lab::power_loss::{NodeId, Record, SyncScope};
 use crate::lab::tracer::tracee::Tracee;
+use crate::shell_command::quote;
 
 #[derive(Default)]
 pub(super) struct Replies {
@@ -61,8 +62,8 @@ impl Replies {
         self.answered.clear();
     }
 
-    /// Returns a warning about the first early reply, if there was one.
-    pub(super) fn notice(&self, record: &Record) -> Option<String> {
+    /// Describes the first early reply, if there was one.
+    pub(super) fn describe_early_reply(&self, record: &Record) -> Option<String> {
         let (write, sync) = self.first_early?;
         let describe = |index: usize| {
             let call = &record.calls[index];
@@ -70,9 +71,11 @@ impl Replies {
         };
         Some(format!(
             "a reply was sent after {} and before {}; if it confirms that write, a power cut can \
-             lose a confirmed change, so send it after the sync",
+             lose a confirmed change; send it after the sync, or, if that file holds no confirmed \
+             change, add --ignore {}",
             describe(write),
-            describe(sync)
+            describe(sync),
+            quote(&record.calls[write].path)
         ))
     }
 }

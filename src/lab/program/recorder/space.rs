@@ -2,6 +2,9 @@
 //!
 //! As in the kernel, a write needs space only for the blocks that its file does not have yet. It
 //! stops before the first block that cannot be allocated, and fails only if nothing was written.
+//!
+//! An append within a file's last block needs no space. With other contents, the same append would have
+//! needed a block, so it can be the call at which the disk becomes full. That file then cannot grow.
 
 use std::collections::HashMap;
 use std::fs;
@@ -9,7 +12,7 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 
 use super::builder::{RecordBuilder, shown};
-use super::call_id::{CallCounter, CallId};
+use super::call_id::{CallCounter, CallId, ChosenCall};
 use super::handle::{Handle, PAGE_SIZE};
 use super::names::NameCall;
 use super::plan::{Plan, Target};
@@ -23,7 +26,7 @@ const TRANSFER_SIZE_MAX: u64 = 0x7fff_f000;
 /// When and for how long the disk is full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
-    pub(crate) call: CallId,
+    pub(crate) chosen: ChosenCall,
     /// Whether space comes back after the first call that fails.
     pub(crate) is_temporary: bool,
 }
@@ -52,7 +55,7 @@ pub(super) struct Demand {
     node: Option<NodeId>,
     /// The written bytes. The range is empty for a new name.
     range: Range<u64>,
-    /// The offsets of the blocks in `range` that must be allocated.
+    /// The offsets of the blocks in `range` that must be allocated. An append may need none.
     new_blocks: Vec<u64>,
 }
 
@@ -71,6 +74,8 @@ pub(super) struct Space {
     fault: Option<Fault>,
     is_temporary: bool,
     lack: Lack,
+    /// The file at whose append within a block the disk has become full.
+    full_file: Option<NodeId>,
     calls: CallCounter,
     /// The ranges that `fallocate` has reserved. They look like holes until they are written.
     reserved: HashMap<NodeId, Vec<Range<u64>>>,
@@ -98,7 +103,8 @@ impl Space {
         let for_blocks = |verb, node: NodeId, range: Range<u64>| {
             let new_blocks = self.new_blocks(builder.tree.handle(node), node, &range)?;
             let path = shown(&builder.tree.path(node));
-            (!new_blocks.is_empty()).then_some(Demand {
+            let is_append = verb == "write" && self.grows(builder.tree.handle(node), node, &range);
+            (is_append || !new_blocks.is_empty()).then_some(Demand {
                 verb,
                 path,
                 node: Some(node),
@@ -118,7 +124,7 @@ impl Space {
             ) if mode & libc::FALLOC_FL_PUNCH_HOLE == 0 => {
                 return for_blocks("fallocate", *node, offset..offset.checked_add(size)?);
             }
-            (Plan::Names(NameCall::Single(place)), Operation::Open(_)) => ("create", place),
+            (Plan::Names(NameCall::Single(place)), Operation::Open { .. }) => ("create", place),
             (Plan::Names(NameCall::Single(place)), _) if matches!(name, "mkdir" | "mkdirat") => {
                 ("mkdir", place)
             }
@@ -148,15 +154,19 @@ impl Space {
         // If the fault begins at this call, half of its new blocks still fit.
         let Range { start, end } = demand.range;
         let mut free_blocks = 0;
-        if self.fault.as_ref().is_some_and(|fault| fault.call == call) {
+        if self.fault.as_ref().is_some_and(|fault| fault.chosen.matches(&call)) {
             self.fault = None;
             self.lack = if start == end { Lack::Everything } else { Lack::Blocks };
             free_blocks = demand.new_blocks.len() / 2;
+            if demand.new_blocks.is_empty() {
+                self.full_file = demand.node;
+            }
         }
 
         let fitted = match (self.lack, demand.verb) {
             (Lack::Nothing, _) | (Lack::Blocks, "create" | "link" | "symlink") => None,
-            (_, "write") => Some(demand.new_blocks[free_blocks].saturating_sub(start)),
+            (_, "write") if demand.node == self.full_file => Some(0),
+            (_, "write") => demand.new_blocks.get(free_blocks).map(|it| it.saturating_sub(start)),
             _ => Some(0),
         };
         if fitted == Some(0) && self.is_temporary {
@@ -195,6 +205,14 @@ impl Space {
             [before, after]
         };
         *reserved = reserved.iter().flat_map(remainders).filter(|it| !it.is_empty()).collect();
+    }
+
+    /// Whether a write ends beyond its file's size, and beyond the space that `fallocate` has reserved.
+    fn grows(&self, handle: &Handle, node: NodeId, range: &Range<u64>) -> bool {
+        let mut reserved = self.reserved.get(&node).into_iter().flatten();
+        !range.is_empty()
+            && handle.metadata().is_ok_and(|file| range.end > file.len())
+            && !reserved.any(|it| it.contains(&(range.end - 1)))
     }
 
     /// Returns the offsets of the blocks in `range` that a file does not have.

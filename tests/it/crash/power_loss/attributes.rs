@@ -68,16 +68,16 @@ fn an_unchanged_file_is_not_written_again_but_a_changed_one_is() {
     if !can_trace() {
         return;
     }
-    let check = "stat -c %z still >> ../times; grep -q 1 victim && echo 2 1<> victim";
+    let check = "stat -c %z still >> ../times; grep -q 1 victim && echo 2 1<> victim && [ ! -s z ]";
     let trial = Trial::new(
         "echo 1 > still; echo 1 > victim; touch -d 2020-01-01 still victim",
-        "mkdir x y z",
+        "mkdir x y; : > z",
         check,
     );
     trial.json("", 0).assert_passes();
+
+    // The last three checks belong to the control of the check, which copies all files.
     let times = trial.read("times");
-    assert!(
-        times.lines().count() > 3 && times.lines().all(|time| times.starts_with(time)),
-        "{times}"
-    );
+    let searched: Vec<&str> = times.lines().rev().skip(3).collect();
+    assert!(searched.len() > 3 && searched.iter().all(|time| times.starts_with(time)), "{times}");
 }

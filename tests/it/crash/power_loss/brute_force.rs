@@ -59,8 +59,7 @@ fn disk_full_agrees_with_a_really_full_tmpfs() {
     for seed in 0..5 {
         let trial = generate(seed);
         let really_fails = !trial.run(ON_FULL_TMPFS, 0).0.is_empty();
-        let is_found =
-            is_found_by(&trial, &format!("beach-crash disk-full --duration 8 {SCRIPTS}"));
+        let is_found = is_found_by(&trial, &format!("beach-crash disk-full {SCRIPTS}"));
         assert_eq!(is_found, really_fails, "seed {seed}: {}", trial.read("run.sh"));
         verdicts.insert(is_found);
     }

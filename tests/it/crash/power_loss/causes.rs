@@ -36,13 +36,16 @@ fn a_missing_directory_sync_is_reported_with_its_calls_its_fix_and_its_state() {
         "         -- power loss --",
         "   Your check said: version 1 is gone",
         "   Fix: fsync the directory . after call 4 and before call 5.",
-        "   This happens 3 times. The state is kept in scratch.failed/1.",
+        "   This happens 3 times. The state is kept in scratch.failed/1, and the check's output in scratch.failed/1.output.",
         "",
         "recorded 15 calls in scratch; checked ",
     ];
     assert!(out.starts_with(&cause.join("\n")), "{out}");
     assert!(out.ends_with("With this sync added, every state checked passes.\n"), "{out}");
-    assert_eq!(err, "error: 1 missing sync\n");
+    assert!(
+        err.starts_with("error: 1 missing sync; to repeat the test, run:\n  beach-crash replay /"),
+        "{err}"
+    );
     assert_eq!(trial.read("scratch.failed/1/settings"), "0\n");
     assert_eq!(trial.read("scratch.failed/1/settings.new"), "1\n");
     assert_eq!(trial.read("scratch.failed/1.printed"), "saved 1\n");
@@ -135,24 +138,6 @@ fn rewriting_a_file_in_place_leaves_a_gap() {
     assert_eq!(trial.read("scratch.failed/1/settings"), "");
 }
 
-#[test]
-fn a_check_that_cannot_notice_a_lost_write_gets_a_warning() {
-    if !can_trace() {
-        return;
-    }
-    let (_, err) = Trial::new("", "echo 1 > file; echo saved", "true").text("", 0);
-    assert!(err.contains("cannot notice a lost write"), "{err}");
-}
-
-#[test]
-fn a_confirmation_without_a_newline_causes_a_warning() {
-    if !can_trace() {
-        return;
-    }
-    let (_, err) = Trial::new("", "echo 1 > file; printf saved", "true").text("", 0);
-    assert!(err.contains("last line has no newline"), "{err}");
-}
-
 /// Only an intermediate state reaches the misspelt command.
 #[test]
 fn a_typo_in_a_rare_branch_of_the_check_is_not_blamed_on_the_program() {
@@ -174,12 +159,12 @@ fn the_report_counts_the_states_that_were_left_when_time_ran_out() {
     }
     let check = r#"echo >> ../checks; [ "$(wc -l < ../checks)" != 3 ] || sleep 3"#;
     let trial = Trial::new("", "for name in a b c; do echo 1 > $name; done", check);
-    let (out, _) = trial.text("--duration 3", 0);
+    let (out, err) = trial.text("--duration 3", 4);
     let (_, rest) = out.split_once("Time ran out with ").expect(&out);
     let (count, _) = rest.split_once(" selected states not checked").expect(&out);
     assert!(count.parse::<u64>().is_ok_and(|count| count > 1), "{out}");
     assert_eq!(trial.read("checks").len(), 3);
-    assert!(out.ends_with("but the search is incomplete.\n"), "{out}");
+    assert!(err.contains("the search is incomplete; raise --duration"), "{err}");
 
     trial.write("checks", "");
     let report = trial.json("--duration 3 --require-complete", 4);
@@ -203,23 +188,9 @@ fn a_check_that_hangs_is_reported_with_its_output_and_is_not_repeated_after_the_
     assert_eq!(trial.read("hangs").len(), 1);
 }
 
-#[test]
-fn output_that_seems_buffered_causes_a_warning() {
-    if !can_trace() {
-        return;
-    }
-    for (program, is_buffered) in
-        [("echo 1 > file; printf 'a\\nb\\n'", true), ("echo 1 > file; echo a; echo b", false)]
-    {
-        let (_, err) =
-            Trial::new("", &format!("[ $PYTHONUNBUFFERED = 1 ]; {program}"), "true").text("", 0);
-        assert_eq!(err.contains("buffers its output"), is_buffered, "{err}");
-    }
-}
-
 /// A power cut while the database is created can leave `current` without its manifest.
 #[test]
-fn a_dump_may_fail_before_the_first_confirmation_only_if_it_fails_on_the_starting_contents() {
+fn a_dump_that_fails_on_the_starting_contents_cannot_judge_the_creation_of_the_database() {
     if !can_trace() {
         return;
     }
@@ -233,8 +204,8 @@ fn a_dump_may_fail_before_the_first_confirmation_only_if_it_fails_on_the_startin
         JsonReport::parse(&tolerant.run(line, 7).0).causes()[0],
         "ext4 missing_sync manifest"
     );
-    let report = JsonReport::parse(&Trial::new("", program, dump).run(line, 0).0);
-    assert!(report.summary()["forgiven"].as_u64() > Some(0), "{report:?}");
+    let (_, err) = Trial::new("", program, dump).run(line, 4);
+    assert!(err.contains("let --dump succeed and print nothing"), "{err}");
 }
 
 #[test]
@@ -260,4 +231,17 @@ fn a_missing_msync_and_a_torn_overwrite_get_advice_that_helps() {
         "cmp file old || cmp file new",
     );
     assert!(trial.text("", 7).0.contains("Do not overwrite the only copy"));
+}
+
+#[test]
+fn writes_that_change_no_value_give_no_verdict() {
+    if !can_trace() {
+        return;
+    }
+    let put = r#"echo '{"op":"put","key":"a","value":"1"}'; printf 'a\t1\n' > new; sync new; mv new db; sync .; echo ok"#;
+    let delete = r#"echo '{"op":"del","key":"a"}'; truncate -s 0 db; sync db; echo ok"#;
+    let line = "beach-crash power --setup 'sh setup.sh' --dump 'cat db' -- sh run.sh";
+    let (_, err) = Trial::new(r"printf 'a\t1\n' > db", put, "").run(line, 4);
+    assert!(err.contains("$BEACH_SEED"), "{err}");
+    Trial::new(": > db", &format!("{put}; {delete}"), "").run(line, 0);
 }

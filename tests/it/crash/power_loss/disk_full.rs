@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{SCRIPTS, Trial, can_trace, can_trace_python, python};
+use super::{NOT_GARBLED, SCRIPTS, Trial, can_trace, can_trace_python, python};
 use crate::inspect::schema::assert_valid;
 
 const SETUP: &str = "seq 1000 > settings";
@@ -48,12 +48,12 @@ fn an_ignored_short_write_is_reported_with_its_call_and_the_next_one() {
         "      4  rename settings.tmp -> settings",
         "   Your program exited with 0. Your check said: settings is damaged",
         "   Fix: call 2 wrote fewer bytes than it was given; write the rest, or fail.",
-        "   The state is kept in scratch.failed/1.",
+        "   The state is kept in scratch.failed/1, and the check's output in scratch.failed/1.output.",
         "",
         "2 calls needed space in scratch; ran the program 3 times on a full disk\n",
     ];
     assert_eq!(out, expected.join("\n"));
-    assert_eq!(err, "error: 1 failure on a full disk\n");
+    assert!(err.starts_with("error: 1 failure on a full disk; to repeat"), "{err}");
     assert_eq!(trial.read("scratch.failed/1/settings").len(), 4096);
 }
 
@@ -119,15 +119,29 @@ fn a_program_that_retries_for_ever_hangs() {
 }
 
 #[test]
-fn a_write_needs_no_space_inside_an_existing_block_and_the_report_says_so() {
+fn an_append_within_a_block_fails_too_but_an_overwrite_never_does() {
     if !can_trace() {
         return;
     }
-    let line = format!("beach-crash disk-full {SCRIPTS}");
-    let (_, err) = Trial::new("echo 1 > log", "echo 2 >> log", "true").run(&line, 4);
+    let check = r#"[ "$BEACH_STATUS" != 0 ] || grep -q 2 log"#;
+    let trial = |program| Trial::new("echo 1 > log", program, check);
+    let report = trial("echo 2 >> log || true").on_full_disk("", 7);
+    assert!(report[0]["path"] == "log" && report[0]["fitted"] == 0, "{report:?}");
+    trial("echo 2 >> log").on_full_disk("", 0);
+
+    let (_, err) = trial("echo 2 1<> log").run(&format!("beach-crash disk-full {SCRIPTS}"), 4);
     assert!(err.contains("the program needed no new space"), "{err}");
-    let (_, err) = Trial::new("echo 1 > log", "echo 2 >> log; mkdir x", "true").run(&line, 0);
-    assert!(err.contains("log grew only within its last block"), "{err}");
+}
+
+#[test]
+fn a_write_to_a_temporary_file_outside_fails_too() {
+    if !can_trace() {
+        return;
+    }
+    let program = "new=$(mktemp); seq 2000 > $new; mv $new settings";
+    Trial::new(SETUP, program, CHECK).on_full_disk("", 0);
+    let report = Trial::new(SETUP, &format!("set +e; {program}"), CHECK).on_full_disk("", 7);
+    assert_eq!(report[0]["path"], "(temporary)", "{report:?}");
 }
 
 #[test]
@@ -188,12 +202,12 @@ fn a_rewrite_in_place_is_blamed_once_although_the_program_exits_with_0() {
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn stores_into_the_holes_of_a_mapped_file_get_a_warning() {
+fn stores_into_the_holes_of_a_mapped_file_give_no_verdict() {
     if !can_trace_python() {
         return;
     }
     let sparse = "truncate -s 8192 table";
-    for (setup, steps, is_warned) in [
+    for (setup, steps, has_holes) in [
         ("", "os.ftruncate(file, 8192)", true),
         ("", "os.posix_fallocate(file, 0, 8192)", false),
         ("", "os.ftruncate(file, 8192); os.posix_fallocate(file, 0, 8192)", false),
@@ -216,11 +230,11 @@ file = os.open('table', os.O_RDWR | os.O_CREAT)
 {steps}
 mmap.mmap(file, 8192)[:] = b'x' * 8192"
         ));
-        let (_, err) =
-            Trial::new(setup, &program, "true").run(&format!("beach-crash disk-full {SCRIPTS}"), 0);
+        let (_, err) = Trial::new(setup, &program, NOT_GARBLED)
+            .run(&format!("beach-crash disk-full {SCRIPTS}"), if has_holes { 4 } else { 0 });
         assert_eq!(
             err.contains("the stores to the mapped file table were not tested"),
-            is_warned,
+            has_holes,
             "{setup}; {steps}: {err}"
         );
     }

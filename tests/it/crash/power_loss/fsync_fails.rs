@@ -30,12 +30,12 @@ fn a_confirmation_after_a_second_fsync_is_reported() {
         "      5  print \"saved\"",
         "   Your program exited with 0. Your check said: record 1 is missing",
         "   Fix: after call 3, stop or write the data again. A second fsync does not write it.",
-        "   The state is kept in scratch.failed/1.",
+        "   The state is kept in scratch.failed/1, and the check's output in scratch.failed/1.output.",
         "",
         "1 call synced a file in scratch; ran the program 1 time with a failing fsync\n",
     ];
     assert_eq!(out, expected.join("\n"));
-    assert_eq!(err, "error: 1 failure with a failing fsync\n");
+    assert!(err.starts_with("error: 1 failure with a failing fsync; to repeat"), "{err}");
     assert_eq!(trial.read("scratch.failed/1/log"), "");
     assert_valid("crash-fsync-fails", &trial.with_failing_fsync("--json --calls", 7).0);
     trial.assert_cleaned_up();
@@ -77,15 +77,23 @@ print('saved')"
 }
 
 #[test]
-fn the_output_names_the_syncs_that_the_test_cannot_fail() {
+fn every_sync_that_has_a_result_can_fail() {
     if !can_trace() {
         return;
     }
-    let (_, err) = Trial::new("", &format!("{WRITE}; sync ."), CHECK).with_failing_fsync("", 4);
-    assert!(err.contains("called no fsync, fdatasync or msync on a file"), "{err}");
-    let program = format!("{WRITE}; sync log; echo 2 | dd of=other oflag=dsync");
-    let (_, err) = Trial::new("", &program, CHECK).with_failing_fsync("", 0);
-    assert!(err.contains("synchronous writes"), "{err}");
+    let (_, err) =
+        Trial::new("", &format!("{WRITE}; sync . && sync"), CHECK).with_failing_fsync("", 4);
+    assert!(err.contains("made no sync of a file that could fail"), "{err}");
+
+    for (steps, rest) in [
+        ("echo 'record 1' | dd of=log oflag=dsync", ":"),
+        (&format!("{WRITE}; sync -f log"), ":"),
+        ("echo 'record 1' > $TMPDIR/new; sync $TMPDIR/new", "mv $TMPDIR/new log"),
+    ] {
+        Trial::new("", &format!("{steps}; {rest}; echo saved"), CHECK).with_failing_fsync("", 0);
+        Trial::new("", &format!("{steps} || true; {rest}; echo saved"), CHECK)
+            .with_failing_fsync("", 7);
+    }
 }
 
 /// The script goes on after an error, so that later commands recover from the failed fsync. Each

@@ -2,7 +2,8 @@
 //!
 //! The final contents are right in each of these programs, so only the record can show their bugs.
 
-use super::{SCRIPTS, Trial, can_trace, can_trace_python, python};
+use super::{NOT_GARBLED, SCRIPTS, Trial, can_trace, can_trace_python, python};
+use crate::support::skips::{Need, has};
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -87,11 +88,11 @@ print('saved')",
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_reply_between_a_write_and_its_sync_gets_a_warning() {
+fn a_reply_between_a_write_and_its_sync_gives_no_verdict() {
     if !can_trace_python() {
         return;
     }
-    for (steps, is_warned) in [
+    for (steps, is_early) in [
         ("server.send(b'+'); os.fsync(log)", true),
         ("os.fsync(log); server.send(b'+')", false),
         ("os.fsync(wal); server.send(b'+'); os.fsync(log)", false),
@@ -104,12 +105,16 @@ server, client = socket.socketpair()
 log = os.open('log', os.O_WRONLY)
 wal = os.open('wal', os.O_WRONLY | os.O_DSYNC)
 os.write(log, b'tide')
-{steps}"
+{steps}
+os.fsync(log)
+print('saved')"
         ));
-        let (_, err) = Trial::new(": > log; : > wal", &program, "true").text("", 0);
-        let warning = "a reply was sent after call 1 (write log) and before call 2 (fsync log)";
-        assert_eq!(err.contains("a reply was sent"), is_warned, "{steps}: {err}");
-        assert_eq!(err.contains(warning), is_warned, "{err}");
+        let check = r#"! grep -q saved "$BEACH_PRINTED" || grep -q tide log"#;
+        let (_, err) =
+            Trial::new(": > log; : > wal", &program, check).text("", if is_early { 4 } else { 0 });
+        let reason = "a reply was sent after call 1 (write log) and before call 2 (fsync log)";
+        assert_eq!(err.contains("a reply was sent"), is_early, "{steps}: {err}");
+        assert_eq!(err.contains(reason), is_early, "{err}");
     }
 }
 
@@ -120,12 +125,99 @@ fn list_and_replay_explain_a_directory_of_kept_states() {
     }
     let trial = Trial::new("echo 0 > data", "echo 1 > data", "test -s data");
     trial.text("", 7);
-    for (command, status) in
-        [("list scratch.failed", 1), ("replay scratch.failed", 2), ("replay scratch.failed/1", 2)]
-    {
-        let (_, err) = trial.run(&format!("beach-crash {command}"), status);
-        assert!(err.contains("run your check in a copy of a state"), "{command}: {err}");
+    assert!(
+        trial.run("beach-crash list scratch.failed", 0).0.contains("scratch.failed/beach-crash-")
+    );
+    for path in ["scratch.failed", "scratch.failed/1"] {
+        let (_, err) = trial.run(&format!("beach-crash replay {path}"), 2);
+        assert!(err.contains("run: beach-crash list scratch.failed"), "{path}: {err}");
     }
+}
+
+/// `sed -i` sets the permissions of its new file through an extended attribute.
+#[test]
+fn only_an_extended_attribute_with_data_gives_no_verdict() {
+    let probe = "python3 -S -c 'import os, tempfile; f = tempfile.TemporaryFile(); os.setxattr(f.fileno(), \"user.a\", b\"1\")'";
+    if !can_trace_python() || !has(Need::FileSystem, probe) {
+        return;
+    }
+    Trial::new("echo a > data", "sed -i s/a/b/ data", NOT_GARBLED).text("", 0);
+    let program = python("import os; os.setxattr('data', 'user.sum', b'1')");
+    let (_, err) = Trial::new("echo a > data", &program, NOT_GARBLED).text("", 4);
+    assert!(err.contains("extended attribute of data"), "{err}");
+}
+
+/// The program sets up a ring, and submits one request with the operation code `OPERATION`.
+const WITH_IO_URING: &str = "import ctypes, mmap, os, struct
+libc = ctypes.CDLL(None)
+log = os.open('log', os.O_WRONLY | os.O_CREAT)
+os.write(log, b'record')
+settings = ctypes.create_string_buffer(120)
+ring = libc.syscall(425, 1, settings)
+assert ring >= 0
+tail, = struct.unpack_from('I', settings, 44)
+mmap.mmap(ring, 64, offset=0x10000000)[:8] = struct.pack('BBHi', OPERATION, 0, 0, log)
+struct.pack_into('I', mmap.mmap(ring, 4096), tail, 1)
+assert libc.syscall(426, ring, 1, 1, 1, None, ctypes.c_long(0)) == 1";
+
+#[test]
+fn io_uring_gives_no_verdict_only_with_a_file_operation() {
+    let (nothing, fsync) = ("0", "3");
+    let probe = format!(
+        "cd $(mktemp -d) && ({}\n); status=$?; rm -r $PWD; exit $status",
+        python(&WITH_IO_URING.replace("OPERATION", nothing))
+    );
+    if !can_trace_python() || !has(Need::IoUring, &probe) {
+        return;
+    }
+    for test in ["run --cycles 1", "power"] {
+        for (operation, status) in [(nothing, 0), (fsync, 4)] {
+            let trial = Trial::new(
+                "",
+                &python(&WITH_IO_URING.replace("OPERATION", operation)),
+                NOT_GARBLED,
+            );
+            let (_, err) = trial.run(&format!("beach-crash {test} {SCRIPTS}"), status);
+            assert_eq!(err.contains("io_uring"), status == 4, "{err}");
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_stores_to_a_large_mapped_file_are_recorded_before_each_call() {
+    if !can_trace_python() {
+        return;
+    }
+    let program = python(
+        "import mmap, os
+table = mmap.mmap(os.open('table', os.O_RDWR), 0)
+table.flush()
+table[0:1] = b'!'; os.mkdir('other'); table[0:1] = b'y'",
+    );
+    Trial::new("yes | head -c 70M > table", &program, "head -c 1 table | grep -q y").text("", 7);
+}
+
+/// On an overlay of two file systems, a file has another device number than its directory.
+#[test]
+fn syncfs_of_a_file_on_an_overlay_is_recorded() {
+    let mount = "mkdir lower upper work merged && mount -t tmpfs none lower &&
+        mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work,xino=off merged";
+    let trial = Trial::new(
+        ": > log",
+        "echo 1 >> log; sync -f log; echo saved",
+        r#"! grep -q saved "$BEACH_PRINTED" || test -s log"#,
+    );
+    let is_on_ext4 = "[ $(stat -f -c %T \"${TMPDIR:-/tmp}\") = ext2/ext3 ]";
+    if !can_trace()
+        || !has(Need::Mount, "unshare --mount true")
+        || !has(Need::FileSystem, is_on_ext4)
+    {
+        return;
+    }
+    let test = format!("beach-crash power {}", SCRIPTS.replace("scratch", "merged/scratch"));
+    trial.write("inside.sh", &format!("{mount} && {test}"));
+    trial.run("unshare --mount --propagation private sh inside.sh", 0);
 }
 
 /// `run` has no kill step at a store to mapped memory, so it cannot show this gap.

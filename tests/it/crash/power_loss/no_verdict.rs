@@ -1,6 +1,6 @@
 //! A test that could not have found a bug exits with status 4, and says why.
 
-use super::{Trial, can_trace};
+use super::{NOT_GARBLED, Trial, can_trace};
 
 #[test]
 fn a_faulty_setup_program_or_check_gives_no_verdict() {
@@ -32,7 +32,7 @@ fn a_change_by_an_untraced_process_gives_no_verdict_unless_the_file_is_ignored()
     let program = "echo 1 > file; : > ../ready; until [ -e ../go ]; do sleep 0.01; done";
     for (name, options, code) in [("notes", "", 4), ("stray", "", 4), ("stray", "--ignore 's*'", 0)]
     {
-        let trial = Trial::new("echo old > notes", program, "true");
+        let trial = Trial::new("echo old > notes", program, NOT_GARBLED);
         let child = trial.start(options);
         trial.write(&format!("scratch/{name}"), "new\n");
         trial.write("go", "");

@@ -62,13 +62,7 @@ impl Verdict {
             "no start" => (7, "the server did not come up"),
             _ => panic!("unknown verdict {outcome:?}"),
         };
-        let options = if test == "run" {
-            "--cycles 10"
-        } else if script.starts_with("postgresql.sh") {
-            "--duration 60"
-        } else {
-            "--require-complete"
-        };
+        let options = if test == "run" { "--cycles 10" } else { "" };
 
         let output = with_examples(&Trial::empty(), &format!("bash {script} {test} {options}"));
         let report = String::from_utf8_lossy(&output.stdout);

@@ -1,6 +1,6 @@
-//! `--server` and `--ready` work in all three tests of a program.
+//! `--server` and `--ready` work in all tests of a program.
 
-use super::{Trial, can_trace};
+use super::{NOT_GARBLED, Trial, can_trace};
 
 /// This server refuses to start if its `state` is empty. It is ready once it has written its
 /// process id to a file outside `--dir`.
@@ -9,11 +9,15 @@ echo $$ > "$BEACH_START_DIR/pid"; exec sleep 1000"#;
 
 const READY: &str = r#"kill -0 "$(cat "$BEACH_START_DIR/pid")""#;
 
-const OPTIONS: &str = "--server 'sh server.sh' --ready 'sh ready.sh'";
+const OPTIONS: &str = "--server 'sh server.sh' --ready 'sh ready.sh' --ignore pid --ignore memory";
 
 /// The program and the check both fail unless the server runs.
 fn server_trial(program: &str) -> Trial {
-    let trial = Trial::new("echo 0 > state", &format!("{READY}\n{program}"), READY);
+    let trial = Trial::new(
+        "echo 0 > state",
+        &format!("{READY}\n{program}"),
+        &format!("{READY} && {NOT_GARBLED}"),
+    );
     trial.write("server.sh", SERVER);
     trial.write("ready.sh", READY);
     trial
@@ -41,11 +45,10 @@ fn a_server_is_started_in_the_tests_of_a_full_disk_and_of_kills() {
     assert!(trial.run(&line, 7).0.contains("state is empty"));
 
     trial.write("run.sh", "while :; do echo 1 > state; echo saved; done");
-    let kills = format!(
-        "BEACH_START_DIR=. beach-crash run {OPTIONS} --check 'sh check.sh' --kill-at 1:write:1 -- sh run.sh"
-    );
+    let kills =
+        format!("beach-crash run {OPTIONS} --check 'sh check.sh' --kill-at 1:write:1 -- sh run.sh");
     let (_, err) = trial.run(&kills, 7);
-    assert!(err.contains("state is empty") && err.contains(OPTIONS), "{err}");
+    assert!(err.contains("state is empty"), "{err}");
 }
 
 #[test]

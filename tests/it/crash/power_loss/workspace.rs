@@ -54,7 +54,7 @@ fn links_that_a_check_leaves_are_never_followed() {
     let setup = "mkdir sub; echo 0 | tee soft hard > sub/file; seq 20000 > large";
     let program = "for name in soft hard large sub/file; do echo 1 >> $name; done";
     let verify = r#"out=$BEACH_START_DIR/outside
-        [ ! -L ../scratch ] && [ ! -L sub ] && ! grep -q mine soft hard large sub/file || exit 1"#;
+        [ ! -L ../scratch ] && [ ! -L sub ] && ! grep -q mine soft hard large sub/file && [ -s soft ] || exit 1"#;
     for plant in [
         r#"ln -sf "$out/file" soft && ln -f "$out/file" hard && ln -f "$out/file" large &&
            rm -r sub && ln -s "$out" sub && ln -sf "$out/file" "$BEACH_PRINTED""#,
@@ -82,7 +82,7 @@ fn ctrl_c_during_the_setup_the_program_or_a_check_leaves_no_process() {
         exec sleep 600";
     for (setup, program, check) in [(hang, write, "true"), ("", hang, "true"), ("", write, hang)] {
         let trial = Trial::new(setup, program, check);
-        let mut child = trial.start("--wait 600");
+        let mut child = trial.start("--wait 600 --ignore pids --ignore ready");
         child.signal(Signal::INT);
         assert_eq!(child.wait().expect("a status").signal(), Some(Signal::INT.as_raw()));
         assert_eq!(trial.read("pids").lines().count(), 2);

@@ -5,12 +5,10 @@ use super::{Trial, with_growing_wait};
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn kills_during_the_creation_of_a_store_leave_it_intact_and_a_ttl_is_no_violation() {
-    let script = r#"while n=$((n+1)); say k$n $BEACH_SEED ',"ttl":"1h"'; do
+    let script = r#"for n in 1 2; do say k$n $BEACH_SEED ',"ttl":"1h"'
         beach put k$n $BEACH_SEED --ttl 1h || exit 1; echo ok
     done"#;
-    let yard = Trial::empty();
-    yard.test("--db shop --cycles 3 --duration 5m", script, 0);
-    yard.run("beach --db shop put after 1 && beach --db shop check", 0);
+    Trial::empty().test("--db shop --cycles 3 --duration 5m", script, 0);
 }
 
 #[test]
@@ -37,35 +35,6 @@ fn a_failed_start_is_a_violation_only_if_a_second_start_works_without_a_kill() {
 }
 
 #[test]
-fn a_program_that_gives_up_after_a_kill_gets_a_warning() {
-    let script = "[ -e lock ] && exit 0; : > lock; echo row >> log; echo saved; rm lock";
-    let (_, err) = Trial::empty().test("--dir scratch --check true --cycles 4", script, 0);
-    assert!(err.contains("without doing any work"), "{err}");
-}
-
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_start_that_outlasts_the_duration_still_reaches_its_first_confirmation() {
-    let script = "echo ready > state; sleep 2; while sleep 0.05; do echo saved; done";
-    let options = "--dir scratch --duration 1 --check '! grep -q saved $BEACH_PRINTED'";
-    Trial::empty().test(options, script, 7);
-}
-
-#[test]
-fn every_test_warns_of_a_check_that_cannot_notice_a_loss() {
-    let yard = Trial::empty();
-    yard.script("echo row >> log && sync log . && echo saved");
-    for test in ["run --seed 1 --cycles 6", "power", "disk-full", "fsync-fails"] {
-        for (word, is_blind) in [("Saved", true), ("saved", false)] {
-            let check = format!("! grep -q {word} $BEACH_PRINTED || grep -q row log");
-            let (_, err) =
-                yard.run(&format!("beach-crash {test} --dir d --check '{check}' -- sh w.sh"), 0);
-            assert_eq!(err.contains("cannot notice a lost write"), is_blind, "{test}: {err}");
-        }
-    }
-}
-
-#[test]
 fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
     let script = "if [ -s log ]; then while sleep 0.02; do echo row >> log; done; fi
         echo row >> log; echo saved; sleep 60";
@@ -85,20 +54,6 @@ fn a_job_that_runs_once_passes_only_if_every_killed_run_can_be_finished() {
     assert!(err.contains("failed to finish the killed run"), "{err}");
 }
 
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn data_outside_the_directory_gets_a_warning_and_the_right_verdict() {
-    let options = "--dir d --cycles 6 --wait 5 --dump 'touch ../db; cat ../db'";
-    for (before, status) in [(":", 0), ("echo ok", 7)] {
-        let script = format!(
-            "echo up >> log; cd ..; {}",
-            super::endless(&format!("sleep 0.01; [ $n = 1 ] || {before}"), ":")
-        );
-        let (_, err) = Trial::empty().test(options, &script, status);
-        assert!(status == 7 || err.contains("lies outside --dir"), "{err}");
-    }
-}
-
 /// No system call of these jobs names a file in `--dir` as its first path.
 #[test]
 fn data_that_enters_the_directory_from_outside_is_restored() {
@@ -106,13 +61,8 @@ fn data_that_enters_the_directory_from_outside_is_restored() {
     for publish in ["mv ../new $name", "ln ../new $name; rm ../new"] {
         let script =
             format!("for name in a b; do [ -e $name ] || {{ echo 1 > ../new; {publish}; }}; done");
-        let (_, err) = Trial::empty().test(options, &script, 7);
-        assert!(!err.contains("lies outside --dir"), "{publish}: {err}");
+        Trial::empty().test(options, &script, 7);
     }
-
-    let options = "--dir d --cycles 2 --setup 'mkdir sub; echo 0 > sub/a' --check true";
-    let (_, err) = Trial::empty().test(options, "echo row >> ../log", 0);
-    assert!(err.contains("lies outside --dir"), "{err}");
 }
 
 /// The client always finishes, so the only kill is that of its server. The faulty servers lose
@@ -124,19 +74,15 @@ fn the_kill_of_a_server_counts_after_its_client_has_exited() {
     for fault in ["rm -f db", "[ ! -s db ] || exit 1"] {
         for criterion in [check, super::FILE] {
             let server = format!("--server '{fault}; echo $$ > ../pid; exec sleep 1000'");
-            let options = format!("--dir d {server} --ready 'kill -0 $(cat ../pid)' {criterion}");
+            let options = format!(
+                "--dir d --ignore pid {server} --ready 'kill -0 $(cat ../pid)' {criterion}"
+            );
             let trial = Trial::empty();
             let (_, err) = trial.test(&options, client, 7);
             trial.run("test -e d.failed/2.log", 0);
             assert!(err.contains("server was killed"), "{fault}, {criterion}: {err}");
         }
     }
-}
-
-#[test]
-fn a_fifo_of_the_setup_is_restored() {
-    let options = "--dir d --cycles 2 --setup 'mkfifo pipe' --check 'test -p pipe'";
-    Trial::empty().test(options, "echo row >> log", 0);
 }
 
 #[test]
@@ -151,15 +97,12 @@ fn the_stale_lock_of_a_service_is_a_violation_even_behind_a_wrapper() {
 }
 
 #[test]
-fn a_store_with_keys_is_named_and_a_lost_delete_is_called_a_resurrection() {
+fn a_lost_delete_is_called_a_resurrection() {
     let yard = Trial::empty();
     yard.script(r#"echo '{"op":"del","key":"a"}'; echo 1 > other; echo ok"#);
-    let (out, err) =
-        yard.run("export BEACH_DB=shop; beach -q put a 1; beach-crash run --seed 1 -- sh w.sh", 7);
-    assert!(
-        out.starts_with("resurrected \"a\"") && err.contains("the store shop itself"),
-        "{out}{err}"
-    );
+    let (out, _) =
+        yard.run("beach -q --db shop put a 1; beach-crash run --seed 1 --db shop -- sh w.sh", 7);
+    assert!(out.starts_with("resurrected \"a\""), "{out}");
 
     let (_, err) = yard.run("beach-crash run --db fresh --kill-at 0:any:1 -- sh w.sh", 4);
     assert!(err.contains("--kill-at ended each start before its first `ok`"), "{err}");

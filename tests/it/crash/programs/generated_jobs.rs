@@ -1,4 +1,4 @@
-//! With `--dir`, the kill test gives the right verdict on generated jobs that resume after a crash.
+//! The kill test gives the right verdict on generated jobs that resume after a crash.
 //!
 //! The right verdict is computed without `beach-crash`: the job stops itself before each of its
 //! changes in turn, runs again to its end, and is checked. `BEACH_JOBS=100..200` selects other seeds,
@@ -149,8 +149,7 @@ fn check_job(seed: u64) -> bool {
     );
 
     if !is_faulty(&trial) {
-        let (_, err) = trial.run(&test, 0);
-        assert!(!err.contains("tested nothing"), "seed {seed}: {err}");
+        assert_eq!(trial.run(&test, 0).1, "", "seed {seed}");
         return false;
     }
 

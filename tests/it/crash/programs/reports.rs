@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{Trial, repeat_command};
+use super::{TESTS, Trial, repeat_command};
 use crate::support::by_tier;
 
 /// The check requires each printed line in the file `todo`.
@@ -60,47 +60,33 @@ fn the_kept_states_and_the_printed_command_have_the_lines_of_the_earlier_cycles(
         let options =
             HAS_EVERY_LINE.replace("touch todo", r#"echo 0 | tee todo > "$BEACH_PRINTED""#);
         let test =
-            format!("beach-crash run --dir d --seed {index} --cycles 500 {options} -- sh w.sh");
+            format!("beach-crash run --dir d --seed {index} --cycles 200 {options} -- sh w.sh");
         let (_, err) = trial.run(&test, 7);
 
         let lines = fs::read_to_string(trial.path("d.failed/1.printed")).expect("the lines");
         let later_lines = fs::read_to_string(trial.path("d.failed/2.printed")).expect("the lines");
         assert!(!lines.is_empty() && later_lines.starts_with(&lines), "{lines:?}, {later_lines:?}");
-        assert!(err.contains("'if grep -vxFf todo") && !err.contains("\\040"), "{err}");
         trial.run(repeat_command(&err), 7);
 
         // The same command passes once the program is repaired.
         trial.script("echo $BEACH_SEED >> todo; sync todo; sync; echo $BEACH_SEED");
-        let ran = trial.shell(repeat_command(&err)).output().expect("a shell");
-        assert_ne!(ran.status.code(), Some(7));
+        trial.run(repeat_command(&err), 0);
     }
 }
 
-#[test]
-fn a_long_check_is_printed_whole() {
-    let trial = Trial::empty();
-    trial.script("echo lost; echo 1 > data");
-    let comments = "# a comment\n".repeat(500);
-    let check = format!("{comments}! grep -q lost $BEACH_PRINTED\n{comments}");
-    let (_, err) = trial
-        .run(&format!("beach-crash run --dir d --kill-at 1:any:1 --check '{check}' -- sh w.sh"), 7);
-    assert_eq!(err.matches("# a comment").count(), 1000);
-    trial.run(repeat_command(&err), 7);
-}
-
-const TESTS: [&str; 4] = ["run --cycles 2", "power", "disk-full", "fsync-fails"];
-
 /// A program that passes every test.
 const SAFE: &str = "#!/bin/sh\necho 1 > new && sync new && mv new data && sync . && echo saved\n";
+const HAS_DATA: &str = "--check '! grep -q saved $BEACH_PRINTED || test -s data'";
 
 /// The program cannot exit before the test has explained its wait.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_simulated_test_says_once_why_it_waits_and_still_gives_its_verdict() {
     for test in &TESTS[1..] {
         let trial = Trial::empty();
         trial.script(&format!("until grep -q 'has exited' ../errors; do sleep 0.01; done\n{SAFE}"));
         let line = format!(
-            "beach-crash {test} --duration 1 --dir d --check true -- sh w.sh 2> errors; cat errors"
+            "beach-crash {test} --duration 5 --dir d {HAS_DATA} -- sh w.sh 2> errors; cat errors"
         );
         let (out, _) = trial.run(&line, 0);
         assert_eq!(out.matches("checks states only after it has exited").count(), 1, "{out}");
@@ -113,7 +99,7 @@ fn the_advice_about_a_path_works_as_it_is_printed() {
     for test in &TESTS[..2] {
         let trial = Trial::empty();
         trial.write("app", SAFE);
-        let test = format!("chmod +x app; beach-crash {test} --dir d --check true --");
+        let test = format!("chmod +x app; beach-crash {test} --dir d {HAS_DATA} --");
         trial.run(&format!("{test} stdbuf -oL ./app"), 0);
 
         for (before, after) in [("timeout 60 ", ""), ("sh -c 'timeout 60 ", "'")] {
@@ -123,7 +109,7 @@ fn the_advice_about_a_path_works_as_it_is_printed() {
             trial.run(&format!("{test} {before}{path}{after}"), 0);
         }
         let (_, err) = trial.run(&format!("{test} false"), 4);
-        assert!(err.contains("the program runs in --dir"), "{err}");
+        assert!(err.contains("the program runs in the test's directory"), "{err}");
     }
 }
 
@@ -132,7 +118,7 @@ fn an_error_mentions_standard_input_only_if_some_was_redirected() {
     let trial = Trial::empty();
     trial.write("FILE", SAFE);
     for test in TESTS {
-        let test = format!("beach-crash {test} --dir d --check true");
+        let test = format!("beach-crash {test} --dir d {HAS_DATA}");
         let (_, err) = trial.run(&format!("{test} -- sh < /dev/null"), 4);
         assert!(!err.contains("standard input"), "{err}");
 
@@ -147,7 +133,7 @@ fn an_error_mentions_standard_input_only_if_some_was_redirected() {
 fn the_refusal_of_a_store_with_a_check_names_the_variable() {
     for options in ["run --db s --check true", "power --dir d --check true --db s"] {
         let (_, err) = Trial::empty().run(&format!("beach-crash {options} -- true"), 2);
-        assert!(err.contains("set BEACH_DB=DIR"), "{err}");
+        assert!(err.contains("a new store in BEACH_DB"), "{err}");
     }
 }
 

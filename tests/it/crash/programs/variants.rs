@@ -1,4 +1,4 @@
-//! With `--dir`, a program's chatter and pace do not change its verdict.
+//! A program's chatter and pace do not change its verdict.
 //!
 //! Each job has a safe and a faulty form. A generated variant adds log lines and pauses between its
 //! steps, puts it behind a wrapper, and lets it exit or live on. Every faulty variant must be caught,
@@ -43,15 +43,15 @@ const JOBS: [Job; 6] = [
     },
     // A stale lock makes the job fail.
     Job {
-        options: "--check true",
+        options: "--check '! grep -sv up notes'",
         safe: "@ echo up >> notes; @ mkdir -p lock; @ rmdir lock; @",
         faulty: "@ echo up >> notes; @ mkdir lock || exit 1; @ rmdir lock; @",
     },
     // A stale lock makes the job hang.
     Job {
-        options: "--check true",
-        safe: "@ until mkdir -p lock; do @ sleep 0.1; done; @ rmdir lock; @",
-        faulty: "@ until mkdir lock; do @ sleep 0.1; done; @ rmdir lock; @",
+        options: "--check '! grep -s . done'",
+        safe: "@ until mkdir -p lock; do @ sleep 0.1; done; @ rmdir lock; : >> done; @",
+        faulty: "@ until mkdir lock; do @ sleep 0.1; done; @ rmdir lock; : >> done; @",
     },
 ];
 
@@ -110,18 +110,4 @@ fn chatter_and_pace_do_not_change_a_verdict() {
 fn a_log_line_does_not_hide_the_rest_of_the_first_start() {
     let script = "mkdir -p data; echo starting; grep -q v2 conf || echo v2 > conf";
     Trial::empty().test(&format!("--dir d --cycles 3 {}", JOBS[0].options), script, 7);
-}
-
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn learning_a_silent_service_leaves_time_for_its_kills() {
-    // The kills get a quarter of the duration, which must be ample even on a busy machine.
-    // The faulty step occurs once, so the timed kill that ends the first run cannot fall into it.
-    let script = "echo v2 > conf; while date >> log; do sleep 0.05; done";
-    let (_, err) = Trial::empty().test(
-        &format!("--dir d --duration 80 --wait 90 {}", JOBS[0].options),
-        script,
-        7,
-    );
-    assert!(err.contains("the first start, killed"), "{err}");
 }

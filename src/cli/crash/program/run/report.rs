@@ -2,17 +2,15 @@
 
 use serde::Serialize;
 
-use super::repeat::Repetition;
 use super::wording::Wording;
 use crate::cli::crash::evidence::dump_commands;
+use crate::cli::crash::program::replay::{TO_REPEAT, replay_command, where_kept};
 use crate::cli::crash::run::NOTHING_LOST;
 use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
-use crate::lab::program::criterion::Criterion;
-use crate::lab::program::kill::facts::{KeyChanges, ProgramCounts};
-use crate::lab::program::kill::first_start::ProgramKind;
+use crate::lab::program::kill::facts::{KeyChanges, ProgramCounts, ProgramKind};
 use crate::lab::program::kill::history::{Ending, PastExecution, Round};
 use crate::lab::program::kill::kill_point::KillSite;
-use crate::lab::program::kill::verdict::{self, Outcome, Reason, Violation};
+use crate::lab::program::kill::verdict::{Outcome, Violation};
 use crate::lab::program::kill::{KillOptions, KillReport};
 use crate::lab::program::transcript::WrongKey;
 
@@ -26,48 +24,39 @@ pub(super) fn print(options: &KillOptions<'_>, report: &KillReport, out: &mut Ou
     let reason = match report.outcome {
         Outcome::Violated(violation) => return print_violation(options, report, violation, out),
         Outcome::NoVerdict(reason) => reason,
-        Outcome::Passed => {
-            print_without_violation(options, report, out)?;
-            out.line(if report.test.compares_keys() {
-                NOTHING_LOST
-            } else {
-                "no damage was found: the check passed each time after the kills"
-            })?;
-            return Ok(Status::Done);
-        }
+        Outcome::Passed => return print_pass(options, report, out),
     };
 
     let why = Wording { options, report }.reason(reason);
-    let message = if reason == Reason::Incomplete {
-        print_without_violation(options, report, out)?;
-        format!("no verdict: {why}")
-    } else if report.round.is_some() {
-        format!("no verdict: {}: {why}", describe_all(report.history.suspects()))
-    } else {
-        format!("the run proves nothing: {why}")
-    };
-    Err(CommandError::Vacuous(message))
+    Err(CommandError::Vacuous(match report.round {
+        Some(_) => format!("no verdict: {}: {why}", describe_all(report.history.suspects())),
+        None => format!("no verdict: {why}"),
+    }))
 }
 
-fn print_without_violation(
-    options: &KillOptions<'_>,
-    report: &KillReport,
-    out: &mut Output,
-) -> CliResult<()> {
-    for warning in &report.warnings {
-        out.warn(Wording { options, report }.warning(*warning));
-    }
+fn print_pass(options: &KillOptions<'_>, report: &KillReport, out: &mut Output) -> CliResult {
+    let test = &report.test;
     summarize(options, report, out)?;
 
     // With `--kill-at`, every start may have been killed on purpose.
-    if !report.history.has_exited() && !report.history.is_of_service() && options.kill_at.is_empty()
-    {
+    if !report.history.has_exited() && !test.is_tracing && options.kill_at.is_empty() {
         out.sentence("", "the program never exited: if it is a job, its final result was not checked, so give it a smaller input")?;
     }
-    if report.test.kind == ProgramKind::OneTimeJob {
+    if test.kind == ProgramKind::OneTimeJob {
         out.sentence("", "the job runs only once, so there were no cycles: a second run fails even without a kill, and each killed run that was tried again was complete or could be finished")?;
     }
-    Ok(())
+    if report.ignores_lines {
+        out.sentence("", "the check takes no printed line as a confirmation, so it tested only that the files stay intact")?;
+    }
+
+    let verdict = if test.compares_keys() {
+        NOTHING_LOST
+    } else {
+        "no damage was found: the check passed each time after the kills"
+    };
+    let limits = "; without tracing, the kills were only timed, and files outside the test's directory were not guarded";
+    out.line(format_args!("{verdict}{}", if test.is_tracing { "" } else { limits }))?;
+    Ok(Status::Done)
 }
 
 fn print_violation(
@@ -83,7 +72,9 @@ fn print_violation(
         lines.extend_from_slice(report.notes());
     }
 
-    let Repetition { seed, command, instructions } = Repetition::of(options, report);
+    let kept = report.kept.as_ref().expect("a violation keeps its data");
+    let command = replay_command(&kept.saved_test);
+    let seed = suspects.first().map_or(options.seed, |first| first.seed);
     let cycle = report.test.counts.cycles;
     let what = lines.join("; ");
     let site = suspects.iter().filter_map(PastExecution::site).next_back();
@@ -92,20 +83,13 @@ fn print_violation(
     )?;
     summarize(options, report, out)?;
 
-    if let Some(kept) = &report.kept {
-        let before = kept.before.display();
-        let after = kept.after.display();
-        lines.push(format!(
-            "the data is kept in {after}, and the data from before the kill in {before}"
-        ));
-        if let Criterion::Db(db) = options.criterion {
-            for command in dump_commands(&kept.after.join(db)) {
-                lines.push(format!("  {command}"));
-            }
-        }
+    lines.push(format!("the data from before the kill is kept in {}", kept.before.path.display()));
+    lines.push(format!("the data after it is kept in {}", where_kept(&kept.after)));
+    for command in kept.store.iter().flat_map(|store| dump_commands(store)) {
+        lines.push(format!("  {command}"));
     }
-    lines.push(instructions);
-    out.error(format_args!("{}: {}:", describe_all(suspects), lines.join("\n  ")));
+    lines.push(TO_REPEAT.to_owned());
+    out.error(format_args!("{}: {}", describe_all(suspects), lines.join("\n  ")));
     out.command_after_error(&command);
     Ok(Status::Violated)
 }
@@ -126,8 +110,8 @@ fn summarize(options: &KillOptions<'_>, report: &KillReport, out: &mut Output) -
         traced,
         runs_once: (test.kind == ProgramKind::OneTimeJob).then_some(true),
         exited: history.has_exited(),
-        tested_as_service: history.is_of_service(),
-        search_complete: violations == 0 && verdict::is_complete(test),
+        tested_as_service: test.kind == ProgramKind::Service,
+        search_complete: violations == 0,
         power_loss_tested: false,
         violations,
     ))?;
@@ -155,40 +139,27 @@ fn summarize(options: &KillOptions<'_>, report: &KillReport, out: &mut Output) -
             plural(*step_kinds, "kind")
         ))?;
     }
-    if test.first_start.has_every_kind() && violations == 0 {
+    if test.kind != ProgramKind::Unknown && violations == 0 {
         out.sentence("", &describe_first_start(report))?;
     }
-    if history.is_of_service() {
-        out.sentence("", &describe_service(options, test.kind))?;
+    if test.kind == ProgramKind::Service {
+        let seconds = options.wait.as_secs_f64();
+        out.sentence("", &format!(
+            "the program was tested as a service, because its first run did not finish within --wait ({seconds} s); if it is a job, its last steps were not tested"
+        ))?;
     }
     out.line("power loss was not tested: use `beach-crash power` to find a missing fsync")
 }
 
 fn describe_first_start(report: &KillReport) -> String {
-    let extent = if !report.test.restores {
-        "too; only --dir can cover all its steps".to_owned()
-    } else if report.skipped_first_steps == 0 {
-        "at each kind of step".to_owned()
-    } else {
-        let kinds = plural(report.skipped_first_steps, "kind");
-        format!("too, except at {kinds} of step that did not occur again")
+    let extent = match report.reordered_steps {
+        0 => "at each kind of step".to_owned(),
+        count => format!(
+            "at each of its calls, but not at {} of step whose order did not occur again",
+            plural(count, "kind")
+        ),
     };
     format!("before the cycles, the first start was killed {extent}")
-}
-
-/// Says why the program was tested as a service, and what a job loses by that.
-fn describe_service(options: &KillOptions<'_>, kind: ProgramKind) -> String {
-    let why = if kind == ProgramKind::CutShort {
-        "--duration ended its first run before --wait did".to_owned()
-    } else if options.awaits_exit() {
-        let seconds = options.wait.as_secs_f64();
-        format!("its first run did not finish within --wait ({seconds} s)")
-    } else {
-        "its first run did not finish, and --wait applies to an exit only with --check and without --server".to_owned()
-    };
-    format!(
-        "the program was tested as a service, because {why}; if it is a job, its last steps were not tested"
-    )
 }
 
 fn describe_all(suspects: &[PastExecution]) -> String {
@@ -203,7 +174,7 @@ fn describe_all(suspects: &[PastExecution]) -> String {
 
 fn describe(kill: &PastExecution) -> String {
     let round = match kill.round {
-        Round::Learning => "a normal run".to_owned(),
+        Round::Learning | Round::Control => "a normal run".to_owned(),
         Round::FirstStart => "the first start".to_owned(),
         Round::Restart => "the next start".to_owned(),
         Round::Cycle(cycle) => format!("cycle {cycle}"),
@@ -222,7 +193,7 @@ fn describe(kill: &PastExecution) -> String {
 
 pub(super) fn site_fields(site: &KillSite) -> impl Serialize + use<> {
     let call = site.call.as_ref().map(|call| call.name);
-    let file = site.call.as_ref().and_then(|call| call.file.clone());
+    let file = site.call.as_ref().and_then(|call| call.file.as_ref().map(ToString::to_string));
     fields!(kill_at: site.point.to_string(), call, file)
 }
 

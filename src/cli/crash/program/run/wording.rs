@@ -1,15 +1,19 @@
-//! Puts each violation, reason and warning of a kill test into words.
+//! Puts each violation and each reason for no verdict of a kill test into words.
 
-use crate::cli::crash::BLIND_CHECK;
 use crate::cli::plural;
+use crate::lab::program::commands::LEFT_PROCESS;
 use crate::lab::program::kill::data_check::HOW_TO_PRINT;
 use crate::lab::program::kill::facts::DataFinding;
 use crate::lab::program::kill::history::Ending;
 use crate::lab::program::kill::kill_point::KillPoint;
-use crate::lab::program::kill::verdict::{Reason, Violation, Warning};
+use crate::lab::program::kill::verdict::{Reason, Violation};
 use crate::lab::program::kill::{KillOptions, KillReport};
 
-const HOW_TO_VARY: &str = "let the program put $BEACH_SEED into its values";
+const SUCCEED: &str = "correct the program or --setup, so that two runs in a row exit with 0";
+const ACCEPT_NORMAL_RUNS: &str =
+    "correct the check or the program, so that runs without a kill pass";
+const USE_DIRECTORY: &str = "let the program keep its data in its working directory, and let the test start any server with --server";
+const OR_CHECK: &str = "for any other program, give --check COMMAND";
 
 pub(super) struct Wording<'a> {
     pub(super) options: &'a KillOptions<'a>,
@@ -41,6 +45,9 @@ impl Wording<'_> {
             Violation::FailedStart => self.failed_start(
                 "the program fails after the kill, although a second start works otherwise",
             ),
+            Violation::GaveUp => {
+                "after the kill, the program exits with 0 without doing its work, although a second start does that work otherwise".to_owned()
+            }
         }
     }
 
@@ -49,74 +56,75 @@ impl Wording<'_> {
         let seconds = self.options.wait.as_secs_f64();
         let errors = self.errors();
         match reason {
-            Reason::ProgramFailed => self.failed_start("the program failed") + &self.report.advice,
-            Reason::ServerDown => self.server_failure(),
+            Reason::ProgramFailed => {
+                self.failed_start("the program failed") + "\n  " + SUCCEED + &self.report.advice
+            }
+            Reason::ServerDown => self.server_failure() + "\n  correct --server and --ready, or raise --wait",
             Reason::CommandNeverPassed if test.compares_keys() => {
-                format!("the dump has not worked in this run: {}", self.finding())
+                format!("the dump has not worked in this run: {}\n  correct --dump, so that it succeeds after a normal run", self.finding())
             }
             Reason::CommandNeverPassed => {
-                format!("the check has not passed in this run, so it may reject correct data too:\n  {}", self.finding())
+                format!("the check has not passed in this run, so it may reject correct data too:\n  {}\n  {ACCEPT_NORMAL_RUNS}", self.finding())
             }
-            Reason::RejectedWithoutKill => self.rejection(" without a kill"),
-            Reason::NoFileChanged => "the program changed no file; if it needs longer to start, raise --wait".to_owned(),
+            Reason::RejectedWithoutKill => self.rejection(" without a kill") + "\n  " + ACCEPT_NORMAL_RUNS,
+            Reason::NoFileChanged => format!(
+                "the program changed no file in the test's directory; {USE_DIRECTORY}, or, if it needs longer to start, raise --wait"
+            ),
 
-            Reason::NoKill => {
-                "the program always ended before it was killed; let it write for longer, or test a job with --dir".to_owned()
-            }
+            Reason::NoKill => "the program always ended before it was killed; let it write for longer, or raise --cycles".to_owned(),
+            Reason::FirstRunCutShort => format!(
+                "--duration ended the first run before the program had exited or used up --wait ({seconds} s); raise --duration, or, for a service, lower --wait"
+            ),
             Reason::OutOfTime => {
-                "the time ended before any kill had interrupted the program's work; raise --duration".to_owned()
+                "the time ended before the first start had been killed at each kind of step; raise --duration, or leave it out".to_owned()
             }
-            Reason::PointsNotReached => self.unreached_points(),
-            Reason::Incomplete if test.has_untried_steps && test.chooses_steps() => {
-                "the test is incomplete; the cycles have left kinds of step untried, so raise --cycles or --duration".to_owned()
+            Reason::TooManySteps => {
+                "the first run has more kinds of step than the test can hold; give the program less work, or leave files out with --ignore".to_owned()
             }
-            Reason::Incomplete => "the test is incomplete".to_owned(),
+            Reason::StepNotReached => {
+                "a start was too slow to reach a step of the first run, so that step was not tested; raise --wait".to_owned()
+            }
+            Reason::StepNotRepeated => {
+                "several starts ended before a step of the first run, so that step was not tested; let each first start do the same work, or leave the files that vary out with --ignore".to_owned()
+            }
+            Reason::PointsNotReached => self.unreached_points() + "; name another point, or raise --cycles",
+            Reason::LeftProcess => LEFT_PROCESS.to_owned(),
+            Reason::DataOutside => format!(
+                "restoring the test's directory did not undo the program's work, so its data lies elsewhere; {USE_DIRECTORY}"
+            ),
 
             Reason::BufferedOutput => self.report.notes().join("\n  "),
             Reason::MissingOk => {
                 let count = self.report.round.as_ref().map_or(0, |round| round.printed_count);
                 let operations = plural(count, "operation");
-                format!("the program printed {operations} but no `ok` within --wait; {HOW_TO_PRINT}{errors}")
+                format!("the program printed {operations} but no `ok` within --wait; {HOW_TO_PRINT}; {OR_CHECK}{errors}")
             }
-            Reason::NothingAcknowledged => format!("no operation was acknowledged; {HOW_TO_PRINT}"),
+            Reason::NothingAcknowledged => format!("no operation was acknowledged; {HOW_TO_PRINT}; {OR_CHECK}"),
             Reason::KilledBeforeFirstOk => {
-                "--kill-at ended each start before its first `ok`; a failure at that point needs earlier data, which a test with --dir keeps".to_owned()
+                "--kill-at ended each start before its first `ok`; put a later point first, as in --kill-at 1:any:1,0:any:1".to_owned()
             }
             Reason::SilentCycles => {
-                "the program acknowledged nothing in any cycle, although it did in a normal run".to_owned()
+                "the program acknowledged nothing in any cycle, although it did in a normal run; let a restart confirm its writes too, or raise --wait".to_owned()
             }
-            Reason::NoValueChanged => format!(
-                "the writes acknowledged before a kill changed no value, so a lost write could not be detected; {HOW_TO_VARY}"
-            ),
+            Reason::NoValueChanged => {
+                "most acknowledged writes changed no value, so a lost write could not be detected; let the program put $BEACH_SEED into its values".to_owned()
+            }
 
-            Reason::ControlNeedsDir => self.rejection(
-                "; earlier kills may be the cause, which the test can verify only if the data lies in --dir",
-            ),
-            Reason::ControlFailedToo => self.rejection(&format!(" also {}", self.control())),
+            Reason::ControlFailedToo => self.rejection(&format!(" also {}", self.control())) + "\n  " + ACCEPT_NORMAL_RUNS,
             Reason::ControlDidNotFinish => self.rejection(
                 "; earlier kills may be the cause, but a run without a kill did not finish within --wait",
-            ),
+            ) + "\n  raise --wait, or give the program less work",
 
-            Reason::JobDidNotFinish => format!("the job did not finish after the kill (see --wait){errors}"),
-            Reason::OneTimeJobFailed => self.failed_start("the job runs only once, and failed to finish the killed run"),
-            Reason::MayHang => format!(
-                "the program may hang: it worked before the kill, and has now printed no line for {seconds} s (see --wait){errors}"
-            ),
-        }
-    }
-
-    pub(super) fn warning(&self, warning: Warning) -> String {
-        match warning {
-            Warning::PointsNotReached => self.unreached_points(),
-            Warning::MostWritesChangedNothing => format!(
-                "most writes set a key to its existing value, so losing them could not be detected; {HOW_TO_VARY}"
-            ),
-            Warning::MayHaveGivenUp => {
-                "after a kill, the program exited without doing any work, so the later cycles tested nothing".to_owned()
+            Reason::JobDidNotFinish => format!("the job did not finish after the kill; if it needs longer, raise --wait{errors}"),
+            Reason::OneTimeJobFailed => {
+                self.failed_start("the job runs only once, and failed to finish the killed run")
+                    + "\n  let the job exit with 0 once its work is done, and finish a killed run"
             }
-            Warning::BlindCheck if self.report.test.restores => BLIND_CHECK.to_owned(),
-            Warning::BlindCheck => {
-                "the check does not read BEACH_PRINTED, so it probably cannot notice a lost write".to_owned()
+            Reason::MayHang => format!(
+                "the program may hang: it worked before the kill, and has now printed no line for {seconds} s; if it needs longer, raise --wait{errors}"
+            ),
+            Reason::MayHaveGivenUp => {
+                "after a kill, the program exited with 0 without doing the rest of its work; let a restart finish that work and remove any stale lock, or, if the missing files do not matter, name them with --ignore".to_owned()
             }
         }
     }

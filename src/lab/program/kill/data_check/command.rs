@@ -1,44 +1,46 @@
 //! Runs the user's `--check` command.
 
-use std::path::Path;
-
 use crate::lab::error::TestResult;
 use crate::lab::program::commands::{CommandRunner, UserCommand};
 use crate::lab::program::kill::activity::Activity;
-use crate::lab::program::kill::execution::{Aim, ProgramExecution, StartGoal, WholeStart};
+use crate::lab::program::kill::execution::ProgramExecution;
 use crate::lab::program::kill::facts::DataFinding;
+use crate::lab::program::kill::history::Round;
 use crate::lab::program::printed::PrintedFile;
 
-pub(crate) struct CommandCheck {
-    command: UserCommand,
+pub(crate) struct CommandCheck<'m> {
+    pub(in crate::lab::program::kill) command: &'m UserCommand,
     /// The lines that the setup has written to `BEACH_PRINTED`.
     starting_lines: Vec<u8>,
     /// The starting lines, and the whole lines of all executions since.
-    pub(super) printed: PrintedFile,
-    pub(super) accepts_start: bool,
+    pub(in crate::lab::program::kill) printed: PrintedFile,
+    accepts_start: bool,
     /// Whether the check has passed since the directory had its starting contents.
     pub(super) has_accepted_data: bool,
     /// The calls of the first killed start whose data the check has accepted.
     first_accepted: Option<Activity>,
 }
 
-impl CommandCheck {
-    /// Runs the check on the starting contents. It may fail until the program has created its files.
-    pub(super) fn begin(
-        command: UserCommand,
-        starting_lines: Vec<u8>,
-        runner: &CommandRunner,
-    ) -> TestResult<CommandCheck> {
-        let printed = PrintedFile::create(&starting_lines)?;
-        let accepts_start = runner.rejection(&command, &[printed.variable()])?.is_none();
+impl<'m> CommandCheck<'m> {
+    pub(super) fn new(
+        command: &'m UserCommand,
+        starting_lines: &[u8],
+    ) -> TestResult<CommandCheck<'m>> {
         Ok(CommandCheck {
             command,
-            starting_lines,
-            printed,
-            accepts_start,
-            has_accepted_data: accepts_start,
+            starting_lines: starting_lines.to_vec(),
+            printed: PrintedFile::create(starting_lines)?,
+            accepts_start: false,
+            has_accepted_data: false,
             first_accepted: None,
         })
+    }
+
+    /// Runs the check on the starting contents. It may fail until the program has created its files.
+    pub(super) fn examine_start(&mut self, runner: &CommandRunner) -> TestResult {
+        self.accepts_start = self.run(runner)?.is_none();
+        self.has_accepted_data = self.accepts_start;
+        Ok(())
     }
 
     /// Forgets the executions so far, because the starting contents were restored.
@@ -46,11 +48,6 @@ impl CommandCheck {
         self.printed = PrintedFile::create(&self.starting_lines)?;
         self.has_accepted_data = self.accepts_start;
         Ok(())
-    }
-
-    /// Whether the check accepts the present contents together with the lines so far.
-    pub(crate) fn passes(&self, runner: &CommandRunner) -> TestResult<bool> {
-        Ok(self.run(runner)?.is_none())
     }
 
     /// Whether the check accepted the starting contents, but now fails without any printed line.
@@ -66,22 +63,13 @@ impl CommandCheck {
     ) -> TestResult<bool> {
         let mut printed = PrintedFile::create(&self.starting_lines)?;
         for execution in executions {
-            printed.append(execution.whole_lines())?;
+            printed.append(execution.trace.output.whole_lines())?;
         }
-        Ok(runner.rejection(&self.command, &[printed.variable()])?.is_none())
+        Ok(runner.rejection(self.command, &[printed.variable()])?.is_none())
     }
 
     pub(super) fn has_ever_passed(&self) -> bool {
         self.command.has_passed()
-    }
-
-    /// Whether the check is known to run without a look at the printed lines.
-    pub(crate) fn ignores_lines(&self, runner: &CommandRunner) -> TestResult<bool> {
-        if self.command.text.contains("BEACH_PRINTED") {
-            return Ok(false);
-        }
-        let Some(was_read) = watch_reads(self.printed.path()) else { return Ok(false) };
-        Ok(self.passes(runner)? && !was_read())
     }
 
     /// Checks the data after the executions since the last check.
@@ -95,8 +83,8 @@ impl CommandCheck {
         let Some(rejection) = self.run(runner)? else {
             self.has_accepted_data = true;
             if self.first_accepted.is_none() {
-                let killed = executions.iter().find(|it| it.killed_step.is_some());
-                self.first_accepted = killed.map(|it| it.activity.clone());
+                let killed = executions.iter().find(|it| it.killed_step().is_some());
+                self.first_accepted = killed.map(|it| it.trace.activity.clone());
             }
             return Ok(DataFinding::Acceptable);
         };
@@ -108,34 +96,21 @@ impl CommandCheck {
 
     /// Whether a start may have ended before it had created the files that the check needs.
     fn is_too_early(&self, execution: &ProgramExecution) -> bool {
-        let has_created_files = match execution.plan.aim {
-            Aim::Whole(WholeStart { goal: StartGoal::Restart { .. }, .. }) | Aim::Finish { .. } => {
-                true
+        let trace = &execution.trace;
+        let has_created_files = match execution.round {
+            Round::Cycle(_) | Round::Control => return false,
+            Round::Learning | Round::FirstStart => {
+                self.first_accepted.as_ref().is_some_and(|it| trace.activity.includes(it))
             }
-            Aim::Whole(_) => {
-                self.first_accepted.as_ref().is_some_and(|it| execution.activity.includes(it))
-            }
-            Aim::FirstStart | Aim::Confirmation | Aim::Progress => execution.has_started,
-            _ => return false,
+            Round::Restart => true,
+            Round::LastStart => trace.has_started,
         };
-        !self.command.has_passed() || (execution.site.is_some() && !has_created_files)
+        !self.command.has_passed() || (execution.kill().is_some() && !has_created_files)
     }
 
     /// Returns the rejection of the check, indented for an error message.
     fn run(&self, runner: &CommandRunner) -> TestResult<Option<String>> {
-        let rejection = runner.rejection(&self.command, &[self.printed.variable()])?;
+        let rejection = runner.rejection(self.command, &[self.printed.variable()])?;
         Ok(rejection.map(|text| text.replace('\n', "\n  ")))
     }
-}
-
-/// Returns a function that tells whether a file has been read since, if the system can tell that.
-#[cfg(target_os = "linux")]
-fn watch_reads(path: &Path) -> Option<impl Fn() -> bool> {
-    let watch = crate::vfs::os::read_watch::ReadWatch::new()?;
-    watch.add(path).then_some(move || watch.take_event())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn watch_reads(_: &Path) -> Option<fn() -> bool> {
-    None
 }

@@ -6,13 +6,13 @@ use crate::lab::error::{TestError, TestResult};
 use crate::lab::model::tool_checks::damage_in;
 use crate::lab::program::commands::CommandRunner;
 use crate::lab::program::contents::{self, ContentSource, Reading};
-use crate::lab::program::kill::execution::{ProgramExecution, ProgramOutput};
+use crate::lab::program::kill::execution::ProgramExecution;
 use crate::lab::program::kill::facts::{DataFinding, KeyChanges, WrongKeys};
 use crate::lab::program::transcript::{StoreContents, Transcript, ValueHistory};
 use crate::vfs::os::OsVfs;
 
-pub(crate) struct KeyCheck {
-    pub(super) source: ContentSource,
+pub(crate) struct KeyCheck<'m> {
+    pub(super) source: &'m ContentSource,
     /// The values of `contents` and `first_error` for the starting contents.
     starting: (StoreContents, Option<String>),
     /// The contents at the last reading.
@@ -23,14 +23,29 @@ pub(crate) struct KeyCheck {
     has_seen_key: bool,
     /// Whether any execution has shown that the program flushes its output.
     has_flushed: bool,
+    has_compared: bool,
     pub(super) changes: KeyChanges,
 }
 
-impl KeyCheck {
+impl<'m> KeyCheck<'m> {
+    pub(super) fn new(source: &'m ContentSource) -> KeyCheck<'m> {
+        KeyCheck {
+            source,
+            starting: Default::default(),
+            contents: StoreContents::default(),
+            history: ValueHistory::default(),
+            first_error: None,
+            has_seen_key: false,
+            has_flushed: false,
+            has_compared: false,
+            changes: KeyChanges::default(),
+        }
+    }
+
     /// Reads the starting contents. A failing dump counts as an empty database, because the program
     /// may not have created the database yet.
-    pub(super) fn begin(source: ContentSource, runner: &CommandRunner) -> TestResult<KeyCheck> {
-        let (contents, first_error) = match &source {
+    pub(super) fn examine_start(&mut self, runner: &CommandRunner) -> TestResult {
+        let (contents, first_error) = match self.source {
             ContentSource::Store(dir) => {
                 let contents = contents::read_store(dir)?;
                 if contents.is_some() {
@@ -38,7 +53,7 @@ impl KeyCheck {
                 }
                 (contents.unwrap_or_default(), None)
             }
-            ContentSource::Command(..) => match source.read(runner)? {
+            ContentSource::Command(..) => match self.source.read(runner)? {
                 Reading::Contents(contents) => (contents, None),
                 Reading::NoStore => (StoreContents::default(), None),
                 Reading::Unreadable(why) | Reading::ServerDown(why) => {
@@ -47,18 +62,11 @@ impl KeyCheck {
             },
         };
 
-        let mut history = ValueHistory::default();
-        history.add_contents(&contents);
-        Ok(KeyCheck {
-            has_seen_key: !contents.pairs.is_empty(),
-            starting: (contents.clone(), first_error.clone()),
-            source,
-            contents,
-            history,
-            first_error,
-            has_flushed: false,
-            changes: KeyChanges::default(),
-        })
+        self.history.add_contents(&contents);
+        self.has_seen_key = !contents.pairs.is_empty();
+        self.starting = (contents, first_error);
+        self.reset();
+        Ok(())
     }
 
     /// Forgets the executions so far, because the starting contents were restored.
@@ -73,13 +81,8 @@ impl KeyCheck {
         Ok(!Transcript::default().check(starting, &found).wrong.is_empty())
     }
 
-    pub(super) fn rejects_start(&self) -> bool {
-        let (_, first_error) = &self.starting;
-        first_error.is_some()
-    }
-
     pub(super) fn has_dump_passed(&self) -> bool {
-        matches!(&self.source, ContentSource::Command(dump, _) if dump.has_passed())
+        matches!(self.source, ContentSource::Command(dump, _) if dump.has_passed())
     }
 
     /// See [`super::DataCheck::check`]. It takes the transcripts of the executions.
@@ -92,7 +95,7 @@ impl KeyCheck {
     ) -> TestResult<DataFinding> {
         let mut transcript = Transcript::default();
         for execution in executions.iter_mut() {
-            if let ProgramOutput::Operations(later) = &mut execution.output {
+            if let Some(later) = &mut execution.trace.output.transcript {
                 transcript.append(std::mem::take(later));
             }
         }
@@ -120,6 +123,10 @@ impl KeyCheck {
         if result.wrong.is_empty() {
             self.history.add_transcript(&transcript);
             self.changes.has_any |= result.changed > 0;
+            if !self.has_compared {
+                self.has_compared = true;
+                self.changes.is_first_repeating = result.unchanged > result.changed;
+            }
             if was_killed {
                 self.changes.changed += result.changed;
                 self.changes.unchanged += result.unchanged;
@@ -155,8 +162,8 @@ impl KeyCheck {
             }
             notes.push(format!("lines may be missing from the output: {HOW_TO_PRINT}"));
         }
-        let may_have_threads =
-            !runner.supervisor.is_tracing || executions.iter().any(|it| it.printing_threads > 1);
+        let may_have_threads = !runner.supervisor.is_tracing
+            || executions.iter().any(|it| it.trace.printing_threads.len() > 1);
         if may_have_threads && transcript.may_mix_writers() {
             let note = r#"if threads write concurrently, each needs a "writer":"NAME" and its own `ok NAME`"#;
             notes.push(note.to_owned());
@@ -177,7 +184,7 @@ impl KeyCheck {
             }
             reading => reading,
         };
-        match (attempt()?, &self.source) {
+        match (attempt()?, self.source) {
             (Reading::Unreadable(_), _) if is_dump && self.first_error.is_none() => attempt(),
             (reading @ Reading::Contents(_), ContentSource::Store(dir)) => {
                 Ok(damage_in(&OsVfs, dir)?.map_or(reading, Reading::Unreadable))
@@ -192,7 +199,7 @@ impl KeyCheck {
 
     /// Returns a note if the test may be reading the wrong database.
     fn source_note(&self, is_missing: bool) -> Option<String> {
-        match &self.source {
+        match self.source {
             ContentSource::Store(dir) if is_missing => Some(format!(
                 "there is no store in {} (if the program writes elsewhere, see --db and --dump)",
                 dir.display()

@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use super::*;
 use crate::lab::evidence::{Evidence, Verdict};
 use crate::lab::program::kill::facts::{KeyChanges, ProgramCounts, WrongKeys};
-use crate::lab::program::kill::kill_point::{KillPoint, KillSite};
+use crate::lab::program::kill::kill_point::KillSite;
 use crate::lab::program::kill::planner::NEXT_CALL;
 use Suspects::{All, Recent, SinceWorking};
 
@@ -22,20 +22,18 @@ struct Case {
 type Change = fn(&mut Case);
 
 impl Case {
-    /// Returns a complete test of a service with `--dir` and `--check`, whose data is acceptable.
+    /// Returns a complete test of a service with `--check`, whose data is acceptable.
     ///
     /// The words of `history` are the endings of its cycles. `restored` marks a return to the starting contents.
     fn new(history: &str, change: Change) -> Case {
         let test = TestFacts {
             is_tracing: true,
-            restores: true,
             kind: ProgramKind::Service,
             prints_lines: true,
             has_command_passed: true,
             has_server_run: true,
-            first_start: FirstStartCoverage::EveryKind,
             counts: ProgramCounts { kills: 1, oks: 1, operations: 1, ..ProgramCounts::default() },
-            key_changes: KeyChanges { has_any: true, changed: 1, unchanged: 0 },
+            key_changes: KeyChanges { has_any: true, changed: 1, ..KeyChanges::default() },
             ..TestFacts::default()
         };
         let round = RoundFacts {
@@ -99,7 +97,7 @@ impl Case {
 fn execution(word: &str) -> PastExecution {
     let site = KillSite {
         point: POINT,
-        repeat_point: POINT,
+        next_call: None,
         call: None,
         has_several_threads: false,
         unit: "line",
@@ -127,14 +125,13 @@ fn execution(word: &str) -> PastExecution {
         seed: 0,
         ending,
         is_checked: false,
-        repeat_point: POINT,
+        has_stalled: false,
         evidence,
         oks: u64::from(has_worked),
         confirmed: u64::from(has_worked),
         printed_size: 0,
         has_changed_file: has_worked || word == "mute",
         has_worked,
-        is_past_startup: has_worked,
     }
 }
 
@@ -222,7 +219,6 @@ fn a_rejection_is_a_violation_only_if_a_kill_explains_it() {
         ("killed exited", |it| it.dump().rejects().test.has_command_passed = false, never_passed),
         ("killed exited", |it| it.rejects().test.has_command_passed = false, Next::Observe(Observation::WithoutKills)),
         ("killed restored exited", |it| _ = it.rejects(), Next::no_verdict(Reason::RejectedWithoutKill, Recent)),
-        ("killed exited", |it| it.rejects().test.restores = false, Next::no_verdict(Reason::ControlNeedsDir, Recent)),
         ("killed exited", |it| _ = it.rejects(), Next::Observe(Observation::WithoutKills)),
         ("killed exited", |it| _ = it.control(Passed), Next::violated(Violation::RejectedAfterRestart, All)),
         ("killed exited", |it| _ = it.control(Failed), Next::no_verdict(Reason::ControlFailedToo, All)),
@@ -252,21 +248,19 @@ fn a_failed_start_is_a_violation_only_if_a_second_start_works_otherwise() {
 #[rustfmt::skip]
 fn a_test_passes_only_if_it_could_have_found_a_lost_write() {
     fn job_without_cycles(case: &mut Case) -> &mut Case {
-        case.test.kind = ProgramKind::Job { resumes: true };
+        case.test.kind = ProgramKind::Job;
         case.test.counts = ProgramCounts { first_start_kills: 1, ..ProgramCounts::default() };
         case
     }
-    fn required(case: &mut Case) -> &mut TestFacts {
-        case.test.must_be_complete = true;
+    fn untraced(case: &mut Case) -> &mut TestFacts {
+        case.test.kind = ProgramKind::Unknown;
+        case.test.is_tracing = false;
         &mut case.test
     }
 
     let rows: &[(&str, Change, Option<Reason>)] = &[
         ("killed", |_| (), None),
         ("killed", |it| _ = it.dump(), None),
-        ("mute", |it| it.test.kind = ProgramKind::CutShort, Some(Reason::OutOfTime)),
-        ("killed", |it| it.test.kind = ProgramKind::CutShort, None),
-        ("exited idle", |it| it.test.first_start = FirstStartCoverage::OutOfTime, Some(Reason::OutOfTime)),
         ("killed exited", |it| _ = job_without_cycles(it).dump(), None),
         ("killed exited", |it| job_without_cycles(it).dump().test.key_changes.has_any = false, Some(Reason::NothingAcknowledged)),
         ("mute", |it| it.dump().aims_at(KillPoint { oks: 0, ..POINT }).test.counts.operations = 0, Some(Reason::KilledBeforeFirstOk)),
@@ -278,11 +272,16 @@ fn a_test_passes_only_if_it_could_have_found_a_lost_write() {
         ("idle", |it| it.test.is_tracing = false, None),
         ("mute", |it| it.test.counts.oks = 0, Some(Reason::SilentCycles)),
         ("exited mute", |it| it.test.counts.oks = 0, None),
-        ("killed", |it| _ = required(it), None),
-        ("killed", |it| it.test.has_untried_steps = true, None),
-        ("killed", |it| required(it).has_untried_steps = true, Some(Reason::Incomplete)),
-        ("killed", |it| required(it).kind = ProgramKind::CutShort, Some(Reason::Incomplete)),
-        ("killed", |it| required(it).first_start = FirstStartCoverage::LacksRestarts, Some(Reason::Incomplete)),
+        ("killed", |it| it.test.unreached_points = vec![POINT], Some(Reason::PointsNotReached)),
+        ("idle", |it| _ = it.dump(), Some(Reason::NoFileChanged)),
+        ("killed", |it| it.dump().test.key_changes.is_first_repeating = true, Some(Reason::NoValueChanged)),
+        ("killed", |it| it.dump().test.key_changes.unchanged = 2, None),
+        ("killed", |it| untraced(it.dump()).key_changes.unchanged = 2, Some(Reason::NoValueChanged)),
+        ("killed quit", |_| (), None),
+        ("killed idle quit", |it| it.test.has_second_start_worked = true, Some(Reason::MayHaveGivenUp)),
+        ("killed quit", |it| job_without_cycles(it).test.has_second_start_worked = true, None),
+        ("exited idle quit", |it| it.test.has_second_start_worked = true, None),
+        ("exited idle quit", |it| untraced(it).has_second_start_worked = true, Some(Reason::MayHaveGivenUp)),
     ];
     for (index, (history, change, reason)) in rows.iter().enumerate() {
         let case = Case::new(history, *change);
@@ -293,19 +292,15 @@ fn a_test_passes_only_if_it_could_have_found_a_lost_write() {
 
 #[test]
 #[rustfmt::skip]
-fn a_doubtful_pass_gets_a_warning() {
-    let rows: &[(&str, Change, &[Warning])] = &[
-        ("killed exited", |_| (), &[]),
-        ("killed", |it| it.test.unreached_points = vec![POINT], &[Warning::PointsNotReached]),
-        ("killed", |it| it.test.key_changes.unchanged = 2, &[Warning::MostWritesChangedNothing]),
-        ("killed quit", |_| (), &[Warning::MayHaveGivenUp]),
-        ("killed quit", |it| it.test.kind = ProgramKind::Job { resumes: true }, &[]),
-        ("exited mute", |it| it.test.counts.oks = 0, &[Warning::MayHaveGivenUp]),
-    ];
-    for (index, (history, change, expected)) in rows.iter().enumerate() {
-        let case = Case::new(history, *change);
-        assert_eq!(warnings(&case.test, &case.history), *expected, "row {index}: {history}");
-    }
+fn work_that_was_left_out_ends_the_test_unless_there_is_a_violation() {
+    use UnfinishedWork::{OfEveryStart, OfFirstStart};
+    assert_rounds(&[
+        ("killed", |it| it.round.was_cut_short = true, Next::no_verdict(Reason::FirstRunCutShort, Recent)),
+        ("killed", |it| it.rejects().round.was_cut_short = true, Next::violated(Violation::RejectedAfterKill, Recent)),
+        ("killed", |it| it.round.has_left_process = true, Next::no_verdict(Reason::LeftProcess, Recent)),
+        ("killed quit quit", |it| it.round.unfinished = Some(OfEveryStart), Next::violated(Violation::GaveUp, All)),
+        ("killed quit quit", |it| it.round.unfinished = Some(OfFirstStart), Next::no_verdict(Reason::MayHaveGivenUp, All)),
+    ]);
 }
 
 #[test]

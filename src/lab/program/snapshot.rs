@@ -1,0 +1,162 @@
+//! Copies the contents of the test's directory, so that they can be restored or kept.
+//!
+//! Every system copies files, directories and permissions. Unix adds symbolic links, hard links and
+//! owners. Linux adds holes, FIFOs and extended attributes. Sockets and devices are left out.
+#![allow(clippy::disallowed_methods, reason = "copies the files of another program")]
+
+use std::collections::HashMap;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::tree;
+use crate::lab::error::{TestError, TestResult};
+use crate::runtime::scratch::ScratchDir;
+
+/// A private copy of a directory, which is removed on drop.
+pub(super) struct Snapshot(ScratchDir);
+
+impl Snapshot {
+    pub(super) fn of(dir: &Path) -> TestResult<Snapshot> {
+        let snapshot = Snapshot(ScratchDir::create("snapshot")?);
+        let path = snapshot.path();
+        fs::create_dir(&path).map_err(TestError::file("create", &path))?;
+        // The program may have removed the directory, or replaced it with a link.
+        if tree::find(dir)?.is_some_and(|found| found.is_dir()) {
+            copy_contents(dir, &path)?;
+        }
+        Ok(snapshot)
+    }
+
+    /// The copy has the permissions of the original, so it lies inside the private directory.
+    pub(super) fn path(&self) -> PathBuf {
+        self.0.path().join("contents")
+    }
+}
+
+impl Drop for Snapshot {
+    fn drop(&mut self) {
+        // Unlike `ScratchDir`, this function also removes directories that are read-only.
+        let _ = tree::remove(&self.path());
+    }
+}
+
+/// Copies the entries and the attributes of the directory `from` to the empty directory `to`.
+pub(super) fn copy_contents(from: &Path, to: &Path) -> TestResult {
+    let metadata = tree::inspect(from)?;
+    TreeCopy::default().copy_children(from, to, &metadata)?;
+    copy_attributes(from, to, &metadata).map_err(TestError::file("copy the attributes of", from))
+}
+
+#[derive(Default)]
+struct TreeCopy {
+    /// The first copy of each file that has several names.
+    copies: HashMap<(u64, u64), PathBuf>,
+}
+
+impl TreeCopy {
+    fn copy_children(&mut self, from: &Path, to: &Path, metadata: &Metadata) -> TestResult {
+        tree::with_access(from, metadata, || {
+            for child in tree::children(from)? {
+                self.copy_entry(&child, &to.join(child.file_name().unwrap_or_default()))?;
+            }
+            Ok(())
+        })
+    }
+
+    fn copy_entry(&mut self, from: &Path, to: &Path) -> TestResult {
+        let failed = TestError::file("copy", from);
+        let metadata = tree::inspect(from)?;
+        if metadata.is_dir() {
+            fs::create_dir(to).map_err(&failed)?;
+            self.copy_children(from, to, &metadata)?;
+        } else if metadata.is_file() {
+            if tree::has_several_names(&metadata) {
+                let first = self.copies.entry(tree::identity(&metadata)).or_insert(to.to_owned());
+                if first != to {
+                    return fs::hard_link(first, to).map_err(&failed);
+                }
+            }
+            tree::with_access(from, &metadata, || copy_file(from, to, &metadata).map_err(&failed))?;
+        } else if !copy_special_file(from, to, &metadata).map_err(&failed)? {
+            return Ok(());
+        }
+        copy_attributes(from, to, &metadata).map_err(&failed)
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn copy_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
+    use std::io::{Read, Seek, SeekFrom};
+    use std::os::unix::fs::MetadataExt;
+
+    let mut source = File::open(from)?;
+    let mut copy = File::create_new(to)?;
+    let has_holes = metadata.blocks() * 512 < metadata.len();
+    if !has_holes {
+        return io::copy(&mut source, &mut copy).map(drop);
+    }
+
+    let mut offset = 0;
+    while offset < metadata.len()
+        && let Some(data) = crate::runtime::inodes::next_data(&source, offset)
+    {
+        source.seek(SeekFrom::Start(data.start))?;
+        copy.seek(SeekFrom::Start(data.start))?;
+        io::copy(&mut (&source).take(data.end - data.start), &mut copy)?;
+        offset = data.end;
+    }
+    copy.set_len(metadata.len())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn copy_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
+    let mut copy = File::create_new(to)?;
+    io::copy(&mut File::open(from)?, &mut copy)?;
+    copy.set_modified(metadata.modified()?)
+}
+
+/// Copies a symbolic link or a FIFO. Returns false for an entry that is left out.
+#[cfg(unix)]
+fn copy_special_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<bool> {
+    use std::os::unix::fs::{FileTypeExt, symlink};
+
+    if metadata.is_symlink() {
+        symlink(fs::read_link(from)?, to)?;
+        return Ok(true);
+    }
+    if !metadata.file_type().is_fifo() {
+        return Ok(false);
+    }
+    cfg_select! {
+        target_os = "linux" => crate::runtime::inodes::create_fifo(to).map(|()| true),
+        _ => Err(io::Error::other("only Linux can copy a FIFO")),
+    }
+}
+
+#[cfg(not(unix))]
+fn copy_special_file(_: &Path, _: &Path, _: &Metadata) -> io::Result<bool> {
+    Err(io::Error::other("only Unix can copy a link"))
+}
+
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux reads `from`"))]
+fn copy_attributes(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
+    cfg_select! {
+        target_os = "linux" => {
+            crate::runtime::inodes::copy_extended_attributes(from, to);
+            tree::attributes::set(to, tree::attributes::of(metadata))
+        }
+        _ => {
+            if metadata.is_symlink() {
+                return Ok(());
+            }
+            #[cfg(unix)]
+            {
+                use std::os::unix::fs::{MetadataExt, chown};
+                // Only root can give a file away.
+                let _ = chown(to, Some(metadata.uid()), Some(metadata.gid()));
+            }
+            fs::set_permissions(to, metadata.permissions())
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The steps of the three tests that record the program.
+
+use super::{Trial, indented};
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::power_loss::Record;
+use crate::lab::program::commands::LEFT_PROCESS;
+use crate::lab::program::recorder::{self, Disk, Recorded, RunLimits};
+use crate::lab::tracer::guard::Runs;
+
+impl Trial<'_> {
+    /// Runs the program on the present contents of the directory, and records it.
+    pub(crate) fn record(
+        &self,
+        disk: Disk,
+        limits: RunLimits,
+        while_running: &mut dyn FnMut(),
+    ) -> TestResult<Recorded> {
+        self.runner.forget_program()?;
+        let command = self.runner.program(&self.words, 1)?;
+        recorder::record(&self.runner, command, disk, limits, while_running)
+    }
+
+    /// Fails with [`TestError::NoVerdict`] unless the last run, which met no fault, has succeeded, and has
+    /// kept its data in the directory.
+    pub(crate) fn expect_success(&self, run: &Recorded) -> TestResult {
+        let Recorded { status, errors, .. } = run;
+        let reason = if let Some(why) = self.runner.server_failure() {
+            indented(&why)
+        } else if run.has_hung && status.success() {
+            LEFT_PROCESS.to_owned()
+        } else if run.has_hung {
+            let wait = self.options.wait.as_secs_f64();
+            format!(
+                "the program was killed because it changed no file and printed no line for {wait} s; if it needs longer, raise --wait{errors}"
+            )
+        } else if !status.success() {
+            let advice = self.scripts().program_advice(errors, self.options.program);
+            return Err(TestError::NoVerdict(format!(
+                "the program failed ({status}){errors}{advice}"
+            )));
+        } else {
+            return self.runner.guard.expect_no_data_outside(Runs::Latest);
+        };
+        Err(self.no_verdict(reason))
+    }
+
+    /// Fails with [`TestError::NoVerdict`] unless a run has changed a file.
+    pub(crate) fn expect_change(&self, record: &Record) -> TestResult {
+        let calls = &mut record.calls.iter();
+        if calls.any(|it| it.effect.sync_target().is_some() && it.path != recorder::TEMPORARY) {
+            return Ok(());
+        }
+        let dir = self.shown_dir.display();
+        Err(self.no_verdict(format!(
+            "the program changed nothing in {dir}; let it write its files in its working directory, or, if a server writes them, let the test start that with --server"
+        )))
+    }
+
+    /// Returns the error for a check that did `what`, with this rejection, and so cannot be trusted.
+    pub(crate) fn faulty_check(&self, what: &str, advice: &str, rejection: &str) -> TestError {
+        self.no_verdict(format!("the check {what}: {}\n  {advice}", indented(rejection)))
+    }
+
+    fn no_verdict(&self, reason: String) -> TestError {
+        let advice = self.scripts().advice(&reason);
+        TestError::NoVerdict(reason + &advice)
+    }
+}

@@ -1,0 +1,199 @@
+//! A test runs in a directory that it owns, and leaves the user's files as they were.
+
+use super::{FINITE, HAS_ROW, SAFE_APPEND, TESTS, Trial};
+use crate::support::skips::{Need, has};
+
+/// Lists everything about the entries of the directory `mine`.
+const LIST: &str = "find mine -printf '%p %y %m %T@ %s\\n' | sort; cat mine/file";
+
+#[test]
+fn each_way_to_change_an_outside_file_is_stopped_before_it_happens() {
+    let changes = [
+        "echo x > $m/file",
+        "echo x >> $m/file",
+        "cd $m; echo x 1<> ./sub/../file",
+        "truncate -s 1 $m/file",
+        "rm $m/file",
+        "rmdir $m/sub",
+        "mv $m/file here",
+        "echo x > new; mv new $m/file",
+        "chmod 600 $m/file",
+        "touch $m/file",
+        "ln -s $m/file link; echo x > link",
+        "ln -s $m link; echo x >> link/file",
+        "ln $m/file link; echo x >> link",
+    ];
+    let trial = Trial::empty();
+    trial.run("mkdir -p mine/sub; echo precious > mine/file; touch -d 2020-01-01 mine/file", 0);
+    let before = trial.run(LIST, 0);
+    for (index, change) in changes.iter().enumerate() {
+        trial.script(&format!("m=$BEACH_START_DIR/mine; {SAFE_APPEND}; {change}"));
+        let test = TESTS[index % TESTS.len()];
+        let (_, err) = trial.run(&format!("beach-crash {test} --dir d {HAS_ROW} -- sh w.sh"), 4);
+        assert!(
+            err.contains("stopped before it changed") && err.contains("/mine/"),
+            "{change}: {err}"
+        );
+        assert_eq!(trial.run(LIST, 0), before, "{change}");
+    }
+}
+
+#[test]
+fn the_printed_option_lets_the_program_change_an_outside_file() {
+    for test in TESTS {
+        let trial = Trial::empty();
+        trial.write("my notes", "old\n");
+        trial.script(&format!("echo new >> \"$BEACH_START_DIR/my notes\"; {SAFE_APPEND}"));
+        let test = format!("beach-crash {test} {HAS_ROW}");
+        let (_, err) = trial.run(&format!("{test} -- sh w.sh"), 4);
+        let (_, option) = err.trim().rsplit_once("add ").expect("advice");
+        trial.run(&format!("{test} {option} -- sh w.sh && grep -q new 'my notes'"), 0);
+    }
+}
+
+#[test]
+fn a_hard_link_of_the_setup_carries_no_write_to_its_original() {
+    for test in &TESTS[..2] {
+        let trial = Trial::empty();
+        trial.write("original", "row\n");
+        trial.script(SAFE_APPEND);
+        trial.run(
+            &format!(
+                "beach-crash {test} --dir d --setup 'ln ../original log' {HAS_ROW} -- sh w.sh"
+            ),
+            0,
+        );
+        assert_eq!(trial.run("cat original", 0).0, "row\n");
+    }
+}
+
+/// The checks start the server without the guard, so the test must have tried it before.
+#[test]
+fn a_server_cannot_change_an_outside_file_before_the_first_run() {
+    for test in &TESTS[..2] {
+        let trial = Trial::empty();
+        trial.write("data", "precious\n");
+        let server = "--server ': > ../data; : > up; exec sleep 600' --ready 'rm up'";
+        trial.run(&format!("beach-crash {test} --dir d {server} --check true -- true"), 4);
+        assert_eq!(trial.run("cat data", 0).0, "precious\n");
+    }
+}
+
+#[test]
+fn data_in_a_new_outside_file_gives_no_verdict_but_a_temporary_file_does_not() {
+    for test in TESTS {
+        let trial = Trial::empty();
+        let line = format!("beach-crash {test} --dir d {HAS_ROW} -- sh w.sh");
+        trial.script(&format!("echo record > ../records; {SAFE_APPEND}"));
+        let (_, err) = trial.run(&line, 4);
+        assert!(err.contains("keeps data in") && err.contains("/records"), "{err}");
+
+        let temporary = "echo 1 > ../t && rm ../t && : > ../lock && echo 1 > $TMPDIR/t";
+        trial.script(&format!("{temporary} || exit 1; {SAFE_APPEND}"));
+        trial.run(&line, 0);
+        assert_eq!(trial.run("ls -A . $TMPDIR | grep -v :", 0).0, "d\nw.sh\n\n");
+    }
+}
+
+#[test]
+fn an_existing_store_is_copied_and_an_inherited_one_is_never_used() {
+    let trial = Trial::empty();
+    trial.run("beach -q --db shop put a paid", 0);
+    let list = || trial.run("cksum shop/*", 0).0;
+    let before = list();
+
+    // The program succeeds only in a store that has the user's key, or in none.
+    let put = "say a $BEACH_SEED; beach -q put a $BEACH_SEED && echo ok";
+    trial.script(&format!(
+        "[ \"$(stat -c %a $BEACH_DB)\" = 700 ] && beach get a >&2 && {{ {put}; }}"
+    ));
+    trial.run("beach-crash run --cycles 1 --kill-at 1:any:1 --db $PWD/shop -- sh -c '. $BEACH_START_DIR/w.sh; echo end'", 0);
+    trial.run("beach-crash power --db shop -- sh w.sh", 0);
+
+    trial.script(&format!("{put}; echo end"));
+    for criterion in ["", "--dump 'beach dump'"] {
+        let test = format!("beach-crash run --cycles 1 --kill-at 1:any:1 {criterion} -- sh w.sh");
+        trial.run(&format!("BEACH_DB=$PWD/shop {test}"), 0);
+    }
+    assert_eq!(list(), before);
+}
+
+#[test]
+fn without_a_directory_the_results_of_a_failure_stay_in_a_private_one() {
+    for test in ["run --seed 1", "run --no-trace --kill-at 1:0us", "power"] {
+        let trial = Trial::empty();
+        trial.write("todo", "mine\n");
+        trial.script(": > todo; echo emptied; sleep 0.2; echo 1 > todo");
+        let check = "--setup 'echo 0 > todo' --check 'test -s todo'";
+        let options = if test.contains("no-trace") {
+            "-- sh -c ': > todo; echo emptied; sleep 600'"
+        } else {
+            "-- sh w.sh"
+        };
+        trial.run(&format!("umask 022; beach-crash {test} {check} {options}"), 7);
+
+        let modes =
+            trial.run("cat todo; cd $TMPDIR; stat -c %a * */work.failed */work.failed/*.json", 0).0;
+        assert_eq!(modes, "mine\n700\n700\n600\n", "{test}");
+    }
+}
+
+#[test]
+fn a_missing_parent_of_the_directory_is_not_created() {
+    let trial = Trial::empty();
+    for test in
+        ["run --dir absent/d", "bank --dir absent/d", "power --dir absent/d --check true -- true"]
+    {
+        let (_, err) = trial
+            .run(&format!("beach-crash {test}; status=$?; test ! -e absent && exit $status"), 5);
+        assert!(err.contains("there is no directory"), "{err}");
+    }
+}
+
+/// The program fails unless each start finds the entries of the setup exactly as they were.
+#[test]
+fn a_restore_keeps_links_holes_times_and_permissions() {
+    let setup = "echo 1 > a; ln a b; ln -s a c; truncate -s 1G hole; mkfifo pipe; mkdir -p sub/deep
+        touch -d 2020-01-01 a; chmod 0 sub/deep; chmod 500 sub";
+    let describe = "stat -c '%n %F %a %h %s %b %Y' a b c hole pipe sub sub/deep";
+    let trial = Trial::empty();
+    trial.write("setup.sh", &format!("{setup}; {describe} > expected"));
+    let script = format!("{describe} | diff expected - >&2 || exit 1; {SAFE_APPEND}");
+    trial.test(&format!("--cycles 2 --setup 'sh setup.sh' {HAS_ROW}"), &script, 0);
+    assert_eq!(trial.run("ls -A $TMPDIR", 0).0, "");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn the_cache_of_a_python_module_that_was_just_edited_costs_no_verdict() {
+    if !has(Need::Python, "python3 -c 'import os'") {
+        return;
+    }
+    let trial = Trial::empty();
+    trial.write("app.py", "import saving\nsaving.save()");
+    let module = "import os\ndef save():\n log = os.open('log', os.O_WRONLY | os.O_APPEND)
+ os.write(log, b'row\\n'); os.fsync(log); print('saved')\n";
+    trial.write("saving.py", module);
+    trial.run(
+        "unset PYTHONDONTWRITEBYTECODE; python3 -c 'import saving'; echo '# edited' >> saving.py",
+        0,
+    );
+
+    let python = trial.run("python3 -c 'import sys; print(sys.executable)'", 0).0;
+    for test in TESTS {
+        let test =
+            format!("beach-crash {test} --setup ': > log' {HAS_ROW} -- {} app.py", python.trim());
+        trial.run(&format!("unset PYTHONDONTWRITEBYTECODE; {test}"), 0);
+    }
+}
+
+/// The dump asks a stand-in for a server that the test has not started.
+#[test]
+fn data_that_a_restore_does_not_undo_gives_no_verdict() {
+    let options = "--dir d --cycles 2 --ignore memory --dump 'touch ../memory; cat ../memory'";
+    for work in ["", "echo up >> log;"] {
+        let script = format!("{work} {}", FINITE.replace(">> db", ">> ../memory"));
+        let (_, err) = Trial::empty().test(options, &script, 4);
+        assert!(err.contains("lies elsewhere") && err.contains("--server"), "{err}");
+    }
+}

@@ -1,0 +1,91 @@
+//! A failure of each test is a file that repeats it.
+
+use super::{TESTS, Trial, repeat_command};
+
+/// The check names its reason in the middle of a hundred lines.
+const CHECK: &str =
+    "tail -n 1 total | grep -qx -e 10 -e 3000 && exit 0; seq 50; echo reason >&2; seq 50; exit 1";
+
+/// The fault needs a variable of the test, a FIFO of the setup, and the path that the setup has written down.
+const PROGRAM: &str = r#"test -p control || exit 1
+    if [ "$MODE" = fast ]; then seq 3000 > "$(cat place)"; sync total
+    else seq 3000 > new && sync new && mv new total; fi"#;
+
+#[test]
+fn a_replay_has_the_tests_environment_and_path_in_any_directory() {
+    for test in TESTS {
+        let trial = Trial::empty();
+        trial.run("mkdir 'my work' bin; ln -s \"$(command -v beach-crash)\" bin", 0);
+        trial.write("my work/check.sh", CHECK);
+        trial.write("my work/app.sh", PROGRAM);
+        // A state of a simulated test has no FIFO.
+        let setup = r#"seq 10 > total; echo "$PWD/total" > place; mkfifo control"#;
+        if !test.starts_with("run") {
+            trial.write("my work/app.sh", &PROGRAM.replace("test -p control", "true"));
+        }
+        let line = format!(
+            "cd 'my work'; MODE=fast ../bin/beach-crash {test} --json --dir d --setup '{setup}' --check 'sh check.sh' -- sh app.sh"
+        );
+        let (out, _) = trial.run(&line, 7);
+        let objects =
+            out.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
+        let again = objects
+            .filter_map(|it| it["again"].as_str().map(str::to_owned))
+            .next()
+            .expect("a command");
+
+        trial.run("grep -qx reason 'my work'/d.failed/*.output", 0);
+        for _ in 0..2 {
+            trial.run(&format!("cd /; PATH=/absent; {again}"), 7);
+        }
+        trial.run("sed -i s/fast/never/ 'my work/app.sh'", 0);
+        trial.run(&again, 0);
+    }
+}
+
+/// After the edit, the saved kill is harmless, but the program has a new fault.
+#[test]
+fn a_replay_passes_only_if_the_whole_test_passes() {
+    let trial = Trial::empty();
+    let (_, err) =
+        trial.test("--setup 'echo 0 > a' --check 'test -s a' --cycles 2", "echo 1 > a", 7);
+    trial.script("echo 1 > new; mv new a; echo 2 > a");
+    let (out, _) = trial.run(repeat_command(&err), 7);
+    assert!(out.contains("the whole test is repeated"), "{out}");
+}
+
+#[test]
+fn a_replay_refuses_once_a_later_test_has_replaced_its_data() {
+    let trial = Trial::empty();
+    let options = "--dir d --setup 'echo 0 > a' --check 'test -s a'";
+    let (_, err) = trial.test(options, "echo 1 > a", 7);
+    trial.run(repeat_command(&err), 7);
+
+    trial.run(&format!("beach-crash power {options} -- sh w.sh"), 7);
+    let (_, err) = trial.run(repeat_command(&err), 2);
+    assert!(err.contains("replaces the results of the previous test"), "{err}");
+}
+
+/// The program makes no further call, so only a timed kill can repeat the failure.
+#[test]
+fn a_timed_kill_is_saved_with_its_delay_and_its_next_call() {
+    let trial = Trial::empty();
+    let (_, err) =
+        trial.test("--dir d --dump true --kill-at 1:0us", "say a 1; echo ok; sleep 600", 7);
+    let saved = trial.run("tr -d ' \\n' < $(ls d.failed/*.json)", 0).0;
+    assert!(saved.contains(r#""points":["1:0us","1:any:1"]"#), "{saved}");
+    assert!(trial.run("cat d.failed/2.printed", 0).0.ends_with("\"value\":\"1\"}\nok\n"));
+
+    let (out, _) = trial.run(repeat_command(&err), 7);
+    assert!(!out.contains("the whole test"), "{out}");
+}
+
+#[test]
+fn words_that_are_not_unicode_survive_a_replay() {
+    let trial = Trial::empty();
+    trial.script(r#"[ "$NAME" != "$(printf '\377')" ] || [ "$1" != "$NAME" ] || echo 1 > a"#);
+    let line = r#"export NAME="$(printf '\377')"
+        beach-crash run --setup 'echo 0 > a' --check 'test -s a' -- sh w.sh "$NAME""#;
+    let (_, err) = trial.run(line, 7);
+    trial.run(repeat_command(&err), 7);
+}
