@@ -88,7 +88,15 @@ fn with_examples(trial: &Trial, command: &str) -> Output {
         fi
         PATH=$PWD:$PATH HOME=$PWD TMPDIR=$PWD $as_user sh -c "$0" 2>&1"#;
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/crash_tests");
-    trial.shell(line).arg(command).env("EXAMPLES", examples).output().expect("a shell")
+    // `power` starts PostgreSQL once for each of several hundred states.
+    let timeout = std::time::Duration::from_secs(1800);
+    trial
+        .shell(line)
+        .arg(command)
+        .env("EXAMPLES", examples)
+        .timeout(timeout)
+        .output()
+        .expect("a shell")
 }
 
 #[test]
