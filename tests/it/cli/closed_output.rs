@@ -92,9 +92,10 @@ const SLOW: &str = "\
 141 5 beach-crash repair --cycles 1
 141 5 beach-crash crowd --cycles 1";
 
+/// A line is split at its spaces, so the shell commands have tabs.
 const TRACED: &str = "\
-141 5 beach-crash disk-full --dir full --check true -- beach put a 1
-141 5 beach-crash fsync-fails --dir fsync --check true -- beach put a 1";
+141 5 beach-crash disk-full --dir full --setup beach\tput\tb\t1 --check beach\tget\tb -- beach put a 1
+141 5 beach-crash fsync-fails --dir fsync --setup beach\tput\tb\t1 --check beach\tget\tb -- beach put a 1";
 
 fn closed_pipe() -> Stdio {
     std::io::pipe().expect("a pipe").1.into()

@@ -69,7 +69,8 @@ const BACKUP: Case = Case {
 
 const RESTORE: Case = Case {
     setup: "head -n 600 ../rows | beach load; beach backup b; rm -r s",
-    command: "[ -e s/CURRENT ] || beach restore b",
+    // A restore is not repeated once the store exists, so the put gives each restart some work.
+    command: "[ -e s/CURRENT ] || beach restore b && beach put tide low",
     is_done: "beach check s",
     recover: "beach restore b > /dev/null; beach scan; saved b/2* | sed 's/^/backup /'",
     exception: "false",
@@ -78,7 +79,7 @@ const RESTORE: Case = Case {
 const REPAIR: Case = Case {
     setup: "head -n 600 ../rows | beach load; beach flush
         printf sand | dd of=$(ls s/*.sst) bs=1 seek=100 conv=notrunc",
-    command: "rm -rf new; beach repair -o new",
+    command: "rm -f new/CURRENT; rm -rf new; beach repair -o new",
     is_done: "beach check new",
     recover: "saved s",
     exception: "false",
@@ -93,7 +94,9 @@ impl Case {
         let recover = format!("{PRELUDE}\n{copy}\n{{ {}\n}} 2> /dev/null | sort -u", self.recover);
         place.file("recover.sh", recover);
         place.file("kept.sh", "! sh ../recover.sh | LC_ALL=C comm -23 ../before - | grep .");
-        place.file("check.sh", format!("{PRELUDE}\nsh ../kept.sh || {{ {}\n}}", self.exception));
+        let repaired = "[ ! -e new/CURRENT ] || beach check new || exit";
+        let check = format!("{PRELUDE}\n{repaired}\nsh ../kept.sh || {{ {}\n}}", self.exception);
+        place.file("check.sh", check);
         shell(&place, "cd start; sh ../recover.sh > ../before; [ $(wc -l < ../before) -ge 600 ]")
             .expect(0);
         place

@@ -38,6 +38,7 @@ pub(crate) struct FinishedRun<'a> {
 enum Damage {
     Emptied,
     Garbled,
+    Halved,
     OtherPermissions,
     Removed,
 }
@@ -99,8 +100,14 @@ impl Trial<'_> {
         let parents: BTreeSet<&Path> = parents.filter(|it| !it.as_os_str().is_empty()).collect();
         let parents: Vec<PathBuf> = parents.into_iter().map(Path::to_owned).collect();
 
-        let whole = [Damage::Emptied, Damage::Garbled, Damage::OtherPermissions, Damage::Removed]
-            .map(|it| (it, &changed[..]));
+        let whole = [
+            Damage::Emptied,
+            Damage::Garbled,
+            Damage::Halved,
+            Damage::OtherPermissions,
+            Damage::Removed,
+        ]
+        .map(|it| (it, &changed[..]));
         let single = changed.chunks(1).take(REMOVALS_MAX).map(|entry| (Damage::Removed, entry));
         for (damage, entries) in
             whole.into_iter().chain(single).chain([(Damage::Removed, &parents[..])])
@@ -144,6 +151,12 @@ impl Damage {
                 let line_count = found.len().min(GARBAGE_SIZE_MAX) as usize / line.len() + 2;
                 let garbage = line.repeat(line_count) + "?";
                 replace(path, &found, &garbage, found.len().max(garbage.len() as u64))
+            }
+            Damage::Halved if found.permissions().readonly() => Ok(()),
+            Damage::Halved => {
+                let opened = File::options().write(true).open(path);
+                let cut = opened.and_then(|file| file.set_len(found.len() / 2));
+                cut.map_err(TestError::file("write", path))
             }
             Damage::OtherPermissions => tree::invert_permissions(path, &found),
             Damage::Removed => tree::remove(path),

@@ -32,6 +32,7 @@ fn a_check_that_rejects_any_damaged_file_can_pass() {
             "[ ! -e pair ] || cmp pair/a pair/b",
             "[ ! -e pair/a ] || ls -l pair/a | grep -q ^-rw-",
             "! cat pair/a | uniq -d | grep .",
+            "[ ! -e pair/a ] || [ $(wc -c < pair/a) != 1 ]",
             "[ -e pair/a -a -e pair/b ] || [ ! -e pair/a -a ! -e pair/b ]",
         ] {
             let line = format!(
