@@ -140,6 +140,7 @@ impl<'a> Trial<'a> {
             options,
             runner,
             workspace,
+            #[cfg(target_os = "linux")]
             shown_dir,
             start_dir,
             method: Rc::new(method),

@@ -94,8 +94,8 @@ const SLOW: &str = "\
 
 /// A line is split at its spaces, so the shell commands have tabs.
 const TRACED: &str = "\
-141 5 beach-crash disk-full --dir full --setup beach\tput\tb\t1 --check beach\tget\tb -- beach put a 1
-141 5 beach-crash fsync-fails --dir fsync --setup beach\tput\tb\t1 --check beach\tget\tb -- beach put a 1";
+141 5 beach-crash disk-full --dir full --setup beach\tput\tb\t1 --check beach\tget\tb -- beach flush
+141 5 beach-crash fsync-fails --dir fsync --setup beach\tput\tb\t1 --check beach\tget\tb -- beach flush";
 
 fn closed_pipe() -> Stdio {
     std::io::pipe().expect("a pipe").1.into()
