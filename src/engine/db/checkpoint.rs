@@ -12,7 +12,8 @@
 //!   step is durable before the next. A crash in between leaves no store, but a directory in which
 //!   the checkpoint can be retried. Without the marker, SSTables without CURRENT would look like
 //!   corruption.
-//! - CURRENT is written last: when it exists, so does everything else.
+//! - When CURRENT exists, so does all data. Only the WAL's close frames follow, because they record
+//!   the manifest's length. Without them, the store opens as after any kill.
 
 use std::path::Path;
 use std::sync::Arc;

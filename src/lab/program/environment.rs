@@ -13,7 +13,7 @@ pub(super) fn program_variables(
     let temporary = || temporary_dir.as_os_str().to_owned();
     let cache = |name: &str| cache_dir.join(name).into_os_string();
 
-    // Java ignores TMPDIR, and keeps statistics in /tmp. Of two equal options, the user's later one wins.
+    // Java ignores TMPDIR, and keeps statistics in /tmp. The user's options come last, so they win.
     let mut java = OsString::from("-XX:-UsePerfData \"-Djava.io.tmpdir=");
     java.push(temporary_dir);
     java.push("\" ");

@@ -97,7 +97,7 @@ fn shown(value: Option<&ValueDigest>) -> String {
     text
 }
 
-/// What a store held when it was read.
+/// The contents of a store when it was read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoreContents {
     pub(crate) pairs: BTreeMap<NamedKey, ValueDigest>,

@@ -53,7 +53,7 @@ pub(super) enum Target {
     },
 }
 
-/// What ends an execution that has not met its target.
+/// The limit that ends an execution which has not met its target.
 #[derive(Clone, Debug)]
 pub(super) enum Until {
     /// This time has passed since the plan's `ok` lines. Each of those lines gets the whole wait.
@@ -88,7 +88,7 @@ pub(super) enum KillReason {
     Stalled,
 }
 
-/// What the test knows about the program before an execution.
+/// The facts about the program that decide how an execution is watched.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expectation<'a> {
     pub(super) wait: Duration,

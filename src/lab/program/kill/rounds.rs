@@ -36,7 +36,7 @@ impl Failure {
     }
 }
 
-/// What the test's first execution has printed and left, for the control of the check.
+/// The output and the files of the test's first execution, for the control of the check.
 #[derive(Default)]
 pub(super) struct FirstOutput {
     pub(super) seems_buffered: bool,
