@@ -23,6 +23,7 @@ use crate::backup;
 use crate::lab::error::{TestError, TestResult};
 #[cfg(target_os = "linux")]
 use crate::lab::power_loss::DiskState;
+use crate::vfs::os::OsVfs;
 
 const MARKER_HEADER: &str = "beach-crash power is using the directory ";
 
@@ -38,7 +39,7 @@ pub(super) struct Workspace {
     identity: (u64, u64),
     /// Unix lets the directory be held open, so that a replacement cannot get its inode number.
     _handle: Option<File>,
-    parent_identity: (u64, u64),
+    parent_identity: Option<(u64, u128)>,
     /// The empty directory, with the attributes that it had before the test.
     original: Snapshot,
     #[cfg(target_os = "linux")]
@@ -76,7 +77,7 @@ impl Workspace {
         Ok(Workspace {
             identity: identity(&found),
             _handle: File::open(&path).ok(),
-            parent_identity: parent_identity(&path)?,
+            parent_identity: parent_identity(&path),
             original: Snapshot::of(&path)?,
             #[cfg(target_os = "linux")]
             writer: TreeWriter::new(path.clone()),
@@ -108,7 +109,7 @@ impl Workspace {
     /// Creates the directory again if a command has removed or replaced it.
     fn restore_root(&mut self) -> TestResult {
         let path = &self.path;
-        if parent_identity(path)? != self.parent_identity {
+        if parent_identity(path) != self.parent_identity {
             let reason = format!(
                 "the parent of {} was replaced during the test; name another --dir",
                 path.display()
@@ -152,8 +153,8 @@ fn resolve(named: &Path, start_dir: &Path) -> TestResult<PathBuf> {
     Ok(parent.join(name))
 }
 
-fn parent_identity(dir: &Path) -> TestResult<(u64, u64)> {
-    Ok(identity(&tree::inspect(dir.parent().unwrap_or(dir))?))
+fn parent_identity(dir: &Path) -> Option<(u64, u128)> {
+    OsVfs::identity_of(dir.parent()?)
 }
 
 fn refusal(named: &Path, reason: &str) -> TestError {
