@@ -195,7 +195,7 @@ def compare_latency(ports, wanted):
         seen = {name: [] for name in ports}
         for round_number in range(wanted.rounds):
             for name in sorted(ports, reverse=round_number % 2 == 1):
-                words = [BEACH, "bench", "--server", f"127.0.0.1:{ports[name]}", "--rate", str(rate), "--duration", "10", "--json"]
+                words = [BEACH, "bench", "--server", f"127.0.0.1:{ports[name]}", "--rate", str(rate), "--duration", "10", "--use-existing", "--json"]
                 found = json.loads(subprocess.run([*words, *load], capture_output=True, check=True, timeout=120).stdout)
                 seen[name].append([found[f"{part}_us"] / 1000 for part in ("p50", "p99", "p999", "p9999")])
         for name, rounds in seen.items():

@@ -124,17 +124,10 @@ impl BackupDir {
             ));
         }
 
-        // The lock file holds the process id, then the path of the backed-up store. Check that
-        // path, because `keep` must not remove another store's backups.
+        // `keep` must not remove another store's backups.
         let path = dir.join(filename::LOCK);
         let own = store.display().to_string();
-        let text = if OsVfs.exists(&path)? {
-            crate::vfs::read_all(&*OsVfs.open(&path, Access::Read)?, 1 << 16)?
-        } else {
-            Vec::new()
-        };
-        let text = String::from_utf8_lossy(&text);
-        if let Some((_, other)) = text.split_once('\n')
+        if let Some(other) = recorded_store(dir)?
             && other != own
         {
             let lock = path.display();
@@ -158,13 +151,19 @@ impl BackupDir {
     /// Makes a backup of the store. With `verify_by`, reads and verifies the whole backup. If an
     /// SSTable of the previous backup is corrupt, the new backup gets a fresh copy from the store.
     ///
-    /// **`db` must be the store whose path was given to [`BackupDir::open`].** This is not checked, and
-    /// a copy of another store would become the [`newest`] backup.
-    ///
     /// # Errors
+    /// [`Error::InvalidArgument`] if `db` is not the store whose path was given to [`BackupDir::open`];
     /// [`Error::Corruption`] if the verification finds corruption; otherwise as [`Db::checkpoint`].
-    /// No backup is made in either case.
+    /// No backup is made in any of these cases.
     pub fn make(&self, db: &Db, verify_by: Option<&CheckOptions<'_>>) -> Result<Backup> {
+        if series::store_id_in(&self.store)? != db.store_id() {
+            return Err(Error::InvalidArgument(format!(
+                "cannot make a backup in {}: it is for the store in {}, and this is another store",
+                self.dir.display(),
+                self.store.display()
+            )));
+        }
+
         let (unfinished, remains) = self.remove_unfinished()?;
         let last = list_backups(&self.dir)?.pop().map(|(name, _)| name);
         let path =
@@ -513,6 +512,23 @@ pub(crate) fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
         Some(error) => Err(error),
         None => Ok(()),
     }
+}
+
+/// Returns the path of the store whose backups are in `dir`. The lock file has it after the process id.
+fn recorded_store(dir: &Path) -> Result<Option<String>> {
+    let path = dir.join(filename::LOCK);
+    if !OsVfs.exists(&path)? {
+        return Ok(None);
+    }
+    let text = crate::vfs::read_all(&*OsVfs.open(&path, Access::Read)?, 1 << 16)?;
+    Ok(String::from_utf8_lossy(&text).split_once('\n').map(|(_, store)| store.to_owned()))
+}
+
+/// Returns the backups in `dir`, if that directory is readable and belongs to `store`, a canonical path.
+#[cfg(all(feature = "server", unix))]
+pub(crate) fn backups_of(store: &Path, dir: &Path) -> Vec<PathBuf> {
+    let is_own = recorded_store(dir).is_ok_and(|it| it == Some(store.display().to_string()));
+    if is_own { complete_backups(dir).unwrap_or_default() } else { Vec::new() }
 }
 
 /// Whether this is the name of an unfinished backup.

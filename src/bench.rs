@@ -31,7 +31,7 @@ use std::time::Duration;
 pub(crate) use load::{LoadSettings, load};
 pub(crate) use metrics::{Percentiles, StatsChange, stall_count, stall_us};
 pub(crate) use runner::{Second, WorkloadObserver};
-pub(crate) use settings::Settings;
+pub(crate) use settings::{CompressionName, Settings};
 pub(crate) use verify::Verification;
 pub(crate) use workload::{Workload, WorkloadKind};
 

@@ -36,6 +36,7 @@ pub use db::Db;
 pub use db::changes::{Change, ChangePosition, Changes};
 pub use db::checkpoint::Checkpoint;
 pub(crate) use db::checkpoint::{TableSource, check_vacant};
+pub(crate) use db::keyspaces::OpenedKeyspace;
 #[cfg(feature = "cli")]
 pub(crate) use db::planned_read::PlannedRead;
 pub use db::readable::Readable;
@@ -46,6 +47,7 @@ pub(crate) use open::load::{Listing, ReadPlan};
 pub use options::{Clock, Options};
 pub use read::cursor::Cursor;
 pub use read::iter::Iter;
+pub(crate) use read::new_keyspaces::NewKeyspace;
 pub use read::snapshot::Snapshot;
 #[cfg(all(feature = "server", unix))]
 pub(crate) use read::staged::StagedValue;

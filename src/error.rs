@@ -126,7 +126,41 @@ pub enum Error {
     Codec(String),
 }
 
+/// The kind of a failure, from which every interface derives its report.
+#[cfg(feature = "cli")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorClass {
+    /// The request is wrong, so only its sender can mend it.
+    Invalid,
+    /// A file has wrong bytes.
+    Corruption,
+    /// Another process holds or has changed the store, so a later attempt may succeed.
+    Conflict,
+    /// The disk, the system or the store has failed in another way.
+    Failure,
+}
+
 impl Error {
+    #[cfg(feature = "cli")]
+    pub(crate) fn class(&self) -> ErrorClass {
+        match self {
+            Error::InvalidArgument(_) | Error::Codec(_) => ErrorClass::Invalid,
+            Error::Corruption(_) => ErrorClass::Corruption,
+            Error::Locked { .. } | Error::Moved { .. } | Error::BeginAgain(_) => {
+                ErrorClass::Conflict
+            }
+            Error::Io { .. }
+            | Error::Poisoned(_)
+            | Error::NoStore { .. }
+            | Error::NotOurs { .. }
+            | Error::Unsupported { .. }
+            | Error::Outdated { .. }
+            | Error::NotInMemory
+            | Error::Closed
+            | Error::ReadOnly => ErrorClass::Failure,
+        }
+    }
+
     /// An [`Error::Io`] about `path`.
     pub fn io(action: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Error {
         Error::Io { action, path: path.into(), source: Arc::new(source) }

@@ -1,6 +1,7 @@
 //! Keyspace handles, with byte keys or with typed keys. They are a thin layer over the engine: each
 //! call adds the keyspace to the key and passes it on.
 
+mod binding;
 mod handle;
 mod iter;
 mod key;

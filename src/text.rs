@@ -20,7 +20,7 @@ pub(crate) use json::{ByteString, fields};
 
 pub(crate) use crate::types::parse_size;
 
-/// Splits a file of settings into its lines, which end with LF, CR LF or CR. Each of several joined
+/// Splits a text into its lines, which end with LF, CR LF or CR. Each of several joined
 /// files may have a byte order mark.
 #[cfg(all(feature = "server", unix))]
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {

@@ -91,6 +91,17 @@ impl Source {
     }
 }
 
+/// Returns the id of the store in `dir`.
+pub(super) fn store_id_in(dir: &Path) -> Result<StoreId> {
+    let read = || {
+        let number = record::read_current(&OsVfs, dir)?.unwrap_or_default();
+        let manifest = OsVfs.open(&dir.join(filename::manifest(number)), Access::Read)?;
+        Ok(record::read_header(&*manifest, FileKind::Manifest)?.store)
+    };
+    // The writer may have replaced the manifest between the two reads.
+    read().or_else(|_: Error| read())
+}
+
 /// Returns the newest backup of each store, newest first. `backups` is sorted oldest first.
 pub(super) fn newest_of_each_store(backups: &[PathBuf]) -> Vec<PathBuf> {
     let mut seen = BTreeSet::new();

@@ -11,6 +11,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use clap::builder::RangedU64ValueParser;
 use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
@@ -21,31 +22,53 @@ use crate::runtime::Runtime;
 use crate::runtime::inline::SplitMix64;
 use crate::text::parse_duration;
 
+/// The options of `bench` that apply only to a store in this process.
+const LOCAL_OPTIONS: [&str; 14] = [
+    "workloads",
+    "key_size",
+    "threads",
+    "batch",
+    "sync",
+    "cache",
+    "memtable",
+    "memory",
+    "strategy",
+    "compression",
+    "sample",
+    "no_verify",
+    "compare",
+    "trace",
+];
+
 /// The options for load-testing a server.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "With --server")]
 pub(crate) struct LoadSettings {
-    /// Load-test the BeachDB or Redis server at this address; --num, --ops, --duration, --value-size and --seed apply too
-    #[arg(long, value_name = "ADDRESS")]
+    /// Load-test the BeachDB or Redis server at this address; --num, --ops, --duration, --value-size, --seed and --use-existing apply too
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = LOCAL_OPTIONS)]
     pub server: Option<SocketAddr>,
     /// Number of connections
-    #[arg(long, value_name = "N", default_value = "50")]
+    #[arg(long, value_name = "N", default_value = "50", requires = "server")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     pub clients: usize,
     /// Number of requests that a client sends before it waits for replies
-    #[arg(long, value_name = "N", default_value = "1")]
+    #[arg(long, value_name = "N", default_value = "1", requires = "server")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     pub pipeline: usize,
     /// Send this many requests per second, on a fixed schedule [default: each client sends as soon
     /// as it has its replies]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", requires = "server")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub rate: Option<u64>,
     /// With --rate, drop a request if no client is free within SECS seconds of its scheduled time
     #[arg(long, value_name = "SECS", value_parser = parse_duration, requires = "rate")]
     pub give_up: Option<Duration>,
     /// Relative frequencies of the commands get, set and incr
     #[arg(long, value_name = "SHARES", default_value = "get=50,set=50", value_parser = CommandMix::parse)]
+    #[arg(requires = "server")]
     pub mix: CommandMix,
     /// The distribution of the requested keys
-    #[arg(long, value_name = "HOW", default_value = "uniform")]
+    #[arg(long, value_name = "HOW", default_value = "uniform", requires = "server")]
     pub draw: KeyDraw,
 }
 
@@ -93,6 +116,10 @@ impl CommandMix {
             return Err("at least one share must be greater than 0".to_owned());
         }
         Ok(mix)
+    }
+
+    pub(crate) fn writes(&self) -> bool {
+        self.0.iter().any(|(command, share)| *command != LoadCommand::Get && *share > 0)
     }
 
     fn sum(&self) -> u64 {
@@ -170,7 +197,6 @@ impl KeyGenerator {
 pub(crate) struct LoadReport {
     pub seconds: f64,
     pub answers: u64,
-    pub refusals: u64,
     /// The number of requests dropped because all clients were waiting for replies.
     pub unsent: u64,
     pub latency: Option<Percentiles>,
@@ -199,13 +225,16 @@ impl Sender<'_> {
     fn request(&mut self, output: &mut Vec<u8>) {
         let command = self.settings.mix.draw(&mut self.random);
         let key = format!("key:{:012}", self.drawer.draw());
+        let size = key.len();
         let _ = match command {
-            LoadCommand::Get => write!(output, "*2\r\n$3\r\nGET\r\n$16\r\n{key}\r\n"),
-            LoadCommand::Incr => write!(output, "*2\r\n$4\r\nINCR\r\n$16\r\nn{}\r\n", &key[1..]),
+            LoadCommand::Get => write!(output, "*2\r\n$3\r\nGET\r\n${size}\r\n{key}\r\n"),
+            LoadCommand::Incr => {
+                write!(output, "*2\r\n$4\r\nINCR\r\n${size}\r\nn{}\r\n", &key[1..])
+            }
             LoadCommand::Set => {
                 let value = self.values.take();
                 let begun =
-                    write!(output, "*3\r\n$3\r\nSET\r\n$16\r\n{key}\r\n${}\r\n", value.len());
+                    write!(output, "*3\r\n$3\r\nSET\r\n${size}\r\n{key}\r\n${}\r\n", value.len());
                 output.extend_from_slice(value);
                 output.extend_from_slice(b"\r\n");
                 begun
@@ -220,7 +249,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Puts load on a server until `duration` has passed or `requests` requests have been answered.
 ///
 /// # Errors
-/// When a connection is refused or ends.
+/// When a connection is refused or ends, and at the first error reply.
 pub(crate) fn load(
     settings: &LoadSettings,
     (address, keys, value_size, seed): (SocketAddr, u64, usize, u64),
@@ -231,7 +260,7 @@ pub(crate) fn load(
 ) -> io::Result<LoadReport> {
     let mut poll = Poll::new()?;
     let mut clients = Vec::new();
-    for index in 0..settings.clients.max(1) {
+    for index in 0..settings.clients {
         let stream = std::net::TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
@@ -247,12 +276,12 @@ pub(crate) fn load(
         });
     }
 
-    let drawer = KeyGenerator::new(settings.draw, keys.max(1), seed);
+    let drawer = KeyGenerator::new(settings.draw, keys, seed);
     let mut sender =
         Sender { settings, drawer, random: lane_rng(seed, 1), values: Values::new(value_size) };
     let mut latency = Latency::default();
     let mut report = LoadReport::default();
-    let step_ns = settings.rate.map(|rate| 1_000_000_000 / rate.max(1));
+    let step_ns = settings.rate.map(|rate| 1_000_000_000 / rate);
     let began_ns = runtime.monotonic_ns();
     let end_ns = duration.map_or(u64::MAX, |it| began_ns + it.as_nanos() as u64);
     let mut sent = 0;
@@ -321,11 +350,10 @@ pub(crate) fn load(
             let client = &mut clients[event.token().0];
             client.on_event(event)?;
             let now_ns = runtime.monotonic_ns();
-            while let Some(is_error) = client.take_reply() {
+            while client.take_reply()? {
                 let due_ns = client.due_ns.pop_front().unwrap_or(now_ns);
                 latency.record(now_ns.saturating_sub(due_ns));
                 report.answers += 1;
-                report.refusals += u64::from(is_error);
                 answered_ns = now_ns;
             }
         }
@@ -375,20 +403,23 @@ impl LoadClient {
         Ok(())
     }
 
-    /// Removes the first reply if it is complete, and returns whether it is an error.
-    fn take_reply(&mut self) -> Option<bool> {
-        let line = self.input.iter().position(|byte| *byte == b'\n')? + 1;
-        let first = self.input[0];
-        let digits = str::from_utf8(&self.input[1..line]).unwrap_or_default().trim_end();
-        let size = match (first, digits.parse::<i64>()) {
+    /// Removes the first reply if it is complete, and returns whether it was. Fails for an error reply.
+    fn take_reply(&mut self) -> io::Result<bool> {
+        let Some(end) = self.input.iter().position(|byte| *byte == b'\n') else { return Ok(false) };
+        let line = end + 1;
+        let text = str::from_utf8(&self.input[1..line]).unwrap_or_default().trim_end();
+        let size = match (self.input[0], text.parse::<i64>()) {
+            (b'-', _) => {
+                return Err(io::Error::other(format!("the server refused a request: {text}")));
+            }
             (b'$', Ok(length @ 0..)) => line + length as usize + 2,
             _ => line,
         };
         if self.input.len() < size {
-            return None;
+            return Ok(false);
         }
         self.input.drain(..size);
-        Some(first == b'-')
+        Ok(true)
     }
 }
 

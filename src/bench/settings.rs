@@ -72,7 +72,7 @@ pub(crate) struct Settings {
     /// synced writes; 1024 for scans]
     #[arg(long, value_name = "N")]
     pub sample: Option<u64>,
-    /// Use the store as it is, without emptying it or loading data automatically
+    /// Use a store or a server that has keys, which the benchmark may overwrite; nothing is emptied or loaded automatically
     #[arg(long)]
     pub use_existing: bool,
     /// Skip the final check that the store holds the keys that were written
@@ -125,6 +125,9 @@ impl Settings {
         let refuse = |why: &str| Err(Error::InvalidArgument(why.to_owned()));
         if self.num == 0 || self.threads == 0 || self.batch == 0 {
             return refuse("--num, --threads and --batch must be at least 1");
+        }
+        if self.ops == Some(0) || self.duration == Some(Duration::ZERO) {
+            return refuse("--ops and --duration must be greater than 0");
         }
         if self.key_size < KEY_SIZE_MIN || self.key_size >= crate::KEY_SIZE_MAX {
             return refuse("--key-size must be between 8 and 65534 bytes");

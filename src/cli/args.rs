@@ -170,8 +170,8 @@ pub(crate) struct StoreArgs {
     db: Option<PathBuf>,
     /// Use the keys of this keyspace [default: default]
     ///
-    /// The first write to a keyspace creates it. `#7` selects a keyspace by its number, whereas `7`
-    /// is a name. For a RocksDB store, this option selects a column family.
+    /// The first write to a keyspace creates it. `#7` selects a keyspace that has lost its name,
+    /// whereas `7` is a name. For a RocksDB store, this option selects a column family.
     #[arg(long, global = true, value_name = "NAME", value_parser = parse_keyspace)]
     #[arg(visible_alias = "in", alias = "cf")]
     pub keyspace: Option<String>,
@@ -190,6 +190,9 @@ pub(crate) struct StoreArgs {
         value_parser = parse_duration
     )]
     pub wait: Duration,
+    /// Read a cluster member that may lack acknowledged writes, to rescue its data
+    #[arg(long, global = true)]
+    pub allow_stale: bool,
     /// Retain up to SIZE of flushed WALs, for point-in-time recovery and the change feed; 0 retains
     /// none [default: 64M]
     #[arg(long, global = true, env = "BEACH_OLD_LOGS", value_name = "SIZE", value_parser = parse_size)]

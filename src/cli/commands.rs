@@ -80,7 +80,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
     if row.route == Route::Snapshot
         && let Some(dir) = args.store.dir_if_given()
     {
-        store::catch_up(dir, args.store.wait, out)?;
+        store::catch_up(args, dir, out)?;
     }
     dispatch(args, verb, kind, out)
 }

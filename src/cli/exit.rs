@@ -12,6 +12,7 @@ use std::path::Path;
 use std::{fmt, io};
 
 use crate::cli::command_table;
+use crate::error::ErrorClass;
 use crate::inspect::check;
 use crate::inspect::finding::Code;
 use crate::inspect::finding::is_store;
@@ -93,19 +94,11 @@ impl Status {
 
     /// The status that an error of the engine leads to.
     pub(crate) fn of(error: &Error) -> Status {
-        match error {
-            Error::InvalidArgument(_) | Error::Codec(_) => Status::Usage,
-            Error::Corruption(_) => Status::Damage,
-            Error::Locked { .. } | Error::Moved { .. } | Error::BeginAgain(_) => Status::Undecided,
-            Error::Io { .. }
-            | Error::Poisoned(_)
-            | Error::NoStore { .. }
-            | Error::NotOurs { .. }
-            | Error::Unsupported { .. }
-            | Error::Outdated { .. }
-            | Error::NotInMemory
-            | Error::Closed
-            | Error::ReadOnly => Status::Failure,
+        match error.class() {
+            ErrorClass::Invalid => Status::Usage,
+            ErrorClass::Corruption => Status::Damage,
+            ErrorClass::Conflict => Status::Undecided,
+            ErrorClass::Failure => Status::Failure,
         }
     }
 }

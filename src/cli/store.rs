@@ -31,8 +31,8 @@ pub(crate) use writing::*;
 /// Without the server, no store belongs to a running cluster.
 #[cfg(not(all(feature = "server", unix)))]
 pub(crate) fn catch_up(
+    _: &crate::cli::Args,
     _: &std::path::Path,
-    _: std::time::Duration,
     _: &mut crate::cli::Output,
 ) -> crate::cli::CliResult<()> {
     Ok(())

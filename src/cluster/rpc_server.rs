@@ -16,7 +16,9 @@ use super::io_error;
 use super::messages::{AppendReply, PeerRequest, SnapshotReply, TransferReply, VoteReply};
 use super::shared::{ClusterEvent, NodeShared};
 use super::snapshot_receiver::SnapshotReceiver;
-use super::transport::{ConnectionPurpose, Handshake, PeerConnection, PeerRejection, PeerStream};
+use super::transport::{
+    ConnectionPurpose, ENFORCES_RIGHTS, Handshake, PeerConnection, PeerRejection, PeerStream,
+};
 
 /// How long a new connection may take to send its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -123,7 +125,7 @@ async fn serve_connection(
         Some(rejection) => Err(rejection),
         None => Ok(&node.me.cluster),
     };
-    if connection.send(&answer, &[]).await.is_err() || answer.is_err() {
+    if connection.send(&answer, ENFORCES_RIGHTS).await.is_err() || answer.is_err() {
         return;
     }
 

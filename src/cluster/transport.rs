@@ -57,7 +57,11 @@ pub(super) struct Handshake {
     pub(super) listed_address: Option<String>,
 }
 
-/// What a connection is for.
+/// The bytes after the answer to a handshake. They tell this release from an earlier one, whose leader
+/// ignores the rights in the session of a forwarded client.
+pub(super) const ENFORCES_RIGHTS: &[u8] = b"rights";
+
+/// The purpose of a connection.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ConnectionPurpose {
     /// [`PeerRequest`](super::messages::PeerRequest)s follow.
@@ -186,9 +190,16 @@ pub(super) type PeerStream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 pub(super) struct PeerConnection {
     stream: BufReader<PeerStream>,
     transport: Arc<PeerTransport>,
+    /// Whether the peer has answered this server's handshake with [`ENFORCES_RIGHTS`].
+    pub(super) enforces_rights: bool,
 }
 
 impl PeerConnection {
+    fn new(stream: PeerStream, transport: &Arc<PeerTransport>) -> PeerConnection {
+        let transport = Arc::clone(transport);
+        PeerConnection { stream: BufReader::new(stream), transport, enforces_rights: false }
+    }
+
     /// Accepts a connection.
     pub(super) async fn accept(
         stream: TcpStream,
@@ -204,7 +215,7 @@ impl PeerConnection {
                 Either::Right(Box::new(accepted.await?.into()))
             }
         };
-        Ok(PeerConnection { stream: BufReader::new(stream), transport: Arc::clone(transport) })
+        Ok(PeerConnection::new(stream, transport))
     }
 
     /// Connects to a peer, sends the handshake, and returns the connection with the peer's cluster
@@ -231,11 +242,11 @@ impl PeerConnection {
                 }
             };
 
-            let mut connection =
-                PeerConnection { stream: BufReader::new(stream), transport: Arc::clone(transport) };
+            let mut connection = PeerConnection::new(stream, transport);
             connection.send(handshake, &[]).await?;
-            let (answer, _) =
+            let (answer, bytes) =
                 connection.receive_handshake::<Result<String, PeerRejection>>().await?;
+            connection.enforces_rights = bytes.starts_with(ENFORCES_RIGHTS);
             Ok(answer.map(|cluster| (connection, cluster)))
         };
 

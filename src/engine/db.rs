@@ -10,7 +10,7 @@ pub(super) mod checkpoint;
 mod increment;
 #[cfg(all(feature = "server", unix))]
 mod key_count;
-mod keyspaces;
+pub(super) mod keyspaces;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod memtable_summary;
 #[cfg(feature = "lab")]

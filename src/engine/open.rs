@@ -17,7 +17,7 @@ mod validate;
 
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
@@ -439,7 +439,7 @@ fn new_reader(
         clock,
         snapshots: SnapshotList::default(),
         undo: Mutex::default(),
-        last_keyspace: AtomicU32::new(0),
+        new_keyspaces: Arc::default(),
         origin: Origin::unique(),
     };
     reader.restore_clock_offset();

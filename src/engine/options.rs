@@ -67,6 +67,8 @@ pub struct Options {
     may_reclaim_space: bool,
     /// Whether the process closes the store after one command.
     pub(crate) is_short_lived: bool,
+    /// Whether `vfs` is the private disk of an in-memory store.
+    pub(crate) is_in_memory: bool,
     pub(crate) clock: Clock,
     pub(crate) events: Events,
     pub(crate) vfs: Arc<dyn Vfs>,
@@ -98,6 +100,7 @@ impl Options {
             level_unit: None,
             may_reclaim_space: true,
             is_short_lived: false,
+            is_in_memory: false,
             clock: Clock::System,
             events: Events::default(),
             vfs: Arc::new(OsVfs),
@@ -137,7 +140,7 @@ impl Options {
     pub(crate) fn default_memory_size() -> u64 {
         let limit = cgroup::memory_limit();
         #[cfg(unix)]
-        let limit = limit.into_iter().chain(crate::runtime::limits::data_size_max()).min();
+        let limit = limit.into_iter().chain(crate::runtime::limits::memory_size_max()).min();
         let quarter = limit.map_or(MEMORY_SIZE, |limit| limit / 4);
         (quarter - quarter % (1 << 20)).clamp(Options::MEMORY_SIZE_MIN, MEMORY_SIZE)
     }

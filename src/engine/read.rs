@@ -7,6 +7,7 @@ pub(super) mod get;
 pub(crate) mod horizon;
 pub(super) mod iter;
 mod merge;
+pub(super) mod new_keyspaces;
 pub(super) mod reader;
 pub(super) mod snapshot;
 pub(super) mod staged;

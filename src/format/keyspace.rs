@@ -54,7 +54,7 @@ impl Keyspace {
     }
 
     /// Checks that `name` is a valid keyspace name. A name like `#7` refers to the keyspace with
-    /// that number.
+    /// that number, if it has lost its name.
     ///
     /// # Errors
     /// Why the name is invalid.
@@ -68,6 +68,14 @@ impl Keyspace {
             return Err(format!("invalid keyspace name {name:?}: a name must have {limits}"));
         }
         Ok(())
+    }
+
+    /// Returns the error for a name like `#7` that selects no keyspace. It is the same whether or not the
+    /// number is in use.
+    pub(crate) fn number_refusal(name: &str) -> String {
+        format!(
+            "no keyspace is listed as {name}: a number selects only a keyspace that has lost its name"
+        )
     }
 
     /// Checks that the key's keyspace exists, so that a value may be stored under the key. All
@@ -194,6 +202,15 @@ impl fmt::Display for Keyspace {
     }
 }
 
+/// Calls [`Key::prepare_write`] for the bounds of a range.
+pub(crate) fn prepare_range_write<K: Key>(range: &impl RangeBounds<K>) {
+    for bound in [range.start_bound(), range.end_bound()] {
+        if let Bound::Included(key) | Bound::Excluded(key) = bound {
+            key.prepare_write();
+        }
+    }
+}
+
 /// A key with its keyspace, in the stored form that the change feed and
 /// [`Db::everything`](crate::Db::everything) yield.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -225,6 +242,11 @@ pub trait Key {
     fn origin(&self) -> Origin {
         Origin::ANY
     }
+
+    /// Gives the key's keyspace a number if it has none. Every write calls this before `stored`.
+    #[doc(hidden)]
+    #[inline]
+    fn prepare_write(&self) {}
 }
 
 impl<T: AsRef<[u8]> + ?Sized> Key for T {

@@ -41,7 +41,7 @@ impl Origin {
         match self {
             _ if self == Origin::ANY || self == store => Ok(()),
             Origin::BYPASSES_TRANSACTION => Err(
-                "cannot read directly from the store inside a transaction: use handle.within(tx)",
+                "cannot read directly from the store inside a transaction: use tx.get or handle.within(tx)",
             ),
             _ => Err("the keyspace handle belongs to another store: call open_keyspace on this Db"),
         }

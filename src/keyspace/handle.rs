@@ -1,9 +1,10 @@
 //! [`KeyspaceHandle`] and its reads.
 
+use super::binding::Binding;
 use super::iter::KeyspaceIter;
 use super::key::{HandleKey, KeyRange, Scope, UserKey};
 use super::writes::Writable;
-use crate::engine::{Cursor, Db, Readable, Trace, Value};
+use crate::engine::{Cursor, Db, Iter, Readable, Trace, Value};
 use crate::error::Result;
 use crate::format::keyspace::Keyspace;
 
@@ -31,26 +32,25 @@ use crate::format::keyspace::Keyspace;
 #[doc(alias("column family", "ColumnFamily", "partition", "tree", "table", "bucket"))]
 pub struct KeyspaceHandle<S = Db> {
     pub(super) source: S,
-    pub(super) scope: Scope,
+    pub(super) binding: Binding,
 }
 
 /// # Opening a keyspace
 impl Db {
-    /// Returns a handle to the keyspace with this name, and creates the keyspace if it is missing.
-    /// A name has 1 to 255 bytes and no control characters. `default` is the keyspace that the
-    /// methods of `Db` use for plain keys. A name cannot begin with `#`: `#7` opens the existing
-    /// keyspace with the number 7, whatever its name.
+    /// Returns a handle to the keyspace with this name. A missing keyspace is empty, and its first write
+    /// creates it. The handle also finds a keyspace that arrives through a change feed or a
+    /// [`Db::refresh`]. It works only with this `Db` and its clones.
     ///
-    /// The handle works only with this `Db` and its clones. On a read-only `Db`, a missing keyspace
-    /// stays empty: open it again after a [`Db::refresh`].
+    /// A name has 1 to 255 bytes and no control characters. `default` is the keyspace that the
+    /// methods of `Db` use for plain keys. A name cannot begin with `#`, except that `#7` opens the
+    /// keyspace that [`Db::keyspaces`] lists in this way because it has lost its name.
     ///
     /// # Errors
-    /// [`crate::Error::InvalidArgument`] for an invalid name, and for a number that no keyspace has;
-    /// otherwise as [`Db::get`] and [`Db::write`].
+    /// [`crate::Error::InvalidArgument`] for an invalid name; otherwise as [`Db::get`] and [`Db::write`].
     #[doc(alias("open_tree", "open_table", "open_partition", "cf_handle", "create_cf"))]
     pub fn open_keyspace(&self, name: &str) -> Result<KeyspaceHandle> {
-        let scope = Scope { keyspace: self.keyspace(name)?, origin: self.origin() };
-        Ok(KeyspaceHandle { source: self.clone(), scope })
+        let binding = Binding::of(self.find_or_await_keyspace(name)?, self.origin());
+        Ok(KeyspaceHandle { source: self.clone(), binding })
     }
 }
 
@@ -60,19 +60,22 @@ impl<S> KeyspaceHandle<S> {
     /// transaction.
     #[must_use]
     pub fn key(&self, key: impl UserKey) -> HandleKey {
-        self.scope.owned(key.user_key().to_vec())
+        self.binding.key(key.user_key().to_vec())
     }
 
     /// The number of this keyspace, as [`Keyspace::split`] returns it for the keys in a change feed.
+    ///
+    /// This call gives a new keyspace its number, as its first write does. On a read-only `Db`, the
+    /// result matches no key until a refresh has found the keyspace.
     #[must_use]
     pub fn id(&self) -> Keyspace {
-        self.scope.keyspace
+        self.binding.scope_for_write().keyspace
     }
 
     /// Returns this keyspace as `view` sees it. `view` is a snapshot, a transaction or the store.
     /// If it belongs to another store, every read fails.
     pub fn at<'v, R: Readable>(&self, view: &'v R) -> KeyspaceHandle<&'v R> {
-        KeyspaceHandle { source: view, scope: self.scope }
+        KeyspaceHandle { source: view, binding: self.binding.clone() }
     }
 
     /// Returns this keyspace as a part of a transaction or a batch, which receives its writes. In a
@@ -94,7 +97,7 @@ impl<S> KeyspaceHandle<S> {
     /// # Ok(()) }
     /// ```
     pub fn within<'w, W: Writable>(&self, writes: &'w mut W) -> KeyspaceHandle<&'w mut W> {
-        KeyspaceHandle { source: writes, scope: self.scope }
+        KeyspaceHandle { source: writes, binding: self.binding.clone() }
     }
 }
 
@@ -106,13 +109,13 @@ impl<S: Readable> KeyspaceHandle<S> {
     /// Returns the value of `key`, or `None` if the key is absent.
     #[inline]
     pub fn get(&self, key: impl UserKey) -> Result<Option<Value>> {
-        self.source.get(self.scope.borrowed(&key))
+        self.source.get(self.binding.scope().borrowed(&key))
     }
 
     /// Returns whether `key` has a value.
     #[doc(alias("exists", "key_may_exist"))]
     pub fn contains_key(&self, key: impl UserKey) -> Result<bool> {
-        self.source.contains_key(self.scope.borrowed(&key))
+        self.source.contains_key(self.binding.scope().borrowed(&key))
     }
 
     /// Every pair in key order.
@@ -123,13 +126,18 @@ impl<S: Readable> KeyspaceHandle<S> {
 
     /// The pairs with a key in `range`.
     pub fn range(&self, range: impl KeyRange<Key: UserKey>) -> KeyspaceIter {
-        KeyspaceIter::new(self.source.range(self.scope.range(&range)), self.scope)
+        self.iter_with(|scope| self.source.range(scope.range(&range)))
     }
 
     /// The pairs whose key begins with `prefix`.
     #[doc(alias("scan_prefix", "prefix_iterator"))]
     pub fn prefix(&self, prefix: impl UserKey) -> KeyspaceIter {
-        KeyspaceIter::new(self.source.prefix(self.scope.borrowed(&prefix)), self.scope)
+        self.iter_with(|scope| self.source.prefix(scope.borrowed(&prefix)))
+    }
+
+    fn iter_with(&self, open: impl FnOnce(Scope) -> Iter) -> KeyspaceIter {
+        let scope = self.binding.scope();
+        KeyspaceIter::new(open(scope), scope)
     }
 
     /// Every key in order.
@@ -187,18 +195,18 @@ impl KeyspaceHandle {
         key: impl UserKey,
         read: impl FnOnce(&[u8]) -> R,
     ) -> Result<Option<R>> {
-        self.source.get_with(self.scope.borrowed(&key), read)
+        self.source.get_with(self.binding.scope().borrowed(&key), read)
     }
 
     /// Like `get`, but fails with [`crate::Error::NotInMemory`] instead of reading from disk.
     pub fn get_in_memory(&self, key: impl UserKey) -> Result<Option<Value>> {
-        self.source.get_in_memory(self.scope.borrowed(&key))
+        self.source.get_in_memory(self.binding.scope().borrowed(&key))
     }
 
     /// Like `get`, with a trace of every memtable and SSTable that was searched or skipped. If the
     /// read fails, the trace ends where it failed.
     pub fn get_traced(&self, key: impl UserKey) -> (Trace, Result<Option<Value>>) {
-        self.source.get_traced(self.scope.borrowed(&key))
+        self.source.get_traced(self.binding.scope().borrowed(&key))
     }
 
     /// Returns the values of `keys` from one snapshot, in the same order. Keys that need the disk are
@@ -219,11 +227,11 @@ impl KeyspaceHandle {
     /// A cursor over the pairs with a key in `range`.
     #[must_use]
     pub fn cursor_within(&self, range: impl KeyRange<Key: UserKey>) -> Cursor {
-        self.source.cursor_within(self.scope.range(&range))
+        self.source.cursor_within(self.binding.scope().range(&range))
     }
 
     /// Estimates the bytes that `range` takes in SSTables; see [`Db::approximate_size`].
     pub fn approximate_size(&self, range: impl KeyRange<Key: UserKey>) -> Result<u64> {
-        self.source.approximate_size(self.scope.range(&range))
+        self.source.approximate_size(self.binding.scope().range(&range))
     }
 }

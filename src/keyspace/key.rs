@@ -1,17 +1,20 @@
 //! The keys and key ranges that a keyspace handle accepts and returns.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::ops::{
     Bound, Deref, Range, RangeBounds, RangeFrom, RangeFull, RangeInclusive, RangeTo,
     RangeToInclusive,
 };
 
+use super::binding::Binding;
 use crate::format::keyspace::{Key, Keyspace};
 use crate::format::origin::Origin;
 
 /// A keyspace of one open store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Scope {
     pub(super) keyspace: Keyspace,
     pub(super) origin: Origin,
@@ -25,7 +28,7 @@ impl Scope {
 
     #[inline]
     pub(super) fn owned(self, bytes: Vec<u8>) -> HandleKey {
-        HandleKey { scope: self, bytes }
+        HandleKey { binding: Binding::fixed(self), bytes }
     }
 
     /// Converts a range of user keys. The start is always bounded, because the engine takes the
@@ -68,12 +71,11 @@ impl Key for BorrowedKey<'_> {
 /// keys. If you pass one to a [`Db`](crate::Db), a batch, a snapshot or a transaction, the call acts
 /// on the key's own keyspace. Any other store rejects the key.
 ///
-/// Two keys are equal only if they belong to the same keyspace of the same store. To compare other
-/// keys, convert them with `to_vec`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// Keys compare and hash by their bytes alone, so the keys of two keyspaces can be joined.
+#[derive(Clone)]
 pub struct HandleKey {
-    scope: Scope,
-    bytes: Vec<u8>,
+    pub(super) binding: Binding,
+    pub(super) bytes: Vec<u8>,
 }
 
 impl HandleKey {
@@ -89,12 +91,17 @@ impl HandleKey {
 impl Key for HandleKey {
     #[inline]
     fn stored(&self) -> Cow<'_, [u8]> {
-        self.scope.keyspace.stored(&self.bytes)
+        self.binding.scope().keyspace.stored(&self.bytes)
     }
 
     #[inline]
     fn origin(&self) -> Origin {
-        self.scope.origin
+        self.binding.scope().origin
+    }
+
+    #[inline]
+    fn prepare_write(&self) {
+        self.binding.scope_for_write();
     }
 }
 
@@ -106,7 +113,12 @@ impl Key for &HandleKey {
 
     #[inline]
     fn origin(&self) -> Origin {
-        self.scope.origin
+        HandleKey::origin(self)
+    }
+
+    #[inline]
+    fn prepare_write(&self) {
+        HandleKey::prepare_write(self);
     }
 }
 
@@ -126,6 +138,32 @@ impl From<HandleKey> for Vec<u8> {
     }
 }
 
+impl PartialEq for HandleKey {
+    fn eq(&self, other: &HandleKey) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for HandleKey {}
+
+impl PartialOrd for HandleKey {
+    fn partial_cmp(&self, other: &HandleKey) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for HandleKey {
+    fn cmp(&self, other: &HandleKey) -> Ordering {
+        self.bytes.cmp(&other.bytes)
+    }
+}
+
+impl Hash for HandleKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.bytes.hash(state);
+    }
+}
+
 /// Compares the bytes of the key, so that `key == "ada"` works.
 impl<T: AsRef<[u8]> + ?Sized> PartialEq<T> for HandleKey {
     fn eq(&self, other: &T) -> bool {
@@ -135,7 +173,7 @@ impl<T: AsRef<[u8]> + ?Sized> PartialEq<T> for HandleKey {
 
 impl fmt::Debug for HandleKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "b\"{}\" in {}", self.bytes.escape_ascii(), self.scope.keyspace)
+        write!(f, "b\"{}\" in {}", self.bytes.escape_ascii(), self.binding.scope().keyspace)
     }
 }
 

@@ -65,7 +65,7 @@ impl<K: TypedKey, V: TypedValue, S> TypedKeyspace<K, V, S> {
     /// Returns the encoded key, for the methods that accept bytes.
     #[must_use]
     pub fn key(&self, key: impl EncodeKey<K>) -> HandleKey {
-        self.raw.scope.owned(key.to_key_bytes())
+        self.raw.binding.key(key.to_key_bytes())
     }
 
     /// Returns this keyspace as a snapshot, a transaction or the store sees it.

@@ -31,7 +31,7 @@ mod sealed {
 
     impl HasBatch for Transaction {
         fn batch(&mut self) -> &mut WriteBatch {
-            &mut self.batch
+            self.batch_for_write()
         }
     }
 }
@@ -45,7 +45,7 @@ impl KeyspaceHandle {
     /// [`attributes`](Value::attributes) to [`Self::put_with`].
     #[doc(alias("insert", "set", "put_cf"))]
     pub fn put(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> Result<SeqNo> {
-        self.source.put(self.scope.borrowed(&key), value)
+        self.source.put(self.binding.scope_for_write().borrowed(&key), value)
     }
 
     /// Stores a key-value pair with attributes, such as the TTL from [`Self::expiring_in`].
@@ -60,7 +60,7 @@ impl KeyspaceHandle {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> Result<SeqNo> {
-        self.source.put_with(self.scope.borrowed(&key), value, attributes)
+        self.source.put_with(self.binding.scope_for_write().borrowed(&key), value, attributes)
     }
 
     /// Returns the attributes for a value with a TTL of `lifetime`.
@@ -71,34 +71,34 @@ impl KeyspaceHandle {
 
     /// Stores a key-value pair without an fsync; see [`Durability::Buffered`](crate::Durability::Buffered).
     pub fn put_buffered(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> Result<SeqNo> {
-        self.source.put_buffered(self.scope.borrowed(&key), value)
+        self.source.put_buffered(self.binding.scope_for_write().borrowed(&key), value)
     }
 
     /// Stores a key-value pair without blocking. The future is ready once the pair is durable; see
     /// [`Db::write_async`](crate::Db::write_async).
     pub fn put_async(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> WriteFuture {
-        self.source.put_async(self.scope.borrowed(&key), value)
+        self.source.put_async(self.binding.scope_for_write().borrowed(&key), value)
     }
 
     /// Deletes a key, whether or not it exists.
     #[doc(alias("remove"))]
     pub fn delete(&self, key: impl UserKey) -> Result<SeqNo> {
-        self.source.delete(self.scope.borrowed(&key))
+        self.source.delete(self.binding.scope_for_write().borrowed(&key))
     }
 
     /// Deletes a key without an fsync; see [`Durability::Buffered`](crate::Durability::Buffered).
     pub fn delete_buffered(&self, key: impl UserKey) -> Result<SeqNo> {
-        self.source.delete_buffered(self.scope.borrowed(&key))
+        self.source.delete_buffered(self.binding.scope_for_write().borrowed(&key))
     }
 
     /// Deletes all keys in a range with a single operation, however many there are.
     pub fn delete_range(&self, range: impl KeyRange<Key: UserKey>) -> Result<SeqNo> {
-        self.source.delete_range(self.scope.range(&range))
+        self.source.delete_range(self.binding.scope_for_write().range(&range))
     }
 
     /// Deletes all keys that begin with `prefix` with a single operation.
     pub fn delete_prefix(&self, prefix: impl UserKey) -> Result<SeqNo> {
-        self.source.delete_prefix(self.scope.borrowed(&prefix))
+        self.source.delete_prefix(self.binding.scope_for_write().borrowed(&prefix))
     }
 
     /// Deletes all keys of this keyspace with a single operation. The handle stays valid.
@@ -116,12 +116,12 @@ impl KeyspaceHandle {
         old: Option<V>,
         new: Option<V>,
     ) -> Result<bool> {
-        self.source.compare_and_swap(self.scope.borrowed(&key), old, new)
+        self.source.compare_and_swap(self.binding.scope_for_write().borrowed(&key), old, new)
     }
 
     /// Stores a key-value pair if the key is absent, and returns whether the pair was stored.
     pub fn put_if_absent(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> Result<bool> {
-        self.source.put_if_absent(self.scope.borrowed(&key), value)
+        self.source.put_if_absent(self.binding.scope_for_write().borrowed(&key), value)
     }
 
     /// Adds `by` to the decimal number under `key`, and returns the sum. An absent key counts as 0.
@@ -131,7 +131,7 @@ impl KeyspaceHandle {
     /// [`crate::Error::InvalidArgument`] if the value is not an `i64` in canonical form, or if the sum
     /// is out of range. Nothing is changed then.
     pub fn increment(&self, key: impl UserKey, by: i64) -> Result<i64> {
-        self.source.increment(self.scope.borrowed(&key), by)
+        self.source.increment(self.binding.scope_for_write().borrowed(&key), by)
     }
 
     /// Like `increment`, but a counter that is absent or has expired is created with `attributes`. An
@@ -142,13 +142,14 @@ impl KeyspaceHandle {
         by: i64,
         attributes: Attributes,
     ) -> Result<i64> {
-        self.source.increment_with(self.scope.borrowed(&key), by, attributes)
+        self.source.increment_with(self.binding.scope_for_write().borrowed(&key), by, attributes)
     }
 
     /// Stores a value under the next key of an append log, and returns that key; see
     /// [`Transaction::append`].
     pub fn append(&self, prefix: impl UserKey, value: impl AsRef<[u8]>) -> Result<HandleKey> {
-        self.source.append(self.scope.borrowed(&prefix), value).map(|key| self.scope.owned(key))
+        let scope = self.binding.scope_for_write();
+        self.source.append(scope.borrowed(&prefix), value).map(|key| scope.owned(key))
     }
 
     /// Atomically removes and returns the pair with the smallest key.
@@ -167,7 +168,7 @@ impl KeyspaceHandle {
     /// the tombstones and old versions that no snapshot needs. It works and fails as
     /// [`Db::compact_all`](crate::Db::compact_all) does for the whole store.
     pub fn compact(&self, range: impl KeyRange<Key: UserKey>) -> Result<()> {
-        self.source.compact(self.scope.range(&range))
+        self.source.compact(self.binding.scope().range(&range))
     }
 }
 
@@ -177,7 +178,8 @@ impl KeyspaceHandle {
 impl<W: Writable> KeyspaceHandle<&mut W> {
     /// Stores a key-value pair.
     pub fn put(&mut self, key: impl UserKey, value: impl AsRef<[u8]>) -> &mut Self {
-        self.source.batch().put(self.scope.borrowed(&key), value);
+        let scope = self.binding.scope_for_write();
+        self.source.batch().put(scope.borrowed(&key), value);
         self
     }
 
@@ -188,25 +190,29 @@ impl<W: Writable> KeyspaceHandle<&mut W> {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> &mut Self {
-        self.source.batch().put_with(self.scope.borrowed(&key), value, attributes);
+        let scope = self.binding.scope_for_write();
+        self.source.batch().put_with(scope.borrowed(&key), value, attributes);
         self
     }
 
     /// Deletes a key, whether or not it exists.
     pub fn delete(&mut self, key: impl UserKey) -> &mut Self {
-        self.source.batch().delete(self.scope.borrowed(&key));
+        let scope = self.binding.scope_for_write();
+        self.source.batch().delete(scope.borrowed(&key));
         self
     }
 
     /// Deletes all keys in a range.
     pub fn delete_range(&mut self, range: impl KeyRange<Key: UserKey>) -> &mut Self {
-        self.source.batch().delete_range(self.scope.range(&range));
+        let scope = self.binding.scope_for_write();
+        self.source.batch().delete_range(scope.range(&range));
         self
     }
 
     /// Deletes all keys that begin with `prefix`.
     pub fn delete_prefix(&mut self, prefix: impl UserKey) -> &mut Self {
-        self.source.batch().delete_prefix(self.scope.borrowed(&prefix));
+        let scope = self.binding.scope_for_write();
+        self.source.batch().delete_prefix(scope.borrowed(&prefix));
         self
     }
 
@@ -223,7 +229,7 @@ impl<W: Writable> KeyspaceHandle<&mut W> {
 impl KeyspaceHandle<&mut Transaction> {
     /// Adds `by` to a decimal counter; see [`KeyspaceHandle::increment`].
     pub fn increment(&mut self, key: impl UserKey, by: i64) -> Result<i64> {
-        self.source.increment(self.scope.borrowed(&key), by)
+        self.source.increment(self.binding.scope_for_write().borrowed(&key), by)
     }
 
     /// Like `increment`, but a counter that this call creates gets `attributes`.
@@ -233,14 +239,18 @@ impl KeyspaceHandle<&mut Transaction> {
         by: i64,
         attributes: Attributes,
     ) -> Result<i64> {
-        self.source.increment_with(self.scope.borrowed(&key), by, attributes)
+        self.source.increment_with(self.binding.scope_for_write().borrowed(&key), by, attributes)
     }
 
     /// Stores a value under the next key of an append log, and returns that key; see
     /// [`Transaction::append`].
     pub fn append(&mut self, prefix: impl UserKey, value: impl AsRef<[u8]>) -> Result<HandleKey> {
-        let key = self.source.append(self.scope.borrowed(&prefix), value, Attributes::default())?;
-        Ok(self.scope.owned(key))
+        let key = self.source.append(
+            self.binding.scope_for_write().borrowed(&prefix),
+            value,
+            Attributes::default(),
+        )?;
+        Ok(self.binding.key(key))
     }
 
     /// Removes and returns the pair with the smallest key.

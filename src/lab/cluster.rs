@@ -4,7 +4,7 @@
 //! The test checks that:
 //! - the clients' history of each key is linearizable, with the change feed as one more reader;
 //! - keys with short TTLs expire between requests, never within one, and then stay expired;
-//! - two databases are swapped exactly if an odd number of `SWAPDB` commands has taken effect;
+//! - a new database is served as soon as its first write has taken effect;
 //! - transfers between accounts never change the total;
 //! - a leader is elected within [`RECOVERY_TIMEOUT`] once all servers are back;
 //! - a connected majority of fit servers serves within [`clients::SERVICE_TIMEOUT`];
@@ -18,6 +18,7 @@
 
 mod availability;
 mod clients;
+mod databases;
 mod feed;
 mod leases;
 pub(crate) mod local;
@@ -25,7 +26,6 @@ mod network;
 mod reports;
 mod scenarios;
 pub(crate) mod servers;
-mod swaps;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -130,7 +130,7 @@ pub(crate) fn run(
     let cluster = start_cluster(dir, server_count, networks.as_ref()).map_err(&failed)?;
     let workload = ClientWorkload::new(cluster.addresses());
     let mut faults = InjectedFaults::default();
-    let opened = workload.open_accounts().and_then(|()| swaps::mark_database(&workload));
+    let opened = workload.open_accounts();
 
     let began = waiting::now();
     let mut inject_and_check = || -> Result<(), ClusterTestError> {

@@ -1,6 +1,6 @@
 //! Tells whether an allocation fits into this process's memory limit, before it is made.
 //!
-//! The limit is that of the control group or of `ulimit -d`. The memory in use is measured and not
+//! The limit is that of the control group, of `ulimit -d` or of `ulimit -v`. The memory in use is measured and not
 //! added up, so it includes the store, all clients and all threads. Without a limit, and on other
 //! systems than Linux, everything fits and nothing is measured.
 //!
@@ -41,12 +41,17 @@ pub(crate) enum Demand {
 #[derive(Clone, Copy)]
 struct Limits {
     data: Option<u64>,
+    address_space: Option<u64>,
     group: Option<u64>,
 }
 
 impl Limits {
     fn read() -> Limits {
-        Limits { data: limits::current_data_size_max(), group: cgroup::current_memory_limit() }
+        Limits {
+            data: limits::data_size_max(),
+            address_space: limits::address_space_max(),
+            group: cgroup::current_memory_limit(),
+        }
     }
 }
 
@@ -76,7 +81,7 @@ struct Gauge {
 
 static GAUGE: LazyLock<Option<Gauge>> = LazyLock::new(|| {
     let limits = Limits::read();
-    limits.data.or(limits.group)?;
+    limits.data.or(limits.address_space).or(limits.group)?;
     let page_size = rustix::param::page_size() as u64;
     let statm = File::open("/proc/self/statm").ok()?;
     Some(Gauge { page_size, statm, limits: Mutex::new(limits) })
@@ -89,15 +94,19 @@ fn measure(demand: Demand) -> Option<Usage> {
     let size = gauge.statm.read_at(&mut text, 0).ok()?;
     let fields = str::from_utf8(&text[..size]).ok()?.split_ascii_whitespace();
     let pages: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();
-    let [_, resident, of_files, _, _, data, ..] = pages[..] else { return None };
+    let [mapped, resident, of_files, _, _, data, ..] = pages[..] else { return None };
 
-    // `ulimit -d` counts untouched pages too, and a control group can drop the pages of files.
+    // `ulimit` counts untouched pages too, and a control group can drop the pages of files.
     let limits = *gauge.limits.lock();
     let usage = |source, limit, pages: u64| Usage { source, limit, used: pages * gauge.page_size };
     let by_data = limits.data.map(|limit| usage("ulimit -d", limit, data));
+    let by_address_space = limits.address_space.map(|limit| usage("ulimit -v", limit, mapped));
     let by_group =
         limits.group.map(|limit| usage("cgroup", limit, resident.saturating_sub(of_files)));
-    by_data.into_iter().chain(by_group).min_by_key(|usage| usage.room(demand))
+    [by_data, by_address_space, by_group]
+        .into_iter()
+        .flatten()
+        .min_by_key(|usage| usage.room(demand))
 }
 
 /// Whether the process had a memory limit when it started.

@@ -26,6 +26,16 @@ pub(crate) fn pin_mmap_threshold() {
     unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, mapped_size_min) };
 }
 
+/// Under `ulimit -v`, makes all threads share one heap. glibc otherwise reserves 64 MiB of address space for
+/// each thread, which would leave none for large values.
+#[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
+pub(crate) fn save_address_space() {
+    if super::limits::address_space_max().is_some() {
+        // SAFETY: as in `pin_mmap_threshold`.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
+    }
+}
+
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 mod tests {

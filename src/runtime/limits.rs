@@ -23,14 +23,22 @@ pub fn open_files_max() -> u64 {
     usable(getrlimit(Resource::Nofile), OPEN_FILES_CEILING)
 }
 
-/// The limit of `ulimit -d`, in bytes. Only Linux applies it to all allocations.
-pub(crate) fn data_size_max() -> Option<u64> {
+/// The lower of the limits of `ulimit -d` and `ulimit -v` when the process started, in bytes.
+pub(crate) fn memory_size_max() -> Option<u64> {
     static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
-    *LIMIT.get_or_init(current_data_size_max)
+    *LIMIT.get_or_init(|| data_size_max().into_iter().chain(address_space_max()).min())
 }
 
-/// Like [`data_size_max`], but notices a change since the process started.
-pub(crate) fn current_data_size_max() -> Option<u64> {
+/// The limit of `ulimit -v`, in bytes.
+pub(crate) fn address_space_max() -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    return getrlimit(Resource::As).current;
+    #[cfg(not(target_os = "linux"))]
+    None
+}
+
+/// The limit of `ulimit -d`, in bytes. Only Linux applies it to all allocations.
+pub(crate) fn data_size_max() -> Option<u64> {
     if cfg!(target_os = "linux") { getrlimit(Resource::Data).current } else { None }
 }
 

@@ -7,4 +7,5 @@ pub(super) mod connection;
 pub(super) mod cursors;
 pub(super) mod forwarded_session;
 pub(super) mod memory_pool;
+pub(crate) mod secret_files;
 pub(super) mod watches;

@@ -32,6 +32,7 @@ use super::request_error::{RequestError, WRONG_TYPE, over_limit, refuse};
 use super::resp::parser::Arguments;
 use super::resp::reply::Reply;
 use super::state::ServerState;
+use super::store::databases::DATABASES;
 use super::store::dataset::Dataset;
 use crate::runtime::Runtime;
 use crate::{Attributes, Db, Value};
@@ -378,6 +379,21 @@ impl<'a, 'd> CommandContext<'a, 'd> {
         parse_integer(self.arg(index)).ok_or(RequestError::Error(NO_INTEGER.into()))
     }
 
+    /// Returns the database whose number is the argument at `index`.
+    fn database_at(&mut self, index: usize) -> Result<usize, RequestError> {
+        match usize::try_from(self.integer(index)?) {
+            Ok(database @ ..DATABASES) => Ok(database),
+            Ok(number) => self.database_named(&number.to_string()),
+            Err(_) => refuse("ERR DB index is out of range"),
+        }
+    }
+
+    /// Returns the database of a keyspace, and reserves it for this client.
+    fn database_named(&mut self, name: &str) -> Result<usize, RequestError> {
+        let mut shared = self.data.server.databases.write();
+        self.data.databases.select(&mut shared, name, &mut self.session.held_databases)
+    }
+
     /// Reads the key named by argument `index`, whatever the type of its value.
     fn lookup(&mut self, index: usize) -> Result<Option<Value>, RequestError> {
         let found = self.data.get(self.session.database, self.arg(index))?;
@@ -434,10 +450,9 @@ impl CommandContext<'_, '_> {
     /// Runs the command atomically: on failure, nothing changes and no reply is written.
     #[inline]
     fn attempt(&mut self) -> Result<(), RequestError> {
-        self.session.follow_swap(&self.data.databases, self.data.server);
         let mark = self.data.savepoint();
         let begin = self.reply.size();
-        let selection = self.session.selection();
+        let database = self.session.database;
 
         let done = if self.command.is(SLOW) && !self.data.may_block {
             Db::from_memory(|| (self.command.run)(self))
@@ -447,7 +462,7 @@ impl CommandContext<'_, '_> {
         if done.is_err() {
             self.data.undo_to(mark);
             self.reply.truncate(begin);
-            self.session.restore(selection);
+            self.session.database = database;
         }
         done
     }

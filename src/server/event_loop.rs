@@ -44,6 +44,7 @@ use super::state::{ClientInfo, ServerState, count};
 use super::store::dataset::Dataset;
 use super::store::reopening::{Reopening, StateSlot};
 use crate::cluster::{CommitFailure, Replica};
+use crate::error::ErrorClass;
 use crate::runtime::Runtime;
 use crate::runtime::sockets::keep_alive;
 use crate::{Durability, Error, Options, Result};
@@ -533,7 +534,10 @@ impl EventLoop {
         if let Some(node) = self.state.node.get() {
             node.step_aside();
         }
-        format!("MISCONF nothing was written: {error}")
+        // Clients know `MISCONF` from Redis as the code for a disk that refuses writes.
+        let code =
+            if error.class() == ErrorClass::Failure { "MISCONF" } else { error.class().code() };
+        format!("{code} nothing was written: {error}")
     }
 
     /// Sends pending output, and arranges for the client to continue when it is unblocked.

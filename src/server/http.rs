@@ -6,6 +6,7 @@ mod changes;
 mod events;
 mod keys;
 mod lookup;
+mod query;
 mod ranges;
 mod response;
 mod web_ui;
@@ -21,7 +22,6 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{AUTHORIZATION, CONNECTION, EXPECT, HOST, HeaderMap, HeaderValue, ORIGIN};
 use hyper::{Method, Request, StatusCode, Version};
-use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -31,7 +31,11 @@ use super::resp::async_client::AsyncRespClient;
 use super::resp::client::RespValue;
 use crate::cluster::{Impairment, NO_LEADER_ERROR, Replica};
 use crate::text::encode::decode_base64;
-use crate::text::{fields, parse_duration};
+use crate::text::fields;
+use query::{
+    Query, check_plain_body, decoded, duration_in, find, flag_in, keyspace_in, parse_query,
+    query_of,
+};
 use response::{HttpError, HttpResponse, object, text};
 
 /// The OpenAPI description of the API.
@@ -67,51 +71,6 @@ pub(super) struct HttpClient<'a> {
     session: Mutex<Option<LoopSession>>,
 }
 
-/// The query parameters.
-type Query = Vec<(String, Vec<u8>)>;
-
-fn decoded(text: &str) -> Vec<u8> {
-    percent_decode_str(text).collect()
-}
-
-/// Parses a request's query parameters. Unknown ones are rejected, because ignoring a misspelt
-/// parameter would do something unintended.
-fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpError> {
-    let mut query = Query::new();
-    let text = request.uri().query().unwrap_or_default();
-    for part in text.split('&').filter(|it| !it.is_empty()) {
-        let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        if !known.contains(&name) {
-            let valid = match known {
-                [] => "this path takes no parameters".to_owned(),
-                _ => format!("valid parameters: {}", known.join(", ")),
-            };
-            return Err(HttpError::bad_request(format!("unknown parameter {name:?}; {valid}")));
-        }
-        query.push((name.to_owned(), decoded(&value.replace('+', " "))));
-    }
-    Ok(query)
-}
-
-/// The value of a parameter, if it is given.
-fn find<'q>(query: &'q Query, name: &str) -> Option<&'q [u8]> {
-    query.iter().find(|(it, _)| it == name).map(|(_, value)| &value[..])
-}
-
-/// Parses a parameter as a duration, if it is given.
-fn duration_in(query: &Query, name: &str) -> Result<Option<Duration>, HttpError> {
-    let Some(text) = find(query, name) else { return Ok(None) };
-    match parse_duration(&String::from_utf8_lossy(text)) {
-        Ok(duration) => Ok(Some(duration)),
-        Err(why) => Err(HttpError::bad_request(format!("{name}: {why}"))),
-    }
-}
-
-/// The keyspace that a request selects.
-fn keyspace_in(query: &Query) -> &[u8] {
-    find(query, "in").unwrap_or(b"default")
-}
-
 impl<'a> HttpClient<'a> {
     pub(super) fn new(
         state: &'a Arc<ListenerState>,
@@ -131,6 +90,9 @@ impl<'a> HttpClient<'a> {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
+        if let HttpError::Store(error) = &error {
+            self.state.server.with(|server| server.note_store_error(error));
+        }
 
         // Drain the body, or a client that is still sending may see only a broken connection. A
         // client that sent `Expect` is already waiting for the response.
@@ -163,6 +125,9 @@ impl<'a> HttpClient<'a> {
 
         let path = request.uri().path().to_owned();
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        if !is_read {
+            check_plain_body(request.headers())?;
+        }
         if let Some(key) = path.strip_prefix("/v1/keys/") {
             return self.key(request, &decoded(key)).await;
         }
@@ -314,8 +279,7 @@ impl<'a> HttpClient<'a> {
         if let Some(keyspace) = keyspace
             && session.keyspace.as_deref() != Some(keyspace)
         {
-            // Select the keyspace even if it is the default: after `SWAPDB`, database 0 may refer
-            // to another keyspace.
+            // Select the keyspace even if it is the default, because database 0 may be another one.
             check_reply(session.conn.call(&[b"KEYSPACE", keyspace]).await?)?;
             session.keyspace = Some(keyspace.to_vec());
         }

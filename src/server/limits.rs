@@ -5,9 +5,6 @@ use std::time::Duration;
 use crate::runtime::limits::open_files_max;
 use crate::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 
-/// The number of databases for `SELECT`.
-pub(crate) const DATABASES: usize = 16;
-
 /// The maximum size of a string: the store's limit, minus some overhead.
 pub(crate) const STRING_SIZE_MAX: usize = VALUE_SIZE_MAX - (1 << 20);
 
@@ -16,6 +13,9 @@ pub(crate) const REQUEST_SIZE_MAX: usize = 512 << 20;
 
 /// The maximum size of the requests queued for `EXEC`, in bytes.
 pub(crate) const QUEUE_SIZE_MAX: usize = 256 << 20;
+
+/// The maximum size of the reply to one request, in bytes.
+pub(crate) const REPLY_SIZE_MAX: usize = 256 << 20;
 
 /// The maximum size of a key.
 pub(crate) const NAME_SIZE_MAX: usize = KEY_SIZE_MAX - 16;

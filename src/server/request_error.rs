@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::Error;
+use crate::error::ErrorClass;
 use crate::runtime::free_memory;
 
 /// Why a command was not run.
@@ -38,7 +39,7 @@ impl RequestError {
         match self {
             RequestError::Error(text) | RequestError::OverLimit(text) => Ok(text),
             RequestError::OutOfMemory => Ok(OUT_OF_MEMORY.into()),
-            RequestError::Store(error) => Ok(format!("ERR {error}").into()),
+            RequestError::Store(error) => Ok(reply_for(&error).into()),
             RequestError::NotInMemory
             | RequestError::TooExpensive
             | RequestError::NeedsPasswordCheck
@@ -64,6 +65,38 @@ impl From<Error> for RequestError {
             other => RequestError::Store(other),
         }
     }
+}
+
+impl ErrorClass {
+    /// The first word of an error reply. It is part of the protocol.
+    pub(crate) fn code(self) -> &'static str {
+        match self {
+            ErrorClass::Invalid => "ERR",
+            ErrorClass::Corruption => "CORRUPT",
+            ErrorClass::Conflict => "LOCKED",
+            ErrorClass::Failure => "IOERR",
+        }
+    }
+
+    /// Returns the class of an error reply and the text after its code, if the code has a class.
+    pub(crate) fn of_reply(reply: &str) -> Option<(ErrorClass, &str)> {
+        if reply.starts_with(OUTCOME_UNKNOWN) {
+            return None;
+        }
+        let (code, text) = reply.split_once(' ')?;
+        let all = [
+            ErrorClass::Invalid,
+            ErrorClass::Corruption,
+            ErrorClass::Conflict,
+            ErrorClass::Failure,
+        ];
+        all.into_iter().find(|class| class.code() == code).map(|class| (class, text))
+    }
+}
+
+/// Returns the error reply for an error of the store.
+pub(crate) fn reply_for(error: &Error) -> String {
+    format!("{} {error}", error.class().code())
 }
 
 /// Ends a command with an error.
@@ -101,6 +134,3 @@ pub(crate) const OUTCOME_UNKNOWN: &str = "ERR the outcome is unknown";
 
 /// Redis's error for a client beyond `maxclients`.
 pub(crate) const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";
-
-/// The start of the error for a `COMPACT` that has found corruption. It is part of the protocol.
-pub(crate) const FOUND_CORRUPTION: &str = "IOERR the compaction found corruption: ";

@@ -14,8 +14,9 @@ use super::admin::service_manager::ServiceManager;
 use super::clients::auth::{User, UserFile};
 use super::clients::cursors::ScanCursors;
 use super::clients::memory_pool::LargeValues;
+use super::clients::secret_files;
 use super::clients::watches::Watches;
-use super::request_error::RequestError;
+use super::request_error::{RequestError, refuse};
 use super::scripts::Scripts;
 use super::store::databases::Databases;
 use crate::cluster::{Replica, is_nearly_full};
@@ -23,7 +24,7 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::web_ui::live::EventFeed;
-use crate::{Db, Durability, Key, KeyRef, Result, SeqNo, Transaction, Value};
+use crate::{Db, Durability, Error, Key, KeyRef, Result, SeqNo, Transaction, Value};
 
 /// The disk space that a flush needs besides the size of the memtables, in bytes.
 const FLUSH_MARGIN: u64 = 1 << 20;
@@ -128,6 +129,8 @@ pub(crate) struct ServerState {
     pub(crate) db: Arc<Db>,
     pub(crate) parameters: Parameters,
     pub(crate) users: UserFile,
+    /// The file from which a reload reads the password.
+    pub(crate) password_file: OnceLock<std::path::PathBuf>,
     /// Events in the store, for observers.
     pub(crate) feed: Arc<EventFeed>,
     /// Flush a memtable after this many entries.
@@ -165,7 +168,7 @@ pub(crate) struct ServerState {
     pub(crate) is_compacting: AtomicBool,
     /// Whether a memtable flush was requested, for example so that deletes free disk space soon.
     pub(crate) wants_flush: AtomicBool,
-    pub(crate) save_failure: Mutex<Option<String>>,
+    pub(crate) has_save_failed: AtomicBool,
     /// Whether the disk is so full that only reads and deletes are accepted.
     pub(crate) is_disk_full: AtomicBool,
     /// How many times the leader has changed. A change makes the sessions of HTTP clients obsolete, because
@@ -225,6 +228,7 @@ impl ServerState {
             db,
             parameters,
             users,
+            password_file: OnceLock::new(),
             feed: Arc::default(),
             memtable_entries: None,
             deletes_absent_keys: AtomicBool::new(false),
@@ -249,7 +253,7 @@ impl ServerState {
             wants_save: AtomicBool::new(false),
             is_compacting: AtomicBool::new(false),
             wants_flush: AtomicBool::new(false),
-            save_failure: Mutex::default(),
+            has_save_failed: AtomicBool::new(false),
             is_disk_full: AtomicBool::new(false),
             leader_changes: AtomicU64::new(0),
             ops_per_sec: AtomicU64::new(0),
@@ -271,17 +275,29 @@ impl ServerState {
         self.parameters.has_password() || self.users.is_used()
     }
 
-    /// Reloads the users file. Clients whose user has changed are disconnected.
+    /// Reloads the users file and the password file. Clients whose login has changed are disconnected.
     ///
     /// # Errors
-    /// If the file cannot be read or is malformed. The users then stay unchanged.
-    pub(crate) fn reload_users(&self) -> Result<()> {
-        self.users.reload()?;
+    /// If a file cannot be read or is malformed. Its previous content then stays in effect.
+    pub(crate) fn reload_logins(&self) -> Result<()> {
+        let reloaded = self.reload_password().and(self.users.reload());
         for info in self.clients.lock().values() {
             let mut info = info.lock();
             info.is_killed |= info.user.as_ref().is_some_and(|user| !self.users.is_current(user));
         }
         self.has_killed_clients.store(true, Ordering::Release);
+        reloaded
+    }
+
+    fn reload_password(&self) -> Result<()> {
+        let Some(path) = self.password_file.get() else { return Ok(()) };
+        let password = secret_files::read_password(path)?;
+        if self.parameters.get("requirepass") != password {
+            self.parameters
+                .set(&[(b"requirepass", password.as_bytes())])
+                .map_err(Error::InvalidArgument)?;
+            self.users.revoke_password_logins();
+        }
         Ok(())
     }
 
@@ -361,14 +377,29 @@ impl ServerState {
         }
     }
 
-    /// Tells the cluster about a command's error, which may reveal corruption.
+    /// Reports a command's error, if it comes from the store.
     #[cold]
     pub(crate) fn note_error(&self, error: &RequestError) {
-        if let RequestError::Store(error) = error
-            && let Some(node) = self.node.get()
-        {
+        if let RequestError::Store(error) = error {
+            self.note_store_error(error);
+        }
+    }
+
+    /// Logs an error of the store, and reports it to the cluster, because it may reveal corruption.
+    pub(crate) fn note_store_error(&self, error: &Error) {
+        self.log.store_error(error);
+        if let Some(node) = self.node.get() {
             node.note_error(error);
         }
+    }
+
+    /// Waits until this server's own store has every write that its cluster has acknowledged.
+    ///
+    /// # Errors
+    /// If the server cannot confirm that.
+    pub(crate) fn catch_up(&self) -> std::result::Result<(), RequestError> {
+        let Some(node) = self.node.get() else { return Ok(()) };
+        node.prepare_full_read().or_else(|why| refuse(format!("CLUSTERDOWN {why}")))
     }
 
     /// Records a latency sample if it reaches `latency-monitor-threshold`.

@@ -1,8 +1,9 @@
-//! The server's use of its store: the databases, the commands' access to keys, checkpoints, and
-//! reopening after a failed write.
+//! The server's use of its store: the databases, the commands' access to keys, checkpoints, its
+//! permissions, and reopening after a failed write.
 
 pub(super) mod checkpoint;
 pub(super) mod databases;
 pub(super) mod dataset;
 pub(crate) mod pending_databases;
+pub(crate) mod privacy;
 pub(super) mod reopening;

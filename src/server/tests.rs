@@ -14,7 +14,6 @@ use super::commands::COMMANDS;
 use super::execution::commit::{CommitGroup, GroupMember, run_group};
 use super::execution::dispatch::{BlockReason, process_blocking};
 use super::state::{ClientInfo, ServerState};
-use super::store::databases::HeldDatabases;
 use crate::runtime::inline::InlineRuntime;
 use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
@@ -47,7 +46,6 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
     let follower = server_of(open(&SimVfs::new()));
     let leader = server_of(open(&SimVfs::new()));
     let mut session = Client::new(ClientInfo::default()).session;
-    let mut held = HeldDatabases::new();
     for name in ["users", "orders"] {
         let mut copy = follower.databases.read().clone();
         let mut shared = follower.databases.write();
@@ -55,10 +53,11 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
     }
 
     let forwarded = ForwardedSession::capture(&session, &follower).unwrap();
-    let database = forwarded.database(&leader, &mut held).unwrap();
+    let mut moved = Client::new(ClientInfo::default()).session;
+    forwarded.apply(&mut moved, &leader).unwrap();
 
-    assert_eq!(leader.databases.read().names[database], "orders");
-    assert!(held.contains_key(&database));
+    assert_eq!(leader.databases.read().names[moved.database], "orders");
+    assert!(moved.held_databases.contains_key(&moved.database));
 }
 
 /// The event loop may serve a client before it closes the connections that a reload has marked.

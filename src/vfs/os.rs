@@ -148,6 +148,14 @@ impl OsVfs {
         }
     }
 
+    /// When running as root, gives a new directory to the owner of its parent.
+    pub(crate) fn give_to_owner_of_parent(dir: &Path) {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
+        if let Ok(new) = OsVfs.open_at(dir, flags) {
+            OsVfs.inherit_owner(dir, &new);
+        }
+    }
+
     /// When running as root, gives the new root-owned store in `dir` to the owner of the `source`
     /// store.
     #[cfg(feature = "cli")]
@@ -313,10 +321,7 @@ impl Vfs for OsVfs {
 
         // Outermost first, so that each directory inherits the owner of its parent.
         for dir in missing.into_iter().rev() {
-            let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
-            if let Ok(new) = OsVfs.open_at(dir, flags) {
-                OsVfs.inherit_owner(dir, &new);
-            }
+            OsVfs::give_to_owner_of_parent(dir);
         }
 
         if let Some(allowed) = self.template.as_ref().and_then(|template| template.for_dir())

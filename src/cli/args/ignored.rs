@@ -69,6 +69,7 @@ impl Args {
             }),
             GlobalOption::Keyspace => store.keyspace.is_some(),
             GlobalOption::NoCreate => store.no_create,
+            GlobalOption::AllowStale => store.allow_stale,
             GlobalOption::Wait => store.wait != DEFAULT_WAIT,
             GlobalOption::MergeOperator => store.merge_operator.is_some(),
             GlobalOption::MergeDelimiter => store.merge_delimiter.is_some(),

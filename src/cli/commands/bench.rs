@@ -9,7 +9,7 @@ mod watcher;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::bench::{Bench, Settings, Verification, Workload, WorkloadReport};
+use crate::bench::{Bench, CompressionName, Settings, Verification, Workload, WorkloadReport};
 use crate::cli::args::BenchArgs;
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{
@@ -17,7 +17,8 @@ use crate::cli::{
 };
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
-use crate::{Error, Level, Result};
+use crate::shell_command::ShellCommand;
+use crate::{BottomCompression, Db, Error, Level, Result};
 use compare::EarlierRun;
 use watcher::{TraceFile, WorkloadWatcher};
 
@@ -30,16 +31,19 @@ struct WorkloadRun {
 
 /// Runs the workloads.
 pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliResult {
+    options.settings.check()?;
     #[cfg(all(feature = "server", unix))]
     if let Some(address) = options.load.server {
         return load::run(address, &options.settings, &options.load, out);
     }
 
     let options = &options.settings;
-    options.check()?;
     let earlier = options.compare.as_deref().map(EarlierRun::read).transpose()?;
-    let trace = options.trace.as_deref().map(TraceFile::create).transpose()?;
     let (dir, scratch) = choose_dir(args, options)?;
+    check_saved_settings(options, &dir)?;
+    if let Some(path) = &options.trace {
+        TraceFile::check_path(path, &dir)?;
+    }
     if scratch.is_some() {
         let dir = dir.display();
         out.hint(format!("working in {dir}, removed afterwards; --db DIR uses another disk"));
@@ -51,12 +55,14 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
     }
     out.report(fields!("setup", ..setup))?;
 
-    let mut session = Session {
-        bench: open(args, options, &dir)?,
-        shutdown: ShutdownGuard::begin(),
-        trace,
-        rows: Vec::new(),
-    };
+    // An existing store may refuse the run, which must then leave an earlier trace intact.
+    let mut bench = open(args, options, &dir)?;
+    if options.use_existing {
+        bench.open()?;
+    }
+    let trace = options.trace.as_deref().map(TraceFile::create).transpose()?;
+
+    let mut session = Session { bench, shutdown: ShutdownGuard::begin(), trace, rows: Vec::new() };
     for workload in &options.workloads {
         session.run(*workload, out)?;
     }
@@ -94,6 +100,20 @@ fn choose_dir(args: &Args, settings: &Settings) -> CliResult<(PathBuf, Option<Sc
         )));
     }
     Ok((dir.to_owned(), None))
+}
+
+/// Fails if the run would change the saved compression of an existing store.
+fn check_saved_settings(settings: &Settings, dir: &Path) -> CliResult<()> {
+    if !settings.use_existing || settings.compression != CompressionName::Zstd {
+        return Ok(());
+    }
+    if Db::open_read_only(dir)?.settings()?.bottom_compression == Some(BottomCompression::Zstd) {
+        return Ok(());
+    }
+    Err(CommandError::Usage(format!(
+        "--compression zstd would stay in the settings of this store; if you want that, first run: {}",
+        ShellCommand::beach(dir).words("config compression=zstd")
+    )))
 }
 
 /// Removes the files of a store that this run created.

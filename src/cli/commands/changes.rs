@@ -45,7 +45,9 @@ pub(super) fn changes(
         if change.is_none() {
             out.flush_stdout()?;
             #[cfg(all(feature = "server", unix))]
-            monitor.check(args.store.dir()?, out)?;
+            if !args.store.allow_stale {
+                monitor.check(args.store.dir()?, out)?;
+            }
             if !follow {
                 break;
             }

@@ -25,7 +25,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
     range::hint_if_empty(&range, out);
     for dir in [&options.a, &options.b] {
-        crate::cli::store::catch_up(dir, args.store.wait, out)?;
+        crate::cli::store::catch_up(args, dir, out)?;
     }
     if [&options.a, &options.b].iter().all(|it| it.is_dir() && dialect_of(&OsVfs, it).is_none()) {
         for ignored in ignored::of_native_store(args) {

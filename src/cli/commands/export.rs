@@ -135,7 +135,7 @@ impl Destination {
 }
 
 /// Whether a file, which need not exist, is directly in `dir`.
-fn is_in_directory(file: &Path, dir: &Path) -> bool {
+pub(super) fn is_in_directory(file: &Path, dir: &Path) -> bool {
     let resolved = file.canonicalize().or_else(|_| std::path::absolute(file));
     let parent = resolved.ok().and_then(|it| it.parent()?.canonicalize().ok());
     parent.is_some() && parent == dir.canonicalize().ok()

@@ -111,7 +111,7 @@ fn save_and_apply(
         let status = if totals.damaged > 0 { Status::Damage } else { Status::Done };
         Comparison { totals, status, replaces_values: true }
     } else {
-        store::catch_up(dir, args.store.wait, out)?;
+        store::catch_up(args, dir, out)?;
         // A signal must not leave the temporary file behind.
         let shutdown = ShutdownGuard::begin();
         let mut writer = file.create()?;

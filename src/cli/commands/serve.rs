@@ -4,7 +4,6 @@ mod log;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,8 +17,9 @@ use crate::cli::{
     Args, CliResult, CommandError, Common, Output, ShutdownGuard, Status, fields, size,
 };
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
-use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
-use crate::shell_command::ShellCommand;
+use crate::server::{
+    Server, ServerControl, ServerOptions, ServiceManager, TlsFiles, privacy, secret_files,
+};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Clock, Error, Listener, Options, Recovery};
@@ -50,29 +50,9 @@ impl ServeArgs {
     }
 }
 
-/// Returns a warning for each way in which others could get around the passwords.
-fn exposure_warnings(serve_args: &ServeArgs, dir: &Path) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if serve_args.is_public() && serve_args.tls_cert.is_none() {
-        let what = "passwords and data cross the network unencrypted; add --tls-cert and --tls-key";
-        warnings.push(what.to_owned());
-    }
-    if serve_args.users.is_some() && is_world_readable(dir) {
-        warnings.push(format!(
-            "every account on this machine can read the files in {}, whatever --users allows; restrict them with: {}",
-            dir.display(),
-            ShellCommand::new("chmod o-rwx").path(dir)
-        ));
-    }
-    warnings
-}
-
-/// Whether the permissions let every account reach a store and read its files.
-fn is_world_readable(dir: &Path) -> bool {
-    let allows = |path: &Path, bit: u32| path.metadata().is_ok_and(|it| it.mode() & bit != 0);
-    dir.canonicalize().is_ok_and(|dir| {
-        allows(&dir.join("CURRENT"), 0o004) && dir.ancestors().all(|it| allows(it, 0o001))
-    })
+fn plaintext_warning(serve_args: &ServeArgs) -> Option<String> {
+    let what = "passwords and data cross the network unencrypted; add --tls-cert and --tls-key";
+    (serve_args.is_public() && serve_args.tls_cert.is_none()).then(|| what.to_owned())
 }
 
 /// Serves until a signal arrives, then finishes the accepted requests.
@@ -106,14 +86,17 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         out.warn(warning);
     }
     if serve_args.check_config {
-        for what in memory_warning.into_iter().chain(exposure_warnings(serve_args, dir)) {
+        for what in memory_warning.into_iter().chain(plaintext_warning(serve_args)) {
             out.warn(what);
         }
         return check(args, &options, out);
     }
 
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    crate::runtime::heap::pin_mmap_threshold();
+    {
+        crate::runtime::heap::pin_mmap_threshold();
+        crate::runtime::heap::save_address_space();
+    }
     let log = serve_args.log.map(LogFormat::begin).transpose();
     let _log = log.map_err(CommandError::trying("start the log"))?;
 
@@ -127,10 +110,22 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         }
         serve_args.compression.apply(store_options.clock(clock)).listener(Arc::clone(&listener))
     };
+    if options.requires_login() && !args.store.no_create && store::awaits_creation(dir) {
+        crate::backup::expect_parent(dir)?;
+        privacy::prepare_new_store(dir)?;
+    }
     let db = store::open_writer_silently(args, /* create */ true, set)?;
     match serve_args.log {
         Some(_) => log_recovery(db.recovery(), dir),
         None => store::report_recovery(db.recovery(), dir, out),
+    }
+
+    // The server would do this by itself, but could report it only in its log.
+    if options.requires_login() && serve_args.log.is_none() {
+        let dir = dir.canonicalize().map_err(CommandError::file("find", dir))?;
+        for changed in privacy::protect(&dir, options.backup_dir.as_deref())? {
+            out.hint(format_args!("removed the access of other users from {}", changed.display()));
+        }
     }
 
     // Bind the addresses, and arrange for the server to be stopped.
@@ -139,6 +134,12 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     let server = Server::bind_with_election_timeout(db, dir, &options, election_timeout)
         .map_err(|error| bind_error(serve_args, error))?;
     server.set_shared_options(serve_args.shared_options());
+    // Standard input or a pipe cannot be read a second time.
+    if let Some(file) =
+        serve_args.password_file.as_ref().filter(|it| *it != Path::new("-") && it.is_file())
+    {
+        server.set_password_file(file);
+    }
     let _shutdown = ShutdownGuard::begin();
     spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
     if serve_args.attended {
@@ -165,7 +166,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         format!("BACKUP will fail until this user may write to --backup-dir: {error}")
     });
     let warnings = [memory_warning, socket_warning, backup_warning].into_iter().flatten();
-    for what in warnings.chain(exposure_warnings(serve_args, dir)) {
+    for what in warnings.chain(plaintext_warning(serve_args)) {
         // With --log, standard error is reserved for the log.
         if serve_args.log.is_some() { tracing::warn!("{what}") } else { out.warn(what) }
     }
@@ -236,6 +237,9 @@ pub(crate) fn address_in_use_error(option: &str, address: SocketAddr) -> Command
 
 /// The server's options, with the password read from its file.
 fn server_options(serve_args: &ServeArgs) -> CliResult<ServerOptions> {
+    if let Some(file) = &serve_args.password_file {
+        secret_files::check_not_world_writable(file)?;
+    }
     let password =
         serve_args.password_file.as_deref().map(super::user::read_password).transpose()?;
     if password.is_none() && serve_args.users.is_none() && serve_args.is_public() {
@@ -320,6 +324,9 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
         check_writable(Path::new(backup_dir))?;
     }
     check_writable(dir)?;
+    if options.requires_login() {
+        privacy::check_protectable(dir)?;
+    }
     if let Some(db) = &db {
         check_files(dir)?;
         // A full disk is only a warning: after a clean shutdown the server still starts on most
@@ -362,7 +369,7 @@ fn check_files(dir: &Path) -> CliResult<()> {
     Ok(())
 }
 
-/// Starts a thread that stops the server on SIGTERM and SIGINT, and reloads users and certificates on SIGHUP.
+/// Starts a thread that stops the server on SIGTERM and SIGINT, and reloads logins and certificates on SIGHUP.
 pub(crate) fn spawn_signal_handler(control: ServerControl) -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])?;
     let wait = move || {
@@ -371,7 +378,7 @@ pub(crate) fn spawn_signal_handler(control: ServerControl) -> io::Result<()> {
                 return control.stop();
             }
             match control.reload() {
-                Ok(()) => tracing::info!("reloaded users, certificate and key"),
+                Ok(()) => tracing::info!("reloaded users, password, certificate and key"),
                 Err(error) if tracing::dispatcher::has_been_set() => {
                     tracing::error!(%error, "could not reload; kept the previous files");
                 }

@@ -11,7 +11,7 @@ use crate::cli::input;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
-use crate::server::{Role, User};
+use crate::server::{Role, User, secret_files};
 use crate::text::{self, charset};
 
 /// Adds a user to the file, changes a user, or removes one.
@@ -87,17 +87,8 @@ fn change(args: &Args, options: &UserArgs, old: Option<User>) -> CliResult<Chang
 
 /// The password in the first line of a file.
 pub(super) fn read_password(file: &Path) -> CliResult<String> {
-    let bytes = input::read(file, 4096)?;
-    let text = charset::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
-    let text = text::lines(&text).next().unwrap_or_default().to_owned();
-    let why = match &*text {
-        "" => "has no password",
-        _ if text.contains('\0') => {
-            "contains NUL bytes, like UTF-16 without a byte order mark: save it as UTF-8"
-        }
-        _ => return Ok(text),
-    };
-    Err(CommandError::Usage(format!("{} {why}", file.display())))
+    let bytes = input::read(file, secret_files::PASSWORD_FILE_SIZE_MAX)?;
+    Ok(secret_files::parse_password(Cursor::new(bytes), file)?)
 }
 
 /// Atomically writes or replaces a file that contains secrets. An existing file keeps its owner and

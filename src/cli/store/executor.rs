@@ -25,7 +25,7 @@ pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliRes
         return Ok(found);
     }
 
-    store::catch_up(args.store.dir()?, args.store.wait, out)?;
+    store::catch_up(args, args.store.dir()?, out)?;
     let options = if keys.len() > FEW_KEYS { Options::new() } else { single_pass_options() };
     let mut sorted = keys.clone();
     sorted.sort_unstable();

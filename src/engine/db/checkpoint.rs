@@ -42,6 +42,7 @@ use crate::record;
 use crate::record::cleanup::{clean_up_failed, remove_store_files};
 use crate::table::Table;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
+use crate::vfs::os::OsVfs;
 use crate::vfs::{self, Access, Advice, File, Fill, Lock, Vfs};
 
 /// Bytes copied with one read and one write.
@@ -94,7 +95,8 @@ impl Db {
     /// batches, and is durable when this call returns.
     ///
     /// SSTables are hard-linked where the file system allows it, and copied otherwise. Writers are
-    /// not blocked meanwhile. Also works on read-only and on poisoned handles.
+    /// not blocked meanwhile. Also works on read-only and on poisoned handles, and saves an in-memory
+    /// store to the real disk.
     ///
     /// # Errors
     /// [`crate::Error::InvalidArgument`] when `dir` holds anything else; [`crate::Error::Io`]. A
@@ -127,16 +129,8 @@ impl Db {
         }
 
         let dir = or_current_dir(dir);
-        prepare_dir(&*self.reader.options.vfs, dir)?;
-        let own = &self.reader.files;
-        let private = own.vfs.with_permissions_of(&own.path(filename::CURRENT));
-        if let Some(private) = &private {
-            // A hard link has the permissions of its original, so the directory must be as private
-            // as the store's.
-            private.create_dir_all(dir)?;
-        }
-        // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
-        let vfs = private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)?;
+        let vfs = self.hold_checkpoint_dir(dir)?;
+        let source = if self.reader.options.is_in_memory { TableSource::Copies } else { source };
         let _lock = lock_dir(&*vfs, dir)?;
 
         // Get the store's unwritten time (a clock value that exists only in memory) before taking
@@ -163,6 +157,25 @@ impl Db {
             let _ = clean_up_failed(&*vfs, dir);
         }
         checkpoint
+    }
+
+    /// Creates the directory of a checkpoint, and returns the file system that holds it open.
+    fn hold_checkpoint_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
+        if self.reader.options.is_in_memory {
+            prepare_dir(&OsVfs, dir)?;
+            return OsVfs.hold_dir(dir);
+        }
+
+        prepare_dir(&*self.reader.options.vfs, dir)?;
+        let own = &self.reader.files;
+        let private = own.vfs.with_permissions_of(&own.path(filename::CURRENT));
+        if let Some(private) = &private {
+            // A hard link has the permissions of its original, so the directory must be as private
+            // as the store's.
+            private.create_dir_all(dir)?;
+        }
+        // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
+        private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)
     }
 
     /// Returns the current superversion, its sequence number, and a pin. The pin keeps the range

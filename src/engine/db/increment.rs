@@ -22,6 +22,10 @@ const NUMBER_END: u64 = 10_000_000_000_000_000;
 /// written without `append`.
 const NEIGHBOURS_MAX: usize = 16;
 
+/// The entries of `room1` and `room10` would be interleaved, so that no range holds only one log.
+const ENDS_IN_DIGIT: &str =
+    "the prefix of an append log must not end in a digit; add a separator, as in room1:";
+
 /// # Append logs
 impl Transaction {
     /// The number of digits that [`Transaction::append`] adds to a prefix.
@@ -36,9 +40,8 @@ impl Transaction {
     /// Entries become visible in key order, so a reader that resumes after the last key it saw
     /// misses no entry. No key is used twice, even if entries were deleted or have expired.
     ///
-    /// End the prefix with a separator, as in `room1:`, so that a scan of it leaves out `room10:`. The
-    /// first four digits of every number are zeros, so `handle.prefix("room1:0000")` also leaves out a
-    /// nested log such as `room1:dead:`.
+    /// The first four digits of every number are zeros, so `handle.prefix("room1:0000")` reads the log
+    /// `room1:` without a nested log such as `room1:dead:`.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -50,13 +53,19 @@ impl Transaction {
     /// ```
     ///
     /// # Errors
-    /// As [`Transaction::get`]; nothing is written then.
+    /// [`Error::InvalidArgument`] if the prefix ends in a digit; otherwise as [`Transaction::get`].
+    /// Nothing is written then.
     pub fn append(
         &mut self,
         prefix: impl Key,
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> Result<Vec<u8>> {
+        if Keyspace::split(&prefix.stored()).1.last().is_some_and(u8::is_ascii_digit) {
+            return Err(Error::InvalidArgument(ENDS_IN_DIGIT.to_owned()));
+        }
+
+        prefix.prepare_write();
         let stored = self.reader.stored(&prefix)?;
         let (keyspace, prefix) = Keyspace::split(&stored);
         let counter = counter_key(&stored);
@@ -87,8 +96,8 @@ impl Transaction {
             {
                 return Ok(number);
             }
-            // The entries of `room1` and `room10` are interleaved, so no seek can skip a neighbour.
-            // Read all of its keys only for the first append, or if the next key is already taken.
+            // Other keys can lie between the entries, so no seek can skip them. Read all of
+            // them only for the first append, or if the next key is already taken.
             if skipped == NEIGHBOURS_MAX && counted.is_some() && self.get(key(last + 1))?.is_none()
             {
                 break;
@@ -142,6 +151,7 @@ impl Transaction {
         by: i64,
         attributes: Attributes,
     ) -> Result<i64> {
+        key.prepare_write();
         let key = &StoredKey::from_stored(self.reader.stored(&key)?);
         let found = self.get(key)?;
         let stored = key.stored();
@@ -212,7 +222,7 @@ mod tests {
 
     #[test]
     fn append_logs_with_neighbouring_prefixes_are_numbered_separately() -> Result<()> {
-        for (first, second) in [("room10", "room1"), ("room1", "room10"), ("q:dead:", "q:")] {
+        for (first, second) in [("room:1:", "room:"), ("room:", "room:0:"), ("q:dead:", "q:")] {
             let db = open(&SimVfs::new())?;
             assert_eq!(append(&db, first, 300)?, 300);
 
@@ -233,10 +243,10 @@ mod tests {
     fn an_append_does_not_read_all_entries_of_a_neighbour() -> Result<()> {
         let vfs = SimVfs::new();
         let db = open(&vfs)?;
-        append(&db, "q10", 1)?;
+        append(&db, "q:", 1)?;
         db.transact(|tx| {
             for number in 1..=2000 {
-                tx.put(entry_key(b"q1", number), [b'v'; 400]);
+                tx.put(entry_key(b"q:1", number), [b'v'; 400]);
             }
             Ok::<(), Error>(())
         })?;
@@ -246,10 +256,10 @@ mod tests {
         let db = open(&vfs)?;
         let blocks_read = || db.stats().reads.blocks_read;
         let before = blocks_read();
-        assert_eq!(append(&db, "q10", 1)?, 2);
+        assert_eq!(append(&db, "q:", 1)?, 2);
         let appended = blocks_read();
 
-        assert_eq!(db.prefix("q1").count(), 2002);
+        assert_eq!(db.prefix("q:").count(), 2002);
         assert!(appended - before < blocks_read() - appended);
         Ok(())
     }

@@ -6,29 +6,40 @@
 //! a name.
 //!
 //! A new name gets the number after the highest assigned number. The writing handle reads all names
-//! when it first assigns one, and caches the highest number from then on. That is safe because only
-//! transactions assign numbers, and they run one at a time. If such a transaction fails, its number
-//! is skipped. The exception is a cluster, where names that another server assigned arrive as plain
+//! when it first needs one, and caches the highest number from then on. If the transaction that
+//! stores a name fails, its number is skipped. The exception is a cluster, where names that another server assigned arrive as plain
 //! pairs: a new leader reads all names ([`Snapshot::keyspace_names`]) before it assigns any.
 //!
 //! A copy of a store receives names in the batches of a change feed. Such a batch is rejected if it
 //! contradicts a name in the copy.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Db;
+use crate::engine::read::get::get;
 use crate::engine::read::iter::Iter;
+use crate::engine::read::new_keyspaces::NewKeyspace;
+use crate::engine::read::reader::StoreReader;
 use crate::engine::read::snapshot::Snapshot;
+use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::write::request::Durability;
 use crate::engine::write::transaction::Transaction;
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
-use crate::format::keyspace::{DEFAULT_NAME, KeyBounds, Keyspace, StoredKey};
+use crate::format::keyspace::{DEFAULT_NAME, Key, KeyBounds, Keyspace, StoredKey};
+use crate::table::NoObserver;
 use crate::types::SeqNo;
 
 /// The prefix of the keys that hold names; the values are the numbers, in decimal.
 const NAME: &str = "keyspace ";
+
+/// The result of opening a keyspace.
+pub(crate) enum OpenedKeyspace {
+    Stored(Keyspace),
+    New(Arc<NewKeyspace>),
+}
 
 /// # Listing and naming keyspaces
 impl Db {
@@ -39,11 +50,11 @@ impl Db {
     /// **Use [`Db::open_keyspace`] instead.** A scan by this number yields plain bytes, and a write
     /// with such a key acts on the default keyspace.
     ///
-    /// `default` is the keyspace of plain keys. `#7` is the keyspace with the number 7, whatever
-    /// its name.
+    /// `default` is the keyspace of plain keys. `#7` is the keyspace with the number 7, if it has
+    /// lost its name.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for an invalid name, and for a number that no keyspace has; otherwise as [`Db::get`]
+    /// [`Error::InvalidArgument`] for an invalid name, and for the number of any other keyspace; otherwise as [`Db::get`]
     /// and [`Db::write`].
     #[doc(hidden)]
     pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
@@ -57,11 +68,45 @@ impl Db {
         self.transact_with(Durability::Buffered, move |tx| get_or_assign(tx, &name))
     }
 
+    /// Looks up a keyspace for a handle, and writes nothing.
+    pub(crate) fn find_or_await_keyspace(&self, name: &str) -> Result<OpenedKeyspace> {
+        let found = self.snapshot().keyspace(name)?;
+        if found != Keyspace::NONEXISTENT {
+            return Ok(OpenedKeyspace::Stored(found));
+        }
+
+        let new_keyspaces = Arc::clone(&self.reader.new_keyspaces);
+        if self.writer.is_none() {
+            // This lock keeps a refresh from coming between the lookup and the registration.
+            let _refresh_guard = self.clones.last_loaded.lock();
+            return Ok(match self.snapshot().keyspace(name)? {
+                Keyspace::NONEXISTENT => OpenedKeyspace::New(new_keyspaces.open(name, false)),
+                found => OpenedKeyspace::Stored(found),
+            });
+        }
+
+        // In a transaction, no other write can store the name between the lookup and the registration.
+        let name = name.to_owned();
+        self.transact_with(Durability::Buffered, move |tx| {
+            if new_keyspaces.find(&name).is_none()
+                && let Some(number) = tx.get(name_key(&name))?
+            {
+                return read_number(&name, &number).map(OpenedKeyspace::Stored);
+            }
+
+            let last = last_number(tx)?;
+            let pairs = tx.iter_within(KeyBounds::everything());
+            new_keyspaces.exclude(find_nameless(pairs, last, &BTreeMap::new())?);
+            new_keyspaces.last_number.fetch_max(last.0, Ordering::Relaxed);
+            Ok(OpenedKeyspace::New(new_keyspaces.open(&name, true)))
+        })
+    }
+
     /// Gives a name to a keyspace that has lost its name, and is therefore listed by number.
     ///
-    /// The name may belong to an empty keyspace. That happens when a program opens the name after
-    /// it was lost. Handles that were opened with the name before this call still refer to the
-    /// empty keyspace, so open them again.
+    /// The name may belong to an empty keyspace. That happens when a program writes to the name after
+    /// it was lost, and then deletes its keys. The handles of that keyspace still refer to it, so open
+    /// them again.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the keyspace is empty or has another name, or if the name is
@@ -75,7 +120,9 @@ impl Db {
             }
 
             let last = last_number(tx)?.max(keyspace);
-            tx.reader.last_keyspace.fetch_max(last.0, Ordering::Relaxed);
+            tx.reader.new_keyspaces.last_number.fetch_max(last.0, Ordering::Relaxed);
+            // After a conflict, the handles of this name keep their empty keyspace.
+            let _ = tx.reader.new_keyspaces.reserve(name, keyspace);
             tx.put(name_key(name), keyspace.0.to_string());
             Ok(tx.last_seqno())
         })
@@ -107,15 +154,34 @@ impl Transaction {
     pub fn keyspace(&mut self, name: &str) -> Result<Keyspace> {
         Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
         match name.parse() {
-            Ok(keyspace) => Ok(keyspace),
+            Ok(keyspace) => check_number(name, keyspace, |prefix| self.prefix(prefix)),
             Err(_) => get_or_assign(self, name),
         }
     }
 
-    /// Writes a batch that contains keyspace names from another store. Fails if this store uses
-    /// those names or their numbers differently.
+    /// Returns the batch, which then has the name of every keyspace that has got its number so far.
+    #[inline]
+    pub(crate) fn batch_for_write(&mut self) -> &mut WriteBatch {
+        if self.reader.new_keyspaces.has_unstored_after(self.named_ticket) {
+            self.write_new_names();
+        }
+        &mut self.batch
+    }
+
+    #[cold]
+    pub(in crate::engine) fn write_new_names(&mut self) {
+        for (ticket, new) in self.reader.new_keyspaces.unstored_after(self.named_ticket) {
+            self.batch.put(name_key(&new.name), new.number().0.to_string());
+            self.named_ticket = ticket;
+        }
+    }
+
+    /// Writes a batch after the names of the new keyspaces. If the batch contains names from another
+    /// store, fails if this store uses those names or their numbers differently.
     pub(super) fn write_with_names(&mut self, batch: &WriteBatch) -> Result<SeqNo> {
         batch.check().map_err(Error::InvalidArgument)?;
+        self.write_new_names();
+
         let mut known = None;
         for op in batch.ops() {
             if let Some((keyspace, name)) = Db::keyspace_named(op) {
@@ -124,6 +190,30 @@ impl Transaction {
             self.write(op.key(), op.kind(), op.value());
         }
         Ok(self.last_seqno())
+    }
+}
+
+impl StoreReader {
+    /// Passes the names in a batch that is in the WAL to the handles that wait for them.
+    pub(in crate::engine) fn record_names(&self, batch: &WriteBatch) {
+        for (keyspace, name) in batch.ops().filter_map(Db::keyspace_named) {
+            self.new_keyspaces.found(&name, keyspace);
+        }
+    }
+
+    /// Looks for the names that handles wait for, in a state that no batch of this process has written.
+    pub(in crate::engine) fn find_new_keyspaces(
+        &self,
+        superversion: &SuperVersion,
+        seqno: SeqNo,
+    ) -> Result<()> {
+        for name in self.new_keyspaces.awaited_names() {
+            let key = name_key(&name);
+            if let Some(number) = get(superversion, &key.stored(), seqno, &mut NoObserver)? {
+                self.new_keyspaces.found(&name, read_number(&name, number.bytes())?);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -138,14 +228,7 @@ impl Snapshot {
     pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
         Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
         if let Ok(keyspace) = name.parse() {
-            // An unused number may later be assigned to a new keyspace.
-            let is_taken = keyspace == Keyspace::DEFAULT
-                || has_any(self.prefix(keyspace))?
-                || self.keyspace_names()?.contains_key(&keyspace);
-            if !is_taken {
-                return Err(Error::InvalidArgument(format!("no keyspace has the number {name}")));
-            }
-            return Ok(keyspace);
+            return check_number(name, keyspace, |prefix| self.prefix(prefix));
         }
 
         match self.get(name_key(name))? {
@@ -185,6 +268,15 @@ impl Snapshot {
         Ok(found)
     }
 
+    /// Returns the keyspaces that have keys, but are not among `names`.
+    #[cfg(all(feature = "server", unix))]
+    pub(crate) fn nameless_keyspaces(
+        &self,
+        names: &BTreeMap<Keyspace, String>,
+    ) -> Result<Vec<Keyspace>> {
+        find_nameless(self.iter_within(KeyBounds::everything()), Keyspace::SYSTEM, names)
+    }
+
     /// The names of all keyspaces, with or without keys.
     ///
     /// # Errors
@@ -199,8 +291,8 @@ impl Snapshot {
         let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
         // Raise the cached highest keyspace number, but never initialize it from here: this
         // snapshot may be too old to contain the highest number.
-        if self.reader.last_keyspace.load(Ordering::Relaxed) > 0 {
-            self.reader.last_keyspace.fetch_max(last, Ordering::Relaxed);
+        if self.reader.new_keyspaces.last_number.load(Ordering::Relaxed) > 0 {
+            self.reader.new_keyspaces.last_number.fetch_max(last, Ordering::Relaxed);
         }
         Ok(names)
     }
@@ -215,28 +307,93 @@ fn has_any(mut pairs: Iter) -> Result<bool> {
     Ok(pairs.next().transpose()?.is_some())
 }
 
+/// Checks a keyspace that was given as `default` or by its number. A number selects only a keyspace that
+/// has lost its name, because a program may take its names from its users.
+fn check_number(
+    name: &str,
+    keyspace: Keyspace,
+    mut prefix: impl FnMut(StoredKey) -> Iter,
+) -> Result<Keyspace> {
+    if name == DEFAULT_NAME {
+        return Ok(keyspace);
+    }
+
+    let has_name = match read_names(prefix(name_key(""))) {
+        Ok(names) => keyspace == Keyspace::DEFAULT || names.contains_key(&keyspace),
+        // The number is the only way to the keys then.
+        Err(Error::Corruption(_)) => false,
+        Err(error) => return Err(error),
+    };
+    // An unused number may later be assigned to a new keyspace.
+    if has_name || !has_any(prefix(keyspace.key("")))? {
+        return Err(Error::InvalidArgument(Keyspace::number_refusal(name)));
+    }
+    Ok(keyspace)
+}
+
+/// Returns the keyspaces after `last` that have keys, but are not among `names`. `pairs` iterates over the
+/// whole store.
+fn find_nameless(
+    mut pairs: Iter,
+    mut last: Keyspace,
+    names: &BTreeMap<Keyspace, String>,
+) -> Result<Vec<Keyspace>> {
+    let mut nameless = Vec::new();
+    loop {
+        while names.contains_key(&Keyspace(last.0 + 1)) {
+            last.0 += 1;
+        }
+        pairs.seek(StoredKey::from_stored(last.end()))?;
+        let Some((key, _)) = pairs.next().transpose()? else { return Ok(nameless) };
+
+        let (keyspace, _) = Keyspace::split(&key);
+        if keyspace <= last || keyspace >= Keyspace::NONEXISTENT {
+            // Only a malformed file has such a key.
+            return Ok(nameless);
+        }
+        if !names.contains_key(&keyspace) {
+            nameless.push(keyspace);
+        }
+        last = keyspace;
+    }
+}
+
 /// Returns the keyspace with this name, and assigns a number if the name is new.
 fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if let Some(number) = tx.get(name_key(name))? {
         return read_number(name, &number);
     }
 
-    let mut next = Keyspace(last_number(tx)?.0 + 1);
-    // Skip numbers that already have keys. Such a keyspace has lost its name to corruption.
-    while next < Keyspace::NONEXISTENT && has_any(tx.prefix(next))? {
-        next.0 += 1;
-    }
-    if next >= Keyspace::NONEXISTENT {
+    let number = match tx.reader.new_keyspaces.find(name) {
+        Some(new) => new.number_for_write(),
+        None => take_number(tx)?,
+    };
+    if number >= Keyspace::NONEXISTENT {
         return Err(Error::InvalidArgument(
             "cannot create a keyspace: all keyspace numbers are in use".to_owned(),
         ));
     }
+    tx.put(name_key(name), number.0.to_string());
+    Ok(number)
+}
 
-    if !tx.is_dry_run {
-        tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
+/// Takes the next free keyspace number.
+fn take_number(tx: &mut Transaction) -> Result<Keyspace> {
+    loop {
+        let mut next = Keyspace(last_number(tx)?.0 + 1);
+        // Skip numbers that already have keys. Such a keyspace has lost its name to corruption.
+        while next < Keyspace::NONEXISTENT && has_any(tx.prefix(next))? {
+            next.0 += 1;
+        }
+        if tx.is_dry_run || next >= Keyspace::NONEXISTENT {
+            return Ok(next);
+        }
+
+        // A handle's first write may have taken the number meanwhile.
+        if tx.reader.new_keyspaces.last_number.fetch_max(next.0, Ordering::AcqRel) < next.0 {
+            return Ok(next);
+        }
     }
-    tx.put(name_key(name), next.0.to_string());
-    Ok(next)
 }
 
 /// Checks that [`Db::name_keyspace`] may give this name to this keyspace.
@@ -266,7 +423,7 @@ fn check_new_name(tx: &mut Transaction, keyspace: Keyspace, name: &str) -> Resul
 
 /// Returns the highest keyspace number assigned so far.
 fn last_number(tx: &mut Transaction) -> Result<Keyspace> {
-    let cached = Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed));
+    let cached = Keyspace(tx.reader.new_keyspaces.last_number.load(Ordering::Relaxed));
     if cached != Keyspace::DEFAULT {
         return Ok(cached);
     }
@@ -295,7 +452,7 @@ fn adopt_name(
 ) -> Result<()> {
     let conflict = |own_name: &str, own: Keyspace| {
         Err(Error::InvalidArgument(format!(
-            "keyspace conflict: the batch assigns {name:?} to {keyspace}, but in this store {own_name:?} is {own}; a copy must not create keyspaces of its own"
+            "keyspace conflict: the batch assigns {name:?} to {keyspace}, but in this store {own_name:?} is {own}; a copy must not write to keyspaces of its own"
         )))
     };
     if let Some(number) = tx.get(name_key(&name))? {
@@ -314,8 +471,11 @@ fn adopt_name(
     {
         return conflict(&other, keyspace);
     }
-    tx.reader.last_keyspace.fetch_max(last.max(keyspace).0, Ordering::Relaxed);
-    Ok(())
+    tx.reader.new_keyspaces.last_number.fetch_max(last.0, Ordering::Relaxed);
+    tx.reader
+        .new_keyspaces
+        .reserve(&name, keyspace)
+        .or_else(|own| conflict(&own.name, own.number()))
 }
 
 fn read_number(name: &str, digits: &[u8]) -> Result<Keyspace> {

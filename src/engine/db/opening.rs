@@ -35,7 +35,8 @@ impl Options {
     ///
     /// # Errors
     /// As [`Options::open`].
-    pub fn open_in_memory(self) -> Result<Db> {
+    pub fn open_in_memory(mut self) -> Result<Db> {
+        self.is_in_memory = true;
         self.vfs(Arc::new(SimVfs::volatile())).create(true).open("memory")
     }
 
@@ -72,8 +73,8 @@ impl Db {
     }
 
     /// Creates an empty store that exists only in memory, for example for a test. It runs the same
-    /// engine on a simulated disk, and its data is gone when the last handle is dropped. The paths
-    /// of checkpoints and ingested files refer to that simulated disk too.
+    /// engine on a simulated disk, and its data is gone when the last handle is dropped. A
+    /// [checkpoint](Db::checkpoint) saves it to the real disk.
     ///
     /// # Errors
     /// As [`Options::open`].

@@ -137,7 +137,7 @@ impl Db {
     /// flush is reported by the next write, which then writes nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
         self.reader.check_origin(batch.origin)?;
-        if batch.names_keyspace() {
+        if self.writes_names(&batch) {
             return self.transact_with(durability, move |tx| tx.write_with_names(&batch));
         }
         self.writer()?.write(batch, durability)
@@ -158,6 +158,12 @@ impl Db {
         }
     }
 
+    /// Whether a commit of this batch stores the name of a keyspace, which needs a transaction.
+    #[inline]
+    fn writes_names(&self, batch: &WriteBatch) -> bool {
+        batch.names_keyspace() || self.reader.new_keyspaces.has_unstored_after(0)
+    }
+
     /// Queues a batch without blocking. `done` is called only if this returns `Ok`.
     fn submit_write(
         &self,
@@ -166,7 +172,7 @@ impl Db {
         done: impl FnOnce(Result<SeqNo>) + Send + 'static,
     ) -> Result<()> {
         self.reader.check_origin(batch.origin)?;
-        if !batch.names_keyspace() {
+        if !self.writes_names(&batch) {
             return self.writer()?.submit_batch(batch, durability, Box::new(done));
         }
         let work =
@@ -231,8 +237,7 @@ impl Db {
     /// lets other writers proceed during those reads.
     ///
     /// `work` must read and write only through the transaction. Open the keyspaces first, and then use
-    /// [`within`](crate::KeyspaceHandle::within). Without it, a write fails, and so does a keyspace
-    /// handle's read. **[`Db::get`] with a plain key does not fail, but misses the transaction's writes.**
+    /// [`within`](crate::KeyspaceHandle::within). A read or a write that bypasses the transaction fails.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -275,10 +280,9 @@ impl Db {
 
     /// Like [`Db::transaction`], but other writers do not wait for this transaction's disk reads.
     ///
-    /// **`work` may run more than once.** If a read needs the disk, it fails with
-    /// [`Error::NotInMemory`], the writes of that attempt are discarded, and `work` runs again once
-    /// the data is in memory. A small test rarely triggers this. So `work` must not change what it
-    /// captures, and must have no other side effects. It may run on another writer's thread.
+    /// `work` may run more than once, so it is an `Fn` and should have no side effects. If a read needs
+    /// the disk, it fails with [`Error::NotInMemory`], the writes of that attempt are discarded, and
+    /// `work` runs again once the data is in memory. It may run on another writer's thread.
     /// Choose [`Db::transaction`] unless disk reads or many contending threads slow your writers down.
     ///
     /// ```
@@ -300,7 +304,7 @@ impl Db {
     /// The error that `work` returns, and as [`Db::write`].
     pub fn transact<T, E, F>(&self, work: F) -> Result<T, E>
     where
-        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        F: Fn(&mut Transaction) -> Result<T, E> + Send + 'static,
         T: Send + 'static,
         E: From<Error> + Send + 'static,
     {
@@ -314,7 +318,7 @@ impl Db {
     /// As [`Db::transact`].
     pub fn transact_with<T, E, F>(&self, durability: Durability, work: F) -> Result<T, E>
     where
-        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        F: Fn(&mut Transaction) -> Result<T, E> + Send + 'static,
         T: Send + 'static,
         E: From<Error> + Send + 'static,
     {
@@ -361,6 +365,7 @@ impl Db {
         old: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<bool> {
+        key.prepare_write();
         let key = StoredKey::from_stored(self.reader.stored(&key)?);
         let old = old.map(<[u8]>::to_vec);
         let new = new.map(<[u8]>::to_vec);
@@ -438,6 +443,7 @@ impl Db {
     /// As [`Db::increment`].
     #[doc(hidden)]
     pub fn increment_with(&self, key: impl Key, by: i64, attributes: Attributes) -> Result<i64> {
+        key.prepare_write();
         let key = StoredKey::from_stored(self.reader.stored(&key)?);
         self.transact(move |tx| tx.increment_with(&key, by, attributes))
     }
@@ -449,6 +455,7 @@ impl Db {
     /// As [`Db::write`].
     #[doc(hidden)]
     pub fn append(&self, prefix: impl Key, value: impl AsRef<[u8]>) -> Result<Vec<u8>> {
+        prefix.prepare_write();
         let prefix = StoredKey::from_stored(self.reader.stored(&prefix)?);
         let value = value.as_ref().to_vec();
         self.transact(move |tx| tx.append(&prefix, &value, Attributes::default()))

@@ -165,6 +165,7 @@ impl StoreReader {
             version,
             frozen_at: Some(loaded.last_seqno),
         };
+        self.find_new_keyspaces(&superversion, loaded.last_seqno)?;
         let _clock_guard = self.clock.lock();
         self.refresh_time(&superversion, loaded.last_seqno)?;
         self.replace_superversion(|_| superversion);

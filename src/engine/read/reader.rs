@@ -7,12 +7,13 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
 
 use super::clock::StoreClock;
+use super::new_keyspaces::NewKeyspaces;
 use super::snapshot::SnapshotList;
 use super::transaction_scope;
 use super::undo::UndoPoints;
@@ -60,9 +61,7 @@ pub(crate) struct StoreReader {
     pub(crate) clock: StoreClock,
     pub(crate) snapshots: SnapshotList,
     pub(crate) undo: Mutex<UndoPoints>,
-    /// The highest keyspace number so far; 0 until a transaction has read all names. See
-    /// `keyspaces`.
-    pub(crate) last_keyspace: AtomicU32,
+    pub(crate) new_keyspaces: Arc<NewKeyspaces>,
 
     /// The store's directory lock. Present only on writing handles, and held until the last handle
     /// and the last snapshot are dropped.
@@ -128,11 +127,10 @@ impl StoreReader {
     }
 
     /// Returns the origin to check for a read of the latest state. Inside a transaction, such a read
-    /// misses the transaction's own writes. So it is rejected for the keys of keyspace handles. It
-    /// stays allowed for other keys, because programs rely on that.
+    /// would miss the transaction's own writes, so it is rejected.
     #[inline]
     pub(crate) fn direct_origin(&self, origin: Origin) -> Origin {
-        if origin == self.origin && transaction_scope::is_in_transaction_of(self) {
+        if transaction_scope::is_in_transaction_of(self) {
             return Origin::BYPASSES_TRANSACTION;
         }
         origin

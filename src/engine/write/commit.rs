@@ -174,6 +174,9 @@ impl StoreWriter {
         }
 
         // Step 4: insert the operations into the memtable, where reads still ignore them.
+        for request in group.iter().filter(|request| request.batch.names_keyspace()) {
+            self.reader.record_names(&request.batch);
+        }
         self.insert_into_memtable(&mut write_state, first, group)?;
 
         // Step 5: advance the visible sequence number once, so that no reader sees half a batch.

@@ -28,6 +28,7 @@ use std::sync::atomic::Ordering;
 
 use super::background::flush::count_new_table;
 use super::manifest::Manifest;
+use super::request::Durability;
 use super::stall::PendingDelay;
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::compaction::Strategy;
@@ -122,6 +123,7 @@ impl<'a> IngestWriter<'a> {
     /// [`Error::InvalidArgument`] when the key is out of order or a limit is exceeded: the pair is rejected,
     /// and the writer can be used further. After [`Error::Io`] nothing more can be added or committed.
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> Result<()> {
+        key.prepare_write();
         self.add(&self.store.reader.stored(&key)?, ValueKind::Put, value.as_ref())
     }
 
@@ -139,6 +141,7 @@ impl<'a> IngestWriter<'a> {
         attributes: Attributes,
     ) -> Result<()> {
         let (kind, value) = attributes.stored(value.as_ref());
+        key.prepare_write();
         self.add(&self.store.reader.stored(&key)?, kind, &value)
     }
 
@@ -150,6 +153,7 @@ impl<'a> IngestWriter<'a> {
     /// # Errors
     /// As [`IngestWriter::put`].
     pub fn delete(&mut self, key: impl Key) -> Result<()> {
+        key.prepare_write();
         self.add(&self.store.reader.stored(&key)?, ValueKind::Delete, &[])
     }
 
@@ -176,6 +180,13 @@ impl<'a> IngestWriter<'a> {
         self.store.reader.check_may_wait()?;
         self.store.restore_reserve(self.finished.iter().map(|table| table.size).sum())?;
         self.store.wait_for_queued_writes();
+        if self.store.reader.new_keyspaces.has_unstored_after(0) {
+            // The flush below makes the names durable before the keys.
+            self.store.transact_once(Durability::Buffered, |tx| {
+                tx.write_new_names();
+                Ok::<_, Error>(())
+            })?;
+        }
         if self.uses_levels() {
             self.store.stall_on_l0();
         }
@@ -301,6 +312,8 @@ impl<'a> IngestWriter<'a> {
             || write_state.wal.reserve(0, &store.manifest),
         )?;
         store.handle_failure(self.publish(write_state))?;
+        // The SSTables may hold names from another store. A failed read cannot undo the ingest.
+        let _ = store.reader.find_new_keyspaces(&store.reader.superversion.load(), self.seqno);
 
         let us = store.reader.files.runtime.monotonic_us().saturating_sub(self.started_us);
         store.reader.report(&Event::Ingested {

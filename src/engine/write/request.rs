@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::engine::read::clock::ReadPoint;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::Result;
-use crate::format::batch::WriteBatch;
+use crate::format::batch::{KEYSPACE_NAME_PREFIX, WriteBatch};
 use crate::types::SeqNo;
 
 /// How durable a write is when it returns.
@@ -68,9 +68,12 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Whether the batch adds no value to the store.
+    /// Whether the batch adds no value to the store. The name of a keyspace does not count: if a full
+    /// disk has refused the keyspace's first write, its name comes with the deletes that free space.
     pub(super) fn only_deletes(&self) -> bool {
-        self.batch.ops().all(|op| op.kind().is_tombstone())
+        self.batch
+            .ops()
+            .all(|op| op.kind().is_tombstone() || op.key().starts_with(KEYSPACE_NAME_PREFIX))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::batch::{BatchPosition, WriteBatch};
 use crate::format::key::Trailer;
-use crate::format::keyspace::{Key, KeyBounds};
+use crate::format::keyspace::{Key, KeyBounds, prepare_range_write};
 use crate::format::origin::Origin;
 use crate::table::{self, NoObserver};
 use crate::types::{SeqNo, ValueKind};
@@ -46,6 +46,8 @@ pub struct Transaction {
     /// The value that `marked` had at the last undo.
     settled: BatchPosition,
     savepoints: Savepoints,
+    /// The ticket of the last new keyspace whose name is in the batch; see `NewKeyspaces`.
+    pub(in crate::engine) named_ticket: u64,
     /// The lock exists so that [`crate::Readable`] can read through a shared reference.
     own: Mutex<OwnMemtables>,
     /// Whether this is a dry run: the transaction runs outside the queue, and its writes are not
@@ -60,6 +62,7 @@ pub struct UndoMark {
     count: u32,
     is_refused: bool,
     origin: Origin,
+    named_ticket: u64,
 }
 
 /// The memtables that make a transaction's writes readable.
@@ -123,6 +126,7 @@ impl Transaction {
             marked: BatchPosition::default(),
             settled: BatchPosition::default(),
             savepoints: Savepoints::new(),
+            named_ticket: 0,
             own: Mutex::default(),
             is_dry_run: false,
         }
@@ -192,7 +196,8 @@ impl Transaction {
     /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
     /// [`KeyspaceHandle::within`](crate::KeyspaceHandle::within).
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> &mut Transaction {
-        self.batch.put(key, value);
+        key.prepare_write();
+        self.batch_for_write().put(key, value);
         self
     }
 
@@ -204,7 +209,8 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> &mut Transaction {
-        self.batch.put_with(key, value, attributes);
+        key.prepare_write();
+        self.batch_for_write().put_with(key, value, attributes);
         self
     }
 
@@ -213,21 +219,24 @@ impl Transaction {
     /// Plain bytes are a key of the keyspace `default`. For another keyspace, use
     /// [`KeyspaceHandle::within`](crate::KeyspaceHandle::within).
     pub fn delete(&mut self, key: impl Key) -> &mut Transaction {
-        self.batch.delete(key);
+        key.prepare_write();
+        self.batch_for_write().delete(key);
         self
     }
 
     /// Deletes all keys in a range.
     #[doc(hidden)]
     pub fn delete_range<K: Key, R: RangeBounds<K>>(&mut self, range: R) -> &mut Transaction {
-        self.batch.delete_range(range);
+        prepare_range_write(&range);
+        self.batch_for_write().delete_range(range);
         self
     }
 
     /// Deletes all keys that begin with `prefix`.
     #[doc(hidden)]
     pub fn delete_prefix(&mut self, prefix: impl Key) -> &mut Transaction {
-        self.batch.delete_prefix(prefix);
+        prefix.prepare_write();
+        self.batch_for_write().delete_prefix(prefix);
         self
     }
 
@@ -262,6 +271,7 @@ impl Transaction {
             count: self.batch.end().count,
             is_refused: self.batch.check().is_err(),
             origin: self.batch.origin,
+            named_ticket: self.named_ticket,
         }
     }
 
@@ -295,6 +305,7 @@ impl Transaction {
         }
 
         self.batch.origin = mark.origin;
+        self.named_ticket = mark.named_ticket;
         if !mark.is_refused {
             self.batch.clear_error();
         }
@@ -308,6 +319,7 @@ impl Transaction {
         self.marked = BatchPosition::default();
         self.settled = BatchPosition::default();
         self.savepoints.discard_after(0);
+        self.named_ticket = 0;
         std::mem::take(&mut self.batch)
     }
 

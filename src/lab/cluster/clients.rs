@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 use super::reports::wait_until;
-use super::{ClusterTestError, Histories, RECOVERY_TIMEOUT, swaps};
+use super::{ClusterTestError, Histories, RECOVERY_TIMEOUT, databases};
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::{ClientAction, KeyAction};
 use crate::runtime::waiting;
@@ -206,8 +206,8 @@ impl ClientWorkload {
             let is_usable = match rng.below(16) {
                 0 => self.transfer(connected, &mut rng),
                 1 => self.check_total(connected),
-                2 => swaps::swap(connected),
-                3 => swaps::check(self, connected),
+                2 if rng.below(20) == 0 => databases::create(connected),
+                3 => databases::check(self, connected),
                 _ => self.request_key(client, connected, &mut rng),
             };
             // Occasionally switch to another server.

@@ -9,7 +9,7 @@
 use std::path::Path;
 
 use super::clients::{ClientWorkload, number};
-use super::swaps::transact;
+use super::databases::transact;
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::{Operation, has_valid_order};
 use crate::server::{RespClient, RespValue};

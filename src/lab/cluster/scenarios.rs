@@ -5,7 +5,7 @@ use super::clients::ClientWorkload;
 use super::local::{LocalCluster, ServerCondition};
 use super::reports::{expect_health, expect_outage, leader, status, wait_until};
 use super::servers::{MachineFault, last_purged_index, set_fault};
-use super::{ClusterTestError, RECOVERY_TIMEOUT, sleep_random_ms, swaps};
+use super::{ClusterTestError, RECOVERY_TIMEOUT, databases, sleep_random_ms};
 use crate::lab::SeededRng;
 
 /// The size of the values that are written to fill the Raft log.
@@ -47,7 +47,7 @@ pub(super) fn lose_majority(
     Ok(())
 }
 
-/// Stalls the followers' disks until a `SWAPDB` has timed out. Its entry usually commits afterwards,
+/// Stalls the followers' disks until a new database has timed out. Its entry usually commits afterwards,
 /// in the same term.
 pub(super) fn commit_late(
     cluster: &LocalCluster,
@@ -63,7 +63,7 @@ pub(super) fn commit_late(
         set_fault(cluster.dir(follower), Some(MachineFault::StalledDisk))?;
     }
     if let Some(mut connection) = workload.connect_to(leader) {
-        swaps::swap(&mut connection);
+        databases::create(&mut connection);
     }
 
     for follower in followers() {

@@ -66,7 +66,11 @@ pub(super) const KEYSPACE_NAME: &str = "events";
 /// only while it has a key.
 pub(super) fn open_handle(db: &Db, keyspace: Keyspace) -> crate::Result<Option<KeyspaceHandle>> {
     let is_named = db.snapshot().keyspace(KEYSPACE_NAME)? == keyspace;
-    let name = if is_named { KEYSPACE_NAME.to_owned() } else { keyspace.to_string() };
+    let name = match keyspace {
+        Keyspace::DEFAULT => crate::DEFAULT_NAME.to_owned(),
+        _ if is_named => KEYSPACE_NAME.to_owned(),
+        _ => keyspace.to_string(),
+    };
     match db.open_keyspace(&name) {
         Err(Error::InvalidArgument(_)) => Ok(None),
         opened => opened.map(Some),

@@ -1,8 +1,10 @@
-//! Rate-limited log lines about clients: rejected logins, and slow commands with the cause of the
-//! delay. Lines over the limit are only counted.
+//! Rate-limited log lines about clients: rejected logins, failures of the store, and slow commands with the
+//! cause of the delay. Lines over the limit are only counted.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::Error;
+use crate::error::ErrorClass;
 use crate::server::clients::client::Client;
 
 /// The maximum number of lines per second, for each kind.
@@ -31,6 +33,7 @@ impl LineCount {
 pub(crate) struct ClientLog {
     refused_logins: LineCount,
     slow_commands: LineCount,
+    failures: LineCount,
 }
 
 impl ClientLog {
@@ -39,6 +42,15 @@ impl ClientLog {
         if self.refused_logins.has_room() {
             let user: String = user.chars().take(NAME_SHOWN).collect();
             tracing::warn!(address, user, "refused a login");
+        }
+    }
+
+    /// Logs an error that a request has met, if the operator must act on it.
+    pub(crate) fn store_error(&self, error: &Error) {
+        let class = error.class();
+        if matches!(class, ErrorClass::Corruption | ErrorClass::Failure) && self.failures.has_room()
+        {
+            tracing::error!(code = class.code(), %error, "a request failed");
         }
     }
 
@@ -63,6 +75,9 @@ impl ClientLog {
     pub(crate) fn tick(&self) {
         if let count @ 1.. = self.refused_logins.restart() {
             tracing::warn!(count, "more logins were refused; their log lines were suppressed");
+        }
+        if let count @ 1.. = self.failures.restart() {
+            tracing::error!(count, "more requests failed; their log lines were suppressed");
         }
         if let count @ 1.. = self.slow_commands.restart() {
             tracing::warn!(count, "more commands were slow; their log lines were suppressed");

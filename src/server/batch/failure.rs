@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::Error;
 use crate::server::clients::client::ClientSession;
 use crate::server::commands::UNMET;
-use crate::server::request_error::{OUT_OF_MEMORY, RequestError};
+use crate::server::request_error::{OUT_OF_MEMORY, RequestError, reply_for};
 
 const CODE: &str = "FAILED ";
 
@@ -32,7 +32,7 @@ pub(crate) enum FailureKind {
     LeaderCorruption { why: String },
     /// The server cannot return these values, although the store's files may have them.
     NotServed,
-    /// The store failed for another reason.
+    /// The store failed for another reason. `why` is an error reply with its code.
     Store { why: String },
 }
 
@@ -68,7 +68,7 @@ impl Failure {
                 offset: found.offset,
                 detail: found.detail.clone(),
             },
-            RequestError::Store(error) => FailureKind::Store { why: error.to_string() },
+            RequestError::Store(error) => FailureKind::Store { why: reply_for(&error) },
             retry => return retry,
         };
         Failure { command, kind }.into()

@@ -17,6 +17,7 @@ use blake2::{Blake2s256, Digest as _};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
+use super::secret_files::check_not_world_writable;
 use crate::format::range_tombstone;
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
@@ -39,6 +40,8 @@ use crate::{Error, Result};
     strum::EnumString,
     strum::IntoStaticStr,
     clap::ValueEnum,
+    serde::Serialize,
+    serde::Deserialize,
 )]
 #[strum(serialize_all = "lowercase")]
 pub enum Role {
@@ -136,6 +139,28 @@ impl User {
 
     fn is_password(&self, password: &[u8]) -> bool {
         Argon2::default().verify_password(password, &*self.hash).is_ok()
+    }
+
+    /// Whether this is the owner or the user of the server's password, and not a user from the file.
+    pub(crate) fn is_built_in(&self) -> bool {
+        self.hash.is_empty()
+    }
+
+    /// Returns this user with only the rights that `other` has too, or `None` if they share no key.
+    pub(crate) fn limited_to(&self, other: &User) -> Option<User> {
+        let mut prefixes = Vec::new();
+        for (one, another) in [(self, other), (other, self)] {
+            for prefix in &one.prefixes {
+                let is_shared = another.prefixes.is_empty() || another.allows_key(prefix);
+                if is_shared && !prefixes.contains(prefix) {
+                    prefixes.push(prefix.clone());
+                }
+            }
+        }
+
+        let has_all_keys = self.prefixes.is_empty() && other.prefixes.is_empty();
+        let role = self.role.min(other.role);
+        (has_all_keys || !prefixes.is_empty()).then(|| User { role, prefixes, ..self.clone() })
     }
 
     /// Whether the user is an admin that is not limited to prefixes.
@@ -254,6 +279,8 @@ fn parse(text: &str) -> std::result::Result<Users, String> {
 pub(crate) struct UserFile {
     path: Option<PathBuf>,
     users: RwLock<Users>,
+    /// A copy of [`OWNER`] whose address identifies the server's present password.
+    password_user: Mutex<Option<Arc<User>>>,
     /// The users who have already logged in, each with a fast hash of the verified password. An
     /// Argon2 hash takes as long as thousands of commands. This cache avoids repeating it for every
     /// connection when a client's whole connection pool logs in after a restart.
@@ -288,18 +315,33 @@ impl UserFile {
     /// then remain in effect.
     pub(crate) fn reload(&self) -> Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
+        check_not_world_writable(path)?;
         let text = File::open(path)
             .and_then(charset::read)
             .map_err(|error| Error::io("read", path, error))?;
         let wrong = |why| Error::InvalidArgument(format!("{}: {why}", path.display()));
         *self.users.write() = parse(&text).map_err(wrong)?;
+        self.revoke_proxied();
+        Ok(())
+    }
 
+    /// Returns the user of the clients that log in with the server's present password.
+    pub(crate) fn password_user(&self) -> Arc<User> {
+        Arc::clone(self.password_user.lock().get_or_insert_with(|| Arc::new(User::clone(&OWNER))))
+    }
+
+    /// Makes the clients that have logged in with the server's password count as changed.
+    pub(crate) fn revoke_password_logins(&self) {
+        *self.password_user.lock() = None;
+        self.revoke_proxied();
+    }
+
+    fn revoke_proxied(&self) {
         let mut proxied = self.proxied.lock();
         for (_, revoke) in proxied.extract_if(.., |(user, _)| !self.is_current(user)) {
             // An error means that the client has already disconnected.
             let _ = revoke.send(());
         }
-        Ok(())
     }
 
     /// Returns a future that completes when a reload changes or removes a proxied client's user.
@@ -379,9 +421,12 @@ impl UserFile {
         self.users.read().get(name).cloned()
     }
 
-    /// Whether a user is unchanged in the file. The built-in owner is always considered unchanged.
+    /// Whether a user's login is unchanged. The built-in owner is always considered unchanged.
     pub(crate) fn is_current(&self, user: &Arc<User>) -> bool {
-        Arc::ptr_eq(user, &OWNER) || self.users.read().get(&user.name).is_some_and(|it| it == user)
+        if user.is_built_in() {
+            return Arc::ptr_eq(user, &OWNER) || Arc::ptr_eq(user, &self.password_user());
+        }
+        self.users.read().get(&user.name).is_some_and(|it| it == user)
     }
 }
 

@@ -12,10 +12,10 @@ use super::watches::{DatabaseKey, WatchedKey};
 use crate::runtime::{Runtime, free_memory};
 use crate::server::admin::log::Waits;
 use crate::server::commands::{self, Command};
-use crate::server::limits::{DATABASES, LARGE_SIZE, QUEUE_SIZE_MAX};
+use crate::server::limits::{LARGE_SIZE, QUEUE_SIZE_MAX};
 use crate::server::resp::parser::{Arguments, RequestLimits, RequestParser};
 use crate::server::state::{ClientInfo, ServerState};
-use crate::server::store::databases::{Databases, HeldDatabases};
+use crate::server::store::databases::HeldDatabases;
 
 /// The maximum total size of the buffers kept for reuse.
 const SPARE_SIZE_MAX: usize = 8 << 20;
@@ -263,8 +263,6 @@ const WATCH_SIZE: usize = 256;
 pub(crate) struct ClientSession {
     pub(crate) id: u64,
     pub(crate) database: usize,
-    /// The name with which `KEYSPACE` selected `database`, if `SWAPDB` can move that name.
-    pub(crate) keyspace_name: Option<Arc<str>>,
     /// The named databases that must keep their numbers for this client.
     pub(crate) held_databases: HeldDatabases,
     pub is_resp3: bool,
@@ -298,44 +296,7 @@ pub(crate) struct ClientSession {
     pub(crate) info: Arc<Mutex<ClientInfo>>,
 }
 
-/// The database that a client has selected, saved so that a rollback can restore it.
-pub(crate) struct Selection {
-    database: usize,
-    keyspace_name: Option<Arc<str>>,
-}
-
 impl ClientSession {
-    /// Selects a database. If it is selected by its keyspace's name, the client stays with that name.
-    pub(crate) fn select(&mut self, database: usize, name: Option<&str>) {
-        self.database = database;
-        self.keyspace_name = if database < DATABASES { name.map(Arc::from) } else { None };
-    }
-
-    #[inline]
-    pub(crate) fn selection(&self) -> Selection {
-        Selection { database: self.database, keyspace_name: self.keyspace_name.clone() }
-    }
-
-    pub(crate) fn restore(&mut self, selection: Selection) {
-        self.database = selection.database;
-        self.keyspace_name = selection.keyspace_name;
-    }
-
-    /// Selects the database to which `SWAPDB` has moved the client's keyspace, if it has.
-    #[inline]
-    pub(crate) fn follow_swap(&mut self, databases: &Databases, server: &ServerState) {
-        if let Some(name) = &self.keyspace_name
-            && databases.names[self.database] != **name
-            && let Ok(Some(database)) = databases.find(name)
-        {
-            self.database = database;
-            // A watch belongs to the former database, so it may have missed a write.
-            for watched in self.watched.keys() {
-                server.watches.touch(watched.database, &watched.key);
-            }
-        }
-    }
-
     /// Whether another member of the cluster has forwarded the client.
     pub(crate) fn is_forwarded(&self) -> bool {
         self.handback_marker.is_some()

@@ -1,16 +1,24 @@
 //! The session state sent to the cluster's leader with a forwarded client, so that the session
 //! continues there.
+//!
+//! The session carries the rights that the client got with its login. The leader grants only those of them
+//! that its own user of that name has too.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::auth::OWNER;
+use super::auth::{OWNER, Role, User};
 use super::client::{ClientSession, ReplyMode};
-use crate::cluster::Handback;
-use crate::server::limits::DATABASES;
+use crate::cluster::{ClientGuard, Handback};
+use crate::server::commands::{self, READ, SCRIPTED};
+use crate::server::request_error::{RequestError, refuse};
+use crate::server::resp::parser::{RequestLimits, RequestParser};
 use crate::server::state::ServerState;
-use crate::server::store::databases::HeldDatabases;
+use crate::server::store::databases::{DATABASES, HeldDatabases};
+
+/// A follower holds back at most this many bytes to check a request. A cluster accepts no such write.
+const GUARDED_SIZE_MAX: usize = 64 << 20;
 
 /// The transferable part of a client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,14 +27,28 @@ pub(crate) struct ForwardedSession {
     /// The user's name. It is `None` for a client with all permissions, and empty for a client that
     /// has not authenticated.
     user: Option<String>,
+    /// The rights of a user from the users file. A server of an earlier release does not send them.
+    rights: Option<Rights>,
     name: String,
     database: usize,
-    /// The keyspace's name, if the client has selected it by name.
+    /// The keyspace's name, unless it is one of the databases 0 to 15.
     keyspace: Option<String>,
     is_resp3: bool,
     answers: ReplyMode,
     /// The marker with which the leader may hand the client back.
     pub(crate) handback_marker: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Rights {
+    role: Role,
+    prefixes: Vec<Vec<u8>>,
+}
+
+impl Rights {
+    fn of(user: &User) -> Rights {
+        Rights { role: user.role, prefixes: user.prefixes.clone() }
+    }
 }
 
 impl ForwardedSession {
@@ -40,20 +62,18 @@ impl ForwardedSession {
             return None;
         }
 
+        let (user, rights) = match &session.user {
+            None => (Some(String::new()), None),
+            Some(user) if user.is_built_in() => (None, None),
+            Some(user) => (Some(user.name.clone()), Some(Rights::of(user))),
+        };
+        let keyspace = (session.database >= DATABASES)
+            .then(|| server.databases.read().names[session.database].clone());
         let info = session.info.lock();
-        let user = match &session.user {
-            None => Some(String::new()),
-            Some(user) if Arc::ptr_eq(user, &OWNER) => None,
-            Some(user) => Some(user.name.clone()),
-        };
-        let keyspace = if session.database >= DATABASES {
-            Some(server.databases.read().names[session.database].clone())
-        } else {
-            session.keyspace_name.as_deref().map(str::to_owned)
-        };
         Some(ForwardedSession {
             address: info.address.clone(),
             user,
+            rights,
             name: info.name.clone(),
             database: session.database,
             keyspace,
@@ -63,45 +83,157 @@ impl ForwardedSession {
         })
     }
 
-    /// Returns the number that the client's database has on this server, and reserves it in `held`.
-    /// Adds the client's keyspace if it is unknown here.
+    /// Continues this session in that of a newly forwarded client.
     ///
     /// # Errors
-    /// If the keyspace's name is invalid. The client must then be refused, because its writes would
-    /// go to another keyspace.
-    pub(crate) fn database(
-        &self,
+    /// If the client cannot get its keyspace or its rights. It must then be disconnected.
+    pub(crate) fn apply(
+        self,
+        session: &mut ClientSession,
         server: &ServerState,
-        held: &mut HeldDatabases,
-    ) -> Result<usize, String> {
-        match &self.keyspace {
-            Some(name) => {
-                let mut shared = server.databases.write();
-                let mut copy = shared.clone();
-                let selected = copy.select(&mut shared, name, held);
-                selected
-                    .map_err(|error| error.into_text().unwrap_or_default().replacen("ERR ", "", 1))
-            }
-            None => Ok(self.database.min(DATABASES - 1)),
-        }
-    }
+    ) -> Result<(), RequestError> {
+        session.database = self.database(server, &mut session.held_databases)?;
 
-    /// Applies the database, user, client name, protocol version and reply mode to the session of a newly
-    /// forwarded client.
-    pub(crate) fn apply(self, session: &mut ClientSession, database: usize, server: &ServerState) {
         // Lock first, so that a reload of the users file cannot miss this client.
         let mut info = session.info.lock();
-        session.user = match &self.user {
-            None => Some(Arc::clone(&OWNER)),
-            Some(name) => server.users.named(name),
-        };
+        session.user = self.user(server)?;
         info.user = session.user.clone();
         info.name = self.name;
         drop(info);
 
-        session.select(database, self.keyspace.as_deref());
         session.is_resp3 = self.is_resp3;
         session.reply_mode = self.answers;
         session.handback_marker = Some(self.handback_marker);
+        Ok(())
+    }
+
+    /// Returns the place that the client's database has on this server, and reserves it in `held`.
+    fn database(
+        &self,
+        server: &ServerState,
+        held: &mut HeldDatabases,
+    ) -> Result<usize, RequestError> {
+        let Some(name) = &self.keyspace else { return Ok(self.database.min(DATABASES - 1)) };
+        let mut shared = server.databases.write();
+        shared.clone().select(&mut shared, name, held)
+    }
+
+    fn user(&self, server: &ServerState) -> Result<Option<Arc<User>>, RequestError> {
+        let Some(name) = &self.user else { return Ok(Some(Arc::clone(&OWNER))) };
+        let Some(own) = server.users.named(name) else { return Ok(None) };
+        let Some(Rights { role, prefixes }) = &self.rights else {
+            return refuse(
+                "CLUSTERDOWN this server runs an earlier release than its leader, and cannot pass on a user's rights; connect to another server until it is upgraded",
+            );
+        };
+
+        let granted = User { role: *role, prefixes: prefixes.clone(), ..User::clone(&own) };
+        if granted == *own {
+            return Ok(Some(own));
+        }
+        match own.limited_to(&granted) {
+            Some(limited) => Ok(Some(Arc::new(limited))),
+            None => refuse("NOPERM this server and its leader allow this user no common keys"),
+        }
+    }
+}
+
+/// A follower enforces its user's rights in this way while its leader runs an earlier release.
+impl ClientGuard for User {
+    fn check_request(&self, requests: &[u8]) -> Result<Option<usize>, String> {
+        let mut parser = RequestParser::default();
+        let parsed = parser.parse(requests, RequestLimits::AUTHENTICATED);
+        let Some(size) = parsed.map_err(|why| format!("ERR Protocol error: {why}"))? else {
+            if requests.len() > GUARDED_SIZE_MAX {
+                return Err("ERR the request is too large for a cluster".to_owned());
+            }
+            return Ok(None);
+        };
+
+        // The leader refuses an unknown command, unless it is one that this release has removed.
+        let args = parser.arguments(requests);
+        let command = match commands::find(args, &mut None) {
+            Ok(command) => command,
+            Err(why) if args.is(0, "SWAPDB") => return Err(format!("ERR {why}")),
+            Err(_) => return Ok(Some(size)),
+        };
+        self.check(command, args)?;
+
+        let allows_any_call =
+            self.prefixes.is_empty() && (self.role >= Role::Write || command.is(READ));
+        if command.is(SCRIPTED) && !allows_any_call {
+            return Err(
+                "NOPERM this user cannot run scripts until the leader is upgraded".to_owned()
+            );
+        }
+        Ok(Some(size))
+    }
+
+    fn complete_session(&self, returned: String) -> String {
+        match serde_json::from_str::<ForwardedSession>(&returned) {
+            Ok(session) if session.user.as_ref() == Some(&self.name) => {
+                let session = ForwardedSession { rights: Some(Rights::of(self)), ..session };
+                serde_json::to_string(&session).unwrap_or(returned)
+            }
+            _ => returned,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn alice(role: Role, prefixes: &[&str]) -> User {
+        let prefixes = prefixes.iter().map(|it| it.as_bytes().to_vec()).collect();
+        User { name: "alice".to_owned(), role, prefixes, hash: "hash".to_owned() }
+    }
+
+    #[test]
+    fn a_user_keeps_only_the_rights_that_both_servers_give() {
+        type Prefixes = &'static [&'static str];
+        let cases: [(Prefixes, Prefixes, Option<Prefixes>); 5] = [
+            (&[], &[], Some(&[])),
+            (&[], &["shop:"], Some(&["shop:"])),
+            (&["shop:"], &["shop:"], Some(&["shop:"])),
+            (&["shop:", "blog:"], &["shop:eu:", "mail:"], Some(&["shop:eu:"])),
+            (&["shop:"], &["blog:"], None),
+        ];
+        for (one, other, shared) in cases {
+            let one = alice(Role::Admin, one);
+            let other = alice(Role::Read, other);
+            let expected = shared.map(|prefixes| alice(Role::Read, prefixes));
+            assert_eq!(one.limited_to(&other), expected);
+            assert_eq!(other.limited_to(&one), expected);
+        }
+    }
+
+    #[test]
+    fn a_guard_passes_only_what_its_user_may_do_whatever_a_script_calls() {
+        for (user, request, is_allowed) in [
+            (alice(Role::Read, &[]), "GET a", true),
+            (alice(Role::Read, &[]), "SET a 1", false),
+            (alice(Role::Read, &[]), "SWAPDB 0 1", false),
+            (alice(Role::Read, &[]), "EVAL_RO script 0", true),
+            (alice(Role::Read, &[]), "EVAL script 0", false),
+            (alice(Role::Write, &[]), "EVAL script 0", true),
+            (alice(Role::Write, &[]), "RAFT REMOVE 2", false),
+            (alice(Role::Write, &["shop:"]), "MSET shop:a 1 payroll 2", false),
+            (alice(Role::Write, &["shop:"]), "EVAL_RO script 0", false),
+        ] {
+            let checked = user.check_request(format!("{request}\r\nPING").as_bytes());
+            assert_eq!(checked.ok(), is_allowed.then_some(Some(request.len() + 2)), "{request}");
+        }
+    }
+
+    /// The text is what a server of commit d3bd094a sends.
+    #[test]
+    fn a_session_from_an_earlier_release_gets_back_only_the_rights_of_its_own_user() {
+        let earlier = r#"{"address":"a","user":"NAME","name":"","database":0,"keyspace":null,"is_resp3":false,"answers":"All","handback_marker":"m"}"#;
+        for (name, role) in [("alice", Some(Role::Read)), ("bob", None)] {
+            let completed = alice(Role::Read, &[]).complete_session(earlier.replace("NAME", name));
+            let session: ForwardedSession = serde_json::from_str(&completed).expect("a session");
+            assert_eq!(session.rights.map(|rights| rights.role), role);
+        }
     }
 }

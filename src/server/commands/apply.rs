@@ -1,6 +1,5 @@
 //! `APPLY`: the operations of the command line and of `POST /v1/batch`, one per command.
 
-use super::ranges::check_reply_size;
 use super::*;
 use crate::operation::{BatchTransaction, Executed, Keys, execute};
 use crate::server::batch::failure::{Failure, FailureKind};
@@ -70,7 +69,6 @@ fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let key_count = call.args.count() - 3;
     call.reply.array(2 + key_count).bulk(now_ms.to_string()).flag(has_keyspace);
 
-    let mut size = 0;
     for key in call.args.from(3) {
         let found = match database.map_or(Ok(None), |it| call.data.get(it, key)) {
             Ok(found) => found,
@@ -81,8 +79,7 @@ fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             }
         };
         let value_size = found.as_ref().map_or(0, |value| value.len());
-        size += value_size;
-        if check_reply_size(size).is_err() || call.reply.reserve(value_size).is_err() {
+        if call.reply.reserve(value_size).is_err() {
             return Err(not_served().into());
         }
 

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::keys::database;
 use super::*;
-use crate::server::clients::auth::{DEFAULT_USER, OWNER};
+use crate::server::clients::auth::DEFAULT_USER;
 use crate::server::clients::client::ReplyMode;
 use crate::server::state::ClientInfo;
 
@@ -20,7 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     CONNECTION.command(LOADING | STALE | FAST, "echo", "message", |call| call.reply.bulk(&call.args[1]).finish(), "Returns the message"),
     CONNECTION.command(HANDSHAKE, "hello", "[protover [AUTH username password] [SETNAME clientname]]", hello, "Chooses RESP2 or RESP3, and describes the server"),
     CONNECTION.command(HANDSHAKE, "auth", "[username] password", authenticate, "Authenticates the connection"),
-    CONNECTION.command(LOADING | STALE | FAST, "select", "index", select, "Chooses one of the 16 databases"),
+    CONNECTION.command(LOADING | STALE | FAST, "select", "index", select, "Selects a database by its number"),
     CONNECTION.command(ORDERED | FAST, "keyspace", "name", choose_keyspace, "Selects a keyspace by name, as `beach --keyspace` does"),
     CONNECTION.command(READ | ORDERED, "keyspaces", "", list_keyspaces, "Returns the names of the default keyspace and of every keyspace that has been written to"),
     CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, "quit", "", quit, "Ends the connection"),
@@ -124,8 +123,10 @@ fn check_password(
     let is_owner =
         name == DEFAULT_USER && (server.parameters.has_password() || !server.users.is_used());
     let found = if is_owner {
+        // The user comes first, so that a reload cannot give the new user to the old password.
+        let user = server.users.password_user();
         let is_right = !server.parameters.has_password() || server.parameters.is_password(password);
-        is_right.then(|| Arc::clone(&OWNER))
+        is_right.then_some(user)
     } else if call.data.checks_passwords || !server.users.is_used() {
         server.users.authenticate(&name, password)
     } else {
@@ -153,18 +154,15 @@ fn check_password(
 }
 
 fn select(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let database = database(call, 1)?;
-    call.session.select(database, None);
+    call.session.database = call.database_at(1)?;
     call.reply.ok().finish()
 }
 
 fn choose_keyspace(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let name = call.text(1);
-    let mut shared = call.data.server.databases.write();
-    let selected = call.data.databases.select(&mut shared, &name, &mut call.session.held_databases);
-    drop(shared);
-    let database = selected?;
-    call.session.select(database, Some(&call.data.databases.names[database]));
+    let Ok(name) = str::from_utf8(call.arg(1)) else {
+        return refuse("ERR the name of a keyspace must be valid UTF-8");
+    };
+    call.session.database = call.database_named(name)?;
     call.reply.ok().finish()
 }
 
@@ -217,12 +215,13 @@ fn set_library(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 /// Formats a client's line for `CLIENT LIST`, with the fields that Redis tools expect.
-fn client_line(info: &ClientInfo, now_ms: u64) -> String {
+fn client_line(info: &ClientInfo, server: &ServerState) -> String {
+    let now_ms = server.ticks_ms();
     let ClientInfo { id, address, local_address, name, driver, driver_version, .. } = info;
     let seconds = |since_ms: u64| now_ms.saturating_sub(since_ms) / 1000;
     let age = seconds(info.since_ms);
     let idle = seconds(info.active_ms);
-    let db = info.database;
+    let db = server.databases.read().number_of(info.database);
     let flags = if info.is_monitor {
         "O"
     } else if info.queued.is_some() {
@@ -247,8 +246,7 @@ fn client_line(info: &ClientInfo, now_ms: u64) -> String {
 fn info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut info = call.session.info.lock().clone();
     call.session.fill_info(&mut info);
-    let now_ms = call.server().ticks_ms();
-    call.reply.text(&client_line(&info, now_ms)).finish()
+    call.reply.text(&client_line(&info, call.data.server)).finish()
 }
 
 fn check_client_type(kind: &str) -> Result<(), RequestError> {
@@ -274,11 +272,10 @@ fn list(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         return refuse(SYNTAX_ERROR);
     }
 
-    let now_ms = call.server().ticks_ms();
     let clients = call.server().clients.lock();
     let is_asked = |id: u64| ids.as_ref().is_none_or(|ids| ids.contains(&(id as i64)));
     let asked = clients.iter().filter(|(id, _)| is_asked(**id));
-    let lines: String = asked.map(|(_, info)| client_line(&info.lock(), now_ms)).collect();
+    let lines: String = asked.map(|(_, info)| client_line(&info.lock(), call.server())).collect();
     call.reply.text(&lines).finish()
 }
 

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 
 use super::*;
-use crate::server::limits::DATABASES;
 
 const GENERIC: Family = Family { group: "generic", flags: 0, keys: ONE_KEY };
 
@@ -80,16 +79,6 @@ fn rename_to(call: &mut CommandContext<'_, '_>, if_absent: bool) -> Result<bool,
     Ok(true)
 }
 
-/// Parses the argument at `index` as a database number.
-pub(super) fn database(call: &CommandContext<'_, '_>, index: usize) -> Result<usize, RequestError> {
-    let number = call.integer(index)?;
-    match usize::try_from(number).ok().filter(|it| *it < DATABASES) {
-        Some(database) => Ok(database),
-        None if i32::try_from(number).is_err() => refuse(NO_INTEGER),
-        None => refuse("ERR DB index is out of range"),
-    }
-}
-
 const SAME_PLACE: &str = "ERR source and destination objects are the same";
 
 fn copy(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -101,7 +90,7 @@ fn copy(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             replaces = true;
         } else if call.args.is(index, "DB") && index + 1 < call.args.count() {
             index += 1;
-            target = database(call, index)?;
+            target = call.database_at(index)?;
         } else {
             return refuse(SYNTAX_ERROR);
         }
@@ -116,7 +105,7 @@ fn copy(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn move_key(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let target = database(call, 2)?;
+    let target = call.database_at(2)?;
     if target == call.session.database {
         return refuse(SAME_PLACE);
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::format::range_tombstone;
-use crate::server::limits::{DATABASES, PAIR_SIZE};
+use crate::server::limits::PAIR_SIZE;
 use crate::text::glob;
 
 const RANGE: Family = Family { group: "generic", flags: 0, keys: NO_KEY };
@@ -18,23 +18,10 @@ pub(crate) const COMMANDS: &[Command] = &[
     RANGE.command(READ | SLOW | VALUES, "range", "from to [PREFIX prefix] [LIMIT count] [SIZE bytes] [REV] [KEYSONLY] [COUNT]", range, "Returns the keys and values in a range, in key order, or their number with COUNT. The range excludes `to`, and an empty bound means no limit"),
     RANGE.command(READ | SLOW, "randomkey", "", random, "Returns some key"),
     RANGE.with_keys(TWO_KEYS).command(WRITE, "delrange", "from to [PREFIX prefix]", delete_range, "Deletes all keys in a range of any size. The range excludes `to`, and an empty bound means no limit"),
-    WHOLE.command(READ | SLOW, "dbsize", "", count_all, "Returns the number of keys; above a million, an estimate"),
+    WHOLE.command(READ | SLOW, "dbsize", "", count_all, "Returns the number of keys"),
     WHOLE.command(WRITE | DANGEROUS, "flushdb", "[ASYNC | SYNC]", flush_one, "Deletes all keys of the database, however many"),
-    WHOLE.command(WRITE | DANGEROUS, "flushall", "[ASYNC | SYNC]", flush_all, "Deletes all keys of all databases, however many"),
-    WHOLE.command(WRITE | FAST | DANGEROUS, "swapdb", "index1 index2", swap, "Swaps the keys of two databases, atomically"),
+    WHOLE.command(WRITE | DANGEROUS, "flushall", "[ASYNC | SYNC]", flush_all, "Deletes all keys of all databases and keyspaces, however many"),
 ];
-
-/// The maximum size of a reply that is built in memory.
-const REPLY_SIZE_MAX: usize = 256 << 20;
-
-pub(super) fn check_reply_size(size: usize) -> Result<(), RequestError> {
-    if size > REPLY_SIZE_MAX {
-        return over_limit(
-            "ERR the reply would be larger than 256 MiB; request less data at a time",
-        );
-    }
-    Ok(())
-}
 
 /// Returns the key range that contains all matches of a pattern: the keys that start with its
 /// literal prefix.
@@ -86,7 +73,6 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let begin = call.reply.size();
     let mut found_count = 0;
     let mut next = None;
-    let mut size = 0;
     let pairs = call.data.range(call.session.database, from, &end);
     for pair in pairs.take(usize::try_from(count).unwrap_or(usize::MAX)) {
         let (key, value) = pair?;
@@ -98,8 +84,6 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             next = Some([&key[..], b"\0"].concat());
         }
         if is_wanted {
-            size += key.len() + 16;
-            check_reply_size(size)?;
             call.reply.reserve(key.len())?.bulk(key);
             found_count += 1;
         }
@@ -118,13 +102,10 @@ fn all_matching(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let pattern = call.arg(1);
     let begin = call.reply.size();
     let mut count = 0;
-    let mut size = 0;
     let (first, end) = matching_range(pattern);
     for pair in call.data.range(call.session.database, &first, &end) {
         let (key, _) = pair?;
         if glob::matches(pattern, &key) {
-            size += key.len() + 32;
-            check_reply_size(size)?;
             call.reply.reserve(key.len())?.bulk(key);
             count += 1;
         }
@@ -174,12 +155,7 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let (from, to) = range_bounds(call.args);
     let pairs = call.data.range(call.session.database, from, &to);
     if only_count {
-        let mut count = 0;
-        for pair in pairs.take(limit) {
-            pair?;
-            count += 1;
-        }
-        return call.reply.count(count).finish();
+        return call.reply.count(count(pairs.take(limit))?).finish();
     }
 
     let pairs: Box<dyn Iterator<Item = _>> =
@@ -196,7 +172,6 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         let (key, value) = pair?;
         let value_size = if only_keys { 0 } else { value.len() };
         size += key.len() + PAIR_SIZE + value_size;
-        check_reply_size(size)?;
         call.data.count_value(value_size)?;
 
         call.reply.reserve(key.len() + value_size)?;
@@ -215,32 +190,50 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.insert(begin, |reply| reply.array(count)).finish()
 }
 
-/// `RANDOMKEY`: returns the first key after a random byte string. Keys that are close together are
-/// therefore chosen less often.
+/// `RANDOMKEY` counts up to this many keys in each half of a range.
+const WEIGHT_MAX: usize = 64;
+
+/// `RANDOMKEY`: halves the range of all keys until one key is left. Each half is chosen in proportion to its
+/// keys, of which only the first are counted. Every key therefore has a chance, and in a small database all
+/// have the same.
 fn random(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let database = call.session.database;
-    let mut ends = call.data.range(database, b"", b"");
-    let first = ends.next().transpose()?;
-    let last = ends.next_back().transpose()?;
-    let Some((first, _)) = first else {
-        return call.reply.null().finish();
-    };
-    let last = last.map_or_else(|| first.clone(), |(key, _)| key);
+    let server = call.server();
+    if !call.data.is_writable() {
+        call.data.snapshot.get_or_insert_with(|| server.db.snapshot());
+    }
 
-    // The random string has the common prefix of the first and last key, and its next byte lies
-    // between theirs.
-    let common = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
-    let random = call.server().runtime.random_u64();
-    let next_byte = |key: &[u8]| u64::from(key.get(common).copied().unwrap_or(0));
-    let low = next_byte(&first);
-    let high = next_byte(&last);
-    let byte = low + random % (high.max(low) - low + 1);
-    let mut from = first[..common].to_vec();
-    from.push(byte as u8);
-    from.extend(random.to_be_bytes().iter().map(|byte| byte & 0x7f));
+    let mut from = Vec::new();
+    let mut to = Vec::new();
+    loop {
+        let mut ends = call.data.range(database, &from, &to);
+        let Some((first, _)) = ends.next().transpose()? else { return call.reply.null().finish() };
+        let Some((last, _)) = ends.next_back().transpose()? else {
+            return call.reply.bulk(first).finish();
+        };
 
-    let next = call.data.range(database, &from, b"").next().transpose()?;
-    call.reply.bulk(next.map_or(first, |(key, _)| key)).finish()
+        let middle = key_between(&first, &last);
+        let below = count(call.data.range(database, &from, &middle).take(WEIGHT_MAX))?;
+        let above = count(call.data.range(database, &middle, &to).take(WEIGHT_MAX))?;
+        if server.runtime.random_u64() % ((below + above) as u64) < below as u64 {
+            to = middle;
+        } else {
+            from = middle;
+        }
+    }
+}
+
+/// Returns a key that is greater than `first`, and not greater than `last`.
+fn key_between(first: &[u8], last: &[u8]) -> Vec<u8> {
+    let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+    let lowest = first.get(common).map_or(0, |byte| byte + 1);
+    [&last[..common], &[lowest.midpoint(last[common])]].concat()
+}
+
+fn count<T>(
+    mut pairs: impl Iterator<Item = Result<T, RequestError>>,
+) -> Result<usize, RequestError> {
+    pairs.try_fold(0, |count, pair| pair.map(|_| count + 1))
 }
 
 fn delete_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -260,39 +253,13 @@ fn delete_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.ok().finish()
 }
 
-/// The maximum number of keys that are counted exactly.
-const COUNTED_MAX: usize = 1_000_000;
-
 fn count_all(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    // Inside a transaction, count fewer keys, because the transaction blocks all other writers.
-    let counted_max = if call.data.is_writable() { COUNTED_MAX / 100 } else { COUNTED_MAX };
-    let count = count_keys(call.data, call.session.database, counted_max)?;
+    // A count has no bound, so it must not run on the thread that answers the readers.
+    if call.data.is_inline {
+        return Err(RequestError::TooExpensive);
+    }
+    let count = count(call.data.range(call.session.database, b"", b""))?;
     call.reply.count(count).finish()
-}
-
-/// Returns the number of keys in a database, or an estimate if there are `counted_max` or more.
-pub(super) fn count_keys(
-    data: &mut Dataset<'_>,
-    database: usize,
-    counted_max: usize,
-) -> Result<usize, RequestError> {
-    let mut count = 0;
-    let mut first = None;
-    let mut last = None;
-    for pair in data.range(database, b"", b"").take(counted_max) {
-        let (key, _) = pair?;
-        count += 1;
-        first.get_or_insert_with(|| key.clone());
-        last = Some(key);
-    }
-    let Some((first, last)) = first.zip(last) else { return Ok(0) };
-    let Some(keyspace) = data.keyspace(database) else { return Ok(0) };
-    if count < counted_max {
-        return Ok(count);
-    }
-
-    let estimate = data.server.db.extrapolate_count(keyspace, &first, &last, count as u64)?;
-    Ok(estimate as usize)
 }
 
 fn check_flush(call: &CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -317,22 +284,5 @@ fn flush_all(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         call.data.delete_range(database, b"", b"")?;
     }
     call.server().wants_flush.store(true, Ordering::Release);
-    call.reply.ok().finish()
-}
-
-fn swap(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let number = |index: usize, which: &str| {
-        let number = parse_integer(call.arg(index)).filter(|it| i32::try_from(*it).is_ok());
-        number.ok_or(RequestError::Error(format!("ERR invalid {which} DB index").into()))
-    };
-    let numbers = [number(1, "first")?, number(2, "second")?];
-    let is_valid = |number: i64| (0..DATABASES as i64).contains(&number);
-    if !numbers.into_iter().all(is_valid) {
-        return refuse("ERR DB index is out of range");
-    }
-    let [a, b] = numbers.map(|number| number as usize);
-    if a != b {
-        call.data.swap(a, b)?;
-    }
     call.reply.ok().finish()
 }

@@ -1,7 +1,6 @@
 //! Strings: set, read, and modify.
 
 use super::expiry::{ExpiryOption, MS, S, TimeUnit};
-use super::ranges::check_reply_size;
 use super::*;
 use crate::server::execution::prefetch::prefetch_more;
 use crate::server::request_error::check_memory;
@@ -12,7 +11,7 @@ const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
     STRING.command(READ | FAST | VALUES, "get", "key", get, "Returns a value"),
-    STRING.command(READ | SLOW, "explain", "key", explain, "Returns each step of reading the key, as JSON"),
+    STRING.command(READ | SLOW | NO_MULTI | NO_SCRIPT, "explain", "key", explain, "Returns each step of reading the key, as JSON"),
     STRING.command(WRITE | GROWS, "set", "key value [NX | XX | IFEQ old-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]", set, "Stores a value, perhaps only if the key is absent or present, and perhaps for a time"),
     STRING.command(WRITE | GROWS | FAST, "setnx", "key value", set_if_absent, "Stores a value if the key is absent"),
     STRING.command(WRITE | GROWS, "setex", "key seconds value", |call| set_with_ttl(call, S), "Stores a value for a time in seconds"),
@@ -47,7 +46,6 @@ fn explain(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 fn get_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let count = call.args.count() - 1;
     call.reply.array(count);
-    let begin = call.reply.size();
     for index in 1..=count {
         if call.data.may_block
             && let Some(later) = call.args.get(index + crate::Db::READS_AHEAD)
@@ -59,7 +57,6 @@ fn get_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         }
 
         let found = call.lookup(index)?.filter(is_string);
-        check_reply_size(call.reply.size() - begin)?;
         call.data.count_read(found.is_some());
         call.reply.reserve(0)?.bulk_or_null(found);
     }

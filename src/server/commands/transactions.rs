@@ -1,6 +1,5 @@
 //! Transactions: commands between `MULTI` and `EXEC` are queued, then run without interleaving.
 
-use super::ranges::check_reply_size;
 use super::*;
 use crate::server::batch::failure::Failure;
 use crate::server::clients::watches::DatabaseKey;
@@ -68,7 +67,6 @@ fn run_queued(
     }
 
     call.reply.array(queue.count);
-    let begin = call.reply.size();
     let mut number = 0;
     let mut is_atomic = false;
     let mut is_typed = false;
@@ -76,12 +74,11 @@ fn run_queued(
         number += 1;
         is_typed |= command.name == apply::BEGIN;
         is_atomic |= is_typed || command.name == ATOMIC;
-        let reply = Reply::new(call.reply.output(), call.session.is_resp3);
+        let reply = call.reply.part(call.session.is_resp3);
         let mut call =
             CommandContext { args, data: call.data, session: call.session, reply, command };
 
         let attempt = |call: &mut CommandContext<'_, '_>| {
-            check_reply_size(call.reply.size() - begin)?;
             let at = call.reply.reserve(0)?.size();
             call.attempt_nested()?;
             // A script writes its error as a reply instead of failing. After `ATOMIC`, turn such a

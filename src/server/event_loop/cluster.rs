@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering;
 use super::*;
 use crate::Transaction;
 use crate::cluster::{
-    CommitFailure, ForwardedClient, Handback, NO_LEADER_ERROR, Proposal, Replica, last_proposal,
+    ClientGuard, CommitFailure, ForwardedClient, Handback, NO_LEADER_ERROR, Proposal, Replica,
+    last_proposal,
 };
 use crate::server::clients::client::QueuedRequests;
 
@@ -190,7 +191,7 @@ impl EventLoop {
         // The transaction writes nothing to the store, so it needs no room in the WAL.
         let db = Arc::clone(&self.state.db);
         let ready = if is_small { db.try_write(0) } else { None };
-        let mut work = run_group(&self.state, &group, ready.is_some().then_some(usize::MAX));
+        let work = run_group(&self.state, &group, ready.is_some().then_some(usize::MAX));
 
         // Run the requests, and turn their writes into a proposal instead of committing them.
         let state = Arc::clone(&self.state);
@@ -306,7 +307,9 @@ impl EventLoop {
                 node.hand_back(moved, handback);
             } else {
                 let revoked = state.users.revocation(client.session.user.as_ref());
-                node.forward_until(moved, handback, revoked);
+                let user = client.session.user.clone().filter(|user| !user.is_built_in());
+                let guard = user.map(|user| user as Arc<dyn ClientGuard>);
+                node.forward_until(moved, handback, guard, revoked);
             }
         }
         self.close(index);

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::server::request_error::TOO_MANY_CLIENTS;
-use crate::server::store::databases::HeldDatabases;
 
 impl EventLoop {
     /// Accepts waiting clients. When there are no file descriptors left, the next tick tries again.
@@ -62,22 +61,6 @@ impl EventLoop {
             return io::Write::write_all(&mut socket, reply.as_bytes());
         }
 
-        let mut held = HeldDatabases::new();
-        let selected = match &forwarded {
-            Some(forwarded) => forwarded.database(state, &mut held),
-            None => Ok(0),
-        };
-        let database = match selected {
-            Ok(database) => database,
-            Err(why) => {
-                return io::Write::write_all(&mut socket, format!("-ERR {why}\r\n").as_bytes());
-            }
-        };
-
-        let index = self.free.pop().unwrap_or(self.connections.len());
-        let both = Interest::READABLE | Interest::WRITABLE;
-        self.poll.registry().register(&mut *socket, Token(index), both)?;
-
         self.last_id += 1;
         let now_ms = state.ticks_ms();
         let info = ClientInfo {
@@ -94,11 +77,26 @@ impl EventLoop {
         client.session.user = (is_owner || !state.requires_auth()).then(|| Arc::clone(&OWNER));
         // List the client before it gets its user, so that a reload of the users file checks it.
         state.clients.lock().insert(self.last_id, Arc::clone(&client.session.info));
-        if let Some(forwarded) = forwarded {
-            client.session.held_databases = held;
-            forwarded.apply(&mut client.session, database, state);
+
+        let index = self.free.last().copied().unwrap_or(self.connections.len());
+        let continued = forwarded.map_or(Ok(()), |it| it.apply(&mut client.session, state));
+        let registered = match continued {
+            Ok(()) => {
+                let both = Interest::READABLE | Interest::WRITABLE;
+                self.poll.registry().register(&mut *socket, Token(index), both)
+            }
+            Err(refusal) => {
+                let reply = format!("-{}\r\n", refusal.into_text().unwrap_or_default());
+                io::Write::write_all(&mut socket, reply.as_bytes())
+                    .and(Err(io::ErrorKind::ConnectionRefused.into()))
+            }
+        };
+        if registered.is_err() {
+            state.clients.lock().remove(&self.last_id);
+            return registered;
         }
 
+        self.free.pop();
         if index == self.connections.len() {
             self.connections.push(None);
         }

@@ -68,7 +68,7 @@ pub(crate) fn run_group(
     state: &Arc<ServerState>,
     group: &SharedGroup,
     inline_room: Option<usize>,
-) -> impl FnMut(&mut Transaction) -> Result<GroupRun> + Send + 'static {
+) -> impl Fn(&mut Transaction) -> Result<GroupRun> + Send + 'static {
     let state = Arc::clone(state);
     let group = Arc::clone(group);
     move |tx| {

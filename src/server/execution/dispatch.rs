@@ -11,7 +11,7 @@ use crate::server::commands::{
     self, ADMIN, Command, EXEC, GROWS, IMMEDIATE, LOCAL, NO_AUTH, NO_MULTI, ORDERED, READ,
     SCRIPTED, SLOW, VALUES, WRITE,
 };
-use crate::server::request_error::{OUT_OF_MEMORY, RequestError, over_limit, refuse};
+use crate::server::request_error::{OUT_OF_MEMORY, RequestError, over_limit, refuse, reply_for};
 use crate::server::resp::parser::{Arguments, RequestLimits};
 use crate::server::resp::reply::Reply;
 use crate::server::state::{ServerState, SlowCommand, count};
@@ -95,7 +95,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         match server.current_databases() {
             Ok(databases) => data.databases = databases,
             Err(error) => {
-                Reply::new(&mut client.output, /* is_resp3 */ false).error(&format!("ERR {error}"));
+                Reply::new(&mut client.output, /* is_resp3 */ false).error(&reply_for(&error));
                 client.session.close_after_reply = true;
                 server.note_error(&error.into());
             }
@@ -440,7 +440,7 @@ fn dry_run(client: &mut Client, server: &ServerState, allows_slow: bool) -> Bloc
     let began_us = server.runtime.monotonic_us();
     let args = client.input.request();
     let session = &mut client.session;
-    let selection = session.selection();
+    let database = session.database;
     let Ok(command) = commands::find(args, &mut None) else { return BlockReason::Transaction };
 
     let done = server.db.dry_run(|tx| {
@@ -453,7 +453,7 @@ fn dry_run(client: &mut Client, server: &ServerState, allows_slow: bool) -> Bloc
         data.allows_slow = allows_slow;
         run_now(command, args, &mut data, session, &mut Vec::new())
     });
-    session.restore(selection);
+    session.database = database;
 
     let took_us = server.runtime.monotonic_us() - began_us;
     client.waits.add(Wait::Disk, took_us);

@@ -162,7 +162,7 @@ fn refill(
 /// Starts disk reads for the keys of a request that had a cache miss, and of the requests after it.
 /// Does not wait for the reads.
 pub(crate) fn prefetch_from_disk(client: &Client, server: &ServerState) {
-    let data = Dataset::read_only(server, /* may_block */ false);
+    let mut data = Dataset::read_only(server, /* may_block */ false);
     if !has_single_key(client) {
         each_key(client, Db::READS_AHEAD, |key| data.prefetch(client.session.database, key));
     }

@@ -214,7 +214,10 @@ fn run(task: BlockingTask, server: &ServerState) -> LoopEvent {
         BlockingTask::Sync => LoopEvent::Synced(server.db.sync()),
         BlockingTask::Save => {
             // `save` records its result for `INFO`.
-            let _ = checkpoint::save(server);
+            if let Err(error) = checkpoint::save(server) {
+                let error = error.into_text().unwrap_or_default();
+                tracing::error!(%error, "BGSAVE failed");
+            }
             LoopEvent::Done
         }
         BlockingTask::Flush => {

@@ -6,16 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::channel::{SendError, Sender};
+use hyper::Request;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::HeaderValue;
-use hyper::{Request, StatusCode};
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 use super::keys::HeldValue;
 use super::response::{HttpError, HttpResponse, streamed};
-use super::{AsyncRespClient, HttpClient, check_reply, find, query_of};
+use super::{AsyncRespClient, HttpClient, check_reply, find, flag_in, query_of};
 use crate::Error;
 use crate::cluster::{CUT_OFF, Replica};
 use crate::server::limits::IDLE_TIMEOUT;
@@ -57,13 +56,13 @@ impl HttpClient<'_> {
     ) -> Result<HttpResponse, HttpError> {
         let query = query_of(request, &["since", "follow"])?;
         let since = find(&query, "since").map(String::from_utf8_lossy);
-        let follows = find(&query, "follow").is_some_and(|it| !matches!(it, b"0" | b"false"));
+        let follows = flag_in(&query, "follow")?;
 
         // Use a new connection: the previous one may have been forwarded to the cluster's leader.
         let mut conn = self.log_in(request.headers().get(hyper::header::AUTHORIZATION)).await?;
         check_reply(conn.call(&["CHANGES"]).await?)?;
 
-        let is_stale = block_in_place(|| catch_up(self.state))?;
+        block_in_place(|| catch_up(self.state))?;
         let feed = block_in_place(|| {
             self.state.server.with(|it| ChangeLines::since(&it.db, since.as_deref()))
         });
@@ -78,16 +77,13 @@ impl HttpClient<'_> {
         // Read before sending the status, because the position may no longer be available.
         let first = consumer.read().await?;
 
-        let (mut out, mut response) = streamed("application/x-ndjson");
-        if is_stale {
-            response.headers_mut().insert("beach-stale", HeaderValue::from_static("true"));
-        }
+        let (mut out, response) = streamed("application/x-ndjson");
         tokio::spawn(async move {
             match consumer.run(first, &mut out).await {
                 Some(Ok(())) => finish(Vec::new(), out).await,
                 Some(Err(error)) => {
-                    let status = status_of(&error).as_u16();
-                    let error = error.to_string();
+                    let (status, error) = error.into_parts();
+                    let status = status.as_u16();
                     finish(json::line(&fields!("error", error, status)), out).await;
                 }
                 None => out.abort(io::ErrorKind::ConnectionAborted.into()),
@@ -112,7 +108,7 @@ impl ChangeConsumer {
         mut self,
         first: HeldLines,
         out: &mut Sender<Bytes, io::Error>,
-    ) -> Option<Result<(), Error>> {
+    ) -> Option<Result<(), HttpError>> {
         let mut lines = first;
         loop {
             // A slow client must not hold on to a store that the server needs to reopen.
@@ -134,11 +130,16 @@ impl ChangeConsumer {
                     return None;
                 }
                 match self.read().await {
-                    Err(error) => return Some(Err(error)),
+                    Err(error) => {
+                        if !matches!(error, Error::NotInMemory | Error::Closed) {
+                            self.state.server.with(|server| server.note_store_error(&error));
+                        }
+                        return Some(Err(error.into()));
+                    }
                     Ok(lines) if !lines.bytes.is_empty() => break lines,
                     Ok(_) if is_cut_off(&self.state) => {
-                        let why = io::Error::other(CUT_OFF);
-                        return Some(Err(Error::io("follow", "the cluster", why)));
+                        let why = format!("could not follow the cluster: {CUT_OFF}");
+                        return Some(Err(HttpError::unavailable(why)));
                     }
                     Ok(_) if !self.follows => return Some(Ok(())),
                     Ok(_) if self.feed.changes.awaits_sync => {
@@ -215,17 +216,13 @@ async fn probe_due(peer: &ClientHandle) {
     sleep(PROBE_INTERVAL).await;
 }
 
-/// Lets a cluster member catch up with its leader, and returns whether it may still lack recent
-/// writes. Fails if the member has no data yet.
-fn catch_up(state: &ListenerState) -> Result<bool, HttpError> {
+/// Lets a cluster member catch up with its leader. Fails if it may still lack acknowledged writes.
+fn catch_up(state: &ListenerState) -> Result<(), HttpError> {
     let caught_up = state.server.with(|server| {
-        let Some(node) = server.node.get() else { return Ok(false) };
-        let unavailable =
-            |why: &str| HttpError::Status(StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
-        let is_stale = node.prepare_full_read().map_err(unavailable)?.is_some();
+        let Some(node) = server.node.get() else { return Ok(()) };
+        node.prepare_full_read().map_err(HttpError::unavailable)?;
         // The change feed has only durable writes.
-        server.db.sync()?;
-        Ok(is_stale)
+        Ok(server.db.sync()?)
     });
     caught_up.unwrap_or(Err(Error::Closed.into()))
 }
@@ -250,22 +247,5 @@ async fn finish(last: Vec<u8>, mut out: Sender<Bytes, io::Error>) {
     let (held, taken) = oneshot::channel::<()>();
     if out.send_data(Bytes::from_owner(HeldValue { value: last, _held: held })).await.is_ok() {
         let _ = timeout(IDLE_TIMEOUT, taken).await;
-    }
-}
-
-fn status_of(error: &Error) -> StatusCode {
-    match error {
-        Error::BeginAgain(_) => StatusCode::GONE,
-        Error::InvalidArgument(_) => StatusCode::BAD_REQUEST,
-        _ => StatusCode::SERVICE_UNAVAILABLE,
-    }
-}
-
-impl From<Error> for HttpError {
-    fn from(error: Error) -> HttpError {
-        match error {
-            Error::NotInMemory => HttpError::memory_exhausted(),
-            error => HttpError::Status(status_of(&error), error.to_string()),
-        }
     }
 }

@@ -16,16 +16,35 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::keys::HeldValue;
 use super::response::{HttpError, HttpResponse, object, streamed, text};
 use super::{
-    AsyncRespClient, HttpClient, LoopSession, Query, RespValue, duration_in, find, keyspace_in,
-    query_of,
+    AsyncRespClient, HttpClient, LoopSession, Query, RespValue, duration_in, find, flag_in,
+    keyspace_in, parse_query, query_of,
 };
 use crate::format::range_tombstone;
 use crate::server::limits::{IDLE_TIMEOUT, PAIR_SIZE};
 use crate::server::network::client_socket::{ClientHandle, RECHECK_INTERVAL};
+use crate::server::network::listener_state::ListenerState;
 use crate::server::resp::client::{RespHeader, write_request};
 use crate::text::json::line;
 use crate::text::{ByteString, fields};
 use crate::{Db, Error};
+
+const PARAMETERS: &[&str] = &[
+    "from",
+    "after",
+    "to",
+    "prefix",
+    "limit",
+    "reverse",
+    "keys_only",
+    "count",
+    "wait",
+    "in",
+    "cursor",
+];
+
+/// The maximum size of the query in the URL of a next page. The HTTP library refuses a URL of 64 KiB, which
+/// one key can exceed. A longer query therefore stays in the server, and the URL has its cursor.
+const QUERY_SIZE_MAX: usize = 60 << 10;
 
 /// The default number of key-value pairs per page.
 const PAGE_LIMIT: &[u8] = b"1000";
@@ -49,27 +68,15 @@ impl HttpClient<'_> {
         &self,
         request: &Request<Incoming>,
     ) -> Result<HttpResponse, HttpError> {
-        let known = [
-            "from",
-            "after",
-            "to",
-            "prefix",
-            "limit",
-            "reverse",
-            "keys_only",
-            "count",
-            "wait",
-            "in",
-        ];
-        let query = query_of(request, &known)?;
+        let query = self.listing_query(request)?;
         let given = |name| find(&query, name).unwrap_or_default();
-        let is_set = |name| find(&query, name).is_some_and(|it| it != b"false" && it != b"0");
-        let is_reversed = is_set("reverse");
-        let has_values = !is_set("keys_only");
+        let is_reversed = flag_in(&query, "reverse")?;
+        let has_values = !flag_in(&query, "keys_only")?;
+        let only_counts = flag_in(&query, "count")?;
         let after = find(&query, "after").map(|key| [key, b"\0"].concat()).unwrap_or_default();
         let from = given("from").max(&after);
         let (from, to) = range_tombstone::within_prefix(from, given("to"), given("prefix"));
-        let default_limit = if is_set("count") { None } else { Some(PAGE_LIMIT) };
+        let default_limit = if only_counts { None } else { Some(PAGE_LIMIT) };
         let limit = find(&query, "limit").or(default_limit);
 
         let size = PAGE_SIZE.to_string();
@@ -84,7 +91,7 @@ impl HttpClient<'_> {
         if !has_values {
             words.push(b"KEYSONLY");
         }
-        if is_set("count") {
+        if only_counts {
             words.push(b"COUNT");
         }
         let mut command = Vec::new();
@@ -131,13 +138,33 @@ impl HttpClient<'_> {
         let pairs = if has_values { count / 2 } else { count };
         let limit = limit.and_then(|it| str::from_utf8(it).ok()?.parse().ok()).unwrap_or(0);
         let peer = Arc::clone(&self.peer);
-        let lines = RangeLines { peer, pairs, has_values, is_reversed, limit, query };
+        let state = Arc::clone(self.state);
+        let lines = RangeLines { state, peer, pairs, has_values, is_reversed, limit, query };
         let Some(session) = session else {
             return Ok(text(StatusCode::OK, "application/x-ndjson", lines.summary(Vec::new(), 0)));
         };
         let (out, response) = streamed("application/x-ndjson");
         tokio::spawn(lines.write(session, out));
         Ok(response)
+    }
+
+    /// Returns the parameters of a listing, from the request or from its cursor.
+    fn listing_query(&self, request: &Request<Incoming>) -> Result<Query, HttpError> {
+        let query = query_of(request, PARAMETERS)?;
+        let Some(cursor) = find(&query, "cursor") else { return Ok(query) };
+        if query.len() > 1 {
+            return Err(HttpError::bad_request(
+                "cursor: no other parameter may be given".to_owned(),
+            ));
+        }
+
+        let cursors = self.state.cursors.lock();
+        let number = String::from_utf8_lossy(cursor).parse().ok();
+        let Some(text) = number.and_then(|number| cursors.key(number)) else {
+            let what = "unknown cursor; start the listing again".to_owned();
+            return Err(HttpError::Status(StatusCode::GONE, what));
+        };
+        parse_query(&String::from_utf8_lossy(text), PARAMETERS)
     }
 
     /// Waits until the client has closed its sending side and all connection slots are taken. Such
@@ -190,6 +217,7 @@ impl HttpClient<'_> {
 
 /// A page of a range that is being streamed.
 struct RangeLines {
+    state: Arc<ListenerState>,
     peer: Arc<ClientHandle>,
     pairs: usize,
     has_values: bool,
@@ -254,7 +282,9 @@ impl RangeLines {
     fn summary(&self, last: Vec<u8>, size: usize) -> Vec<u8> {
         let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
         let follows = find(&self.query, "wait").is_some();
-        let next = (has_more || follows).then(|| self.next_url(last));
+        // No key comes before the empty key, and an empty `to` would mean that there is no bound.
+        let is_at_start = self.is_reversed && self.pairs > 0 && last.is_empty();
+        let next = ((has_more || follows) && !is_at_start).then(|| self.next_url(last));
         line(&fields!("summary", records: self.pairs, next: next, complete: true))
     }
 
@@ -266,7 +296,11 @@ impl RangeLines {
         let pairs = unchanged_pairs.chain(moved.map(|name| (name, &last[..])));
         let pairs = pairs
             .map(|(name, value)| format!("{name}={}", percent_encode(value, NON_ALPHANUMERIC)));
-        format!("/v1/keys?{}", pairs.collect::<Vec<_>>().join("&"))
+        let query = pairs.collect::<Vec<_>>().join("&");
+        if query.len() <= QUERY_SIZE_MAX {
+            return format!("/v1/keys?{query}");
+        }
+        format!("/v1/keys?cursor={}", self.state.cursors.lock().insert(query.into_bytes()))
     }
 }
 

@@ -9,6 +9,8 @@ use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
 
+use crate::Error;
+use crate::error::ErrorClass;
 use crate::server::commands::UNDONE;
 use crate::server::request_error::{
     OUTCOME_UNKNOWN, TOO_MANY_CLIENTS, TRANSACTION_TOO_LARGE, error_code,
@@ -23,6 +25,8 @@ pub(super) type HttpResponse = Response<Either<Full<Bytes>, Channel<Bytes, io::E
 pub(super) enum HttpError {
     /// An error reply from the event loop. It begins with a RESP error code, such as `ERR`.
     Command(String),
+    /// An error of the store that this thread has met by itself.
+    Store(Error),
     Status(StatusCode, String),
     /// The method is not allowed for this path. Holds the allowed methods.
     MethodNotAllowed(&'static str),
@@ -55,17 +59,25 @@ impl HttpError {
         HttpError::unavailable(what.to_owned())
     }
 
-    pub(super) fn into_response(self) -> HttpResponse {
-        let mut allowed = None;
-        let (status, what) = match self {
+    /// Returns the status and the message.
+    pub(super) fn into_parts(self) -> (StatusCode, String) {
+        match self {
             HttpError::Status(status, what) => (status, what),
             HttpError::Command(why) => (status_of(&why), why),
+            HttpError::Store(error) => (status_of_error(&error), error.to_string()),
             HttpError::MethodNotAllowed(methods) => {
-                allowed = Some(HeaderValue::from_static(methods));
                 let what = format!("method not allowed for this path; allowed methods: {methods}");
                 (StatusCode::METHOD_NOT_ALLOWED, what)
             }
+        }
+    }
+
+    pub(super) fn into_response(self) -> HttpResponse {
+        let allowed = match self {
+            HttpError::MethodNotAllowed(methods) => Some(HeaderValue::from_static(methods)),
+            _ => None,
         };
+        let (status, what) = self.into_parts();
 
         let mut response = object(status, &fields!("error", error: &what));
         if let Some(methods) = allowed {
@@ -93,7 +105,34 @@ pub(super) fn status_of(why: &str) -> StatusCode {
         _ if why == TOO_MANY_CLIENTS => StatusCode::SERVICE_UNAVAILABLE,
         _ if why == TRANSACTION_TOO_LARGE => StatusCode::PAYLOAD_TOO_LARGE,
         _ if why.starts_with(OUTCOME_UNKNOWN) => StatusCode::INTERNAL_SERVER_ERROR,
-        _ => StatusCode::BAD_REQUEST,
+        _ => ErrorClass::of_reply(why)
+            .map_or(StatusCode::BAD_REQUEST, |(class, _)| status_of_class(class)),
+    }
+}
+
+fn status_of_error(error: &Error) -> StatusCode {
+    match error {
+        Error::BeginAgain(_) => StatusCode::GONE,
+        // The server is stopping, or is reopening its store.
+        Error::Closed => StatusCode::SERVICE_UNAVAILABLE,
+        _ => status_of_class(error.class()),
+    }
+}
+
+fn status_of_class(class: ErrorClass) -> StatusCode {
+    match class {
+        ErrorClass::Invalid => StatusCode::BAD_REQUEST,
+        ErrorClass::Conflict => StatusCode::SERVICE_UNAVAILABLE,
+        ErrorClass::Corruption | ErrorClass::Failure => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+impl From<Error> for HttpError {
+    fn from(error: Error) -> HttpError {
+        match error {
+            Error::NotInMemory => HttpError::memory_exhausted(),
+            error => HttpError::Store(error),
+        }
     }
 }
 

@@ -8,7 +8,6 @@ use tokio::task::block_in_place;
 
 use super::response::{HttpError, HttpResponse, text};
 use super::{HttpClient, RespValue, find, keyspace_in, query_of};
-use crate::Error;
 use crate::web_ui::live::ShownFiles;
 use crate::web_ui::page::{self, PageMode};
 
@@ -81,10 +80,7 @@ impl HttpClient<'_> {
             Ok(None) => {
                 Err(HttpError::Status(StatusCode::NOT_FOUND, format!("there is no file {name}")))
             }
-            Err(Error::InvalidArgument(what)) => Err(HttpError::bad_request(what)),
-            Err(error) => {
-                Err(HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
-            }
+            Err(error) => Err(error.into()),
         }
     }
 }

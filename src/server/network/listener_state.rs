@@ -4,11 +4,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::net::UnixStream;
 use tokio::sync::{Semaphore, watch};
 
 use super::body_memory::BodyMemory;
 use super::tls::TlsConfig;
+use crate::runtime::Runtime as _;
+use crate::server::clients::cursors::ScanCursors;
 use crate::server::execution::worker_pool::{LoopEvent, LoopNotifier};
 use crate::server::limits::connections_max;
 use crate::server::store::reopening::StateSlot;
@@ -26,6 +29,8 @@ pub(crate) struct ListenerState {
     /// backlog, where they take no file descriptors.
     pub(crate) slot_waiters: Arc<Semaphore>,
     pub(crate) memory: Arc<BodyMemory>,
+    /// The queries of next pages that are too long for a URL.
+    pub(crate) cursors: Mutex<ScanCursors>,
     /// Counts the long-polling clients: each holds a reference.
     pub(crate) waiting: Arc<()>,
     /// Counts the HTTP requests whose response has not begun: each holds a reference.
@@ -43,6 +48,7 @@ impl ListenerState {
     ) -> ListenerState {
         let (is_stopping, _) = watch::channel(false);
         let memory_max = server.with(|server| server.memory_max).unwrap_or_default();
+        let seed = server.with(|server| server.runtime.random_u64()).unwrap_or_default();
         let slots = usize::try_from(connections_max()).unwrap_or(usize::MAX);
         ListenerState {
             server,
@@ -52,6 +58,7 @@ impl ListenerState {
             slots: Arc::new(Semaphore::new(slots.min(Semaphore::MAX_PERMITS))),
             slot_waiters: Arc::new(Semaphore::new((slots / 2).clamp(1, 64))),
             memory: Arc::new(BodyMemory::new(memory_max)),
+            cursors: Mutex::new(ScanCursors::new(seed)),
             waiting: Arc::default(),
             requests: Arc::default(),
             writes: Semaphore::new(Semaphore::MAX_PERMITS),

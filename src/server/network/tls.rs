@@ -14,6 +14,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::cluster::{PeerKeys, PeerTls, server_name};
+use crate::server::clients::secret_files::check_not_world_writable;
 use crate::{Error, Result};
 
 /// The certificate and key files, in PEM.
@@ -107,12 +108,14 @@ fn unreadable(path: &Path) -> impl FnOnce(pem::Error) -> Error {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
+    check_not_world_writable(path)?;
     let found = CertificateDer::pem_file_iter(path);
     found.and_then(Iterator::collect::<std::result::Result<_, _>>).map_err(unreadable(path))
 }
 
 impl TlsFiles {
     fn read(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
+        check_not_world_writable(&self.key)?;
         let key = PrivateKeyDer::from_pem_file(&self.key).map_err(unreadable(&self.key))?;
         Ok((certificates(&self.certificate)?, key))
     }

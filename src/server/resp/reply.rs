@@ -1,8 +1,8 @@
 //! Encodes replies: RESP2, or RESP3 after `HELLO 3`.
 
 use crate::runtime::free_memory;
-use crate::server::limits::LARGE_SIZE;
-use crate::server::request_error::RequestError;
+use crate::server::limits::{LARGE_SIZE, REPLY_SIZE_MAX};
+use crate::server::request_error::{RequestError, over_limit};
 
 /// Appends replies to a client's output. Calls can be chained.
 #[derive(Debug)]
@@ -10,12 +10,20 @@ pub(crate) struct Reply<'a> {
     out: &'a mut Vec<u8>,
     /// Whether the client speaks RESP3.
     pub is_resp3: bool,
+    /// The size of the output at which the reply to the current request reaches its limit.
+    size_max: usize,
 }
 
 impl<'a> Reply<'a> {
     /// Creates an encoder that appends to `out`.
     pub(crate) fn new(out: &'a mut Vec<u8>, is_resp3: bool) -> Reply<'a> {
-        Reply { out, is_resp3 }
+        let size_max = out.len() + REPLY_SIZE_MAX;
+        Reply { out, is_resp3, size_max }
+    }
+
+    /// Returns an encoder for a part of this reply, which shares its size limit.
+    pub(crate) fn part(&mut self, is_resp3: bool) -> Reply<'_> {
+        Reply { out: self.out, is_resp3, size_max: self.size_max }
     }
 
     /// The size of the output so far, which is the offset of the next reply.
@@ -37,9 +45,14 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Makes room for `size` more bytes, if they fit into the process's memory limit.
+    /// Makes room for `size` more bytes, if they fit into one reply and into the process's memory limit.
     #[inline]
     pub(crate) fn reserve(&mut self, size: usize) -> Result<&mut Self, RequestError> {
+        if self.out.len() + size > self.size_max {
+            return over_limit(
+                "ERR the reply would be larger than 256 MiB; request less data at a time",
+            );
+        }
         if free_memory::reserve(self.out, size) { Ok(self) } else { Err(RequestError::OutOfMemory) }
     }
 

@@ -115,7 +115,7 @@ pub(super) fn run(
     let both = || mlua::Result::Ok((strings(3, key_count)?, strings(3 + key_count, usize::MAX)?));
     let (keys, others) = interpreter.checked(interpreter.with_relaxed_limit(size, both))?;
 
-    let selection = call.session.selection();
+    let database = call.session.database;
     let mut host = ScriptHost {
         may_write: !call.command.is(READ) && script.writes != Some(false),
         written_max: call.data.written_size + MEMORY_MAX,
@@ -128,23 +128,18 @@ pub(super) fn run(
     };
     let result = lend(&mut host, || interpreter.run(script, keys, others));
     let ScriptHost { error, is_resp3: has_booleans, .. } = host;
-    call.session.restore(selection);
+    call.session.database = database;
     if let Some(error) = error {
         return Err(error);
     }
     let result = interpreter.checked(result)?;
 
     let begin = call.reply.size();
-    let mut writer = ReplyWriter {
-        reply: &mut call.reply,
-        interpreter,
-        has_booleans,
-        begin,
-        lacks_memory: false,
-    };
+    let mut writer =
+        ReplyWriter { reply: &mut call.reply, interpreter, has_booleans, begin, refusal: None };
     let written = writer.write(&result, 0);
-    if writer.lacks_memory {
-        return Err(RequestError::OutOfMemory);
+    if let Some(error) = writer.refusal {
+        return Err(error);
     }
     interpreter.checked(written)?;
     if let [b'-', why @ ..] = &call.reply.output()[begin..] {

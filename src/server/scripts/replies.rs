@@ -5,6 +5,7 @@ use mlua::{Function, Lua, LuaString, Table, Value};
 use super::interpreter::{Interpreter, MEMORY_MAX};
 use crate::server::lua::{Exhausted, NativeCall, NativeError, VALUE_STEPS, shape_of};
 use crate::server::number::parse_integer;
+use crate::server::request_error::RequestError;
 use crate::server::resp::reply::Reply;
 
 /// How deeply the tables of a reply may be nested.
@@ -98,8 +99,8 @@ pub(super) struct ReplyWriter<'w, 'a> {
     pub(super) has_booleans: bool,
     /// The offset in the output at which this reply begins.
     pub(super) begin: usize,
-    /// Whether the reply has failed to fit into the process's memory limit.
-    pub(super) lacks_memory: bool,
+    /// The reason why the reply does not fit.
+    pub(super) refusal: Option<RequestError>,
 }
 
 impl ReplyWriter<'_, '_> {
@@ -108,8 +109,8 @@ impl ReplyWriter<'_, '_> {
         // contain another table many times, or contain itself.
         self.interpreter.budget.spend(VALUE_STEPS)?;
         let size = value.as_string().map_or(0, |text| text.as_bytes().len());
-        if self.reply.reserve(size).is_err() {
-            self.lacks_memory = true;
+        if let Err(error) = self.reply.reserve(size) {
+            self.refusal = Some(error);
             return Err(Exhausted::Refused.into());
         }
 

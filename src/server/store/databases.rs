@@ -11,10 +11,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use crate::server::limits::DATABASES;
+use crate::server::number::parse_integer;
 use crate::server::request_error::{RequestError, over_limit};
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
-use crate::{Db, Keyspace, Result, Transaction};
+use crate::{Db, Keyspace, Result};
+
+/// The databases 0 to 15 have these places in the table. A higher number is the name of a keyspace, and gets
+/// its place like any other name.
+pub(crate) const DATABASES: usize = 16;
 
 /// The number of never-written keyspaces that one client may always hold.
 const UNUSED_PER_CLIENT: usize = 16;
@@ -23,15 +27,14 @@ const UNUSED_PER_CLIENT: usize = 16;
 /// `UNUSED_PER_CLIENT`. The names of these keyspaces exist only in memory.
 const UNUSED_MAX: usize = 10_000;
 
-/// The key that stores the keyspace name of each numbered database, one per line. It exists only
-/// after a `SWAPDB`.
+/// The key that lists the keyspace names of the databases 0 to 15, one per line. Only a store in which
+/// an earlier release has run `SWAPDB` has it.
 const DATABASES_KEY: &str = "databases";
 
 /// The numbers of the named databases that a client uses, each with the token that reserves it.
 pub(crate) type HeldDatabases = BTreeMap<usize, Arc<()>>;
 
-/// Maps each database to its keyspace. The numbered databases come first, followed by the keyspaces
-/// that have a name but no database number.
+/// Maps each database to its keyspace. The databases 0 to 15 come first, followed by all other keyspaces.
 #[derive(Clone, Debug)]
 pub(crate) struct Databases {
     /// The name of each database's keyspace.
@@ -61,7 +64,11 @@ impl Databases {
         // In a cluster, `keyspace_names` also makes the store load the keyspace numbers that
         // earlier leaders assigned.
         let mut known = vec![None; DATABASES];
-        for (keyspace, name) in snapshot.keyspace_names()? {
+        let mut stored = snapshot.keyspace_names()?;
+        // Corruption in the users' keys must not keep the server from starting.
+        let nameless = snapshot.nameless_keyspaces(&stored).unwrap_or_default();
+        stored.extend(nameless.into_iter().map(|keyspace| (keyspace, keyspace.to_string())));
+        for (keyspace, name) in stored {
             if name == OWN_KEYSPACE {
                 continue; // Clients cannot reach it, by name or by number.
             }
@@ -90,29 +97,22 @@ impl Databases {
         Databases { names: Arc::new(names), known: Arc::new(known), tokens }
     }
 
-    /// Takes over the keyspaces that a committed transaction has created or swapped in its copy.
+    /// Takes over the keyspaces that a committed transaction has created in its copy.
     pub(crate) fn merge(&mut self, committed: &Databases) {
         if Arc::ptr_eq(&self.known, &committed.known) {
             return;
         }
-        if self.names[..DATABASES] != committed.names[..DATABASES] {
-            Arc::make_mut(&mut self.names)[..DATABASES]
-                .clone_from_slice(&committed.names[..DATABASES]);
-        }
 
         let known = Arc::make_mut(&mut self.known);
         for (index, (ours, theirs)) in known.iter_mut().zip(committed.known.iter()).enumerate() {
-            let is_created =
-                ours.is_none() && theirs.is_some() && self.names[index] == committed.names[index];
-            if index < DATABASES || is_created {
+            if ours.is_none() && self.names[index] == committed.names[index] {
                 *ours = *theirs;
             }
         }
     }
 
-    /// Returns the database for a keyspace, given by name or by number as in `#7`, and reserves the
-    /// database in `held`. `self` is a copy of `shared`, the server's table. An unknown name is
-    /// added to both tables.
+    /// Returns the database for a keyspace's name, and reserves the database in `held`. `self` is a copy
+    /// of `shared`, the server's table. An unknown name is added to both tables.
     ///
     /// # Errors
     /// If the name is invalid, or the client holds too many never-written keyspaces.
@@ -122,13 +122,11 @@ impl Databases {
         name: &str,
         held: &mut HeldDatabases,
     ) -> std::result::Result<usize, RequestError> {
-        let name = match self.find(name).map_err(RequestError::plain)? {
-            Some(index) if index < DATABASES => return Ok(index),
-            Some(index) => self.names[index].clone(),
-            None => name.to_owned(),
-        };
+        let found = shared.find(name).map_err(RequestError::plain)?;
+        if let Some(index @ ..DATABASES) = found {
+            return Ok(index);
+        }
 
-        let found = shared.find(&name).map_err(RequestError::plain)?;
         let is_unused = |index: &&usize| self.known.get(**index).is_none_or(Option::is_none);
         if found.is_none_or(|index| shared.is_free(index))
             && held.keys().filter(is_unused).count() >= UNUSED_PER_CLIENT
@@ -139,33 +137,27 @@ impl Databases {
             ));
         }
 
-        let index = found.unwrap_or_else(|| shared.add(&name));
+        let index = found.unwrap_or_else(|| shared.add(name));
         held.insert(index, shared.token(index));
         for missing in self.names.len()..index {
             self.set(missing, &shared.names[missing], shared.known[missing]);
         }
-        if self.names.get(index) != Some(&name) {
-            self.set(index, &name, shared.known[index]);
+        if self.names.get(index).is_none_or(|own| own != name) {
+            self.set(index, name, shared.known[index]);
         }
         Ok(index)
     }
 
-    /// Swaps the keyspaces of two databases, in memory only.
-    pub(crate) fn exchange(&mut self, a: usize, b: usize) {
-        Arc::make_mut(&mut self.names).swap(a, b);
-        Arc::make_mut(&mut self.known).swap(a, b);
+    /// Returns the number with which `SELECT` reaches a database, or -1 if only its name does.
+    pub(crate) fn number_of(&self, index: usize) -> i64 {
+        if index < DATABASES {
+            return index as i64;
+        }
+        let number = self.names.get(index).and_then(|name| parse_integer(name.as_bytes()));
+        number.filter(|number| *number >= 0).unwrap_or(-1)
     }
 
-    /// Swaps the keys of two databases, and records that in the store.
-    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
-        self.exchange(a, b);
-        let own = tx.keyspace(OWN_KEYSPACE)?;
-        tx.put(own.key(DATABASES_KEY), self.names[..DATABASES].join("\n"));
-        Ok(())
-    }
-
-    /// Looks up a keyspace by name or by number. Returns `None` for a valid name that is not in the
-    /// table.
+    /// Looks up a keyspace. Returns `None` for a valid name that is not in the table.
     pub(crate) fn find(&self, name: &str) -> std::result::Result<Option<usize>, String> {
         Keyspace::check_name(name)?;
         if name == OWN_KEYSPACE {
@@ -174,9 +166,7 @@ impl Databases {
         if let Some(index) = self.names.iter().position(|other| other == name) {
             return Ok(Some(index));
         }
-        let Ok(keyspace) = name.parse::<Keyspace>() else { return Ok(None) };
-        let found = self.known.iter().position(|known| *known == Some(keyspace));
-        found.map(Some).ok_or_else(|| format!("no keyspace has the number {name}"))
+        if name.starts_with('#') { Err(Keyspace::number_refusal(name)) } else { Ok(None) }
     }
 
     /// Gives a name the first free database, or a new database.
@@ -261,7 +251,7 @@ mod tests {
         let mut held = HeldDatabases::new();
         let known = select(&mut shared, "tenant 11999", &mut held).expect("it is there");
         assert_eq!(shared.known[known], db.keyspace("tenant 11999").ok());
-        assert_eq!(select(&mut shared, "#11999", &mut held), Ok(known));
+        assert!(select(&mut shared, "#11999", &mut held).is_err());
         for number in 0..=UNUSED_PER_CLIENT {
             select(&mut shared, &format!("new {number}"), &mut held).expect("there is room");
         }

@@ -15,7 +15,7 @@ use super::databases::Databases;
 use crate::format::keyspace::Key;
 use crate::server::clients::memory_pool::MemoryClaim;
 use crate::server::execution::prefetch::PrefetchedKeys;
-use crate::server::limits::{DATABASES, LARGE_SIZE, NAME_SIZE_MAX};
+use crate::server::limits::{LARGE_SIZE, NAME_SIZE_MAX};
 use crate::server::request_error::{RequestError, TRANSACTION_TOO_LARGE, check_memory, over_limit};
 use crate::server::state::{self, ServerState};
 use crate::web_ui::live::trace_line;
@@ -238,10 +238,13 @@ impl<'a> Dataset<'a> {
     }
 
     /// Starts to load a key that will be read soon, without waiting for the disk.
-    pub(crate) fn prefetch(&self, database: usize, key: &[u8]) {
-        if let Some(keyspace) = self.keyspace(database) {
-            let _ = self.server.db.get_in_memory(keyspace.key_ref(key));
-        }
+    pub(crate) fn prefetch(&mut self, database: usize, key: &[u8]) {
+        let Some(keyspace) = self.keyspace(database) else { return };
+        let key = keyspace.key_ref(key);
+        let _ = match &mut self.transaction {
+            Some(transaction) => transaction.get_in_memory(key),
+            None => self.server.db.get_in_memory(key),
+        };
     }
 
     /// Reserves memory for a value that the command has read, if the value is large and the command
@@ -438,27 +441,6 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
-    /// Swaps the contents of two databases.
-    ///
-    /// # Errors
-    /// As [`Dataset::get`].
-    pub(crate) fn swap(&mut self, a: usize, b: usize) -> Result<(), RequestError> {
-        for database in [a, b] {
-            for key in self.server.watches.keys(database) {
-                if self.get(a, &key)?.is_some() || self.get(b, &key)?.is_some() {
-                    self.notify_watchers(database, &key);
-                }
-            }
-        }
-
-        let mut databases = self.databases.clone();
-        self.with_io_mode(|this| databases.swap(this.writer(), a, b))?;
-        self.databases = databases;
-        self.written_size += OPERATION_SIZE;
-        self.effects.swapped(a, b);
-        Ok(())
-    }
-
     /// Writes an internal key, to check that the store is writable.
     ///
     /// # Errors
@@ -515,10 +497,10 @@ impl<'a> Dataset<'a> {
         })
     }
 
-    /// The databases that have been written to.
+    /// The databases that have been written to, including those that have only a name.
     pub(crate) fn used_databases(&self) -> impl Iterator<Item = usize> + use<> {
         let known = Arc::clone(&self.databases.known);
-        (0..DATABASES).filter(move |database| known[*database].is_some())
+        (0..known.len()).filter(move |database| known[*database].is_some())
     }
 
     fn writer(&mut self) -> &mut Transaction {

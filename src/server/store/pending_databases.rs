@@ -1,6 +1,6 @@
 //! Keeps the server's table of databases in step with the store.
 //!
-//! A transaction that swaps databases or creates a keyspace changes a copy of the table, which is merged
+//! A transaction that creates a keyspace changes a copy of the table, which is merged
 //! when the event loop learns of the commit. But the store changes earlier than that, and Raft may apply
 //! an entry long after its clients got a timeout. While such a change is *pending*, the table is
 //! therefore read from the store again whenever the store has changed.

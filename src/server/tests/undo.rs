@@ -109,7 +109,7 @@ fn random_command(random: &mut SplitMix64) -> Vec<String> {
         4 => &["APPEND", &a, "+"],
         5 => &["RENAME", &a, &b],
         6 => &["COPY", &a, &b, "DB", &database],
-        7 => &["SWAPDB", &database, "15"],
+        7 => &["MOVE", &a, "20"],
         8 => &["RANGE", &a, "", "LIMIT", "2", "KEYSONLY"],
         9 => &["DELRANGE", &a, &format!("{a}5")],
         10 => &["SELECT", if random.below(3) == 0 { &database } else { "0" }],

@@ -172,7 +172,7 @@ fn a_keyspace_without_a_name_stays_apart() {
     place
         .run(["--in", "#9", "put", "ada", "1"])
         .expect(2)
-        .stderr_has("no keyspace has the number #9");
+        .stderr_has("no keyspace is listed as #9");
     let copy = TestDir::new();
     copy.run(["--in", "secrets", "put", "s", "1"]).expect(0);
     copy.feed(&["load", "-"], &place.run(["dump"]).expect(0).out).expect(0).stderr_has("2 records");
@@ -220,7 +220,7 @@ fn a_wrong_name_leaves_nothing_behind() {
     place.run(["--in", "misspelt", "del", "a"]).expect(2);
     place.run(["--in", "misspelt", "put", "a", "2", "--if-equals", "1"]).expect(1);
     place.run(["--in", "right", "put", "a", "1"]).expect(0);
-    place.run(["--in", "#2", "get", "a"]).expect(0).prints("1\n");
+    place.run(["keyspaces"]).expect(0).prints("default\nright\n");
     let nowhere = TestDir::new();
     nowhere.run(["--in", "", "put", "a", "1"]).expect(2).stderr_has("invalid keyspace name");
     assert!(!nowhere.db().exists());

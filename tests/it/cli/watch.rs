@@ -135,7 +135,7 @@ fn a_missing_keyspace_is_reported() {
         }
 
         place.run(["--in", "audti", "get", "a", "-q"]).expect(1).quietly();
-        for name in ["audit", "default", "#2"] {
+        for name in ["audit", "default"] {
             place.run(["--in", name, "get", "none", "--json"]).expect(1).quietly();
         }
     }

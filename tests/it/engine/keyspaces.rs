@@ -114,11 +114,8 @@ fn keyspace_names_are_validated_and_persisted() -> Result<()> {
     let (options, db) = simulated();
     let users = db.keyspace("ü s/ers")?;
     db.put(users.key("ada"), "1")?;
-    assert_eq!(
-        (db.keyspace(&users.to_string())?, db.keyspace("default")?),
-        (users, Keyspace::DEFAULT)
-    );
-    for bad in ["", "a\nb", &"k".repeat(256), "#", "#x", "#1", "#99999999999"] {
+    assert_eq!(db.keyspace("default")?, Keyspace::DEFAULT);
+    for bad in ["", "a\nb", &"k".repeat(256), "#", "#x", "#1", &users.to_string(), "#99999999999"] {
         let refused = db.keyspace(bad);
         assert!(matches!(refused, Err(Error::InvalidArgument(_))), "{bad:?}: {refused:?}");
     }

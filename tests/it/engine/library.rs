@@ -5,6 +5,7 @@ mod combined;
 mod handles;
 mod in_memory;
 mod key_encoding;
+mod new_keyspaces;
 mod other_store;
 mod reads;
 mod transactions;

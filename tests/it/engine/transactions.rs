@@ -228,7 +228,7 @@ fn a_submitted_transaction_may_hold_the_last_handle() -> Result<()> {
     db.put("x", "1")?;
     let (last, (tell, told)) = (Arc::clone(&db), mpsc::channel());
     let work = move |tx: &mut Transaction| -> Result<()> {
-        let found = last.get("x")?.expect("it is there");
+        let found = last.snapshot().get("x")?.expect("it is there");
         tx.put("y", found);
         Ok(())
     };

@@ -39,7 +39,7 @@ fn an_upgrade_keeps_all_data_and_a_rollback_returns_the_data_of_the_backup() {
 #[cfg(feature = "server")]
 fn the_raft_log_of_an_earlier_build_yields_all_its_writes() {
     let mut shop = from_fixture("raft/member");
-    assert_eq!(shop.run("beach --db shop scan --values-only --prefix tide"), "low");
+    assert_eq!(shop.run("beach --db shop scan --allow-stale --values-only --prefix tide"), "low");
     shop.run("beach --db shop cluster recover");
     shop.assert_holds_all("shop");
     shop.write_more();

@@ -388,5 +388,5 @@ fn save_works_where_directories_cannot_be_synced() {
     for _ in 0..2 {
         assert_eq!(server.connect().call(&["SAVE"]), "+OK\r\n");
     }
-    assert!(!home.path().join("shop.checkpoint.old").exists());
+    assert!(!home.path().join("shop.checkpoint.replaced").exists());
 }

@@ -12,6 +12,7 @@ mod history;
 mod machine_faults;
 mod mistakes;
 mod procedures;
+mod rights;
 mod routes;
 mod scripts;
 mod slow_disks;
@@ -282,7 +283,7 @@ fn administrator_mistakes_are_reported_and_change_nothing() {
     }
     let (status, _, why) = servers.beach(1, &[&alone[..5], &["--bootstrap"]].concat());
     assert!(status == 2 && why.contains("start it without --bootstrap"), "{why}");
-    assert_eq!(servers.beach(1, &["get", "k"]).1, "v\n", "it can be read");
+    assert_eq!(servers.beach(1, &["--allow-stale", "get", "k"]).1, "v\n", "it can be read");
 
     let (status, _, why) =
         beach(&new, &["serve", "--peer-listen", "192.0.2.1:7381", "--bootstrap"]);

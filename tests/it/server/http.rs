@@ -513,8 +513,16 @@ fn create_certificate(home: &Path, name: &str) -> [String; 2] {
 
 type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
-/// Opens a TLS connection that trusts only this certificate, and checks it with `PING`.
+/// Opens a TLS connection, and checks it with `PING`.
 fn connect_tls(port: u16, certificate: &str) -> std::io::Result<TlsStream> {
+    let mut stream = open_tls(port, certificate)?;
+    stream.write_all(&request(&["PING"]))?;
+    assert_eq!(read_reply(&mut std::io::BufReader::new(&mut stream)), b"+PONG\r\n");
+    Ok(stream)
+}
+
+/// Opens a TLS connection that trusts only this certificate.
+pub(super) fn open_tls(port: u16, certificate: &str) -> std::io::Result<TlsStream> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate).expect("PEM")).expect("a certificate");
     #[allow(deprecated, reason = "as the server's")]
@@ -524,10 +532,7 @@ fn connect_tls(port: u16, certificate: &str) -> std::io::Result<TlsStream> {
     let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
     let name = ServerName::try_from("localhost").expect("a name");
     let client = ClientConnection::new(config, name).expect("a client");
-    let mut stream = StreamOwned::new(client, TcpStream::connect(("127.0.0.1", port))?);
-    stream.write_all(&request(&["PING"]))?;
-    assert_eq!(read_reply(&mut std::io::BufReader::new(&mut stream)), b"+PONG\r\n");
-    Ok(stream)
+    Ok(StreamOwned::new(client, TcpStream::connect(("127.0.0.1", port))?))
 }
 
 #[test]

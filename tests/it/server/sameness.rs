@@ -33,7 +33,7 @@ fn redis(program: &Path, dir: &Path) -> Option<(Child, u16)> {
         "--appendonly",
         "no",
     ]);
-    command.args(["--enable-debug-command", "yes", "--dir"]).arg(dir);
+    command.args(["--databases", "100", "--enable-debug-command", "yes", "--dir"]).arg(dir);
     let process = start_listener(Need::Redis, &mut command, port)?;
     // Disable active expiry: Redis would remove expired keys at unpredictable times, and may notify
     // watchers only then.
@@ -269,7 +269,7 @@ impl CommandGenerator {
             46..49 => {
                 text(&[self.pick(&["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"]), &self.key()])
             }
-            49 => text(&["SELECT", self.pick(&["0", "0", "0", "1", "2", "16", "x"])]),
+            49 => text(&["SELECT", self.pick(&["0", "0", "0", "1", "2", "20", "-1", "x"])]),
             50 => text(&["MULTI"]),
             51..54 => text(&["EXEC"]),
             54 => text(&["DISCARD"]),
@@ -281,7 +281,7 @@ impl CommandGenerator {
                 self.pick(&["HELLO", "NOSUCH", "GET", "SET", "CONFIG", "CLIENT"]),
                 self.pick(&["x", "4"]),
             ]),
-            60 => text(&["SWAPDB", self.pick(&["0", "1", "x"]), self.pick(&["1", "2", "0"])]),
+            60 => text(&["DBSIZE"]),
             61 => text(&["OBJECT", self.pick(&["FREQ", "NOSUCH"]), &self.key()]),
             _ => text(&["GET", &self.key()]),
         };

@@ -55,7 +55,8 @@ fn a_script_that_exceeds_a_limit_is_undone() {
     client.call(&["SET", "kept", "1"]);
     watcher.call(&["WATCH", "kept", "new"]);
 
-    let writes = "redis.call('incr', 'kept') redis.call('set', 'new', 1) redis.call('swapdb', 0, 2)
+    let writes =
+        "redis.call('incr', 'kept') redis.call('set', 'new', 1) redis.call('move', 'new', 20)
         redis.call('select', 3) redis.call('set', 'far', 1) redis.call('flushall') ";
     let much = ["local s = ('x'):rep(1e6) for i = 1, 1000 do redis.pcall('set', i, s) end"];
     let kinds = [

@@ -330,15 +330,6 @@ fn point_operations_are_the_same_beside_a_server() {
     assert!(beach(&there, &["ttl", "t"]).1.starts_with("89"));
     assert_eq!(server.connect().call(&["GET", "c"]), "$1\r\n1\r\n");
 
-    // The command line uses the default keyspace, whatever number clients have assigned to it.
-    server.connect().call(&["SWAPDB", "0", "1"]);
-    assert_eq!(beach(&there, &["get", "c"]), (0, "1\n".to_owned(), String::new()));
-    assert_eq!(
-        beach(&there, &["--in", "#2", "get", "c"]),
-        beach(&here, &["--in", "#2", "get", "c"])
-    );
-    server.connect().call(&["SWAPDB", "0", "1"]);
-
     drop(server);
     // A killed server leaves a stale socket, which does not confuse commands or the next server.
     assert!(there.join("SOCKET").exists());

@@ -6,6 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use crate::bench::{Second, WorkloadObserver};
+use crate::cli::commands::export::is_in_directory;
 use crate::cli::{CliResult, CommandError, ProgressBar, ShutdownGuard};
 
 const HEADER: &str = "workload,second,ops,ops_per_second,memtable_bytes,immutable_memtables,\
@@ -18,6 +19,19 @@ pub(super) struct TraceFile {
 }
 
 impl TraceFile {
+    /// Fails if the file would lie in the benchmark's directory, or in any other store.
+    pub(super) fn check_path(path: &Path, bench_dir: &Path) -> CliResult<()> {
+        let resolved = path.canonicalize().or_else(|_| std::path::absolute(path));
+        let resolved = resolved.map_err(CommandError::file("find", path))?;
+        let is_in_store = resolved.with_file_name("CURRENT").exists();
+        if is_in_store || is_in_directory(path, bench_dir) {
+            let what =
+                format!("{} is in a store's directory; write the trace elsewhere", path.display());
+            return Err(CommandError::Usage(what));
+        }
+        Ok(crate::backup::expect_parent(path)?)
+    }
+
     #[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
     pub(super) fn create(path: &Path) -> CliResult<TraceFile> {
         let file = File::create(path).map_err(CommandError::file("create", path))?;

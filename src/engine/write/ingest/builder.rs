@@ -67,6 +67,7 @@ impl TableBuilder {
     /// [`Error::InvalidArgument`] when the key is out of order or a limit is exceeded: the pair is
     /// rejected, and the table is unchanged. After [`Error::Io`] the table cannot be finished.
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> Result<()> {
+        key.prepare_write();
         self.add(&key.stored(), ValueKind::Put, value.as_ref())
     }
 
@@ -81,6 +82,7 @@ impl TableBuilder {
         attributes: Attributes,
     ) -> Result<()> {
         let (kind, value) = attributes.stored(value.as_ref());
+        key.prepare_write();
         self.add(&key.stored(), kind, &value)
     }
 
@@ -89,6 +91,7 @@ impl TableBuilder {
     /// # Errors
     /// As [`TableBuilder::put`].
     pub fn delete(&mut self, key: impl Key) -> Result<()> {
+        key.prepare_write();
         self.add(&key.stored(), ValueKind::Delete, &[])
     }
 

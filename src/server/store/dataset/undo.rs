@@ -31,7 +31,6 @@ enum Effect {
     Changed(usize, Vec<u8>),
     /// A keyspace was created for this database.
     Created(usize),
-    Swapped(usize, usize),
     Refused(Cow<'static, str>),
     /// A log line from a script.
     Logged(String),
@@ -40,10 +39,6 @@ enum Effect {
 impl Effects {
     pub(super) fn created(&mut self, database: usize) {
         self.list.push(Effect::Created(database));
-    }
-
-    pub(super) fn swapped(&mut self, a: usize, b: usize) {
-        self.list.push(Effect::Swapped(a, b));
     }
 }
 
@@ -93,7 +88,6 @@ impl Dataset<'_> {
                 Effect::Created(database) => {
                     Arc::make_mut(&mut self.databases.known)[database] = None
                 }
-                Effect::Swapped(a, b) => self.databases.exchange(a, b),
                 Effect::Changed(..) | Effect::Refused(_) | Effect::Logged(_) => {}
             }
         }
@@ -119,7 +113,7 @@ impl Dataset<'_> {
                 Effect::Changed(database, key) => server.watches.touch(database, &key),
                 Effect::Refused(why) => server.record_error(&why),
                 Effect::Logged(text) => tracing::info!(text, "message from a script"),
-                Effect::Created(_) | Effect::Swapped(..) => {}
+                Effect::Created(_) => {}
             }
         }
         if !effects.monitored.is_empty() {
@@ -178,6 +172,7 @@ impl Dataset<'_> {
             return;
         }
         let now_us = self.server.now_us();
+        let database = self.databases.number_of(database);
         let mut line =
             format!("+{}.{:06} [{database} {address}]", now_us / 1_000_000, now_us % 1_000_000);
         for argument in args.from(0) {

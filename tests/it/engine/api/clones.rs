@@ -106,7 +106,7 @@ fn a_submitted_transaction_may_hold_a_clone() -> Result<()> {
     let (reading, closing) = (db.clone(), db.clone());
     let work = move |tx: &mut beachdb::Transaction| {
         tx.put("tide", "low");
-        reading.get("other").map(drop)
+        reading.snapshot().get("other").map(drop)
     };
     db.submit(Durability::Sync, work, move |end| {
         drop(sender.send(end.and_then(|()| closing.close())))

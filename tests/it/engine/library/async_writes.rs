@@ -137,7 +137,8 @@ fn a_change_feed_batch_that_names_a_keyspace_can_be_written_asynchronously() -> 
     assert_eq!(copy.open_keyspace("carts")?.get("ada")?.expect("a value"), "two buckets");
 
     let payments = Db::in_memory()?.open_keyspace("payments")?;
+    payments.put("bob", "9")?;
     assert_invalid(copy_to(payments.db()), "keyspace conflict");
-    assert!(payments.is_empty()?);
+    assert!(!payments.contains_key("ada")?);
     Ok(())
 }

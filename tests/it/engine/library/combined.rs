@@ -49,25 +49,32 @@ fn every_call_that_covers_earlier_writes_covers_the_queued_ones() -> Result<()> 
 
 /// The ten transactions form one commit group. Each reads the counter without its `Transaction`.
 #[test]
-fn a_direct_read_inside_a_transaction_sees_the_earlier_transactions_of_its_group() -> Result<()> {
-    let reads: [fn(&Db) -> Result<usize>; 4] = [
-        |db| Ok(db.get("n")?.map_or(0, |it| it.len())),
-        |db| Ok(db.snapshot().get("n")?.map_or(0, |it| it.len())),
-        |db| Ok(db.iter().next().transpose()?.map_or(0, |it| it.1.len())),
-        |db| Ok(db.multi_get(["n"])?.remove(0).map_or(0, |it| it.len())),
+fn a_snapshot_inside_a_transaction_sees_the_earlier_transactions_of_its_group() -> Result<()> {
+    let read = |db: &Db| Ok::<_, Error>(db.snapshot().get("n")?.map_or(0, |it| it.len()));
+    let db = options_on(&SimVfs::new()).open(DIR)?;
+    let (sender, results) = mpsc::channel();
+    for _ in 0..10 {
+        let (outer, sender) = (db.clone(), sender.clone());
+        let add = move |tx: &mut Transaction| read(&outer).map(|n| _ = tx.put("n", vec![0; n + 1]));
+        db.submit(Durability::Buffered, add, move |result| drop(sender.send(result)))?;
+    }
+    db.sync()?;
+    assert_eq!(results.try_iter().filter(Result::is_ok).count(), 10);
+    assert_eq!(read(&db)?, 10);
+    Ok(())
+}
+
+#[test]
+fn a_direct_read_inside_a_transaction_is_refused() -> Result<()> {
+    let reads: [fn(&Db) -> Result<()>; 3] = [
+        |db| db.get("n").map(drop),
+        |db| db.iter().next().transpose().map(drop),
+        |db| db.multi_get(["n"]).map(drop),
     ];
+    let db = Db::in_memory()?;
     for read in reads {
-        let db = options_on(&SimVfs::new()).open(DIR)?;
-        let (sender, results) = mpsc::channel();
-        for _ in 0..10 {
-            let (outer, sender) = (db.clone(), sender.clone());
-            let add =
-                move |tx: &mut Transaction| read(&outer).map(|n| _ = tx.put("n", vec![0; n + 1]));
-            db.submit(Durability::Buffered, add, move |result| drop(sender.send(result)))?;
-        }
-        db.sync()?;
-        assert_eq!(results.try_iter().filter(Result::is_ok).count(), 10);
-        assert_eq!(read(&db)?, 10);
+        let refused = db.transaction(|_| read(&db));
+        assert!(matches!(refused, Err(Error::InvalidArgument(_))), "{refused:?}");
     }
     Ok(())
 }
@@ -157,7 +164,7 @@ fn a_keyspace_that_lost_its_name_can_be_named_again() -> Result<()> {
     let db = Db::in_memory()?;
     let numbered = |number: u32| format!("#{number}").parse::<Keyspace>().expect("a number");
     db.put(numbered(2).key("crab"), "red")?;
-    db.open_keyspace("events")?;
+    db.keyspace("events")?;
     db.open_keyspace("orders")?.put("1", "a spade")?;
     let refused =
         [(2, "orders"), (2, "default"), (2, "#9"), (4, "sales"), (9, "empty"), (0, "main")];

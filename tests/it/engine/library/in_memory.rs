@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use beachdb::backup::BackupDir;
 use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
 use beachdb::vfs::Vfs;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Readable, Result};
 
-use super::options_on;
+use super::{assert_invalid, options_on};
 use crate::engine::history::DIR;
 use crate::support::child;
 
@@ -27,6 +28,25 @@ fn an_in_memory_store_creates_no_file() {
         db.close()
     }
     child::run_ok(|dir| use_store_in(dir).expect("the store works"));
+}
+
+#[test]
+fn a_checkpoint_saves_an_in_memory_store_to_disk_and_a_backup_refuses_it() -> Result<()> {
+    let home = tempfile::tempdir().expect("a directory");
+    let saved = home.path().join("saved");
+    let db = Db::in_memory()?;
+    db.put("flushed", "1")?;
+    db.flush()?;
+    db.open_keyspace("carts")?.put("ada", "2")?;
+
+    db.checkpoint(&saved)?;
+    let copy = Db::open(&saved)?;
+    assert_eq!((copy.len()?, copy.open_keyspace("carts")?.len()?), (1, 1));
+
+    let backups = BackupDir::open(&home.path().join("backups"), &saved)?;
+    assert_invalid(backups.make(&db, None), "this is another store");
+    assert_invalid(backups.make(&Db::open(home.path().join("blog"))?, None), "another store");
+    backups.make(&copy, None).map(drop)
 }
 
 #[test]

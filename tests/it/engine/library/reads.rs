@@ -29,10 +29,10 @@ fn one_function_reads_a_store_a_snapshot_and_a_transaction() -> Result<()> {
     db.put("a", "1")?;
     let snapshot = db.snapshot();
     db.put("b", "2")?;
+    assert_keys(&db, &["a", "b"])?;
     db.transaction(|tx| {
         tx.delete("a").put("c", "3");
         assert_keys(&snapshot, &["a"])?;
-        assert_keys(&db, &["a", "b"])?;
         assert_keys(&*tx, &["b", "c"])
     })
 }

@@ -18,8 +18,8 @@ use crate::engine::ingest::waiting::Held;
 /// A test waits this long for another thread before it reports a deadlock.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A simulated disk has no page cache, so the first read of each block needs the disk. The same
-/// closure loses items in `transact`, which proves that the cache is cold.
+/// A simulated disk has no page cache, so the first read of each block needs the disk. That makes
+/// `submit` fail, which proves that the cache is cold.
 #[test]
 fn a_transaction_runs_once_with_a_cold_cache() -> Result<()> {
     let disk = disk_with_table("default")?;
@@ -33,7 +33,11 @@ fn a_transaction_runs_once_with_a_cold_cache() -> Result<()> {
         }
         Ok(done_count)
     };
-    assert!(after_power_loss(&disk)?.transact(work.clone())? < 3);
+    let cold = after_power_loss(&disk)?;
+    let (sender, result) = mpsc::channel();
+    cold.submit(Durability::Sync, work.clone(), move |done| _ = sender.send(done))?;
+    cold.sync()?;
+    assert!(matches!(result.recv_timeout(TIMEOUT), Ok(Err(Error::NotInMemory))));
 
     let db = after_power_loss(&disk)?;
     assert_eq!(db.transaction(work)?, 3);

@@ -168,7 +168,8 @@ fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
         for name in ["scan", "dump"] {
             // On a busy machine, a running server can also miss the limit of `--wait`.
             let (status, out, warning) = until(why, || {
-                let ran = servers.beach(follower, &["-q", "--json", "--wait", "1", name]);
+                let ran = servers
+                    .beach(follower, &["-q", "--json", "--allow-stale", "--wait", "1", name]);
                 ran.2.contains(why).then_some(ran)
             });
             assert_eq!(status, 0, "{warning}");
@@ -177,7 +178,7 @@ fn a_member_without_a_leader_or_a_server_lists_its_keys_as_stale() {
         }
     }
 
-    let (_, dump, _) = servers.beach(follower, &["dump"]);
+    let (_, dump, _) = servers.beach(follower, &["dump", "--allow-stale"]);
     let mut load = Command::new("beach");
     load.arg("--db")
         .arg(servers.home.path().join("rescued"))

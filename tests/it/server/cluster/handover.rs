@@ -136,15 +136,24 @@ fn a_transaction_with_a_loaded_script_is_never_split() {
     assert_eq!(servers.call(2, &["EXISTS", "credit", "debit"]), ":0\r\n");
 }
 
-/// The HTTP API and the command line select their keyspaces in this way.
 #[test]
-fn a_keyspace_that_was_selected_by_name_survives_a_swap_and_a_handover() {
-    let servers = TestCluster::stable(2);
-    let mut client = servers.connect(2);
-    assert_eq!(client.call(&["KEYSPACE", "default"]), "+OK\r\n");
-    for count in 1..=2 {
-        assert_eq!(servers.call(1, &["SWAPDB", "0", "1"]), "+OK\r\n");
-        assert_eq!(client.call(&["INCR", "n"]), format!(":{count}\r\n"));
+fn the_databases_of_a_store_that_was_swapped_survive_a_handover() {
+    let mut servers = TestCluster::empty();
+    crate::server::databases::make_swapped_store(&servers.dir(1));
+    servers.join_with(&super::PATIENT);
+    servers.join_with(&super::PATIENT);
+    servers.wait_for_voters(2);
+
+    let mut clients =
+        [&["SELECT", "0"], &["KEYSPACE", "default"], &["SELECT", "20"]].map(|select| {
+            let mut client = servers.connect(2);
+            assert_eq!(client.call(select), "+OK\r\n");
+            client
+        });
+    assert_eq!(clients[2].call(&["SET", "price", "far"]), "+OK\r\n");
+    for _ in 0..2 {
+        let prices = clients.each_mut().map(|client| client.call(&["GET", "price"]));
+        assert_eq!(prices, ["$3\r\nnew\r\n", "$3\r\nold\r\n", "$3\r\nfar\r\n"]);
         assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).0, 0);
     }
 }

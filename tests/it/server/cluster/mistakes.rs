@@ -1,7 +1,5 @@
 //! Setting up members, and the mistakes that operators make while they do so.
 
-use std::os::unix::fs::PermissionsExt;
-
 use super::*;
 use crate::support::skips::{Need, has};
 
@@ -125,37 +123,17 @@ fn the_command_from_cluster_add_runs_as_printed() {
 }
 
 #[test]
-fn passwords_that_others_could_get_around_get_a_warning() {
+fn passwords_that_cross_a_network_unencrypted_get_a_warning() {
     let home = tempfile::tempdir().expect("a directory");
     let (store, users) = (home.path().join("store"), home.path().join("users"));
-    assert_eq!(beach(&store, &["put", "tide", "low"]).0, 0);
     fs::write(&users, "").expect("written");
+    let users = users.to_str().expect("a name");
 
-    let warnings = |listen: &str, mode: u32| {
-        for path in [home.path(), &store, &store.join("CURRENT")] {
-            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("a mode");
-        }
-        let users = users.to_str().expect("a name");
+    for (listen, warns) in [("127.0.0.1:7379", false), ("0.0.0.0:7379", true)] {
         let (status, _, err) =
             beach(&store, &["serve", "--check-config", "--users", users, "--listen", listen]);
-        assert_eq!(status, 0, "{err}");
-
-        if let Some((_, chmod)) = err.lines().find_map(|line| line.split_once("them with: ")) {
-            crate::support::process::Command::new("sh")
-                .args(["-c", chmod])
-                .output()
-                .expect("a shell");
-            assert_eq!(store.metadata().expect("a store").permissions().mode() & 7, 0);
-        }
-        [err.contains("unencrypted"), err.contains("chmod o-rwx")]
-    };
-
-    let is_open = |dir: &Path| dir.metadata().is_ok_and(|it| it.permissions().mode() & 1 == 1);
-    let can_be_reached =
-        home.path().canonicalize().expect("a path").ancestors().skip(1).all(is_open);
-    assert_eq!(warnings("127.0.0.1:7379", 0o750), [false, false]);
-    assert_eq!(warnings("0.0.0.0:7379", 0o750), [true, false]);
-    assert_eq!(warnings("127.0.0.1:7379", 0o755), [false, can_be_reached]);
+        assert_eq!((status, err.contains("unencrypted")), (0, warns), "{err}");
+    }
 }
 
 /// The server that moves lacks the last entry, so it cannot become the leader and commit its address.

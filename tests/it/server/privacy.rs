@@ -1,0 +1,145 @@
+//! A login protects the data from the other users of the machine too.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use rustix::process::Signal;
+
+use super::databases::beach;
+use super::permissions::{log_in, user};
+use super::{ServerProcess, beach_as_nobody, chown_to_nobody, until};
+use crate::support::process::Command;
+
+fn chmod(path: &Path, mode: u32) {
+    fs::set_permissions(path, Permissions::from_mode(mode)).expect("a new mode");
+}
+
+fn mode_of(path: &Path) -> u32 {
+    fs::metadata(path).expect("a file").mode() & 0o777
+}
+
+/// Serves `shop` in `home` under a umask that hides nothing.
+fn serve(home: &Path, options: &[&str]) -> ServerProcess {
+    let mut shell = Command::new("sh");
+    let script =
+        r#"umask 0; exec "$0" --db shop serve --listen 0 --backup-dir backups "$@" 2>> log"#;
+    shell.current_dir(home).args(["-c", script, env!("CARGO_BIN_EXE_beach")]).args(options);
+    ServerProcess::run(shell, false)
+}
+
+/// Makes a checkpoint and a backup, and returns the directories of the store and of these copies.
+fn copies(home: &Path, server: &ServerProcess) -> [PathBuf; 3] {
+    let mut client = log_in(server, "default", "sesame");
+    assert_eq!(client.call(&["SAVE"]), "+OK\r\n");
+    let backup = client.call(&["BACKUP"]).lines().nth(1).expect("a path").into();
+    [home.join("shop"), home.join("shop.checkpoint"), backup]
+}
+
+fn with_password() -> tempfile::TempDir {
+    let home = tempfile::tempdir().expect("a directory");
+    fs::write(home.path().join("password"), "sesame\n").expect("a file");
+    chmod(&home.path().join("password"), 0o644);
+    home
+}
+
+#[test]
+fn a_new_store_and_its_copies_are_for_their_owner_alone() {
+    for has_directory in [false, true] {
+        let home = with_password();
+        if has_directory {
+            fs::create_dir(home.path().join("shop")).expect("a directory");
+            chmod(&home.path().join("shop"), 0o777);
+        }
+        let server = serve(home.path(), &["--password-file", "password"]);
+        assert_eq!(copies(home.path(), &server).map(|dir| mode_of(&dir)), [0o700; 3]);
+    }
+}
+
+#[test]
+fn an_existing_store_and_its_copies_lose_only_the_access_of_others() {
+    for options in [&["--password-file", "password"][..], &["--log", "text"]] {
+        let home = with_password();
+        let dirs = copies(home.path(), &serve(home.path(), &[]));
+        assert_eq!(dirs.each_ref().map(|dir| mode_of(dir)), [0o777; 3]);
+
+        let server = serve(home.path(), options);
+        if options[0] == "--log" {
+            assert_eq!(server.connect().call(&["CONFIG", "SET", "requirepass", "x"]), "+OK\r\n");
+        }
+        assert_eq!(dirs.each_ref().map(|dir| mode_of(dir)), [0o770; 3]);
+        until("the changes are reported", || {
+            let log = fs::read_to_string(home.path().join("log")).ok()?;
+            (log.matches("removed the access of other users").count() == 3).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_server_that_cannot_protect_its_store_does_not_start() {
+    let home = with_password();
+    assert_eq!(beach(&home.path().join("shop"), &["put", "a", "1"]).0, 0);
+    if !chown_to_nobody(home.path()) {
+        return;
+    }
+    std::os::unix::fs::chown(home.path().join("shop"), Some(0), Some(0)).expect("a new owner");
+    chmod(&home.path().join("shop"), 0o777);
+
+    for last in ["--check-config", "--attended"] {
+        let words = ["--db", "shop", "serve", "--listen", "0", "--password-file", "password", last];
+        let ran = beach_as_nobody(home.path()).args(words).output().expect("it runs");
+        let why = String::from_utf8_lossy(&ran.stderr);
+        assert!(ran.status.code() == Some(5) && why.contains("access of other users"), "{why}");
+    }
+}
+
+#[test]
+fn a_secret_that_everyone_can_change_is_refused() {
+    let home = with_password();
+    user(&home.path().join("users"), &["alice"]);
+    let run = |words: &str| {
+        let mut command = Command::new("beach");
+        command.current_dir(home.path()).args(words.split(' ')).output().expect("it runs")
+    };
+    assert!(run("cert").status.success());
+
+    let serve = "--db shop serve --listen 0 --password-file password --users users --tls-cert beach.pem --tls-key beach.key";
+    for name in ["password", "users", "beach.pem", "beach.key"] {
+        chmod(&home.path().join(name), 0o666);
+        for last in ["--check-config", "--attended"] {
+            let ran = run(&format!("{serve} {last}"));
+            let why = String::from_utf8_lossy(&ran.stderr);
+            assert!(
+                ran.status.code() == Some(2) && why.contains(&format!("chmod o-w {name}")),
+                "{why}"
+            );
+        }
+        chmod(&home.path().join(name), 0o444);
+    }
+    assert!(run(&format!("{serve} --check-config")).status.success());
+}
+
+#[test]
+fn a_reload_replaces_the_password_and_disconnects_its_clients() {
+    let home = with_password();
+    let file = home.path().join("password");
+    let server = serve(home.path(), &["--password-file", "password", "--log", "text"]);
+    let mut old_client = log_in(&server, "default", "sesame");
+    let reload = |line: &str| {
+        server.process.signal(Signal::HUP);
+        until(line, || {
+            fs::read_to_string(home.path().join("log")).ok().filter(|it| it.contains(line))
+        });
+    };
+
+    fs::write(&file, "barley\n").expect("a file");
+    chmod(&file, 0o666);
+    reload("could not reload");
+    assert_eq!(old_client.call(&["PING"]), "+PONG\r\n");
+
+    chmod(&file, 0o600);
+    reload("reloaded users, password");
+    assert_eq!(old_client.try_call(&["PING"]), "");
+    assert!(server.connect().call(&["AUTH", "sesame"]).starts_with("-WRONGPASS"));
+    log_in(&server, "default", "barley");
+}
