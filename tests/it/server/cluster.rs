@@ -522,7 +522,7 @@ fn a_server_with_writes_that_the_others_lost_stops() {
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     let (status, _, why) = servers.beach(leader, &again);
     assert!(status == 5 && why.contains("the other servers have lost"), "{status}: {why}");
-    assert_eq!(servers.beach(leader, &["scan"]).1, "lost\t1\n");
+    assert_eq!(servers.beach(leader, &["scan", "--allow-stale"]).1, "lost\t1\n");
     servers.remove_as_advised(&why, leader, away);
 }
 

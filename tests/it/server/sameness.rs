@@ -19,6 +19,9 @@ use crate::support::by_tier;
 use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, skip};
 
+/// The keys that the random commands use.
+const KEYS: [&str; 10] = ["a", "b", "c", "n", "f", "bits", "long", "", "\u{1f3d6}", "a\r\nb"];
+
 /// Starts Redis without persistence, and returns its process and port.
 fn redis(program: &Path, dir: &Path) -> Option<(Child, u16)> {
     let port = free_port();
@@ -59,7 +62,7 @@ impl CommandGenerator {
     }
 
     fn key(&mut self) -> String {
-        self.pick(&["a", "b", "c", "n", "f", "bits", "long", "", "\u{1f3d6}", "a\r\nb"]).to_owned()
+        self.pick(&KEYS).to_owned()
     }
 
     fn integer(&mut self) -> String {
@@ -480,8 +483,17 @@ fn compare_with(
     let (mut compared, mut history) = (0, Vec::<(usize, Words)>::new());
     while compared < count {
         let client = generator.below(3) as usize;
-        let batch: Vec<Words> =
-            (0..1 + generator.below(40)).map(|_| generate(&mut generator)).collect();
+        let mut batch = Vec::new();
+        for _ in 0..1 + generator.below(40) {
+            let words = generate(&mut generator);
+            if words[0] == b"DBSIZE" {
+                // Redis counts an expired key until a command touches it.
+                batch.push(
+                    ["EXISTS"].iter().chain(&KEYS).map(|it| it.as_bytes().to_vec()).collect(),
+                );
+            }
+            batch.push(words);
+        }
         let bytes: Vec<u8> = batch.iter().flat_map(|words| request(words)).collect();
         let pair = &mut clients[client];
         pair.ours.send(&bytes);

@@ -57,7 +57,8 @@ fn a_follower_without_a_majority_reports_the_outage_everywhere() {
     let number = servers.leader() % 3 + 1;
     servers.wait_for_metric(number, "beachdb_raft_has_leader 1");
 
-    let lines = follow_changes(servers.running[number - 1].as_ref().expect("it runs"), "");
+    let mut lines = follow_changes(servers.running[number - 1].as_ref().expect("it runs"), "");
+    assert!(lines.next().is_some_and(|line| line.contains("commit")));
     for other in (1..=3).filter(|it| *it != number) {
         servers.kill(other);
     }
@@ -76,11 +77,11 @@ fn a_follower_without_a_majority_reports_the_outage_everywhere() {
 
     assert!(servers.call(number, &["CHANGES"]).starts_with("-CLUSTERDOWN"));
     let (status, _, why) = servers.beach(number, &["changes"]);
-    assert!(status == 5 && why.contains("may lack recent writes"), "{status}: {why}");
-    assert!(servers.paste(&why, "see: ", number).1.contains("no leader"));
+    assert!(status == 4 && why.contains("may lack recent writes"), "{status}: {why}");
 
     let backups = servers.home.path().join("backups");
-    let (status, _, why) = servers.beach(number, &["backup", backups.to_str().expect("a name")]);
+    let backup = ["backup", "--allow-stale", backups.to_str().expect("a name")];
+    let (status, _, why) = servers.beach(number, &backup);
     assert!(status == 0 && why.contains("may lack recent writes"), "{status}: {why}");
 }
 
