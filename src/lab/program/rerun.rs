@@ -14,7 +14,7 @@ use crate::runtime::processes::exit_code;
 const EXTRA_CALLS_MAX: usize = 100_000;
 
 /// The number of runs in which a call is sought. Threads can make it come and go.
-const ATTEMPTS: usize = 3;
+const ATTEMPTS: usize = 10;
 
 /// The result of one run with a fault.
 pub(crate) enum Outcome<C> {
