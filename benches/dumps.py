@@ -21,8 +21,8 @@ from pathlib import Path
 
 BEACH = Path(os.environ.get("BEACH", Path(__file__).parent.parent / "target/release/beach")).resolve()
 GIB = 1 << 30
-SSTABLE_DUMPS = ["beach-sstDump --entries", "beach-sstDump --entries --pretty", "beach-sstDump --entries --json"]
-WAL_DUMPS = ["beach-walDump", "beach-walDump --pretty", "beach-walDump --ops --json"]
+SSTABLE_DUMPS = ["beach-sstDump", "beach-sstDump --entries --pretty", "beach-sstDump --json"]
+WAL_DUMPS = ["beach-walDump", "beach-walDump --pretty", "beach-walDump --json"]
 PRODUCTS = ["folding beach chair", "striped cotton towel", "bucket and spade", "parasol with a sand anchor"]
 
 

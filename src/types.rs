@@ -122,16 +122,21 @@ impl ValueKind {
             ValueKind::Put | ValueKind::PutWith => false,
         }
     }
-}
 
-impl fmt::Display for ValueKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+    /// The kind's name in the physical view of a dump.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
             ValueKind::Delete => "DEL",
             ValueKind::Put => "PUT",
             ValueKind::DeleteRange => "DELRANGE",
             ValueKind::PutWith => "PUTWITH",
-        })
+        }
+    }
+}
+
+impl fmt::Display for ValueKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
     }
 }
 

@@ -209,11 +209,9 @@ pub(crate) struct StoreArgs {
     #[arg(long, global = true, value_name = "TEXT")]
     #[arg(help_heading = help::FOREIGN_HEADING)]
     pub merge_delimiter: Option<OsString>,
-    /// Read a RocksDB TTL database as RocksDB does: remove the timestamp from each value, and give the
-    /// key's expiry; this is the default on a terminal
-    #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
-    #[arg(help_heading = help::FOREIGN_HEADING)]
-    pub decode_ttl: Option<bool>,
+    /// Declare that the store's custom comparator treats only identical keys as equal
+    #[arg(long, global = true, help_heading = help::FOREIGN_HEADING)]
+    pub trust_comparator: bool,
 }
 
 impl StoreArgs {

@@ -12,6 +12,9 @@
 //! | TSV | `#beach-dump version=1` | `a<TAB>1`, both in `escape` | `#end records=1 crc32=a35ef63d` |
 //! | CSV | `t,key,value,key_b64,value_b64,keyspace,expires_ms,tag`, and by default a column that declares the escape of formulas | `entry,a,1,,,,,`; RFC 4180 quoting; bytes that are not UTF-8 in the `_b64` columns | `summary,1,a35ef63d,,,,,` |
 //!
+//! If the store could not be read in full, the end line says so: NDJSON has `"complete":false`, and
+//! TSV and CSV have the word `incomplete` after the checksum.
+//!
 //! A record outside the default keyspace includes the keyspace's name, and a record with attributes
 //! includes the attributes. NDJSON and CSV use the fields `keyspace`, `expires_ms` and `tag`. TSV
 //! uses a third cell: `expires_ms=0 tag=7 keyspace=users`.
@@ -49,6 +52,9 @@ use sheet::Sheet;
 
 /// The version of the three dump formats, for reading and writing.
 pub(crate) const DUMP_VERSION: u64 = 1;
+
+/// The word with which the end line of a TSV or CSV dump says that the dump is incomplete.
+const INCOMPLETE: &str = "incomplete";
 
 /// The input that `load` expects, for error messages.
 const DUMP: &str = "dump in NDJSON, TSV or CSV";
@@ -182,8 +188,8 @@ enum DumpItem {
     Header,
     /// A record.
     Record(Record),
-    /// The end line.
-    End(Total),
+    /// The end line. A dump is incomplete if its store could not be read in full.
+    End { total: Total, is_complete: bool },
 }
 
 /// Reads a dump of any format, or another program's file, record by record.
@@ -290,9 +296,13 @@ impl DumpReader {
                 self.has_header = true;
                 Ok(None)
             }
-            DumpItem::End(expected) => {
+            DumpItem::End { total, is_complete } => {
                 self.ended = true;
-                self.verify(expected)?;
+                self.verify(total)?;
+                if !is_complete {
+                    let text = "the dump is incomplete, because `dump` met corruption or left data out; --lenient accepts that";
+                    return Err(InputError::Damaged(text.to_owned()));
+                }
                 Ok(None)
             }
         }

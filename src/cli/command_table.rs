@@ -138,7 +138,7 @@ pub(crate) enum GlobalOption {
     OldLogs,
     MergeOperator,
     MergeDelimiter,
-    DecodeTtl,
+    TrustComparator,
     Enc,
     Decode,
     DecodeKeys,
@@ -153,19 +153,19 @@ impl Command {
         const CHANGES_KEYS: &[GlobalOption] = &[Keyspace, Wait, OldLogs, Enc];
         const IMPORTS: &[GlobalOption] = &[Keyspace, NoCreate, Wait, OldLogs];
         const LOCKS: &[GlobalOption] = &[Wait, OldLogs];
-        const SEARCHES: &[GlobalOption] = &[Keyspace, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc, Decode, DecodeKeys];
-        const LISTS: &[GlobalOption] = &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, DecodeTtl, Enc, Decode, DecodeKeys];
+        const SEARCHES: &[GlobalOption] = &[Keyspace, Wait, MergeOperator, MergeDelimiter, TrustComparator, Enc, Decode, DecodeKeys];
+        const LISTS: &[GlobalOption] = &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc, Decode, DecodeKeys];
         const SHOWS_KEYS: &[GlobalOption] = &[Enc, DecodeKeys];
         const DUMPS: &[GlobalOption] = &[Keyspace, Enc, Decode, DecodeKeys];
 
         let (name, group, access, route, foreign, platform, if_closed, options): (_, _, _, _, _, _, _, &[_]) = match self {
             Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CREATES_KEYS),
-            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, NoCreate, Wait, AllowStale, MergeOperator, MergeDelimiter, DecodeTtl, Enc, Decode, DecodeKeys]),
+            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, NoCreate, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc, Decode, DecodeKeys]),
             Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
             Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Portable, Ends,     &[Keyspace, Wait, AllowStale, Enc, DecodeKeys]),
             Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     LISTS),
             Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, Portable, Ends,     LISTS),
-            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
+            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, Finishes, &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
             Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Portable, Finishes, &[Keyspace, Wait, AllowStale, Enc]),
             Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
             Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Portable, Finishes, CHANGES_KEYS),
@@ -175,7 +175,7 @@ impl Command {
             Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Portable, Finishes, LOCKS),
             Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Portable, Finishes, IMPORTS),
             Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Portable, Finishes, IMPORTS),
-            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, Ends,     &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
+            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, Ends,     &[Keyspace, Wait, AllowStale, MergeOperator, MergeDelimiter, TrustComparator, Enc]),
             Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Portable, Stops,    IMPORTS),
             Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Portable, Ends,     &[Wait, AllowStale]),
             Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Portable, Ends,     &[]),

@@ -13,6 +13,7 @@ mod foreign_value;
 mod hex_dump;
 mod keyspace_legend;
 mod manifest;
+mod recorded;
 mod selection;
 mod store_option;
 mod table;
@@ -21,25 +22,27 @@ mod view;
 mod wal;
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use serde::Serialize;
 
 use crate::cli::args::{DumpProgram, ManifestArgs, TableArgs, WalArgs};
+use crate::cli::output::{PLAIN, RED, Style};
 use crate::cli::{
     CliResult, CommandError, KeyFields, Output, Status, fields, finding, path_advice, plural,
     run_program, waiting,
 };
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::open_files::FileOpener;
-use crate::inspect::table::EntryReport;
-use crate::inspect::{Finding, InternalKey, identify, utc};
+use crate::inspect::view::StoreTable;
+use crate::inspect::{Code, Finding, InternalKey, TableMeta, identify, utc};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs, open_if_exists};
-use crate::{Attributes, Error, Keyspace, Level, Result, ValueKind};
+use crate::{Attributes, Error, FileNumber, Level, Result};
+use recorded::{Recorded, StoreRecords, TableRecord};
 
 /// Runs `beach-walDump` with these arguments, the program's name first.
 pub fn wal(words: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -84,6 +87,10 @@ pub(crate) struct Dump<'o> {
     /// Whether the keyspace names of the current store have yet to be printed.
     is_legend_due: bool,
     lazy_legend: Option<keyspace_legend::LazyLegend>,
+    /// The store of the last file that was given by its name.
+    store: Option<Rc<StoreRecords>>,
+    /// The last SSTable that differed from the manifest's record of it.
+    mismatched: Option<PathBuf>,
 }
 
 impl<'o> Dump<'o> {
@@ -98,11 +105,13 @@ impl<'o> Dump<'o> {
             recovery_command: None,
             is_legend_due: false,
             lazy_legend: None,
+            store: None,
+            mismatched: None,
         }
     }
 
     /// Dumps each path. For a store directory, `pick` selects which of its live files to dump.
-    fn dump_paths<X: Default>(
+    fn dump_paths<X: Recorded>(
         &mut self,
         paths: &[PathBuf],
         pick: impl Fn(LiveFiles) -> Result<Vec<(PathBuf, X)>>,
@@ -158,26 +167,76 @@ impl<'o> Dump<'o> {
         mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool>,
     ) -> CliResult<()> {
         for path in paths {
-            let targets = if self.is_foreign_store(path) {
-                self.foreign_tables(path)
-            } else {
-                self.open_targets(path, &|live| Ok(live.tables))
-            };
-            self.dump_files(path, targets, &mut dump_file)?;
+            self.tables_if(path, |_| true, &mut dump_file)?;
         }
         Ok(())
     }
 
+    /// Like [`Dump::tables`], but leaves out the SSTables of a BeachDB store whose records are not wanted.
+    fn tables_if(
+        &mut self,
+        path: &Path,
+        is_wanted: impl Fn(&TableMeta) -> bool,
+        dump_file: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool>,
+    ) -> CliResult<()> {
+        let pick = |live| {
+            let mut tables = TableRecord::all(live);
+            tables.retain(|(_, record)| record.meta.as_ref().is_none_or(&is_wanted));
+            Ok(tables)
+        };
+        let targets = if self.is_foreign_store(path) {
+            self.foreign_tables(path)
+        } else {
+            self.open_targets(path, &pick)
+        };
+        let targets = targets.map(|targets| self.compare_with_manifest(path, targets));
+        self.dump_files(path, targets, dump_file)
+    }
+
+    /// Reports the SSTables that differ from their records. The dump of a store leaves out a file that has
+    /// taken the place of one of its SSTables, because the keys in it are not the store's.
+    fn compare_with_manifest(
+        &mut self,
+        path: &Path,
+        targets: Vec<OpenedFile<TableRecord>>,
+    ) -> Vec<OpenedFile<Option<Level>>> {
+        let mut compare = |file: Arc<dyn File>, meta: Option<TableMeta>| {
+            let Some(meta) = meta else { return Ok(file) };
+            match StoreTable::mismatch(&file, &meta)? {
+                Some(found) if found.code == Code::TableForeign && file.path() != path => {
+                    return Err(Error::corruption(file.path(), None, found.detail()));
+                }
+                Some(found) => {
+                    self.mismatched = Some(found.path.clone());
+                    self.report_elsewhere(found, None);
+                }
+                None => {}
+            }
+            Ok(file)
+        };
+        let compared = targets.into_iter().map(|(file, TableRecord { level, meta })| {
+            (file.and_then(|file| compare(file, meta)), level)
+        });
+        compared.collect()
+    }
+
     /// Opens the files that a path expands to. All files are opened before the first is read, so a
     /// writer can safely remove them meanwhile.
-    fn open_targets<X: Default>(
+    fn open_targets<X: Recorded>(
         &mut self,
         path: &Path,
         pick: &impl Fn(LiveFiles) -> Result<Vec<(PathBuf, X)>>,
     ) -> Result<Vec<OpenedFile<X>>> {
         if !live_files::is_dir(&self.vfs, path) {
-            let file = self.vfs.open(path, Access::Read);
-            return Ok(vec![(file, X::default())]);
+            // Without a store's name for it, the file may be anything, such as a pipe.
+            if live_files::number_of(path) == FileNumber::default() {
+                return Ok(vec![(self.vfs.open(path, Access::Read), X::default())]);
+            }
+            let store = self.store_at(path);
+            for found in store.findings_about(path).filter(|found| is_unseen_by_dump(found)) {
+                self.report_elsewhere(found.clone(), None);
+            }
+            return Ok(vec![(self.vfs.open(path, Access::Read), X::of(path, &store))]);
         }
 
         let (findings, remedy, shown, targets) = waiting::retry_while_moved(|| {
@@ -203,13 +262,31 @@ impl<'o> Dump<'o> {
 
         for found in findings.into_iter().filter(Finding::is_damage) {
             self.add_status(finding::status(&found));
-            // Skip findings in the files to be dumped, because their dumps report them.
-            if !shown.contains(&found.path) {
-                self.out.error(format!("{found}; {remedy}"));
-                self.elsewhere.push(found);
+            if !shown.contains(&found.path) || is_unseen_by_dump(&found) {
+                self.report_elsewhere(found, Some(remedy));
             }
         }
         Ok(targets)
+    }
+
+    /// Reports corruption that the dump of a file does not show.
+    fn report_elsewhere(&mut self, found: Finding, remedy: Option<&str>) {
+        self.add_status(finding::status(&found));
+        self.out.error(format!("{found}{}", remedy.map_or(String::new(), |it| format!("; {it}"))));
+        self.elsewhere.push(found);
+    }
+
+    /// Returns the color and the verdict of a terminal view's last line. `damaged` is the number of corrupt
+    /// places that this line states already, and `intact` is its text for no problem at all.
+    fn verdict(&self, damaged: u64, intact: &'static str) -> (Style, Option<&'static str>) {
+        let is_corrupt = self.status == Status::Damage || damaged > 0;
+        let text = match (is_corrupt && damaged == 0, self.is_incomplete) {
+            (true, true) => Some("corruption elsewhere in the store; the dump is incomplete"),
+            (true, false) => Some("corruption elsewhere in the store"),
+            (false, true) => Some("the dump is incomplete"),
+            (false, false) => (!is_corrupt).then_some(intact),
+        };
+        (if is_corrupt || self.is_incomplete { RED } else { PLAIN }, text)
     }
 
     fn add_status(&mut self, status: Status) {
@@ -291,52 +368,18 @@ impl<'o> Dump<'o> {
         format!("{}{}", self.quoted_key(&key.user), key.trailer)
     }
 
-    /// Prints an entry or an operation on an indented line.
-    fn entry_line(&mut self, entry: &EntryReport<'_>) -> CliResult<()> {
-        let mut line = std::mem::take(&mut self.out.line_buffer);
-        line.clear();
-        line.extend_from_slice(b"    ");
-        self.entry_into(&mut line, entry);
-        self.out.encoded_line(&line)?;
-        self.out.line_buffer = line;
-        Ok(())
-    }
-
-    /// Appends an entry or an operation: `"bar"#14,PUT = "value"`. There may be millions of
-    /// entries, so the common cases do not allocate.
-    fn entry_into(&self, line: &mut Vec<u8>, entry: &EntryReport<'_>) {
-        let (keyspace, key) = Keyspace::split(entry.key);
-        if keyspace != Keyspace::DEFAULT {
-            // Writing to memory cannot fail.
-            let _ = write!(line, "{keyspace}");
-        }
-        line.push(b'"');
-        self.out.data.user_key_into(line, key);
-        let _ = write!(line, "\"{}", entry.trailer);
-        match entry.trailer.kind() {
-            Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
-                let (attributes, value) = Attributes::of(kind, entry.value);
-                line.extend_from_slice(b" = \"");
-                self.out.data.value_into(line, value);
-                line.push(b'"');
-                line.extend_from_slice(attributes_text(attributes).as_bytes());
-            }
-            Some(ValueKind::DeleteRange) => {
-                let _ = match Keyspace::split_end(entry.key, entry.value) {
-                    Some(end) => write!(line, " up to {}", self.quoted(end)),
-                    None => write!(line, " to the end"),
-                };
-            }
-            Some(ValueKind::Delete) | None => {}
-        }
-    }
-
     /// In NDJSON mode, prints a finding as a separate line. Callers print the affected part of the
     /// file first. Does nothing in text mode.
     fn finding(&mut self, found: Option<&Finding>) -> CliResult<()> {
         let Some(found) = found else { return Ok(()) };
         finding::report(self.out, found)
     }
+}
+
+/// Whether a manifest is intact in itself, but is not the one that its store needs.
+fn is_unseen_by_dump(found: &Finding) -> bool {
+    let is_about_an_edit = found.offset.is_some_and(|offset| offset > 0);
+    matches!(found.code, Code::ManifestOlder | Code::ManifestStranger) && !is_about_an_edit
 }
 
 /// Opens a file of a store. A missing file is corruption if the manifest still lists it. Otherwise

@@ -170,6 +170,7 @@ impl Output {
     }
 
     /// Writes bytes unchanged.
+    #[inline]
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> CliResult<()> {
         self.stdout.write_all(bytes).map_err(CommandError::output)
     }
@@ -205,6 +206,20 @@ impl Output {
         self.bytes(b"\n")
     }
 
+    /// Like [`Output::encoded_line`], for a line that `write` appends to a reused buffer.
+    #[inline]
+    pub(crate) fn encoded_line_with(
+        &mut self,
+        write: impl FnOnce(&mut Vec<u8>, &Output),
+    ) -> CliResult<()> {
+        let mut line = std::mem::take(&mut self.line_buffer);
+        line.clear();
+        write(&mut line, self);
+        let written = self.encoded_line(&line);
+        self.line_buffer = line;
+        written
+    }
+
     /// Like [`Output::line`], with the start of the line in a color.
     pub(crate) fn colored_line(&mut self, color: Style, start: &str, rest: &str) -> CliResult<()> {
         self.spans(&[(color, start), (PLAIN, rest)])
@@ -224,7 +239,7 @@ impl Output {
     /// Writes a part of a line in a color. The text must be printable.
     pub(super) fn span(&mut self, color: Style, text: &str) -> CliResult<()> {
         if self.stdout_color {
-            return self.bytes(self.painted(color, text).as_bytes());
+            return write!(self.stdout, "{color}{text}{color:#}").map_err(CommandError::output);
         }
         self.bytes(text.as_bytes())
     }
@@ -271,6 +286,11 @@ impl Output {
     pub(crate) fn flush_stdout(&mut self) -> CliResult<()> {
         self.stdout.flush().map_err(CommandError::output)
     }
+}
+
+/// Appends a number in decimal digits. This is several times as fast as `write!`.
+pub(crate) fn push_number(line: &mut Vec<u8>, number: u64) {
+    line.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 /// Standard output as a plain writer; map its errors with [`CommandError::output`].

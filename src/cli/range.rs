@@ -15,45 +15,71 @@ use crate::{Keyspace, Listing, StoredKey};
 pub(crate) struct KeyFilter {
     /// A range that contains every selected key.
     pub(crate) range: KeyRange,
-    pub(crate) pattern: Option<Vec<u8>>,
+    /// A selected key matches all of these, as stored or as decoded.
+    patterns: Vec<Vec<u8>>,
     decoder: Option<Decoder>,
 }
 
 impl KeyFilter {
-    pub(crate) fn new(
-        common: &Common,
-        options: &KeyFilterArgs,
-        out: &Output,
-    ) -> CliResult<KeyFilter> {
-        let mut range = of(common, &options.range, options.prefix.as_ref())?;
-        let pattern = pattern(common, options.pattern.as_ref())?;
-        let decoder = out.data.key_decoder();
-        // A pattern may match the decoded form of a key, which says nothing about the key's bytes.
-        if let Some(pattern) = &pattern
-            && decoder.is_none()
-        {
-            range = intersect(range, of_pattern(pattern));
+    pub(crate) fn new(common: &Common, options: &KeyFilterArgs) -> CliResult<KeyFilter> {
+        let range = of(common, &options.range, None)?;
+        let mut filter = KeyFilter { range, patterns: Vec::new(), decoder: common.key_decoder() };
+        if let Some(prefix) = &options.prefix {
+            filter.require_key(
+                common,
+                &common.decode("--prefix", prefix)?,
+                /* is_prefix */ true,
+            );
         }
-        Ok(KeyFilter { range, pattern, decoder })
+
+        if let Some(pattern) = pattern(common, options.pattern.as_ref())? {
+            // The decoded form of a key says nothing about the key's bytes.
+            if filter.decoder.is_none() {
+                filter.range = intersect(filter.range, of_pattern(&pattern));
+            }
+            filter.patterns.push(pattern);
+        }
+        Ok(filter)
+    }
+
+    /// Selects only this key or, with `is_prefix`, only the keys that start with it.
+    pub(crate) fn require_key(&mut self, common: &Common, key: &[u8], is_prefix: bool) {
+        if common.takes_listed_keys() {
+            self.patterns.push(glob::literal(key, is_prefix));
+            return;
+        }
+        let range = if is_prefix { KeyRange::prefix(key) } else { KeyRange::key(key) };
+        self.range = intersect(std::mem::take(&mut self.range), range);
     }
 
     /// Whether a key in the range is selected.
     pub(crate) fn matches(&self, key: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, self.decoder))
+        self.patterns.iter().all(|pattern| glob::matches_key(pattern, key, self.decoder))
+    }
+
+    /// Whether every key in the range is selected.
+    pub(crate) fn is_only_a_range(&self) -> bool {
+        self.patterns.is_empty()
     }
 
     pub(crate) fn selects_all(&self) -> bool {
-        self.pattern.is_none() && self.range == KeyRange::default()
+        self.is_only_a_range() && self.range == KeyRange::default()
     }
 }
 
-/// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range.
+/// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range. A range has stored
+/// keys, so next to decoded keys it needs `--enc` to show that the user means those.
 pub(crate) fn of(
     common: &Common,
     options: &RangeArgs,
     prefix: Option<&OsString>,
 ) -> CliResult<KeyRange> {
     let decode = |name: &str, argument: Option<&OsString>| {
+        if argument.is_some() && common.key_decoder().is_some() && common.enc.is_none() {
+            return Err(CommandError::Usage(format!(
+                "{name} cannot select keys by their decoded form; give the stored bytes with --enc hex or --enc escape"
+            )));
+        }
         argument.map(|argument| common.decode(name, argument)).transpose()
     };
     let from = decode("--from", options.from.as_ref())?;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::inspection::Inspection;
-use super::store::Catalog;
+use super::store::{Catalog, nearest};
 use crate::Keyspace;
 use crate::cli::args::{FindArgs, ScanArgs};
 use crate::cli::commands::find::{long_place, short_place};
@@ -30,6 +30,8 @@ use crate::text::{glob, json};
 pub(crate) struct RecordView {
     reader: PairReader,
     db: Rc<IndexedDb>,
+    /// The name that `--in` gives.
+    object_store: Option<String>,
 }
 
 impl RecordView {
@@ -52,9 +54,11 @@ impl RecordView {
         if kind.is_foreign() && (is_requested || is_default) {
             let store = foreign::open_store(args)?;
             if let Some(db) = foreign::read_indexeddb(args, &store)? {
-                let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
+                let object_store = args.store.keyspace.clone();
+                check_object_store(&db, object_store.as_deref())?;
+                let chosen = (Keyspace::DEFAULT, Catalog::of_foreign(&store).now_ms);
                 let reader = PairReader::new(store.indexeddb_records(), chosen);
-                return Ok(Some(RecordView { reader, db }));
+                return Ok(Some(RecordView { reader, db, object_store }));
             }
         }
 
@@ -77,11 +81,13 @@ impl RecordView {
         let prefix = decode("--prefix", &options.keys.prefix)?;
         let pattern = decode("--match", &options.keys.pattern)?;
         let db = Rc::clone(&self.db);
+        let object_store = self.object_store.clone();
         let limit = options.limit.unwrap_or(u64::MAX);
         let mut count = 0;
 
         self.for_each_committed(options.reverse, out, &mut |row, value, out| {
             if count < limit
+                && is_in(&db, row, object_store.as_deref())
                 && prefix.as_ref().is_none_or(|it| key_matches(row, &|key| key.starts_with(it)))
                 && pattern.as_ref().is_none_or(|it| key_matches(row, &|key| glob::matches(it, key)))
             {
@@ -146,7 +152,11 @@ impl RecordView {
             (_, true) => key.starts_with(given),
             _ => key == given,
         };
-        let fits = |stored: &[u8]| row_of(stored).is_some_and(|row| key_matches(row, &is_match));
+        let fits = |stored: &[u8]| {
+            let row =
+                row_of(stored).filter(|row| is_in(&self.db, *row, self.object_store.as_deref()));
+            row.is_some_and(|row| key_matches(row, &is_match))
+        };
         let start = self.reader.keyspace.key(b"").into_stored();
         let all = KeyQuery::Prefix(&start);
         let versions = Versions::of_foreign(&self.reader.store, all.query(0, /* values */ true))?;
@@ -173,7 +183,7 @@ impl RecordView {
                 out.hint("no record in any file has such a key; --match '*' lists all records");
             }
         }
-        let totals = FindTotals { returned, ..totals };
+        let totals = FindTotals { returned: totals.returned.and(Some(returned)), ..totals };
         out.end(status, fields!(..totals, undecoded: out.data.undecoded_count()))
     }
 
@@ -198,6 +208,22 @@ impl RecordView {
 
 /// Receives a record's row, and returns whether to continue.
 type RecordVisitor<'v> = dyn FnMut(RowKey<'_>, &[u8], &mut Output) -> CliResult<bool> + 'v;
+
+/// Fails if no database has an object store of this name. A name like `#2` stands for a lost one.
+fn check_object_store(db: &IndexedDb, name: Option<&str>) -> CliResult<()> {
+    let Some(name) = name.filter(|name| !name.starts_with('#')) else { return Ok(()) };
+    let advice = match nearest(name, db.store_names()) {
+        Some(nearest) if nearest == name => return Ok(()),
+        Some(nearest) => format!("; the nearest name is {nearest}"),
+        None => String::new(),
+    };
+    Err(CommandError::Usage(format!("the IndexedDB has no object store {name}{advice}")))
+}
+
+/// Whether a record belongs to the selected object store, if there is one.
+fn is_in(db: &IndexedDb, row: RowKey<'_>, object_store: Option<&str>) -> bool {
+    object_store.is_none_or(|name| db.names(row)[1] == name)
+}
 
 fn row_of(stored: &[u8]) -> Option<RowKey<'_>> {
     RowKey::from_sort_key(Keyspace::split(stored).1)

@@ -26,7 +26,7 @@ use crate::vfs::os::OsVfs;
 use crate::{DEFAULT_NAME, Keyspace, Options, ReadPlan};
 
 pub(crate) use keys::{KeyRoom, KeyShortener};
-pub(crate) use paged::{Column, PagedRow, PagedTable};
+pub(crate) use paged::{Column, Content, PagedRow, PagedTable};
 pub(crate) use sstables::{SstableRow, print_sstables};
 pub(crate) use unclosed::unclosed_notice;
 
@@ -79,35 +79,50 @@ impl Rows {
 
     /// Prints a row. Each cell has a color, or [`PLAIN`], and a text.
     pub(crate) fn print(&self, out: &mut Output, cells: &[(Style, &str)]) -> CliResult<()> {
+        let texts: Vec<_> = cells.iter().map(|(color, text)| (*color, printable(text))).collect();
+        let cells: Vec<_> =
+            texts.iter().map(|(color, text)| (*color, &**text, width_of(text))).collect();
+        self.print_measured(out, &cells)
+    }
+
+    /// Like [`Rows::print`], for cells that are printable, and come with their widths.
+    fn print_measured(&self, out: &mut Output, cells: &[(Style, &str, usize)]) -> CliResult<()> {
         if out.is_json() {
             return Ok(());
         }
 
         // Empty cells at the end are left out, so that a row has no trailing spaces.
-        let count = cells.iter().rposition(|(_, text)| !text.is_empty()).map_or(0, |last| last + 1);
+        let count =
+            cells.iter().rposition(|(_, text, _)| !text.is_empty()).map_or(0, |last| last + 1);
         let mut column_start = 0;
         let mut padding = 0;
-        for ((color, text), (_, column)) in cells[..count].iter().zip(&self.columns) {
-            let text = printable(text);
+        for (&(color, text, text_width), (_, column)) in cells[..count].iter().zip(&self.columns) {
             let width = match *column {
                 Width::Text(width) => width,
                 Width::Number(width) => width.max(text.len()),
                 Width::Rest => self.width.saturating_sub(column_start).max(Rows::REST_MIN),
             };
-            let fitted =
-                if out.is_unabridged() { Cow::Borrowed(&*text) } else { shorten(&text, width) };
+            let short = (text_width > width && !out.is_unabridged()).then(|| shorten(text, width));
 
-            let spare = width.saturating_sub(width_of(&fitted));
+            let spare = width.saturating_sub(short.as_deref().map_or(text_width, width_of));
             let indent = if matches!(column, Width::Number(_)) { spare } else { 0 };
-            for _ in 0..padding + indent {
-                out.bytes(b" ")?;
-            }
-            out.span(*color, &fitted)?;
+            print_spaces(out, padding + indent)?;
+            out.span(color, short.as_deref().unwrap_or(text))?;
             padding = spare - indent + GAP.len();
             column_start += width + GAP.len();
         }
         out.bytes(b"\n")
     }
+}
+
+fn print_spaces(out: &mut Output, mut count: usize) -> CliResult<()> {
+    const SPACES: [u8; 64] = [b' '; 64];
+    while count > 0 {
+        let size = count.min(SPACES.len());
+        out.bytes(&SPACES[..size])?;
+        count -= size;
+    }
+    Ok(())
 }
 
 /// Returns the number of terminal columns that printable text takes.

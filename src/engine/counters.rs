@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::compaction::Action;
 use super::compaction::run::Merged;
 use super::stats::SyncTimes;
+use crate::format::table::TableMeta;
 use crate::runtime::probe::Probe;
 
 /// A counter that only increases. Relaxed, since it is only for statistics and nothing depends on its order.
@@ -47,11 +48,16 @@ pub(crate) struct HandleCounters {
 }
 
 impl HandleCounters {
-    /// Counts a compaction. `tables` is the number of input SSTables, and `merged` is the result of
-    /// the merge, if there was one.
-    pub(crate) fn compacted(&self, action: Action, tables: u64, merged: Option<&Merged>) {
+    /// Counts a compaction. `merged` is the result of the merge, if there was one.
+    pub(crate) fn compacted(&self, action: Action, inputs: &[&TableMeta], merged: Option<&Merged>) {
         if action == Action::Move {
-            self.moves.add(tables);
+            self.moves.add(inputs.len() as u64);
+        }
+        if action == Action::Drop {
+            for table in inputs {
+                self.dropped_shadowed.add(table.entries.saturating_sub(table.tombstones));
+                self.dropped_tombstones.add(table.tombstones);
+            }
         }
         let Some(merged) = merged else { return };
         self.compactions.add(1);

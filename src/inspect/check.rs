@@ -24,14 +24,14 @@ use serde::Serialize;
 use super::directory;
 use super::finding::{Code, Finding, Severity};
 use super::frames::FileExpectation;
-use super::live_files::{self, manifest_numbers};
+use super::live_files;
 use super::log_history;
+use super::manifest::history::predecessors;
 use super::manifest::read_totals;
 use super::view::StoreView;
 use super::wal::read_log;
 use crate::error::{Corruption, Error, Result};
 use crate::format::filename;
-use crate::format::state::State;
 use crate::record;
 use crate::types::FileNumber;
 use crate::vfs::{Vfs, open_if_exists};
@@ -193,32 +193,11 @@ impl<E: From<Error>> Check<'_, E> {
 
     /// Checks the older manifests. The store opens without them, but they hold its history.
     fn history(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
-        let Some(current) = view.manifest_number() else { return Ok(()) };
-        // A manifest newer than the current one is still being written, or was never finished.
-        let mut older = manifest_numbers(&view.names);
-        older.retain(|number| *number < current);
-
-        // Each manifest records its predecessor. Skip manifests outside that chain, because they
-        // were never current.
-        let previous = |state: &State| state.lineage.map(|lineage| lineage.previous);
-        let mut expected = view.state.as_ref().and_then(previous);
-
-        let mut later = view.manifest.clone();
-        for number in older.into_iter().rev() {
-            if later.as_deref().map_or(Ok(false), live_files::is_first_manifest)? {
-                break;
-            }
-            if expected.is_some_and(|expected| number > expected) {
-                continue;
-            }
-
-            let path = view.dir.join(filename::manifest(number));
-            let Some(file) = open_if_exists(vfs, &path)? else { continue };
+        let Some(current) = &view.manifest else { return Ok(()) };
+        for (file, _) in predecessors(vfs, &view.dir, &**current, FileNumber::default())? {
             self.report.count_file(file.size()?);
             let read = read_totals(&*file, &FileExpectation::default());
-            expected = read.as_ref().ok().and_then(|(read, _)| previous(&read.state));
             self.report_result(read.map(|(_, findings)| findings))?;
-            later = Some(file);
         }
         Ok(())
     }

@@ -216,7 +216,8 @@ impl DuCounter {
         }
 
         let in_log = version.place.table.is_none();
-        if version.dead.is_some() {
+        // Without a manifest, the sequence numbers tell which version is live.
+        if version.dead.is_some_and(|reason| reason != DeadReason::NoManifest) {
             // Bytes past the recovered end of a WAL are already counted in the WAL's overhead.
             let category = if in_log { ByteUse::LogDead } else { ByteUse::Orphans };
             if version.dead != Some(DeadReason::BehindEnd) {

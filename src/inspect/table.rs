@@ -24,6 +24,7 @@ mod walk;
 
 use super::finding::Finding;
 use crate::error::Result;
+use crate::format::attributes::Attributes;
 use crate::format::bloom_filter::Filter;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, Properties};
@@ -103,6 +104,14 @@ pub struct EntryReport<'a> {
     pub trailer: Trailer,
     /// The value; empty for a tombstone.
     pub value: &'a [u8],
+}
+
+impl<'a> EntryReport<'a> {
+    /// Returns the value as the user wrote it, without its attributes. A tombstone has none.
+    pub(crate) fn user_value(&self) -> Option<&'a [u8]> {
+        let kind = self.trailer.kind().filter(|kind| !kind.is_tombstone())?;
+        Some(Attributes::of(kind, self.value).1)
+    }
 }
 
 /// The result of reading an SSTable.

@@ -3,9 +3,12 @@
 //! Invariant: [`parse`] reads a formatted time as the second that it was formatted from.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use chrono::{DateTime, FixedOffset, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
+use chrono::{
+    DateTime, FixedOffset, Local, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeDelta, TimeZone,
+};
 
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -34,57 +37,90 @@ pub(crate) fn parse(text: &str) -> Result<GivenTime, String> {
     // `find` marks the start of a longer period with a `+`.
     let text = text.trim().trim_end_matches('+');
     let now = DateTime::from_timestamp_millis(ThreadRuntime::default().now_ms().cast_signed());
-    let time = parse_given(text, now.unwrap_or_default().with_timezone(&Local));
-    let forms = if cfg!(target_family = "wasm") { ZONED_FORMS } else { FORMS };
-    time.ok_or_else(|| format!("expected a time in 1970 or later, such as {forms}"))
+    parse_at(text, now.unwrap_or_default().with_timezone(&Local))
 }
 
-fn parse_given(text: &str, now: DateTime<Local>) -> Option<GivenTime> {
-    let on = |day| u64::try_from(parse_at(text, now, day)?).ok();
-    let ms = on(ClockDay::Latest)?;
-    // Only the result for a clock time depends on the day.
-    let next_day_ms = on(ClockDay::Following).filter(|next_ms| *next_ms != ms);
-    Some(GivenTime { ms, next_day_ms, is_yesterday: on(ClockDay::Today) != Some(ms) })
-}
-
-/// The day on which a clock time without a date lies.
-#[derive(Clone, Copy)]
-enum ClockDay {
-    Today,
-    /// The day of its latest occurrence up to now.
-    Latest,
-    /// The day after that one.
-    Following,
-}
-
-fn parse_at(text: &str, now: DateTime<Local>, day: ClockDay) -> Option<i64> {
+fn parse_at<Z: TimeZone>(text: &str, now: DateTime<Z>) -> Result<GivenTime, String> {
     let ms = |text| i64::try_from(super::parse_duration(text).ok()?.as_millis()).ok();
     if let Some(seconds) = text.strip_prefix('@') {
-        return ms(seconds);
+        return instant(ms(seconds).ok_or_else(malformed)?);
     }
     // Require a unit, because a bare number is ambiguous.
     if text.ends_with(char::is_alphabetic)
         && let Some(ago) = ms(text)
     {
-        return Some(now.timestamp_millis() - ago);
+        return instant(now.timestamp_millis() - ago);
     }
     if let Ok(time) = text.parse::<DateTime<FixedOffset>>() {
-        return Some(time.timestamp_millis());
+        return instant(time.timestamp_millis());
     }
     if let Some((rest, offset)) = split_zone(text) {
-        let time =
-            parse_without_zone(rest.trim_end(), now.with_timezone(&offset).naive_local(), day)?;
-        return Some(time.and_local_timezone(offset).single()?.timestamp_millis());
+        return parse_in_zone(rest.trim_end(), now.with_timezone(&offset));
     }
     if cfg!(target_family = "wasm") {
-        return None;
+        return Err(malformed());
     }
+    parse_in_zone(text, now)
+}
 
-    // If a local time occurs twice because daylight saving time ends, use the first occurrence.
-    let local = parse_without_zone(text, now.naive_local(), day)?;
-    // chrono orders the two by their offsets, so `earliest` alone may give the later one.
-    let occurrences = local.and_local_timezone(Local);
-    Some(occurrences.earliest()?.min(occurrences.latest()?).timestamp_millis())
+fn instant(ms: i64) -> Result<GivenTime, String> {
+    let ms = u64::try_from(ms).map_err(|_| malformed())?;
+    Ok(GivenTime { ms, next_day_ms: None, is_yesterday: false })
+}
+
+fn malformed() -> String {
+    let forms = if cfg!(target_family = "wasm") { ZONED_FORMS } else { FORMS };
+    format!("expected a time in 1970 or later, such as {forms}")
+}
+
+/// Parses a date, a clock time, or both, in the time zone of `now`.
+fn parse_in_zone<Z: TimeZone>(text: &str, now: DateTime<Z>) -> Result<GivenTime, String> {
+    if let Ok(time) = text.parse::<NaiveTime>() {
+        return latest_occurrence(time, now);
+    }
+    let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
+    let (Ok(day), Ok(time)) = (day.parse::<NaiveDate>(), time.parse()) else {
+        return Err(malformed());
+    };
+    let local = day.and_time(time);
+    match occurrences(local, &now.timezone())[..] {
+        [ms] => instant(ms),
+        _ => Err(ambiguous(local, &now.timezone())),
+    }
+}
+
+/// Returns the last moment up to `now` at which the clock showed this time.
+fn latest_occurrence<Z: TimeZone>(time: NaiveTime, now: DateTime<Z>) -> Result<GivenTime, String> {
+    let zone = now.timezone();
+    let has_passed = |ms: &i64| *ms <= now.timestamp_millis();
+    let today = now.date_naive().and_time(time);
+    let is_yesterday = time > now.time() && !occurrences(today, &zone).iter().any(has_passed);
+    let local = today - TimeDelta::days(is_yesterday.into());
+
+    let ms = occurrences(local, &zone).into_iter().rfind(has_passed);
+    let ms = ms.ok_or_else(|| ambiguous(local, &zone))?;
+    let next_day_ms = occurrences(local + TimeDelta::days(1), &zone).pop().map(i64::cast_unsigned);
+    Ok(GivenTime { next_day_ms, is_yesterday, ..instant(ms)? })
+}
+
+/// Returns the moments at which the clocks of a zone show this time, in order. Daylight saving time
+/// repeats one hour in a year, and skips another.
+fn occurrences(local: NaiveDateTime, zone: &impl TimeZone) -> Vec<i64> {
+    let found = zone.from_local_datetime(&local);
+    let both = [found.clone().earliest(), found.latest()].into_iter().flatten();
+    let moments: BTreeSet<i64> = both.map(|time| time.timestamp_millis()).collect();
+    moments.into_iter().collect()
+}
+
+/// Returns the message for a time that occurs twice or never.
+fn ambiguous(local: NaiveDateTime, zone: &impl TimeZone) -> String {
+    let offset_after = |days| {
+        let time = local.checked_add_signed(TimeDelta::days(days)).unwrap_or(local);
+        zone.offset_from_utc_datetime(&time).fix()
+    };
+    let what = if occurrences(local, zone).is_empty() { "skips" } else { "repeats" };
+    let [before, after] = [-1, 1].map(offset_after);
+    format!("the change of the clocks {what} this time; give '{local}{before}' or '{local}{after}'")
 }
 
 /// Splits `Z`, `UTC` or an offset such as `+09:00` from the end of a time.
@@ -100,21 +136,6 @@ fn split_zone(text: &str) -> Option<(&str, FixedOffset)> {
     // No zone has another offset, so `14:00-15:00` is a mistaken range.
     let offset: FixedOffset = offset.parse().ok()?;
     (-12 * 3600..=14 * 3600).contains(&offset.local_minus_utc()).then_some((rest, offset))
-}
-
-/// Parses a date, a clock time, or both.
-fn parse_without_zone(text: &str, now: NaiveDateTime, day: ClockDay) -> Option<NaiveDateTime> {
-    if let Ok(time) = text.parse::<NaiveTime>() {
-        let latest = if time > now.time() { -1 } else { 0 };
-        let days = match day {
-            ClockDay::Today => 0,
-            ClockDay::Latest => latest,
-            ClockDay::Following => latest + 1,
-        };
-        return Some(now.date().and_time(time) + TimeDelta::days(days));
-    }
-    let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
-    Some(NaiveDateTime::new(day.parse::<NaiveDate>().ok()?, time.parse().ok()?))
 }
 
 /// Formats a local time to the second, as in `2026-03-01 14:30:05`. A time that occurs twice,
@@ -179,15 +200,15 @@ fn clock_reading(time_ms: u64, offset_seconds: i32) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chrono::TimeZone;
-
     use super::*;
 
     #[test]
     fn relative_local_and_zoned_times_are_parsed() {
         let now = Local.with_ymd_and_hms(2026, 1, 14, 12, 0, 0).unwrap();
         let ago = |text| {
-            parse_at(text, now, ClockDay::Latest).map(|ms| (now.timestamp_millis() - ms) / 60_000)
+            parse_at(text, now)
+                .ok()
+                .map(|it| (now.timestamp_millis() - it.ms.cast_signed()) / 60_000)
         };
         let texts = [
             "5m",
@@ -208,7 +229,7 @@ mod tests {
         for text in ["16:00Z", "16:00 UTC", "2026-02-28 16:00Z", "01:00+09:00", "11:00:00-05:00"] {
             let expected = noon - TimeDelta::hours(20);
             assert_eq!(
-                parse_at(text, noon, ClockDay::Latest),
+                parse_at(text, noon).ok().map(|it| it.ms.cast_signed()),
                 Some(expected.timestamp_millis()),
                 "{text}"
             );

@@ -51,6 +51,12 @@ pub(crate) fn matches_key(pattern: &[u8], key: &[u8], decoder: Option<Decoder>) 
     matches(pattern, key) || decoded_key().is_some_and(|text| matches(pattern, text.as_bytes()))
 }
 
+/// Returns the pattern that matches only this text or, with `is_prefix`, every text that starts with it.
+pub(crate) fn literal(text: &[u8], is_prefix: bool) -> Vec<u8> {
+    let escaped = text.iter().flat_map(|byte| [b'\\', *byte]);
+    escaped.chain(is_prefix.then_some(b'*')).collect()
+}
+
 /// A literal prefix that all matches share; not necessarily the longest.
 pub(crate) fn literal_prefix(mut pattern: &[u8]) -> Vec<u8> {
     let mut head = Vec::new();

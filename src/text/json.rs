@@ -5,6 +5,7 @@
 //! of a line comes first, as `"t"`. A field without a value is omitted. A byte string that is not
 //! UTF-8 is written in base64 under `name_b64`.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::io::{self, Write};
 use std::path::Path;
@@ -15,7 +16,6 @@ use serde_json::value::RawValue;
 
 use super::Encoding;
 use crate::shell_command::is_printable;
-use crate::types;
 
 /// Builds an anonymous struct that serializes as a JSON object. A leading string literal becomes
 /// the `"t"` field, and `..part` includes all fields of another value: `fields!("block", number,
@@ -35,8 +35,15 @@ macro_rules! fields {
 pub(crate) use fields;
 
 /// A byte string as a field's value.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct ByteString<'a>(#[serde(serialize_with = "types::bytes")] pub(crate) &'a [u8]);
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ByteString<'a>(pub(crate) &'a [u8]);
+
+/// The formatter of [`write`] decides between text and base64.
+impl Serialize for ByteString<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
 
 impl<'a> ByteString<'a> {
     /// Wraps the bytes of a path.
@@ -72,12 +79,12 @@ impl<T: Serialize> Serialize for Nullable<T> {
 /// Replaces the contents of `line` by an object with these fields, without a line end.
 pub(crate) fn write(line: &mut Vec<u8>, fields: &impl Serialize) -> io::Result<()> {
     line.clear();
-    fields.serialize(&mut serde_json::Serializer::with_formatter(&mut *line, MarkingFormatter))?;
-    if let Some(first_mark) = memchr::memchr(MARK, line) {
-        let rest = line.split_off(first_mark + 1);
-        line.pop();
-        resolve_marks(line, &rest);
-    }
+    let shared = RefCell::new(std::mem::take(line));
+    let formatter = OmittingFormatter { line: &shared, field_start: 0 };
+    let written = fields
+        .serialize(&mut serde_json::Serializer::with_formatter(SharedLine(&shared), formatter));
+    *line = shared.into_inner();
+    written?;
     if let Some(escaped) = with_controls_escaped(line) {
         *line = escaped;
     }
@@ -244,49 +251,79 @@ impl Serialize for RawFields<'_> {
     }
 }
 
-/// The serializer writes this byte in place of a null and before a base64 string. `resolve_marks`
-/// then removes each null field, and appends `_b64` to the name of each base64 field. The byte
-/// cannot occur otherwise, because JSON escapes control characters.
-const MARK: u8 = 0;
+/// The line that is being written. The formatter must be able to take back the name of a field.
+struct SharedLine<'a>(&'a RefCell<Vec<u8>>);
 
-/// A formatter that writes `MARK` in place of each null, and before each base64-encoded byte
-/// string.
-struct MarkingFormatter;
-
-impl serde_json::ser::Formatter for MarkingFormatter {
-    fn write_null<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        writer.write_all(&[MARK])
+impl Write for SharedLine<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
     }
 
-    fn write_byte_array<W: ?Sized + Write>(&mut self, out: &mut W, bytes: &[u8]) -> io::Result<()> {
-        write!(out, "{}\"{}\"", char::from(MARK), Encoding::Base64.encode(bytes))
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.borrow_mut().extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
-/// Completes `line`, which ends before the first mark, with the `rest` after that mark.
-fn resolve_marks(line: &mut Vec<u8>, rest: &[u8]) {
-    for part in rest.split(|byte| *byte == MARK) {
-        if !line.ends_with(b"\":") {
-            // In a list there is no field name to change.
-            let value: &[u8] = if part.starts_with(b"\"") { b"" } else { b"null" };
-            line.extend([value, part].concat());
-            continue;
+/// A formatter that removes each field whose value is null, and appends `_b64` to the name of each field
+/// that it encodes in base64.
+struct OmittingFormatter<'a> {
+    line: &'a RefCell<Vec<u8>>,
+    /// The length of the line before the last field.
+    field_start: usize,
+}
+
+/// The faster escaping reserves six times the size of its text, so it gets no text that is longer.
+const SIMD_SIZE_MAX: usize = 1 << 20;
+
+/// The end of a field's name. In a list, a value has no name.
+const NAME_END: &[u8] = b"\":";
+
+impl serde_json::ser::Formatter for OmittingFormatter<'_> {
+    #[inline]
+    fn begin_object_key<W: ?Sized + Write>(&mut self, _: &mut W, _: bool) -> io::Result<()> {
+        let mut line = self.line.borrow_mut();
+        self.field_start = line.len();
+        if !line.ends_with(b"{") {
+            line.push(b',');
+        }
+        Ok(())
+    }
+
+    fn write_null<W: ?Sized + Write>(&mut self, _: &mut W) -> io::Result<()> {
+        let mut line = self.line.borrow_mut();
+        if line.ends_with(NAME_END) {
+            line.truncate(self.field_start);
+        } else {
+            line.extend_from_slice(b"null");
+        }
+        Ok(())
+    }
+
+    fn write_byte_array<W: ?Sized + Write>(&mut self, _: &mut W, bytes: &[u8]) -> io::Result<()> {
+        let mut line = self.line.borrow_mut();
+        if let Ok(text) = str::from_utf8(bytes) {
+            if text.len() > SIMD_SIZE_MAX {
+                return Ok(serde_json::to_writer(&mut *line, text)?);
+            }
+            json_escape_simd::escape_into(text, &mut line);
+            return Ok(());
         }
 
-        line.truncate(line.len() - 2);
-        if part.starts_with(b"\"") {
+        if line.ends_with(NAME_END) {
+            let size = line.len() - NAME_END.len();
+            line.truncate(size);
             line.extend_from_slice(b"_b64\":");
-            line.extend_from_slice(part);
-            continue;
         }
-
-        // The field is null, so remove its name and one adjacent comma.
-        let name = line.iter().rposition(|byte| *byte == b'"').unwrap_or_default();
-        line.truncate(name);
-        match line.pop_if(|byte| *byte == b',') {
-            Some(_) => line.extend_from_slice(part),
-            None => line.extend_from_slice(part.strip_prefix(b",").unwrap_or(part)),
-        }
+        line.push(b'"');
+        Encoding::Base64.encode_into(&mut line, bytes);
+        line.push(b'"');
+        Ok(())
     }
 }
 
@@ -328,6 +365,14 @@ mod tests {
         assert_eq!(compact(text.as_bytes()), compacted.as_bytes());
         assert_eq!(compact(&object(&RawFields(fields))), compacted.as_bytes());
         assert!(parse::<RawFields<'_>>(b"[1]").is_err_and(|why| why.contains("column")));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn text_is_escaped_as_serde_json_does(text in "[\0-~é]{0,150}") {
+            let expected = serde_json::to_string(&text).expect("JSON");
+            proptest::prop_assert_eq!(line(ByteString(text.as_bytes())), expected);
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod checkpoint;
 #[cfg(target_os = "linux")]
 mod closed_output;
 mod compact;
+mod completion;
 #[cfg(target_os = "linux")]
 mod container;
 mod corruption;
@@ -26,6 +27,8 @@ mod disk;
 mod dump_answers;
 mod dump_file;
 mod dump_questions;
+mod dump_verdicts;
+mod dump_whole;
 mod examples;
 mod habits;
 pub(crate) mod help;

@@ -73,7 +73,7 @@ impl Args {
             GlobalOption::Wait => store.wait != DEFAULT_WAIT,
             GlobalOption::MergeOperator => store.merge_operator.is_some(),
             GlobalOption::MergeDelimiter => store.merge_delimiter.is_some(),
-            GlobalOption::DecodeTtl => store.decode_ttl.is_some(),
+            GlobalOption::TrustComparator => store.trust_comparator,
             GlobalOption::Enc | GlobalOption::Decode | GlobalOption::DecodeKeys => {
                 self.common.gives(option)
             }
@@ -109,7 +109,7 @@ fn is_ignored(option: GlobalOption, verb: &Verb, common: &Common) -> bool {
 
         // These commands use the option only to select keys.
         (Verb::Dump(dump), GlobalOption::Enc) => !dump.keys.is_given(),
-        (Verb::Dump(dump), _) if dump.keys.pattern.is_some() && decodes_keys => false,
+        (Verb::Dump(dump), _) if dump.keys.is_given() && decodes_keys => false,
         (Verb::Exists(_), GlobalOption::Decode) if decodes_keys => false,
 
         _ => is_ignored_by_row(option, verb, common),
@@ -156,7 +156,7 @@ fn context(option: GlobalOption, verb: &Verb) -> String {
 /// Returns the merge options that were given, for a command that reads only BeachDB stores.
 pub(crate) fn of_native_store(args: &Args) -> impl Iterator<Item = IgnoredOption> {
     let options =
-        [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter, GlobalOption::DecodeTtl];
+        [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter, GlobalOption::TrustComparator];
     let given = options.into_iter().filter(|option| args.gives(*option));
     given.map(|option| IgnoredOption::new(option, "on a BeachDB store"))
 }

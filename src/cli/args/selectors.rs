@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use crate::cli::Output;
+use crate::cli::{CliResult, CommandError, Output};
 use crate::text::datetime::{self, GivenTime};
 
 /// A range of keys.
@@ -82,8 +82,8 @@ impl TimeArgs {
             && self.until_ms().is_none_or(|until| time_ms <= until)
     }
 
-    /// Gives the date of a clock time that means yesterday, and warns of an empty period.
-    pub(crate) fn explain(self, out: &mut Output) {
+    /// Gives the date of a clock time that means yesterday, and refuses an empty period.
+    pub(crate) fn check(self, out: &mut Output) -> CliResult<()> {
         for (option, time) in [("--since", self.since), ("--until", self.end())] {
             if let Some(time) = time
                 && time.is_yesterday
@@ -97,10 +97,11 @@ impl TimeArgs {
             && until < since
         {
             let [since, until] = [since, until].map(datetime::format_with_zone);
-            out.warn(format_args!(
+            return Err(CommandError::Usage(format!(
                 "the period is empty, because it ends at {until} and starts at {since}"
-            ));
+            )));
         }
+        Ok(())
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct TableArgs {
     pub store: StoreOption,
     #[command(flatten)]
     pub view: ViewArgs,
-    /// List every entry; with --physical or in a pipe, list them by block
+    /// List every entry in the terminal view; the other views always list them
     #[arg(long)]
     pub entries: bool,
     #[command(flatten)]

@@ -30,14 +30,13 @@ pub(crate) struct WalArgs {
     pub store: StoreOption,
     #[command(flatten)]
     pub view: ViewArgs,
-    /// Print every record, and the unshortened operations of each batch. This is the default in a
-    /// pipe. With --json, any selection implies it
+    /// Print every record, and the unshortened operations of each batch, as --physical does
     #[arg(long)]
     pub ops: bool,
     #[command(flatten)]
     pub window: LogWindow,
-    /// For a directory, also show retained WALs, whose writes are already in SSTables. Implied by
-    /// --last, --since, --until, --from-seq and --to-seq
+    /// For a directory, also show retained WALs, whose writes are already in SSTables. Every
+    /// selection implies it, except --limit
     #[arg(long)]
     pub old: bool,
     #[command(flatten)]

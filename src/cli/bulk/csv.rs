@@ -139,9 +139,10 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
                 (Some(records), Some(crc32)) => Total::parse(&records, &crc32),
                 _ => None,
             };
-            Ok(DumpItem::End(
-                total.ok_or("invalid end line: expected a record count and a CRC-32")?,
-            ))
+            Ok(DumpItem::End {
+                total: total.ok_or("invalid end line: expected a record count and a CRC-32")?,
+                is_complete: text("key_b64").as_deref() != Some(super::INCOMPLETE),
+            })
         }
         Some(other) => Err(format!("unknown kind \"{}\" in column t", excerpt(other))),
     }

@@ -29,7 +29,8 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
             let crc32 = fields.text("crc32")?.unwrap_or_default();
             let total = Total::parse(&records, &crc32)
                 .ok_or("invalid end line: expected a record count and a CRC-32")?;
-            Ok(DumpItem::End(total))
+            let is_complete = fields.get("complete").is_none() || fields.is_true("complete");
+            Ok(DumpItem::End { total, is_complete })
         }
         other => Err(format!("unknown kind of object \"{}\"", excerpt(other))),
     }

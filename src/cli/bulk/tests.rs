@@ -22,7 +22,7 @@ fn dump_in(style: DumpStyle, format: Format, records: &[Record]) -> Vec<u8> {
     for record in records {
         writer.record(record, &mut out).unwrap();
     }
-    writer.finish(None, &mut out).unwrap();
+    writer.finish(true, None, &mut out).unwrap();
     out
 }
 

@@ -150,12 +150,12 @@ fn parse_header_or_end_line(line: &[u8]) -> Result<DumpItem, String> {
                 excerpt(version)
             )),
         },
-        ["#end", records, crc32] => {
+        ["#end", records, crc32] | ["#end", records, crc32, super::INCOMPLETE] => {
             let records = records.strip_prefix("records=").unwrap_or_default();
             let crc32 = crc32.strip_prefix("crc32=").unwrap_or_default();
             let total = Total::parse(records, crc32)
                 .ok_or("invalid end line: expected a record count and a CRC-32")?;
-            Ok(DumpItem::End(total))
+            Ok(DumpItem::End { total, is_complete: !words.contains(&super::INCOMPLETE) })
         }
         _ => Err("no tab between key and value".to_owned()),
     }

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::{DUMP_VERSION, Record, RecordSum, Total, csv, ndjson, tsv};
+use super::{DUMP_VERSION, INCOMPLETE, Record, RecordSum, Total, csv, ndjson, tsv};
 use crate::cli::args::Format;
 use crate::cli::fields;
 use crate::text::charset::BOM;
@@ -63,18 +63,29 @@ impl DumpWriter {
     }
 
     /// Writes the end line. Without it, the dump counts as truncated.
-    pub(crate) fn finish(&self, stale: Option<bool>, out: &mut dyn Write) -> io::Result<Total> {
+    pub(crate) fn finish(
+        &self,
+        is_complete: bool,
+        stale: Option<bool>,
+        out: &mut dyn Write,
+    ) -> io::Result<Total> {
         let total = self.checksum.total();
         let records = total.records;
         let crc32 = format!("{:08x}", total.crc32);
         match self.format {
             Format::Ndjson => {
-                let summary = fields!("summary", records, crc32, stale, complete: true);
+                let summary = fields!("summary", records, crc32, stale, complete: is_complete);
                 ndjson::write(out, &mut Vec::new(), summary)?;
             }
-            Format::Tsv => writeln!(out, "#end records={records} crc32={crc32}")?,
+            Format::Tsv if is_complete => writeln!(out, "#end records={records} crc32={crc32}")?,
+            Format::Tsv => writeln!(out, "#end records={records} crc32={crc32} {INCOMPLETE}")?,
             Format::Csv => {
-                writeln!(out, "summary,{records},{crc32},,,,,{}", csv::last_cell(self.style))?;
+                let mark = if is_complete { "" } else { INCOMPLETE };
+                writeln!(
+                    out,
+                    "summary,{records},{crc32},{mark},,,,{}",
+                    csv::last_cell(self.style)
+                )?;
             }
         }
         Ok(total)

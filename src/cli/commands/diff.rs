@@ -15,6 +15,7 @@ use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::foreign::settings::ReadSettings;
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
+use crate::operation::stored_name;
 use crate::text::expiry;
 use crate::vfs::os::OsVfs;
 
@@ -33,15 +34,23 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
         }
     }
 
-    let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
+    let mut catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
     Catalog::check_keyspace(args, &catalogs.each_ref(), out)?;
+    let mut selected = args.store.keyspace.clone();
+    if dialect_of(&OsVfs, &options.a).is_some() != dialect_of(&OsVfs, &options.b).is_some() {
+        // The numbers of a migrated store say nothing about its source, so use the names of `load`.
+        for keyspaces in catalogs.iter_mut().filter_map(|it| it.keyspaces.as_mut()) {
+            *keyspaces = keyspaces.iter().map(|(name, it)| (loaded_name(name), *it)).collect();
+        }
+        selected = selected.map(|name| loaded_name(&name));
+    }
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
 
     let mut inspection = Inspection::begin("diff", /* streams */ true, out);
     // An expired key cannot be migrated, so it is no difference.
-    let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(args, out)? };
+    let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(args)? };
     let mut totals = DiffTotals::default();
-    let passes = match &args.store.keyspace {
+    let passes = match &selected {
         Some(name) => vec![Pass::of_keyspace(name, &catalogs)?],
         None if range == KeyRange::default() => passes_for_all_keys(&catalogs)?,
         None => passes_for_range([&options.a, &options.b], &catalogs)?,
@@ -79,6 +88,10 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
     let status = inspection.end().combine(answer);
     Ok(status.combine(foreign::warn_left_out(totals.left_out, out)?))
+}
+
+fn loaded_name(name: &str) -> String {
+    stored_name(name).unwrap_or_else(|_| name.to_owned())
 }
 
 /// Opens another engine's store, and reads its WALs once for all passes.

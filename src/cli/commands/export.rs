@@ -12,7 +12,9 @@ use crate::cli::bulk::{DumpStyle, DumpWriter, Record};
 use crate::cli::range::{self, KeyFilter};
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
-use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, fields};
+use crate::cli::{
+    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields,
+};
 
 /// The progress bar moves after this many records.
 const PROGRESS_STEP: u64 = 1000;
@@ -35,7 +37,7 @@ pub(super) fn dump(
         escapes_formulas: options.escapes != Some(false),
         is_for_terminal,
     };
-    let filter = KeyFilter::new(&args.common, &options.keys, out)?;
+    let filter = KeyFilter::new(&args.common, &options.keys)?;
     range::hint_if_empty(&filter.range, out);
 
     let mut source = PairSource::open(args, kind, out)?;
@@ -76,9 +78,9 @@ pub(super) fn dump(
         )?;
     }
 
-    // The dump of a corrupt foreign store also gets a valid end line, so that it can be loaded.
-    exporter.finish(out)?;
-    source.end(out)
+    let status = source.end(out)?;
+    exporter.finish(status == Status::Done, out)?;
+    Ok(status)
 }
 
 fn format_of_extension(path: &Path) -> Option<Format> {
@@ -169,14 +171,17 @@ impl Exporter {
         self.destination.write(out, |stream| self.writer.record(record, stream))
     }
 
-    fn finish(mut self, out: &mut Output) -> CliResult<()> {
+    fn finish(mut self, is_complete: bool, out: &mut Output) -> CliResult<()> {
         let stale = out.source.stale;
-        let total = self.destination.write(out, |stream| self.writer.finish(stale, stream))?;
+        let total =
+            self.destination.write(out, |stream| self.writer.finish(is_complete, stale, stream))?;
         if let Destination::File { file, path, signals: _signals } = self.destination {
             let file = file.into_inner().map_err(io::IntoInnerError::into_error);
             file.and_then(AtomicFile::commit).map_err(CommandError::file("write", &path))?;
             let crc32 = format!("{:08x}", total.crc32);
-            out.report(fields!("summary", records: total.records, crc32, stale, complete: true))?;
+            out.report(
+                fields!("summary", records: total.records, crc32, stale, complete: is_complete),
+            )?;
         }
         out.flush_stdout()?;
         drop(self.progress);

@@ -61,24 +61,31 @@ pub(super) fn find(
 
     let archive = foreign.as_ref().and_then(|store| store.archive(&OsVfs));
     let is_one = !options.prefix && !options.is_pattern;
+    let mut is_listed = args.common.takes_listed_keys();
     if let Some(store) = &foreign
         && is_one
         && out.data.decodes_browser_storage()
     {
         listed_keys::resolve_among_all_versions(store, keyspace, &mut given, out)?;
+        is_listed = false;
     }
 
     // Read the keys with the pattern's literal prefix. A decoded key can match any stored key.
     let decoder = out.data.key_decoder();
-    let head = match (options.is_pattern, decoder) {
-        (false, _) => given.clone(),
-        (true, None) => glob::literal_prefix(&given),
-        (true, Some(_)) => Vec::new(),
+    let pattern = if options.is_pattern {
+        Some(given.clone())
+    } else {
+        is_listed.then(|| glob::literal(&given, options.prefix))
+    };
+    let head = match (&pattern, decoder) {
+        (None, _) => given.clone(),
+        (Some(pattern), None) => glob::literal_prefix(pattern),
+        (Some(_), Some(_)) => Vec::new(),
     };
     let key = keyspace.key(head).into_stored();
-    let key_query = if is_one { KeyQuery::Key(&key) } else { KeyQuery::Prefix(&key) };
+    let key_query = if is_one && !is_listed { KeyQuery::Key(&key) } else { KeyQuery::Prefix(&key) };
     let fits = |key: &[u8]| {
-        !options.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
+        pattern.as_ref().is_none_or(|it| glob::matches_key(it, Keyspace::split(key).1, decoder))
     };
 
     out.select_view(options.view);
@@ -133,7 +140,7 @@ pub(super) fn find(
     }
 
     let mut totals = found?;
-    totals.returned += merged.count;
+    totals.returned = totals.returned.map(|count| count + merged.count);
     out.summary(fields!(..totals, undecoded: out.data.undecoded_count()))?;
     if let Some(table) = &table {
         table.end(out, totals)?;
@@ -214,7 +221,7 @@ fn range_delete(
 ) -> Option<String> {
     let is_gone = matches!(
         state,
-        VersionFate::Shadowed | VersionFate::Dead(DeadReason::OldLog | DeadReason::NoManifest)
+        VersionFate::Shadowed | VersionFate::Unknown | VersionFate::Dead(DeadReason::OldLog)
     );
     if !is_gone {
         return None;
@@ -244,7 +251,10 @@ fn details(out: &Output, version: &KeyVersion<'_>, values: bool) -> Vec<String> 
 /// Returns when a version was written. Returns `None` for a version that was never live, because
 /// its sequence number may have been reused.
 fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
-    let was_live = matches!(version.dead, None | Some(DeadReason::OldLog | DeadReason::Flushed));
+    let was_live = matches!(
+        version.dead,
+        None | Some(DeadReason::OldLog | DeadReason::Flushed | DeadReason::NoManifest)
+    );
     if was_live { timeline.period_of(version.seqno) } else { None }
 }
 

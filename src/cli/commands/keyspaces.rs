@@ -31,7 +31,7 @@ pub(super) fn list(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult 
     } else if let Some((number, _)) = found.iter().find(|(name, _)| name.starts_with('#')) {
         let number = crate::shell_command::quote(number);
         out.hint(format_args!(
-            "the name of a column family is lost; use its number, as in --in {number}"
+            "the name of a column family is lost or unusable; use its number, as in --in {number}"
         ));
     }
     out.end(status, fields!(keyspaces: found.len()))

@@ -36,16 +36,33 @@ fn dump_program(command: &str) -> Option<Command> {
 pub(super) fn completions(shell: Shell, out: &mut Output) -> CliResult {
     let scripts = all_programs().map(|mut program| {
         let name = program.get_name().to_owned();
+        program = program.mut_subcommands(with_dump_options);
         // The generator panics if a write fails, so it writes to memory first.
         let mut script = Vec::new();
         clap_complete::generate(shell, &mut program, &name, &mut script);
         (name, String::from_utf8_lossy(&script).into_owned())
     });
     let script = match shell {
+        Shell::Bash => scripts.map(|(name, script)| for_bash(&name, &script)).concat(),
         Shell::Zsh => for_zsh(&scripts),
         _ => scripts.map(|(_, script)| script).concat(),
     };
     print(script.as_bytes(), out)
+}
+
+/// Replaces a command that runs a dump program by the definition of that program.
+fn with_dump_options(command: Command) -> Command {
+    let Some(program) = dump_program(command.get_name()) else { return command };
+    let name = ["wal", "sst", "manifest"].into_iter().find(|name| *name == command.get_name());
+    program.name(name.unwrap_or_default()).about(command.get_about().cloned().unwrap_or_default())
+}
+
+/// Corrects two faults of the generated script for one program.
+fn for_bash(name: &str, script: &str) -> String {
+    // The generator has two spellings for a name with a hyphen, so it misses the subcommands.
+    let script = script.replace(&name.replace('-', "__subcmd__"), &name.replace('-', "__"));
+    // Without an offer, bash completes a path itself, and quotes it correctly.
+    script.replace(r#"COMPREPLY=($(compgen -f "${cur}"))"#, "COMPREPLY=()")
 }
 
 /// Combines the scripts of all programs into one script that zsh can also autoload from its `fpath`

@@ -18,7 +18,7 @@ use crate::cluster::record::RaftRecord;
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::inspect::versions::KeyRange;
-use crate::text::{expiry, glob};
+use crate::text::expiry;
 use crate::{Attributes, Listing, ReadPlan};
 
 /// The keys that show whether a store is a Raft log.
@@ -34,7 +34,8 @@ pub(super) fn scan(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let KeyFilter { range, pattern, .. } = KeyFilter::new(&args.common, &options.keys, out)?;
+    let filter = KeyFilter::new(&args.common, &options.keys)?;
+    let range = filter.range.clone();
     range::hint_if_empty(&range, out);
     let needs_rows =
         options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
@@ -42,12 +43,12 @@ pub(super) fn scan(
         return view.scan(args, options, out);
     }
 
-    let mut printer = Printer::new(args, options, pattern);
+    let mut printer = Printer::new(args, options, filter);
     // With a pattern, any number of pairs may come before the last match.
-    let count = match printer.pattern {
-        Some(_) => None,
-        None => options.limit.and_then(|it| it.try_into().ok()),
-    };
+    let count = options
+        .limit
+        .filter(|_| printer.filter.is_only_a_range())
+        .and_then(|it| it.try_into().ok());
     let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
     let is_export =
         count.is_none() && range == KeyRange::default() && args.store.keyspace.is_none();
@@ -65,7 +66,7 @@ pub(super) fn scan(
         printer.shows_entries = printer.may_show_entries() && crate::cluster::is_raft_log(db);
     }
     if let PairSource::Foreign(reader) = &source {
-        let has_expiry = reader.store.settings.decodes_ttl && reader.store.has_ttl(reader.keyspace);
+        let has_expiry = reader.store.has_ttl(reader.keyspace);
         printer.shows_expiry |= has_expiry && out.is_terminal() && !options.null;
     }
 
@@ -78,13 +79,8 @@ pub(super) fn scan(
     if let PairSource::Foreign(reader) = &mut source {
         if options.keys_only || options.count {
             reader.left_out.wide = 0;
-            reader.store.settings.counts.lock().with_write_time = 0;
         }
         reader.hint_at_columns(out);
-        if printer.count == 0 && options.keys.prefix.is_some() && out.data.decodes_browser_storage()
-        {
-            out.hint("a prefix applies to the stored keys; to select keys as they are listed, use --match 'PREFIX*'");
-        }
         left_out = reader.left_out;
     }
     printer.end(source.end(out)?, left_out, out)
@@ -127,7 +123,7 @@ fn scan_listing(
 struct Printer<'a> {
     args: &'a Args,
     options: &'a ScanArgs,
-    pattern: Option<Vec<u8>>,
+    filter: KeyFilter,
     count: u64,
     /// Whether the pairs are printed as the entries of a Raft log.
     #[cfg(all(feature = "server", unix))]
@@ -136,11 +132,11 @@ struct Printer<'a> {
 }
 
 impl<'a> Printer<'a> {
-    fn new(args: &'a Args, options: &'a ScanArgs, pattern: Option<Vec<u8>>) -> Printer<'a> {
+    fn new(args: &'a Args, options: &'a ScanArgs, filter: KeyFilter) -> Printer<'a> {
         Printer {
             args,
             options,
-            pattern,
+            filter,
             count: 0,
             #[cfg(all(feature = "server", unix))]
             shows_entries: false,
@@ -157,8 +153,7 @@ impl<'a> Printer<'a> {
         out: &mut Output,
     ) -> CliResult<bool> {
         let limit = self.options.limit.unwrap_or(u64::MAX);
-        let is_match = |pattern: &Vec<u8>| glob::matches_key(pattern, key, out.data.key_decoder());
-        if self.count < limit && self.pattern.as_ref().is_none_or(is_match) {
+        if self.count < limit && self.filter.matches(key) {
             self.count += 1;
             #[cfg(all(feature = "server", unix))]
             if self.shows_entries && raft_log::print(key, value, out)? {

@@ -44,26 +44,29 @@ impl Dump<'_> {
         }
     }
 
-    /// Names the keyspace of a stored key that is about to be printed, if the legend was deferred.
+    /// Names the keyspace of a key that is about to be printed, if the legend was deferred.
     #[inline]
-    pub(super) fn name_keyspace_of(&mut self, key: &[u8]) -> CliResult<()> {
-        let (keyspace, _) = Keyspace::split(key);
-        if keyspace == Keyspace::DEFAULT || (keyspace == Keyspace::SYSTEM && !self.out.is_json()) {
+    pub(super) fn name_keyspace(&mut self, keyspace: Keyspace) -> CliResult<()> {
+        let Some(legend) = &self.lazy_legend else { return Ok(()) };
+        let is_due = legend.names.as_ref().is_none_or(|names| names.contains_key(&keyspace));
+        let is_plain = keyspace == Keyspace::SYSTEM && !self.out.is_json();
+        if keyspace == Keyspace::DEFAULT || is_plain || !is_due {
             return Ok(());
         }
-        self.name_keyspace(keyspace)
+        self.look_up_name(keyspace)
     }
 
-    fn name_keyspace(&mut self, keyspace: Keyspace) -> CliResult<()> {
-        let Some(legend) = &mut self.lazy_legend else { return Ok(()) };
-        let dir = view::store_of(&legend.path);
-        let read = || {
-            if live_files::is_table_of_another_store(&OsVfs, &legend.path, dir) {
-                return BTreeMap::new();
-            }
-            names_for_file(dir, legend.header.as_ref()).unwrap_or_default()
-        };
-        if let Some(name) = legend.names.get_or_insert_with(read).remove(&keyspace) {
+    fn look_up_name(&mut self, keyspace: Keyspace) -> CliResult<()> {
+        let Some(mut legend) = self.lazy_legend.take() else { return Ok(()) };
+        let names = legend.names.get_or_insert_with(|| {
+            let store = self.store_at(&legend.path);
+            let is_own =
+                store.may_own(legend.header.as_ref()) && !store.is_of_another_store(&legend.path);
+            if is_own { store.keyspace_names().clone() } else { BTreeMap::new() }
+        });
+        let name = names.remove(&keyspace);
+        self.lazy_legend = Some(legend);
+        if let Some(name) = name {
             self.print_name(keyspace, &name)?;
             self.out.data.legend.insert(keyspace, name);
         }

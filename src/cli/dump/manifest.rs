@@ -220,13 +220,13 @@ struct EditDump<'s> {
 
 /// Dumps the selected edits.
 fn list(args: &ManifestArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
-    let selection = args.select.selection(&args.common, out)?;
+    let selection = args.select.selection(&args.common)?;
     if args.times.is_given() {
         for path in paths {
             foreign_log::reject_foreign(path, "selecting by time")?;
         }
     }
-    args.times.explain(out);
+    args.times.check(out)?;
 
     out.select_view(args.view);
     let view = view::choose(args.view.is_pretty(out).then(TerminalView::default), out);
@@ -247,13 +247,13 @@ fn list(args: &ManifestArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
     {
         return Err(tree::no_such_edit(Some(at)));
     }
+    selection.check_keyspace(&dump, paths)?;
     edits.view.summary(&mut dump, &count_text(edits.filter.shown(), edits.counts.edits))?;
     edits.view.hint_if_abridged(dump.out);
     let range = &args.select.keys.range;
     if edits.filter.selected == 0 && (range.from.is_some() || range.to.is_some()) {
         dump.out.hint("--from and --to select keys; for times, use --since and --until");
     }
-    selection.warn_if_keyspace_is_unknown(dump.out);
     dump.end(fields!(..counts: edits.counts, shown: edits.filter.shown()))
 }
 
@@ -286,7 +286,7 @@ fn dump_edits(
         edits.filter.keys = Some(selection.keys_at(path));
         dump.dump_paths(
             std::slice::from_ref(path),
-            |live| manifests(live, history || args.at.is_some()),
+            |live| manifests(live, history, args.at),
             |dump, file, expect| Ok(edits.is_found || edits.manifest(dump, file, &expect)?),
         )?;
         edits.warn_if_history_is_too_short(dump.out);
@@ -309,18 +309,21 @@ fn settings(dump: &mut Dump<'_>, dir: &Path) -> CliResult<()> {
     }
 }
 
-/// Returns a store's current manifest and, if `with_history` is set, the older ones before it.
+/// Returns a store's current manifest and, if `with_history` is set, the older ones before it. With
+/// `at`, it returns those up to that edit.
 fn manifests(
     live: LiveFiles,
     with_history: bool,
+    at: Option<u64>,
 ) -> crate::Result<Vec<(PathBuf, FileExpectation)>> {
     let Some(current) = live.manifest else { return Ok(Vec::new()) };
-    if !with_history {
+    if !with_history && at.is_none() {
         return Ok(vec![(current, live.manifest_expect)]);
     }
 
     let dir = current.parent().unwrap_or(Path::new("."));
-    let links = ManifestHistory::of_store(&OsVfs, dir)?.links;
+    let mut links = ManifestHistory::of_store(&OsVfs, dir)?.links;
+    links.retain(|link| link.lineage.zip(at).is_none_or(|(lineage, at)| lineage.edits < at));
     Ok(links.into_iter().map(|it| (it.file.path().to_owned(), it.expect)).collect())
 }
 
@@ -344,10 +347,12 @@ impl<'s> EditDump<'s> {
         self.filter.begin_file();
 
         let totals = read_manifest(file, expect, &mut |item| {
-            if self.is_found {
+            // Corruption after the edit of `--at` counts in the verdict, so it is shown too.
+            if self.is_found && !item.finding().is_some_and(|found| found.is_damage()) {
                 return Ok(());
             }
             let is_shown = match &item {
+                _ if self.is_found => false,
                 ManifestItem::Frame(report) => {
                     let time_ms = report.edit.as_ref().map(|edit| edit.time_ms);
                     self.oldest = self.oldest.or(report.number.zip(time_ms));
@@ -369,6 +374,7 @@ impl<'s> EditDump<'s> {
 
             // With `--at`, the edits are applied here, because the reader's totals describe the last edit.
             if let Some(at) = self.at
+                && !self.is_found
                 && let ManifestItem::Frame(report) = &item
             {
                 count += 1;

@@ -1,22 +1,27 @@
 //! Selects keys in the dump programs. The options mean the same as in `beach scan`.
 
 use std::cell::Cell;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::DEFAULT_NAME;
 use crate::Keyspace;
 use crate::cli::args::{OpKind, SelectArgs};
-use crate::cli::range::{self, KeyFilter};
-use crate::cli::{CliResult, CommandError, Common, Output, view};
+use crate::cli::range::KeyFilter;
+use crate::cli::store::Catalog;
+use crate::cli::{CliResult, CommandError, Common, Dump, view};
 use crate::inspect::foreign::journal::{ForeignKind, ForeignState};
 use crate::inspect::foreign::keyspace_of_family;
-use crate::inspect::is_one_key;
 use crate::inspect::selection::KeySelection;
-use crate::inspect::versions::KeyRange;
+use crate::inspect::{is_one_key, live_files};
 
 impl SelectArgs {
     pub(super) fn is_given(&self) -> bool {
         self.has_more_than_keyspace() || self.keyspace.is_some()
+    }
+
+    /// Whether any option but `--limit` was given.
+    pub(super) fn selects_keys(&self) -> bool {
+        self.key.is_some() || self.keys.is_given() || self.keyspace.is_some()
     }
 
     pub(super) fn has_more_than_keyspace(&self) -> bool {
@@ -32,11 +37,10 @@ impl SelectArgs {
         Ok(())
     }
 
-    pub(super) fn selection(&self, common: &Common, out: &mut Output) -> CliResult<Selection> {
-        let mut filter = KeyFilter::new(common, &self.keys, out)?;
+    pub(super) fn selection(&self, common: &Common) -> CliResult<Selection> {
+        let mut filter = KeyFilter::new(common, &self.keys)?;
         if let Some(key) = &self.key {
-            let key = common.decode("--key", key)?;
-            filter.range = range::intersect(filter.range, KeyRange::key(&key));
+            filter.require_key(common, &common.decode("--key", key)?, /* is_prefix */ false);
         }
 
         let prefix = self.keys.prefix.as_ref();
@@ -146,14 +150,20 @@ impl Selection {
         self.keyspace.is_some() || !self.filter.selects_all()
     }
 
-    /// Warns if no store had a keyspace of the selected name.
-    pub(super) fn warn_if_keyspace_is_unknown(&self, out: &mut Output) {
-        if let Some(name) = &self.keyspace
-            && name.parse::<Keyspace>().is_err()
-            && !self.is_keyspace_known.get()
-        {
-            out.warn(unknown_keyspace(name));
+    /// Fails if no input had a keyspace of the selected name. An unreadable input may have had it.
+    pub(super) fn check_keyspace(&self, dump: &Dump<'_>, paths: &[PathBuf]) -> CliResult<()> {
+        let Some(name) = &self.keyspace else { return Ok(()) };
+        if self.is_keyspace_known.get() || name.parse::<Keyspace>().is_ok() || dump.is_incomplete {
+            return Ok(());
         }
+
+        // The dump has not looked the name up in a store that has no file of this kind.
+        for dir in paths.iter().filter(|path| live_files::is_dir(&dump.vfs, path)) {
+            if Catalog::load(dir)?.names().values().any(|other| other == name) {
+                return Ok(());
+            }
+        }
+        Err(CommandError::Usage(unknown_keyspace(name)))
     }
 }
 

@@ -2,41 +2,28 @@
 
 mod bytes;
 mod doctor;
-mod entries;
+mod entry;
 mod filter;
 mod foreign;
 mod get;
 mod histogram;
 mod largest_values;
-mod pretty;
-mod print;
+mod metadata;
+mod reader;
 mod size_bar;
 mod summary;
-
-use crate::cli::args::{OpKind, TableArgs, TableVerb};
-use crate::shell_command::ShellCommand;
-use std::path::{Path, PathBuf};
+mod view;
 
 use super::Dump;
 use super::hex_dump::HexLayout;
-use super::selection::Selection;
-use crate::cli::{CliResult, CommandError, Output, fields, plural};
-use crate::inspect::live_files;
-use crate::inspect::table::{PartName, TableItem};
-
-use crate::Level;
-use crate::vfs::File;
-use filter::EntryFilter;
-use print::Printer;
+use crate::cli::args::{OpKind, TableArgs, TableVerb};
+use crate::cli::{CliResult, CommandError, Output};
+use crate::inspect::table::PartName;
+use view::{JsonView, Overview, PhysicalView, RowView, TableView};
 
 /// The work that the command line asks for, if it has no subcommand.
 enum Mode {
-    /// The terminal view: a summary of each file, or a row for each SSTable of a store.
-    Summary,
-    /// The terminal view of the selected entries.
-    Entries,
-    /// The physical view or JSON.
-    Parts,
+    List,
     Layout(Option<HexLayout>),
     Block(PartName, Option<HexLayout>),
     Unverified,
@@ -66,11 +53,20 @@ impl Mode {
         if args.layout || args.hex {
             return Ok(Mode::Layout(hex));
         }
-        if !args.view.is_pretty(out) {
-            return Ok(Mode::Parts);
-        }
-        let lists_entries = args.entries || args.select.is_given() || !args.op.is_empty();
-        Ok(if lists_entries { Mode::Entries } else { Mode::Summary })
+        Ok(Mode::List)
+    }
+}
+
+/// Returns the view that the command line selects.
+fn choose_view(args: &TableArgs, is_selection: bool, out: &Output) -> Box<dyn TableView> {
+    if out.is_json() {
+        Box::new(JsonView::default())
+    } else if !args.view.is_pretty(out) {
+        Box::new(PhysicalView::default())
+    } else if args.entries || is_selection {
+        Box::new(RowView::new(out, is_selection))
+    } else {
+        Box::new(Overview::default())
     }
 }
 
@@ -82,19 +78,18 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     let paths = args.store.paths(&args.paths)?;
     out.select_view(args.view);
     let mode = Mode::of(args, out)?;
-    let selection = args.select.selection(&args.common, out)?.with_kinds(&args.op);
+    let selection = args.select.selection(&args.common)?.with_kinds(&args.op);
 
     let dump = Dump::new(out);
-    let status = match mode {
-        Mode::Summary => pretty::dump(dump, &paths),
-        Mode::Entries => pretty::entries(dump, &paths, &selection),
-        Mode::Parts => parts(dump, &paths, args, &selection),
+    match mode {
+        Mode::List => {
+            let mut view = choose_view(args, selection.is_given, dump.out);
+            reader::dump(dump, &paths, &selection, &mut *view)
+        }
         Mode::Layout(hex) => bytes::layout(dump, &paths, hex),
         Mode::Block(name, hex) => bytes::block(dump, &paths, name, hex),
         Mode::Unverified => super::unverified::tables(dump, &paths),
-    }?;
-    selection.warn_if_keyspace_is_unknown(out);
-    Ok(status)
+    }
 }
 
 fn run_command(args: &TableArgs, verb: &TableVerb, mut dump: Dump<'_>) -> CliResult {
@@ -130,108 +125,4 @@ fn run_command(args: &TableArgs, verb: &TableVerb, mut dump: Dump<'_>) -> CliRes
             doctor::doctor(dump, &args.store.paths(paths)?, write_fixed.as_deref())
         }
     }
-}
-
-/// A function that dumps an SSTable, given its level, and returns whether it is intact.
-type DumpTable<'f> = dyn FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool> + 'f;
-
-impl Dump<'_> {
-    /// Dumps the SSTables at one path. Returns whether all of them could be read.
-    fn tables_at(&mut self, path: &Path, dump_file: &mut DumpTable<'_>) -> CliResult<bool> {
-        let was_incomplete = std::mem::take(&mut self.is_incomplete);
-        self.tables(&[path.to_owned()], dump_file)?;
-        let is_complete = !self.is_incomplete;
-        self.is_incomplete |= was_incomplete;
-        Ok(is_complete)
-    }
-
-    /// Returns the message for a store without SSTables.
-    fn no_tables_message(&self, dir: &Path) -> String {
-        let name = dir.to_string_lossy();
-        if self.is_foreign_store(dir) {
-            return format!("{name} has no SSTables");
-        }
-        let command = ShellCommand::new("beach flush").option("--db", dir);
-        format!("{name} has no SSTables yet; to write one from the WAL, run: {command}")
-    }
-}
-
-/// Dumps the parts of each SSTable. By default, a file has its entries listed, and a store does not.
-fn parts(
-    mut dump: Dump<'_>,
-    paths: &[PathBuf],
-    args: &TableArgs,
-    selection: &Selection,
-) -> CliResult {
-    let mut filter = EntryFilter::new(selection);
-    let mut blocks = 0;
-    let mut entries = 0;
-    let mut tombstones = 0;
-    let mut damaged = 0;
-    let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, level, with_entries| {
-        let shown_before = filter.shown;
-        let unchecked_before = filter.unchecked;
-        let totals = if let Some(file) = foreign::open(dump, file) {
-            foreign::parts(dump, &file, level, with_entries, &mut filter)?
-        } else {
-            let mut printer = Printer::new(level);
-            let mut progress = dump.out.reading_bar("read", Some(file.size()?));
-            filter.read(file, with_entries, &mut |item| {
-                if let TableItem::Block(report) = &item {
-                    progress.set(report.handle.offset);
-                }
-                printer.item(dump, &item)
-            })?
-        };
-
-        let counts =
-            [(totals.blocks, "block"), (totals.entries, "entry"), (totals.tombstones, "tombstone")];
-        let mut counts = counts.map(|(count, word)| plural(count, word)).join(", ");
-        if selection.is_given {
-            let selected_count = filter.shown - shown_before;
-            let unchecked = filter.unchecked - unchecked_before;
-            counts +=
-                &format!(", {selected_count} selected, {} unchecked", plural(unchecked, "byte"));
-        }
-        dump.end_of_file(file.path(), &counts, totals.damaged)?;
-
-        blocks += totals.blocks;
-        entries += totals.entries;
-        tombstones += totals.tombstones;
-        damaged += totals.damaged;
-        Ok(totals.damaged == 0)
-    };
-
-    let lists_entries = args.entries || selection.is_given;
-    let is_default_view = !lists_entries && !args.view.physical && !dump.out.is_json();
-    let mut has_hinted = false;
-    for path in paths {
-        let is_store = live_files::is_dir(&dump.vfs, path);
-        let with_entries = lists_entries || (is_default_view && !is_store);
-        let files_before = dump.files;
-        dump.load_legend(path);
-        let is_complete = dump.tables_at(path, &mut |dump, file, level| {
-            if is_default_view && is_store && !has_hinted {
-                has_hinted = true;
-                dump.out
-                    .hint("this lists the blocks of each SSTable; --entries adds their entries");
-            }
-            dump_file(dump, file, level, with_entries)
-        })?;
-
-        let is_empty = is_complete && dump.files == files_before;
-        if is_empty && !dump.out.is_json() && !dump.is_foreign_store(path) {
-            let message = dump.no_tables_message(path);
-            dump.out.hint(message);
-        }
-    }
-
-    if dump.out.is_json() && !lists_entries && blocks > 0 {
-        dump.out.hint(
-            "this lists only the blocks; --entries adds the entries, with their keys and values",
-        );
-    }
-    let shown = selection.is_given.then_some(filter.shown);
-    let unchecked_bytes = selection.is_given.then_some(filter.unchecked);
-    dump.end(fields!(blocks, entries, tombstones, damaged, shown, unchecked_bytes))
 }

@@ -188,7 +188,10 @@ fn dump_history(
         Some(store) => store,
         None => StoreHistory::read(dir)?,
     };
-    let history = args.window.logs(dir, store, needs_oldest, dump)?;
+    let history = args.window.logs(dir, store, dump)?;
+    if let Some(gap) = history.gap.as_ref().filter(|_| needs_oldest && args.asks_for_history()) {
+        dump.out.warn(&gap.warning);
+    }
     reader.begin_store(history.ingests, /* with_old */ true);
     for past in history.logs {
         // With `--last`, an intact WAL whose operations are all skipped need not be read again.
@@ -235,9 +238,12 @@ fn end(
     let range = &args.select.keys.range;
     let has_key_range = range.from.is_some() || range.to.is_some();
     let totals = reader.totals;
+    reader.filter.check_keyspace(&dump, paths)?;
     let stats = reader.filter.stats.as_ref();
-    reader.view.summary(&mut dump, &Summary { totals, stats, is_live_only, has_key_range })?;
-    reader.filter.warn_if_keyspace_is_unknown(dump.out);
+    // A request for the history has got a warning instead.
+    let begins_after = missing_upto.filter(|_| !args.asks_for_history());
+    let summary = Summary { totals, stats, is_live_only, has_key_range, begins_after };
+    reader.view.summary(&mut dump, &summary)?;
 
     if is_live_only
         && (totals.ops == 0 || reader.filter.is_active())
@@ -251,31 +257,31 @@ fn end(
 }
 
 impl WalArgs {
-    fn wants_old_logs(&self) -> bool {
+    /// Whether the options ask for past writes by their time or their place in the history.
+    fn asks_for_history(&self) -> bool {
         self.old || self.last.is_some() || self.window != LogWindow::default()
     }
 
-    fn filter(&self, out: &mut Output) -> CliResult<RecordFilter> {
-        let selection = self.select.selection(&self.common, out)?.with_kinds(&self.op);
-        self.window.times.explain(out);
-        let stats = self.stats.then(|| OpStats::new(selection.prefix_size));
-        let has_window = self.window != LogWindow::default() || self.tail;
-        let selects_ops =
-            selection.is_given || self.last.is_some() || (has_window && out.is_json());
-        let mut filter = RecordFilter::new(Criteria { window: self.window, selection });
-        filter.with_ops = self.ops || self.has_default_view(out) || selects_ops;
-        if out.is_json() && !filter.with_ops && stats.is_none() {
-            out.hint(
-                "this lists only the frames; --ops adds the operations, with their keys and values",
-            );
-        }
-        filter.stats = stats;
-        Ok(filter)
+    /// The result of a selection must not depend on whether a flush happened to run.
+    fn wants_old_logs(&self) -> bool {
+        let selects = self.select.selects_keys() || !self.op.is_empty();
+        self.asks_for_history() || (selects && !self.tail)
     }
 
-    /// Whether none of `--ops`, `--physical` and `--json` was given.
-    fn has_default_view(&self, out: &Output) -> bool {
-        !(self.ops || self.view.physical || out.is_json())
+    fn filter(&self, out: &mut Output) -> CliResult<RecordFilter> {
+        let selection = self.select.selection(&self.common)?.with_kinds(&self.op);
+        self.window.times.check(out)?;
+        if let (Some(from), Some(to)) = (self.window.from_seq, self.window.to_seq)
+            && from > to
+        {
+            let what = format!("--from-seq {from} is greater than --to-seq {to}");
+            return Err(CommandError::Usage(what));
+        }
+
+        let stats = self.stats.then(|| OpStats::new(selection.prefix_size));
+        let mut filter = RecordFilter::new(Criteria { window: self.window, selection });
+        filter.stats = stats;
+        Ok(filter)
     }
 }
 

@@ -67,6 +67,38 @@ impl DataFormat {
         with_keyspace(keyspace, self.compact_user_key(key.0))
     }
 
+    /// Appends the result of [`DataFormat::compact_user_key`] to `line`. A plain text key needs no
+    /// allocation.
+    pub(crate) fn compact_user_key_into(&self, line: &mut Vec<u8>, key: &[u8]) {
+        let is_plain = key.iter().all(|byte| matches!(byte, b' '..=b'[' | b']'..=b'~'));
+        if is_plain
+            && !key.starts_with(b"x'")
+            && self.options.enc.is_none()
+            && self.key_decoder().is_none()
+        {
+            return line.extend_from_slice(key);
+        }
+        line.extend_from_slice(self.compact_user_key(key).as_bytes());
+    }
+
+    /// Appends the result of [`DataFormat::compact_key`] to `line`.
+    pub(crate) fn compact_key_into(&self, line: &mut Vec<u8>, keyspace: Keyspace, key: &[u8]) {
+        let start = line.len();
+        let name = self.keyspaces.get(&keyspace).filter(|name| !name.contains(['\\', ']']));
+        if let Some(name) = name.filter(|_| keyspace != Keyspace::DEFAULT) {
+            line.push(b'[');
+            line.extend_from_slice(name.as_bytes());
+            line.extend_from_slice(b"] ");
+            return self.compact_user_key_into(line, key);
+        }
+
+        self.compact_user_key_into(line, key);
+        if keyspace != Keyspace::DEFAULT || line.get(start) == Some(&b'[') {
+            line.truncate(start);
+            line.extend_from_slice(self.compact_key(&keyspace.stored(key)).as_bytes());
+        }
+    }
+
     /// Appends the result of [`DataFormat::value`] to `line`. Allocates only if a decoder is set.
     pub(crate) fn value_into(&self, line: &mut Vec<u8>, value: &[u8]) {
         match self.options.decode {
@@ -94,16 +126,19 @@ impl DataFormat {
     }
 
     pub(crate) fn key_decoder(&self) -> Option<Decoder> {
-        let chromium = Decoder::Value(ValueDecoder::Chromium);
-        let given =
-            self.options.decode_keys.or(self.options.decode.filter(|it| *it == chromium))?;
-        Some(if given == chromium { Decoder::BrowserKey } else { given })
+        self.options.key_decoder()
     }
 
     /// Splits a stored key into its user key and its keyspace name, in the form that `--in`
     /// accepts. The default keyspace is omitted.
     pub(crate) fn key_fields<'a>(&self, stored: &'a [u8]) -> KeyFields<'a> {
         let (keyspace, key) = Keyspace::split(stored);
+        self.user_key_fields(keyspace, key)
+    }
+
+    /// Like [`DataFormat::key_fields`], for a key that is split already.
+    #[inline]
+    pub(crate) fn user_key_fields<'a>(&self, keyspace: Keyspace, key: &'a [u8]) -> KeyFields<'a> {
         if keyspace == Keyspace::DEFAULT {
             return KeyFields { keyspace: None, keyspace_name: None, key: ByteString(key) };
         }
@@ -117,6 +152,19 @@ impl DataFormat {
     pub(crate) fn key(&self, stored: &[u8]) -> String {
         let KeyFields { keyspace, key, .. } = self.key_fields(stored);
         with_keyspace(keyspace, self.user_key(key.0))
+    }
+}
+
+impl Common {
+    pub(crate) fn key_decoder(&self) -> Option<Decoder> {
+        let chromium = Decoder::Value(ValueDecoder::Chromium);
+        let given = self.decode_keys.or(self.decode.filter(|it| *it == chromium))?;
+        Some(if given == chromium { Decoder::BrowserKey } else { given })
+    }
+
+    /// Whether a key on the command line may be the decoded form of a stored key.
+    pub(crate) fn takes_listed_keys(&self) -> bool {
+        self.key_decoder().is_some() && self.enc.unwrap_or_default() == Encoding::Escape
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use crate::cli::args::Verb;
-use crate::cli::command_table::{self, Foreign, Route};
+use crate::cli::command_table::{self, Command, Foreign, GlobalOption, Route};
 use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::kind::StoreKind;
@@ -15,7 +15,7 @@ use crate::cli::{
     Args, ByteString, CliResult, Encoding, Output, Status, fields, finding, plural, waiting,
 };
 use crate::inspect::diff::{LeftOut, VisiblePairs};
-use crate::inspect::foreign::indexeddb::IndexedDb;
+use crate::inspect::foreign::indexeddb::{self, IndexedDb};
 use crate::inspect::foreign::merge::MergeSettings;
 use crate::inspect::foreign::settings::{ReadSettings, ValueCounts};
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey};
@@ -30,8 +30,6 @@ const REVERSE_BUFFER_SIZE_MAX: usize = 64 << 20;
 /// The bytes that each buffered pair counts towards the memory limit in addition to its own size.
 const PAIR_OVERHEAD: usize = 100;
 
-const INDEXEDDB_COMPARATOR: &str = "idb_cmp1";
-
 /// A hint names at most this many wide columns.
 const COLUMN_NAMES_MAX: usize = 8;
 
@@ -43,7 +41,7 @@ pub(super) fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
     let commands =
         command_table::names(|it| it.foreign == Foreign::AnyEngine && it.route != Route::Program);
     let detail = format!(
-        "it looks like a {engine} database, which BeachDB can only read, with {commands}; to migrate it: {} dump | beach --db NEW load -",
+        "it looks like a {engine} database, which BeachDB can only read, with {commands}; to migrate it: {} dump | beach --db NEW load --sorted",
         ShellCommand::beach(dir)
     );
     Error::NoStore { path: dir.to_owned(), detail }
@@ -69,7 +67,7 @@ pub(crate) fn open(
     }
 
     let mut store = open_store(args)?;
-    store.settings = read_settings(args, out)?;
+    store.settings = read_settings(args)?;
     for hint in &store.hints {
         out.hint(hint);
     }
@@ -79,7 +77,7 @@ pub(crate) fn open(
         out.hint(format_args!(
             "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
         ));
-        if name == INDEXEDDB_COMPARATOR && !out.data.decodes_browser_storage() {
+        if name == indexeddb::COMPARATOR && !out.data.decodes_browser_storage() {
             out.hint("this is a browser's IndexedDB; `scan --records` shows its records as the web page sees them");
         }
     }
@@ -94,28 +92,24 @@ pub(crate) fn open(
     Ok(Some(OpenedStore { store, keyspace, now_ms }))
 }
 
-/// Returns the settings of `--merge-operator`, `--merge-delimiter` and `--decode-ttl`.
-pub(crate) fn read_settings(args: &Args, out: &Output) -> CliResult<ReadSettings> {
+/// Returns the settings of `--merge-operator`, `--merge-delimiter` and `--trust-comparator`.
+pub(crate) fn read_settings(args: &Args) -> CliResult<ReadSettings> {
     let delimiter = args.store.merge_delimiter.as_ref();
     let delimiter = delimiter.map(|it| args.common.decode("--merge-delimiter", it)).transpose()?;
-    let writes_file = matches!(&args.verb, Some(Verb::Dump(options)) if options.out.is_some());
+    let reads_values = |verb| Command::of(verb).row().uses(GlobalOption::TrustComparator);
     Ok(ReadSettings {
         merge: MergeSettings { kind: args.store.merge_operator, delimiter },
-        decodes_ttl: args.store.decode_ttl.unwrap_or(out.is_terminal() && !writes_file),
+        doubts_comparators: !args.store.trust_comparator
+            && args.verb.as_ref().is_some_and(reads_values),
         ..ReadSettings::default()
     })
 }
 
 /// Warns about values that the user may not expect. They do not change the exit status.
 pub(crate) fn warn_of_values(settings: &ReadSettings, out: &mut Output) {
-    let ValueCounts { with_write_time, with_unknown_ttl, expired, with_odd_operand } =
-        *settings.counts.lock();
+    let ValueCounts { with_unknown_ttl, expired, with_odd_operand } = *settings.counts.lock();
 
     for (count, what) in [
-        (
-            with_write_time,
-            "of a RocksDB TTL database, whose values end with a four-byte timestamp; --decode-ttl removes it and gives the expiry",
-        ),
         (
             with_unknown_ttl,
             "without an expiry, because the store's OPTIONS file does not record its TTL",
@@ -434,7 +428,7 @@ impl PairReader {
             listed.observe(&pairs.key, out);
         }
         for key in absent {
-            listed.resolve(key, out);
+            listed.resolve(key)?;
         }
         Ok(())
     }

@@ -3,10 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 
 use crate::Keyspace;
-use crate::cli::{CliResult, Output, range};
+use crate::cli::{CliResult, CommandError, Output, range};
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::foreign::browser_storage::is_item;
 use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
+use crate::text::excerpt;
 
 /// Maps each wanted text to the user keys that are listed as that text.
 pub(super) struct ListedKeys(HashMap<Vec<u8>, BTreeSet<Vec<u8>>>);
@@ -29,16 +30,20 @@ impl ListedKeys {
         }
     }
 
-    /// Replaces a text by its key, if exactly one key is listed as that text.
-    pub(super) fn resolve(&self, text: &mut Vec<u8>, out: &mut Output) {
-        let Some(keys) = self.0.get(text) else { return };
+    /// Replaces a text by the key that is listed as that text. Fails if there are several such keys.
+    pub(super) fn resolve(&self, text: &mut Vec<u8>) -> CliResult<()> {
+        let Some(keys) = self.0.get(text) else { return Ok(()) };
         if keys.len() > 1 {
-            out.hint(
-                "several keys are listed with that name; `scan --decode chromium --match` shows them all",
-            );
-        } else if let Some(key) = keys.first() {
+            return Err(CommandError::Usage(format!(
+                "{} keys are listed as {}; `scan --decode chromium --match` shows them all",
+                keys.len(),
+                excerpt(text)
+            )));
+        }
+        if let Some(key) = keys.first() {
             text.clone_from(key);
         }
+        Ok(())
     }
 }
 
@@ -61,6 +66,5 @@ pub(crate) fn resolve_among_all_versions(
         }
         listed.observe(version.key, out);
     }
-    listed.resolve(text, out);
-    Ok(())
+    listed.resolve(text)
 }

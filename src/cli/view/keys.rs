@@ -67,6 +67,10 @@ pub(crate) struct KeyShortener {
     groups: BTreeMap<String, Group>,
     /// The key behind each cell that was shown since the last legend.
     shown: HashMap<String, String>,
+    /// The number of cells that were numbered. With one count for all, a new number is seldom taken.
+    numbered_count: u64,
+    /// The numbered cell of each key that has one.
+    numbered: HashMap<String, String>,
     remembered: usize,
 }
 
@@ -113,6 +117,8 @@ impl KeyShortener {
             if shared != before.shared && shared != SharedParts::default() {
                 legend.push(shared.describe(head));
                 self.shown.clear();
+                self.numbered_count = 0;
+                self.numbered.clear();
             }
             self.remembered += last.len().saturating_sub(before.last.len());
             self.groups.insert(head.to_owned(), Group { shared, last });
@@ -159,12 +165,18 @@ impl KeyShortener {
 
     /// Returns `cell`, or a numbered form of it if it already stands for another key.
     fn claim(&mut self, cell: &str, key: &str, limit: usize) -> String {
+        let is_taken = |text: &str| self.shown.get(text).is_some_and(|other| other != key);
         let mut claimed = cell.to_owned();
-        let mut number = 1;
-        while cell != key && self.shown.get(&claimed).is_some_and(|other| other != key) {
-            number += 1;
-            let tag = format!("~{number}");
-            claimed = without_middle(cell, limit.saturating_sub(tag.len())) + &tag;
+        if cell != key && is_taken(cell) {
+            if let Some(earlier) = self.numbered.get(key).filter(|it| display_width(it) <= limit) {
+                claimed.clone_from(earlier);
+            }
+            while is_taken(&claimed) {
+                self.numbered_count += 1;
+                let tag = format!("~{}", self.numbered_count + 1);
+                claimed = without_middle(cell, limit.saturating_sub(tag.len())) + &tag;
+            }
+            self.numbered.insert(key.to_owned(), claimed.clone());
         }
         if self.shown.insert(claimed.clone(), key.to_owned()).is_none() {
             self.remembered += key.len() + claimed.len();

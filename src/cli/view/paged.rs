@@ -2,15 +2,16 @@
 //!
 //! Lines are held back in pages, so that the columns can be measured in bounded memory. A column
 //! appears once a row has content for it. If later rows change the layout, the headings are printed
-//! again.
+//! again. The text of a page's cells lies in one buffer, so a row needs no allocation.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use super::{GAP, KeyRoom, KeyShortener, Rows, Width, print_labelled, print_wrapped, width_of};
-use crate::DEFAULT_NAME;
-use crate::cli::output::{DIM, Style};
+use crate::cli::output::{DIM, PLAIN, Style, push_number};
 use crate::cli::{CliResult, Output};
 use crate::text::encode::printable;
+use crate::{DEFAULT_NAME, Keyspace};
 
 /// A page has at most this many lines, and about this many bytes.
 const PAGE_LINES_MAX: usize = 2000;
@@ -44,7 +45,36 @@ pub(crate) enum Column {
     Value,
 }
 
-/// A row of a [`PagedTable`].
+/// The content of a cell. The table formats keys and values as the output's options say.
+#[derive(Debug)]
+pub(crate) enum Content<'a> {
+    Text(Cow<'a, str>),
+    Number(u64),
+    Key(&'a [u8]),
+    /// A key that is shown with its keyspace.
+    KeyIn(Keyspace, &'a [u8]),
+    Value(&'a [u8]),
+}
+
+impl Default for Content<'_> {
+    fn default() -> Self {
+        "".into()
+    }
+}
+
+impl<'a> From<&'a str> for Content<'a> {
+    fn from(text: &'a str) -> Content<'a> {
+        Content::Text(text.into())
+    }
+}
+
+impl From<String> for Content<'_> {
+    fn from(text: String) -> Self {
+        Content::Text(text.into())
+    }
+}
+
+/// A row of a [`PagedTable`] whose cells are formatted already.
 #[derive(Debug, Default)]
 pub(crate) struct PagedRow {
     /// The color and the text of each cell.
@@ -62,7 +92,16 @@ enum Line {
     Text(Style, String),
     /// A sentence about the preceding row.
     Note(String),
-    Row(PagedRow),
+    /// A row, whose cells are the next ones of the page.
+    Row { caption: Range<usize>, range_end: Option<(&'static str, Cell)> },
+}
+
+/// A printable text in the buffer of the page.
+#[derive(Clone, Debug)]
+struct Cell {
+    color: Style,
+    text: Range<usize>,
+    width: usize,
 }
 
 /// Prints rows, and the sentences between them.
@@ -70,7 +109,14 @@ enum Line {
 pub(crate) struct PagedTable {
     columns: Vec<(&'static str, Column)>,
     page: Vec<Line>,
+    /// The cells of the page's rows, one for each column.
+    cells: Vec<Cell>,
+    /// The UTF-8 text of those cells.
+    buffer: Vec<u8>,
+    /// The size of the page's sentences.
     page_size: usize,
+    /// Whether a page may grow beyond its limits, because the caller must print something first.
+    pub(crate) holds_all: bool,
     width: usize,
     keys: KeyShortener,
     /// The width of the widest cell so far, for each column.
@@ -91,7 +137,10 @@ impl PagedTable {
             needed: vec![0; columns.len()],
             columns,
             page: Vec::new(),
+            cells: Vec::new(),
+            buffer: Vec::new(),
             page_size: 0,
+            holds_all: false,
             width: out.view_width(),
             keys: KeyShortener::default(),
             key_width: 0,
@@ -132,36 +181,82 @@ impl PagedTable {
         self.push(out, Line::Note(text))
     }
 
-    pub(crate) fn row(&mut self, out: &mut Output, mut row: PagedRow) -> CliResult<()> {
-        let mut end_width = 0;
-        if let Some((words, end)) = &mut row.range_end {
-            escape(end);
-            end_width = words.len() + 1 + width_of(end);
-            self.page_size += end.len();
+    pub(crate) fn row(&mut self, out: &mut Output, row: PagedRow) -> CliResult<()> {
+        let cells: Vec<_> =
+            row.cells.into_iter().map(|(color, text)| (color, text.into())).collect();
+        self.add(out, &cells, &row.caption, row.range_end.map(|(words, end)| (words, end.into())))
+    }
+
+    /// Adds a row with a cell for each column. The other arguments are those of a [`PagedRow`].
+    pub(crate) fn add(
+        &mut self,
+        out: &mut Output,
+        cells: &[(Style, Content<'_>)],
+        caption: &str,
+        range_end: Option<(&'static str, Content<'_>)>,
+    ) -> CliResult<()> {
+        debug_assert_eq!(cells.len(), self.columns.len());
+        let range_end =
+            range_end.map(|(words, end)| (words, self.cell(out, PLAIN, &end, Column::Key)));
+        let end_width = range_end.as_ref().map_or(0, |(words, end)| words.len() + 1 + end.width);
+
+        for (at, (color, content)) in cells.iter().enumerate() {
+            let column = self.columns[at].1;
+            let cell = self.cell(out, *color, content, column);
+            let width = match column {
+                Column::Keyspace if self.buffer[cell.text.clone()] == *DEFAULT_NAME.as_bytes() => 0,
+                Column::Value => cell.width.max(end_width),
+                _ => cell.width,
+            };
+            self.needed[at] = width.max(self.needed[at]);
+            self.cells.push(cell);
         }
 
-        let columns = self.columns.iter().zip(&mut self.needed);
-        for ((_, text), ((_, column), needed)) in row.cells.iter_mut().zip(columns) {
-            if *column != Column::Key {
-                // The rest lies far beyond the end of a line.
-                text.truncate(text.floor_char_boundary(8 * self.width));
-            }
-            escape(text);
-            self.page_size += text.len();
-            let width = match column {
-                Column::Keyspace if text == DEFAULT_NAME => 0,
-                Column::Value => width_of(text).max(end_width),
-                _ => width_of(text),
-            };
-            *needed = width.max(*needed);
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(caption.as_bytes());
+        self.push(out, Line::Row { caption: start..self.buffer.len(), range_end })
+    }
+
+    /// Appends a cell to the buffer, with its control characters escaped.
+    fn cell(&mut self, out: &Output, color: Style, content: &Content<'_>, column: Column) -> Cell {
+        let buffer = &mut self.buffer;
+        let start = buffer.len();
+        match content {
+            Content::Text(text) => buffer.extend_from_slice(text.as_bytes()),
+            Content::Number(number) => push_number(buffer, *number),
+            Content::Key(key) => out.data.compact_user_key_into(buffer, key),
+            Content::KeyIn(keyspace, key) => out.data.compact_key_into(buffer, *keyspace, key),
+            Content::Value(value) => out.data.value_into(buffer, value),
         }
-        self.push(out, Line::Row(row))
+
+        // Only keys are kept in full. The rest of another cell lies far beyond the end of a line.
+        let size_max = if column == Column::Key { usize::MAX } else { 8 * self.width };
+        let bytes = &buffer[start..];
+        let mut width = bytes.len().min(size_max);
+        // Unlike `all`, a fold has no branch for each byte, so it checks many bytes at a time.
+        if bytes.iter().fold(true, |all, byte| all & matches!(byte, b' '..=b'~')) {
+            buffer.truncate(start + width);
+            return Cell { color, text: start..buffer.len(), width };
+        }
+
+        let text = str::from_utf8(bytes).unwrap_or_default();
+        let text = escape(&text[..text.floor_char_boundary(size_max)]);
+        width = width_of(&text);
+        match text {
+            Cow::Borrowed(kept) => {
+                let size = kept.len();
+                buffer.truncate(start + size);
+            }
+            Cow::Owned(escaped) => drop(buffer.splice(start.., escaped.into_bytes())),
+        }
+        Cell { color, text: start..buffer.len(), width }
     }
 
     fn push(&mut self, out: &mut Output, line: Line) -> CliResult<()> {
         self.page.push(line);
-        let is_full = self.page.len() >= PAGE_LINES_MAX || self.page_size >= PAGE_SIZE_MAX;
-        if is_full { self.flush(out) } else { Ok(()) }
+        let size = self.page_size + self.buffer.len();
+        let is_full = self.page.len() >= PAGE_LINES_MAX || size >= PAGE_SIZE_MAX;
+        if is_full && !self.holds_all { self.flush(out) } else { Ok(()) }
     }
 
     /// Prints the pending lines.
@@ -181,18 +276,37 @@ impl PagedTable {
         });
         let rows = Rows::new(out, columns.collect());
 
-        for line in page {
+        let mut buffer = std::mem::take(&mut self.buffer);
+        let mut cells = std::mem::take(&mut self.cells);
+        let text = str::from_utf8(&buffer).unwrap_or_default();
+        let shown = |cell: &Cell| (cell.color, &text[cell.text.clone()], cell.width);
+        let mut rest = cells.chunks(self.columns.len());
+        let mut row = Vec::new();
+        for line in page.drain(..) {
             match line {
                 Line::Text(color, text) => print_wrapped(out, color, &text)?,
                 Line::Note(text) => print_labelled(out, "", GAP.len(), &text)?,
-                Line::Row(row) => {
+                Line::Row { caption, range_end } => {
                     for line in legend.drain(..) {
                         print_wrapped(out, DIM, &line)?;
                     }
-                    self.print_row(out, &rows, &widths, row)?;
+                    self.print_headings(out, &rows, &widths, &text[caption])?;
+                    row.clear();
+                    row.extend(rest.next().unwrap_or_default().iter().map(shown));
+                    match range_end {
+                        None => self.print_row(out, &rows, &widths, &mut row)?,
+                        Some((words, end)) => {
+                            self.print_range(out, &rows, &widths, &row, words, shown(&end).1)?;
+                        }
+                    }
                 }
             }
         }
+
+        // The next page uses the same memory.
+        buffer.clear();
+        cells.clear();
+        (self.page, self.buffer, self.cells) = (page, buffer, cells);
         Ok(())
     }
 
@@ -253,23 +367,84 @@ impl PagedTable {
 
     /// Shortens the cells of column `at` and the ends of ranges, and returns their legend.
     fn shorten_keys(&mut self, page: &mut [Line], at: usize, room: KeyRoom) -> Vec<String> {
-        let mut keys: Vec<&mut String> = Vec::new();
+        let mut keys: Vec<&mut Cell> = Vec::new();
+        let mut rows = self.cells.chunks_mut(self.columns.len());
         for line in page {
-            if let Line::Row(PagedRow { cells, range_end, .. }) = line {
-                keys.push(&mut cells[at].1);
-                if let Some((_, end)) = range_end {
-                    keys.push(end);
-                }
+            if let Line::Row { range_end, .. } = line
+                && let Some(cells) = rows.next()
+            {
+                keys.push(&mut cells[at]);
+                keys.extend(range_end.as_mut().map(|(_, end)| end));
             }
         }
-        let texts: Vec<&str> = keys.iter().map(|key| key.as_str()).collect();
-        let short = self.keys.shorten(&texts, room);
-        self.is_shortened |= short.is_lossy;
-        for (key, cell) in keys.into_iter().zip(short.cells) {
-            self.key_width = width_of(&cell).max(self.key_width);
-            *key = cell;
+
+        // An ASCII key cannot look like a shortened one, so a page of short ones needs no work.
+        let mut legend = Vec::new();
+        let is_plain = |key: &&mut Cell| key.width <= room.preferred && key.width == key.text.len();
+        if !keys.iter().all(is_plain) {
+            let text = str::from_utf8(&self.buffer).unwrap_or_default();
+            let texts: Vec<&str> = keys.iter().map(|key| &text[key.text.clone()]).collect();
+            let short = self.keys.shorten(&texts, room);
+            self.is_shortened |= short.is_lossy;
+            legend = short.legend;
+            for (key, cell) in keys.iter_mut().zip(short.cells) {
+                key.text = self.buffer.len()..self.buffer.len() + cell.len();
+                key.width = width_of(&cell);
+                self.buffer.extend_from_slice(cell.as_bytes());
+            }
         }
-        short.legend
+        self.key_width = keys.iter().map(|key| key.width).fold(self.key_width, usize::max);
+        legend
+    }
+
+    /// Prints the headings and the caption before a row, if they have changed.
+    fn print_headings(
+        &mut self,
+        out: &mut Output,
+        rows: &Rows,
+        widths: &[usize],
+        caption: &str,
+    ) -> CliResult<()> {
+        if self.headed.as_deref() != Some(widths) {
+            rows.print_headings(out)?;
+            self.headed = Some(widths.to_vec());
+            self.caption.clear();
+        }
+        if !caption.is_empty()
+            && caption != self.caption
+            && let Some(at) = self.position(Column::Optional).filter(|at| widths[*at] > 0)
+        {
+            let indent = total_width(&widths[..at]);
+            out.colored_line(DIM, &format!("{:indent$}{caption}", ""), "")?;
+            caption.clone_into(&mut self.caption);
+        }
+        Ok(())
+    }
+
+    /// Prints a row with the end of its range. That replaces an empty value if it fits, and otherwise gets
+    /// a line of its own.
+    fn print_range(
+        &mut self,
+        out: &mut Output,
+        rows: &Rows,
+        widths: &[usize],
+        cells: &[(Style, &str, usize)],
+        words: &str,
+        end: &str,
+    ) -> CliResult<()> {
+        let text = format!("{words} {end}");
+        let width = width_of(&text);
+        let mut cells = cells.to_vec();
+        let is_free =
+            |at: &usize| cells[*at].1.is_empty() && (out.is_unabridged() || width <= widths[*at]);
+        if let Some(at) = self.position(Column::Value).filter(is_free) {
+            cells[at] = (cells[at].0, &text, width);
+            return self.print_row(out, rows, widths, &mut cells);
+        }
+
+        self.print_row(out, rows, widths, &mut cells)?;
+        let key = self.position(Column::Key).map_or(0, |at| total_width(&widths[..at]));
+        out.line(format_args!("{:1$}{text}", "", key.saturating_sub(words.len() + 1)))
     }
 
     fn print_row(
@@ -277,61 +452,22 @@ impl PagedTable {
         out: &mut Output,
         rows: &Rows,
         widths: &[usize],
-        PagedRow { mut cells, caption, range_end }: PagedRow,
+        cells: &mut Vec<(Style, &str, usize)>,
     ) -> CliResult<()> {
-        if self.headed.as_deref() != Some(widths) {
-            rows.print_headings(out)?;
-            self.headed = Some(widths.to_vec());
-            self.caption.clear();
-        }
-
-        let indent = |at: usize| total_width(&widths[..at]);
-        if let Some(at) = self.position(Column::Optional).filter(|at| widths[*at] > 0)
-            && !caption.is_empty()
-            && caption != self.caption
-        {
-            out.colored_line(DIM, &format!("{:1$}{caption}", "", indent(at)), "")?;
-            self.caption = caption;
-        }
-
-        // The end of a range replaces an empty value if it fits, and otherwise gets a line of its own.
-        let fits = |text: &str, width: usize| out.is_unabridged() || width_of(text) <= width;
-        let mut below = None;
-        if let Some((words, end)) = range_end {
-            let text = format!("{words} {end}");
-            let is_free = |at: &usize| cells[*at].1.is_empty() && fits(&text, widths[*at]);
-            match self.position(Column::Value).filter(is_free) {
-                Some(at) => cells[at].1 = text,
-                None => {
-                    let key = self.position(Column::Key).map_or(0, indent);
-                    below = Some(format!("{:1$}{text}", "", key.saturating_sub(words.len() + 1)));
-                }
-            }
-        }
-
-        let mut fitted_cells = Vec::with_capacity(cells.len());
-        for (((color, text), width), needed) in cells.iter().zip(widths).zip(&self.needed) {
-            self.is_shortened |= *needed > 0 && !fits(text, *width);
-            if *width > 0 {
-                fitted_cells.push((*color, text.as_str()));
-            }
-        }
-        rows.print(out, &fitted_cells)?;
-        if let Some(text) = below {
-            out.line(text)?;
-        }
-        Ok(())
+        let mut columns = widths.iter().zip(&self.needed);
+        cells.retain(|(_, _, text_width)| {
+            let (&width, &needed) = columns.next().unwrap_or((&0, &0));
+            self.is_shortened |= needed > 0 && *text_width > width && !out.is_unabridged();
+            width > 0
+        });
+        rows.print_measured(out, cells)
     }
 }
 
 /// Escapes control characters, including tabs.
-fn escape(text: &mut String) {
-    if let Cow::Owned(escaped) = printable(text) {
-        *text = escaped;
-    }
-    if text.contains('\t') {
-        *text = text.replace('\t', r"\t");
-    }
+fn escape(text: &str) -> Cow<'_, str> {
+    let text = printable(text);
+    if text.contains('\t') { text.replace('\t', r"\t").into() } else { text }
 }
 
 /// Returns the width of the shown columns, each with the gap that follows it.

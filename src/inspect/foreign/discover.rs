@@ -31,6 +31,9 @@ use crate::vfs::{self, File, Vfs, open_if_exists};
 /// The number of bytes to read from a WAL to find its first batch.
 const HEAD_MAX: u64 = 256 << 10;
 
+/// The newest format major version that is supported. Pebble calls it `FormatV2BlobFiles`.
+const PEBBLE_VERSION_MAX: u64 = 26;
+
 type NumberedFiles = BTreeMap<u64, Arc<dyn File>>;
 
 /// WAL files by WAL number and segment index.
@@ -95,6 +98,21 @@ pub(super) fn manifest(
     Ok((state, Some(file.path().to_owned())))
 }
 
+/// Fails if the name of a marker announces a later format of Pebble, in which any file may have changed.
+pub(super) fn check_pebble_version(dir: &Path, names: &[String]) -> Result<()> {
+    for name in names {
+        if let Some(rest) = name.strip_prefix("marker.format-version.")
+            && let Some((_, digits)) = rest.split_once('.')
+            && let Ok(version) = digits.parse::<u64>()
+            && version > PEBBLE_VERSION_MAX
+        {
+            let what = format!("Pebble's format major version {version}");
+            return Err(Error::Unsupported { path: dir.join(name), what });
+        }
+    }
+    Ok(())
+}
+
 /// Opens the manifest named by Pebble's latest marker or, without markers, by CURRENT.
 fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn File>, Finding>> {
     let markers = names.iter().filter_map(|name| match ForeignName::of(name) {
@@ -128,7 +146,9 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
     let newest_backup = Backup::newest_in(vfs, dir);
     let dir = &newest_backup.as_ref().map_or_else(|| dir.to_owned(), Backup::private_dir);
     let mut notes = ForeignNotes::default();
-    let (state, manifest) = manifest(vfs, dir, &live_files::list(vfs, dir)?, dialect, &mut notes)?;
+    let names = live_files::list(vfs, dir)?;
+    check_pebble_version(dir, &names)?;
+    let (state, manifest) = manifest(vfs, dir, &names, dialect, &mut notes)?;
 
     let families = state.families.iter().map(|(number, recorded)| {
         let family = ColumnFamily {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::format::foreign::indexeddb;
 use crate::format::keyspace::Keyspace;
 use crate::inspect::versions::KeyRange;
 
@@ -9,6 +10,13 @@ use crate::inspect::versions::KeyRange;
 const BYTEWISE: [&str; 2] = ["leveldb.BytewiseComparator", "RocksDB_SE_v3.10"];
 /// The names of the reverse bytewise comparators of RocksDB and MyRocks.
 const REVERSED: [&str; 2] = ["rocksdb.ReverseBytewiseComparator", "rev:RocksDB_SE_v3.10"];
+/// The comparator of the Python package rocksdict. It orders two integers by their value, and any
+/// other two keys by their bytes.
+const ROCKSDICT: &str = "rocksdict";
+/// The first byte of an integer key of rocksdict.
+const ROCKSDICT_INTEGER: u8 = 3;
+/// The comparators with an order of their own that are known to treat only identical keys as equal.
+const EXACT: [&str; 3] = [indexeddb::COMPARATOR, ROCKSDICT, "pebble.internal.testkeys"];
 /// The suffix of a comparator's name if keys end with an eight-byte timestamp.
 const TIMESTAMP_SUFFIX: &str = ".u64ts";
 
@@ -17,6 +25,7 @@ const TIMESTAMP_SUFFIX: &str = ".u64ts";
 pub(crate) enum KeyOrder {
     Bytes,
     Reversed,
+    Rocksdict,
     Unknown,
 }
 
@@ -26,6 +35,7 @@ impl KeyOrder {
         match comparator.unwrap_or(BYTEWISE[0]).trim_end_matches(TIMESTAMP_SUFFIX) {
             name if BYTEWISE.contains(&name) => KeyOrder::Bytes,
             name if REVERSED.contains(&name) => KeyOrder::Reversed,
+            ROCKSDICT => KeyOrder::Rocksdict,
             _ => KeyOrder::Unknown,
         }
     }
@@ -53,6 +63,12 @@ pub(super) struct ColumnFamily {
 }
 
 impl ColumnFamily {
+    /// Returns the comparator if it may treat different keys as equal, as one that ignores case does.
+    pub(super) fn doubtful_comparator(&self) -> Option<&str> {
+        let name = self.comparator.as_deref()?;
+        (KeyOrder::of(Some(name)) == KeyOrder::Unknown && !EXACT.contains(&name)).then_some(name)
+    }
+
     pub(super) fn key_format(&self, keyspace: Keyspace) -> KeyFormat {
         let name = self.comparator.as_deref();
         KeyFormat { keyspace, order: KeyOrder::of(name), has_timestamps: has_timestamps(name) }
@@ -100,8 +116,19 @@ impl KeyFormat {
         match self.order {
             KeyOrder::Bytes => KeyRange { from: end(first, false), to: end(last, has_last) },
             KeyOrder::Reversed => KeyRange { from: end(last, !has_last), to: end(first, true) },
-            KeyOrder::Unknown => self.all(),
+            KeyOrder::Rocksdict | KeyOrder::Unknown => self.all(),
         }
+    }
+
+    /// Returns the stored keys that a range deletion covers, or `None` if only the comparator can tell.
+    pub(super) fn deleted_range(self, first: &[u8], end: &[u8]) -> Option<KeyRange> {
+        let has_integer = [first, end].iter().any(|key| key.first() == Some(&ROCKSDICT_INTEGER));
+        let order = match self.order {
+            KeyOrder::Rocksdict if !has_integer => KeyOrder::Bytes,
+            KeyOrder::Rocksdict | KeyOrder::Unknown => return None,
+            order => order,
+        };
+        Some(KeyFormat { order, ..self }.range(first, end, /* has_last */ false))
     }
 
     pub(super) fn all(self) -> KeyRange {

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use super::ForeignStore;
 use crate::error::Result;
+pub(crate) use crate::format::foreign::indexeddb::COMPARATOR;
 use crate::format::foreign::indexeddb::value::Attachment;
-use crate::format::foreign::indexeddb::{COMPARATOR, RowKind, RowPrefix, integer, string};
+use crate::format::foreign::indexeddb::{RowKind, RowPrefix, integer, string};
 use crate::format::foreign::table::SIZE_MAX;
 use crate::format::keyspace::Keyspace;
 use crate::inspect::versions::{DeadReason, LastKey, VersionQuery, Versions};
@@ -124,6 +125,11 @@ impl IndexedDb {
         if self.names.get(&ids).is_none_or(|(known, _)| *known < seqno) {
             self.names.insert(ids, (seqno, name));
         }
+    }
+
+    /// Returns the names of the object stores in all databases.
+    pub(crate) fn store_names(&self) -> impl Iterator<Item = String> {
+        self.names.iter().filter(|((_, store), _)| *store > 0).map(|(_, (_, name))| name.clone())
     }
 
     /// Returns the names of a record's database and object store. A lost name is like `#2`.

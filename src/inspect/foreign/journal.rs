@@ -174,6 +174,7 @@ impl ForeignJournal {
             }
         };
         let mut is_damaged = false;
+        let mut has_end_marker = false;
         let unknown = RecordFile { dialect: RocksDb, is_log: true, number: None };
         unknown.walk::<Error>(&*file, size, &mut |part| {
             let (role, record) = match part {
@@ -197,14 +198,18 @@ impl ForeignJournal {
                 || record.bytes.get(7) == Some(&0) && !is_edit(RocksDb) && !is_edit(Pebble);
             let is_in_log = *is_log.get_or_insert_with(|| role.is_some() || is_batch());
             match (role, is_in_log) {
-                (Some(role), _) => {
-                    narrow(&|it| it == if role == PieceRole::End { Pebble } else { RocksDb })
-                }
+                (Some(PieceRole::End), _) => has_end_marker = true,
+                (Some(_), _) => narrow(&|it| it == RocksDb),
                 (None, true) => narrow(&|it| ForeignBatch::decode(it, record.bytes).is_ok()),
                 (None, false) => narrow(&is_edit),
             }
             Ok(())
         })?;
+
+        // Only Pebble writes that marker. RocksDB may accept its operations, but with another meaning.
+        if has_end_marker {
+            engines = vec![Pebble];
+        }
 
         // A WAL that was just created has no complete record, so only its name or its first
         // fragment identifies it.

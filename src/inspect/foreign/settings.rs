@@ -10,8 +10,8 @@ use super::merge::MergeSettings;
 pub(crate) struct ReadSettings {
     /// These settings take precedence over the OPTIONS file.
     pub(crate) merge: MergeSettings,
-    /// Whether the values of a TTL database lose their write times, and get their expiry times.
-    pub(crate) decodes_ttl: bool,
+    /// Whether a column family with an unknown comparator gives a finding.
+    pub(crate) doubts_comparators: bool,
     /// Whether expired values of a TTL database are absent. RocksDB returns them until a compaction.
     pub(crate) hides_expired: bool,
     /// Clones of the settings share these counts.
@@ -21,8 +21,6 @@ pub(crate) struct ReadSettings {
 /// The numbers of keys whose values call for a warning.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ValueCounts {
-    /// Values of a TTL database that still end with their write time.
-    pub(crate) with_write_time: u64,
     pub(crate) with_unknown_ttl: u64,
     pub(crate) expired: u64,
     /// Values with an operand whose size does not suit the merge operator.

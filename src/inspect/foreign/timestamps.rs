@@ -33,7 +33,11 @@ impl ForeignStore {
                     may_switch_on && is_intact && !declared.contains(number)
                 } else {
                     // A custom comparator may have timestamps that its name does not reveal.
-                    declared.contains(number) && format.order != family::KeyOrder::Unknown
+                    declared.contains(number)
+                        && matches!(
+                            format.order,
+                            family::KeyOrder::Bytes | family::KeyOrder::Reversed
+                        )
                 };
                 if is_switched {
                     it.switched_logs.insert(index);

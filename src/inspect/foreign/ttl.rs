@@ -16,8 +16,8 @@ pub(super) enum Lifetime {
 }
 
 impl ForeignStore {
-    /// Removes the write time from a value of a TTL database and sets its expiry, if the settings
-    /// say so. Returns whether the pair is visible.
+    /// Removes the write time from a value of a TTL database and sets its expiry. Returns whether
+    /// the pair is visible.
     pub(super) fn apply_ttl(
         &self,
         key: &[u8],
@@ -26,16 +26,10 @@ impl ForeignStore {
         now_ms: u64,
     ) -> bool {
         let Some(lifetime) = self.options_of(key).and_then(|it| it.lifetime) else { return true };
-        let mut counts = self.settings.counts.lock();
-        let time = match value.last_chunk::<WRITE_TIME_SIZE>() {
-            Some(time) if self.settings.decodes_ttl => *time,
-            _ => {
-                counts.with_write_time += 1;
-                return true;
-            }
-        };
+        let Some(&time) = value.last_chunk::<WRITE_TIME_SIZE>() else { return true };
         value.truncate(value.len() - WRITE_TIME_SIZE);
 
+        let mut counts = self.settings.counts.lock();
         counts.with_unknown_ttl += u64::from(lifetime == Lifetime::Unknown);
         let Lifetime::Seconds(seconds) = lifetime else { return true };
         let expires_ms = (u64::from(u32::from_le_bytes(time)) + seconds) * 1000;

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
 
-use super::family::{KeyFormat, KeyOrder};
+use super::family::{self, KeyFormat};
 use super::merge::Merger;
 use super::settings::ReadSettings;
 use super::table::ForeignWalk;
@@ -149,20 +149,23 @@ impl TableVersions {
         let walk = ForeignWalk::open(table, is_ordered && !shape.has_timestamps, notes)?;
         if should_report {
             let ranges = walk.table.range_deletions(&walk.head, notes)?;
-            if shape.order != KeyOrder::Unknown {
-                for deletion in &ranges {
-                    let (_, first) = Keyspace::split(&deletion.from);
-                    let (_, end) = Keyspace::split(&deletion.to);
-                    let KeyRange { from, to } = shape.range(first, end, /* has_last */ false);
-                    // Clip the deletion to its SSTable's range. Outside that range it may cover
-                    // newer versions whose sequence numbers a compaction has set to 0.
-                    let from = from.max(span.from.clone());
-                    let to = to.into_iter().chain(span.to.clone()).min();
-                    deletions.add(KeyRange { from, to }, deletion.trailer.seqno());
-                }
-            } else if !ranges.is_empty() {
+            let mut unapplied_count = 0;
+            for deletion in &ranges {
+                let (_, first) = Keyspace::split(&deletion.from);
+                let (_, end) = Keyspace::split(&deletion.to);
+                let Some(KeyRange { from, to }) = shape.deleted_range(first, end) else {
+                    unapplied_count += 1;
+                    continue;
+                };
+                // Clip the deletion to its SSTable's range. Outside that range it may cover
+                // newer versions whose sequence numbers a compaction has set to 0.
+                let from = from.max(span.from.clone());
+                let to = to.into_iter().chain(span.to.clone()).min();
+                deletions.add(KeyRange { from, to }, deletion.trailer.seqno());
+            }
+            if unapplied_count > 0 {
                 let path = walk.table.file.path();
-                notes.findings.push(unapplied_deletions_finding(path, ranges.len()));
+                notes.findings.push(unapplied_deletions_finding(path, unapplied_count));
             }
         }
 
@@ -209,6 +212,24 @@ impl TableVersions {
         };
         VersionMeta { kind, size: handle.size, block, value_size, bytes, dead }
     }
+}
+
+/// Returns a finding for each column family in the range whose comparator may treat different keys as
+/// equal. Deleted and overwritten values would then look current.
+fn comparator_findings(store: &ForeignStore, range: &KeyRange) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (number, family) in &store.families {
+        if store.settings.doubts_comparators
+            && let Some(name) = family.doubtful_comparator()
+            && overlaps(&family.key_format(family::keyspace(*number)).all(), range)
+        {
+            let what = format!(
+                "deleted and overwritten values may appear, because the comparator \"{name}\" is unknown; if it treats only identical keys as equal, add --trust-comparator"
+            );
+            findings.push(finding(Code::Uncertain, &store.dir, what));
+        }
+    }
+    findings
 }
 
 fn unapplied_deletions_finding(path: &Path, count: usize) -> Finding {
@@ -295,7 +316,8 @@ impl ForeignVersions {
         values.now_ms = query.now_ms;
         values.garbage = live_blobs.map(|it| it.file.size()).sum::<Result<_>>()?;
 
-        let notes = ForeignNotes { findings: store.findings.clone(), ..ForeignNotes::default() };
+        let findings = [store.findings.clone(), comparator_findings(store, &query.range)].concat();
+        let notes = ForeignNotes { findings, ..ForeignNotes::default() };
         Ok(ForeignVersions {
             total: tables.iter().map(|(_, it)| it.table.size).sum(),
             wants_all_blobs: query.dead_files,
@@ -334,7 +356,9 @@ impl ForeignVersions {
     }
 
     pub(in crate::inspect) fn set_settings(&mut self, settings: &ReadSettings) {
-        self.reading.store.settings.clone_from(settings);
+        let ScanContext { store, query, notes, .. } = &mut self.reading;
+        store.settings.clone_from(settings);
+        notes.findings.extend(comparator_findings(store, &query.range));
     }
 
     /// See [`ForeignStore::apply_ttl`].

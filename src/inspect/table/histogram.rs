@@ -82,9 +82,9 @@ impl Histogram {
                     self.blocks.add(report.entries);
                 }
                 TableItem::Entry(entry) => {
-                    self.keys.add(entry.key.len() as u64);
-                    if !entry.trailer.is_tombstone() {
-                        self.values.add(entry.value.len() as u64);
+                    self.keys.add(Keyspace::split(entry.key).1.len() as u64);
+                    if let Some(value) = entry.user_value() {
+                        self.values.add(value.len() as u64);
                     }
 
                     let begin = Keyspace::first_bytes(entry.key, prefix_size);

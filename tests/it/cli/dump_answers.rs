@@ -47,7 +47,8 @@ fn a_clock_time_of_until_follows_since_and_yesterday_gets_a_hint() {
             !dump("--until 15:00").stderr_has("--until means yesterday, ").text().contains(word)
         );
         assert!(!dump("--since 20:00 --until 22:00").text().contains(word));
-        dump("--since 1m --until 5m").stderr_has("warning: the period is empty");
+        let swapped = shell(&place, &format!("{program} --since 1m --until 5m"));
+        swapped.expect(2).stderr_has("the period is empty");
     }
 }
 
@@ -111,17 +112,6 @@ fn no_cut_of_a_live_wal_is_called_a_crash() {
         let ran = shell(&place, "beach-walDump --pretty").expect(3);
         let text = ran.text().to_lowercase();
         assert!(!text.contains("can explain") && !text.contains("torn tail"), "{size}: {text}");
-    }
-}
-
-#[test]
-fn a_json_dump_without_values_names_the_option_that_adds_them() {
-    let place = prepared("beach put apple crunchy; beach flush; beach put pear crunchy");
-    for (program, option) in [("beach-walDump", "--ops"), ("beach-sstDump", "--entries")] {
-        let ran = shell(&place, &format!("{program} --json")).expect(0).stderr_has(option);
-        assert!(!ran.text().contains("crunchy"));
-        let ran = shell(&place, &format!("{program} --json {option}")).expect(0).quietly();
-        assert!(ran.text().contains("crunchy"));
     }
 }
 

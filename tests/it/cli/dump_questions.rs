@@ -35,8 +35,7 @@ fn the_name_internal_belongs_to_the_user_who_takes_it() {
         assert_eq!(run(dir, &format!("beach --db s {line}")).code, 0);
     }
     assert_eq!(keyspaces("beach-sstDump", "entry"), ["#3"]);
-    assert_eq!(keyspaces("beach-walDump", "op"), ["#3"]);
-    assert_eq!(keyspaces("beach-walDump --old", "op"), ["#3", "#3"]);
+    assert_eq!(keyspaces("beach-walDump", "op"), ["#3", "#3"]);
 
     let mut rows = objects(dir, "beach-walDump --old --stats s", "stats");
     rows.retain(|row| row["by"] == "keyspace" && row["keyspace"] == "internal");

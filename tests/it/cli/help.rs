@@ -148,7 +148,7 @@ fn beach_without_a_command_or_a_store_prints_one_screen() {
 
 #[test]
 fn only_the_long_help_of_a_reading_command_describes_the_options_for_rocksdb() {
-    for option in ["--merge-operator", "--merge-delimiter", "--decode-ttl"] {
+    for option in ["--merge-operator", "--merge-delimiter", "--trust-comparator"] {
         assert_in_order(&help("beach scan --help"), &["for RocksDB and Pebble stores:", option]);
         for line in ["beach --help", "beach -h", "beach scan -h", "beach put --help"] {
             assert!(!help(line).contains(option), "{line}: {option}");

@@ -81,7 +81,7 @@ fn each_option_changes_each_command_or_causes_a_warning() {
             "--keyspace new",
             "--merge-operator none",
             "--merge-delimiter 2c",
-            "--decode-ttl=true",
+            "--trust-comparator",
         ] {
             let (ran, effects) = run(&template, &format!("{option} {command}"));
             let name = option.split([' ', '=']).next().expect("a name");

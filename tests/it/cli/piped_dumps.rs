@@ -43,7 +43,9 @@ fn grep_finds_a_whole_key_and_value() -> Result<()> {
         ran.text().lines().any(|line| line.contains(&key(17)) && line.contains(&value(17)))
     };
     for line in [
+        "beach-sstDump shop",
         "beach-sstDump shop/000004.sst",
+        "beach-sstDump --physical shop/000004.sst",
         "beach-sstDump --pretty shop/000004.sst",
         "beach-sstDump --pretty --entries shop",
         "beach-walDump --pretty --old shop",
@@ -52,9 +54,6 @@ fn grep_finds_a_whole_key_and_value() -> Result<()> {
         assert!(has_pair(&piped(&place, line).quietly()), "{line}");
         assert_eq!(has_pair(&run(&place.path(""), line)), !line.contains("--pretty"), "{line}");
     }
-
-    assert!(!has_pair(&piped(&place, "beach-sstDump --physical shop/000004.sst").quietly()));
-    assert!(!has_pair(&piped(&place, "beach-sstDump shop").stderr_has("--entries")));
     Ok(())
 }
 

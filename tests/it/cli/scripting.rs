@@ -156,7 +156,7 @@ fn the_reading_options_work_on_a_foreign_store() {
     let run = |words: &[&str]| RunResult::of(&mut beach(words)).expect(0);
     run(&["get", "--default", "none", "k00000", "absent"]).prints("third\nnone\n");
     run(&["scan", "--values-only", "--prefix", "k00000"]).prints("third\n");
-    let copy = copy_of(&mut beach(&["dump", "--prefix", "k00000"]));
+    let copy = copy_of(&mut beach(&["dump", "--trust-comparator", "--prefix", "k00000"]));
     copy.run(["scan"]).expect(0).prints("k00000\tthird\n");
 }
 

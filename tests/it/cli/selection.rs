@@ -290,7 +290,7 @@ fn an_ingest_is_a_row_and_no_gap_in_the_history() {
     assert_eq!((seqnos(&rows), &rows[1]["entries"]), (vec![1, 2, 3], &Value::from(2)));
     assert_eq!(objects(dir, "beach-walDump --key wanted db", "ingest").len(), 1);
     assert_eq!(objects(dir, "beach-walDump --key other db", "ingest").len(), 0);
-    run(dir, "beach-walDump --pretty --key wanted db").stderr_has("--old shows the retained WALs");
+    run(dir, "beach-walDump --pretty --limit 1 db").stderr_has("--old shows the retained WALs");
 }
 
 #[test]

@@ -10,8 +10,8 @@ use super::store::Contents;
 fn column_families_become_keyspaces_with_the_data_that_rocksdb_lists() {
     let shop = Shop::empty();
     shop.run(r#"cp -r "$REPO/fixtures/rocksdb/families" rocks"#);
-    shop.run_with_status("beach --db rocks dump > rocks.ndjson", 6);
-    shop.run("beach --db shore load --sorted rocks.ndjson");
+    shop.run_with_status("beach --db rocks dump --trust-comparator > rocks.ndjson", 6);
+    shop.run_with_status("beach -q --db shore load --lenient rocks.ndjson", 6);
     let mut lines = Vec::new();
     for ((keyspace, key), (value, attributes)) in Contents::read(&shop.path("shore")).entries {
         assert_eq!(attributes.expires_ms, None);

@@ -1,7 +1,6 @@
 //! The terminal view of `find`: one row per version, with rare details on a line below the row.
 
 use super::{PrintContext, details, written};
-use crate::Keyspace;
 use crate::cli::args::FindArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, Style};
 use crate::cli::view::{Column, PagedRow, PagedTable, print_wrapped};
@@ -10,6 +9,7 @@ use crate::inspect::Period;
 use crate::inspect::find::{FindTotals, Removal, VersionFate};
 use crate::inspect::versions::{DeadReason, KeyVersion, VersionPlace};
 use crate::text::datetime::{date_and_time, is_utc};
+use crate::{Keyspace, ValueKind};
 
 /// A table of versions that fits the terminal.
 pub(super) struct FindView {
@@ -52,7 +52,9 @@ impl FindView {
         PrintContext { timeline, removal, .. }: PrintContext<'_>,
     ) -> CliResult<()> {
         let key = self.has_keys.then(|| out.data.compact_key(version.key));
-        let value = if version.kind.is_tombstone() {
+        let value = if version.kind == ValueKind::DeleteRange {
+            (DIM, "(range delete)".to_owned())
+        } else if version.kind.is_tombstone() {
             (DIM, "(deleted)".to_owned())
         } else if self.has_values {
             (PLAIN, out.data.value_of(Keyspace::split(version.key).1, version.value))
@@ -74,6 +76,12 @@ impl FindView {
         let mut notes = Vec::new();
         if version.detail.is_operand {
             notes.push("merge operand".to_owned());
+        }
+        if version.kind == ValueKind::DeleteRange {
+            notes.push(match Keyspace::split_end(version.key, version.value) {
+                Some(end) => format!("the range goes up to {}", out.data.compact_user_key(end)),
+                None => "the range goes to the end".to_owned(),
+            });
         }
         if matches!(status_word, "dead" | "hidden") {
             notes.push(crate::cli::finding::reworded(&state.to_string()));
@@ -109,9 +117,10 @@ impl FindView {
         }
         let versions = plural(totals.versions, "version");
         let keys = plural(totals.keys, "key");
-        let returned = plural(totals.returned, "value");
+        let reads =
+            totals.returned.map(|count| format!("; reads return {}", plural(count, "value")));
         out.line("")?;
-        print_wrapped(out, PLAIN, &format!("{versions} of {keys}; reads return {returned}"))?;
+        print_wrapped(out, PLAIN, &format!("{versions} of {keys}{}", reads.unwrap_or_default()))?;
         if self.has_period {
             print_wrapped(out, DIM, "A + means that the version was written then or later.")?;
         }
@@ -138,6 +147,7 @@ fn status(state: VersionFate) -> (Style, &'static str) {
         VersionFate::Merged => (GREEN, "merged"),
         VersionFate::Shadowed => (DIM, "shadowed"),
         VersionFate::Expired => (DIM, "expired"),
+        VersionFate::Unknown => (PLAIN, "unknown"),
         VersionFate::Hidden => (RED, "hidden"),
         VersionFate::Dead(DeadReason::OldLog) => (DIM, "old WAL"),
         VersionFate::Dead(_) => (DIM, "dead"),

@@ -10,9 +10,9 @@ use super::view::{ForeignEditReport, ForeignVersion, ManifestView};
 use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::foreign_log::engines;
 use crate::cli::dump::view::FrameView;
-use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style};
+use crate::cli::output::{BOLD, DIM, PLAIN, Style};
 use crate::cli::view::{Rows, Width, keyspace_names, print_wrapped};
-use crate::cli::{CliResult, Dump, Output, Status, plural, size};
+use crate::cli::{CliResult, Dump, Output, plural, size};
 use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::manifest::ManifestEdit;
@@ -141,22 +141,18 @@ impl ManifestView for TerminalView {
         }
 
         let damaged: u64 = self.corrupt_files.iter().map(|(_, count)| count).sum();
-        let is_corrupt = dump.status == Status::Damage;
         if damaged > 0 {
             text += &format!(", {}", plural(damaged, "corrupt place"));
-        } else if is_corrupt {
-            text += ", corruption elsewhere in the store";
-        } else if !dump.is_incomplete {
-            text += ", no corruption";
         }
-        if dump.is_incomplete {
-            text += "; the dump is incomplete";
+        let (color, verdict) = dump.verdict(damaged, "no corruption");
+        if let Some(verdict) = verdict {
+            text += &format!(", {verdict}");
         }
 
         if self.has_title {
             dump.out.line("")?;
         }
-        print_wrapped(dump.out, if is_corrupt { RED } else { PLAIN }, &text)?;
+        print_wrapped(dump.out, color, &text)?;
         for (path, count) in &self.corrupt_files {
             dump.report_corrupt_file(path, *count);
         }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::print;
+use super::metadata;
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::hex_dump::HexLayout;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
@@ -235,7 +235,7 @@ fn place_text(dump: &mut Dump<'_>, path: &Path, place: &BytePlace) -> CliResult<
         dump.out.line(format!("  entry  {entry}, {key}"))?;
     }
     if let Some(found) = &place.finding {
-        let keys = print::keys(dump, found);
+        let keys = metadata::keys(dump, found);
         dump.out.line(format!("  {}{keys}", verdict(found)))?;
     }
     Ok(())

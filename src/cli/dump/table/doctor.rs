@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::print;
+use super::metadata;
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural};
 use crate::inspect::open_files::FileOpener;
@@ -101,7 +101,7 @@ fn print_diagnosis(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> CliResult<()> 
         (Some(offset), Some(size)) => format!("{offset:#010x} {size:>8} "),
         _ => String::new(),
     };
-    dump.out.line(format!("{place}{}{}", verdict(finding), print::keys(dump, finding)))?;
+    dump.out.line(format!("{place}{}{}", verdict(finding), metadata::keys(dump, finding)))?;
     for cause in causes {
         dump.out.line(format!("    cause: {cause}"))?;
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::cli::args::OpKind;
 use crate::cli::dump::selection::Selection;
-use crate::cli::{CliResult, CommandError, size};
+use crate::cli::{CliResult, CommandError};
 use crate::inspect::foreign::keyspace_of_family;
 use crate::inspect::foreign::parts::{
     ForeignHead, ForeignItem, ForeignVisitor, Wanted, read, read_with_compression,
@@ -137,14 +137,6 @@ impl<'s> EntryFilter<'s> {
         let keys = self.selection.keys_at(table);
         self.store = Some((dir.to_owned(), keys));
         keys
-    }
-
-    /// Says how much the selection left unchecked, if anything.
-    pub(super) fn unchecked_text(&self) -> Option<String> {
-        if self.unchecked == 0 {
-            return None;
-        }
-        Some(format!("{} of other data blocks were not read or checked", size(self.unchecked)))
     }
 }
 

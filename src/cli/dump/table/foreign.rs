@@ -1,25 +1,26 @@
 //! `beach-sstDump` for the SSTables of LevelDB, RocksDB and Pebble.
 
-use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::filter::EntryFilter;
+use super::entry::Entry;
+use super::get::print_version;
 use super::largest_values::{LargeValue, LargestValues};
-use super::print;
+use super::metadata;
 use crate::cli::dump::OpenedFile;
 use crate::cli::dump::finding_text::verdict;
+use crate::cli::dump::recorded::TableRecord;
 use crate::cli::{ByteString, CliResult, Dump, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::foreign::parts::{
-    ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind,
-    is_foreign_table, read_foreign_table,
+    ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, is_foreign_table,
+    read_foreign_table,
 };
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};
 use crate::inspect::{Finding, live_files};
 use crate::shell_command::ShellCommand;
 use crate::vfs::{Access, File, Vfs};
-use crate::{Error, Level, SeqNo};
+use crate::{Error, Level};
 
 impl Dump<'_> {
     pub(in crate::cli::dump) fn is_foreign_store(&self, path: &Path) -> bool {
@@ -31,14 +32,17 @@ impl Dump<'_> {
     pub(in crate::cli::dump) fn foreign_tables(
         &mut self,
         dir: &Path,
-    ) -> crate::Result<Vec<OpenedFile<Option<Level>>>> {
+    ) -> crate::Result<Vec<OpenedFile<TableRecord>>> {
         let store = waiting::retry_while_moved(|| ForeignStore::open_without_scan(&self.vfs, dir))?;
         for found in store.findings().iter().filter(|it| it.is_damage()) {
             self.add_status(Status::Damage);
             self.out.error(found);
             self.elsewhere.push(found.clone());
         }
-        Ok(store.live_tables().map(|(file, level)| (Ok(Arc::clone(file)), level)).collect())
+        Ok(store
+            .live_tables()
+            .map(|(file, level)| (Ok(Arc::clone(file)), TableRecord { level, meta: None }))
+            .collect())
     }
 }
 
@@ -70,33 +74,13 @@ pub(super) fn reject_foreign(dump: &Dump<'_>, file: &dyn File, what: &str) -> Cl
     Err(Error::NotOurs { path: file.path().to_owned(), expected: "table", detail }.into())
 }
 
-/// Dumps the parts of a foreign SSTable.
-pub(super) fn parts(
-    dump: &mut Dump<'_>,
-    file: &Arc<dyn File>,
-    level: Option<Level>,
-    with_entries: bool,
-    filter: &mut EntryFilter<'_>,
-) -> CliResult<TableTotals> {
-    let mut progress = dump.out.reading_bar("read", Some(file.size()?));
-    let mut line = Vec::new();
-    filter.read_foreign(file, with_entries, &mut |item, compression| match item {
-        ForeignItem::Head(it, findings) => head(dump, &**file, it, findings, level),
-        ForeignItem::Block(it) => {
-            progress.set(it.handle.offset);
-            block(dump, it, compression, level)
-        }
-        ForeignItem::Entry(it) => entry(dump, &mut line, &it, None),
-    })
-}
-
 /// Looks up a user key without consulting the Bloom filter.
 pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliResult<GetTotals> {
     let print_findings = |dump: &mut Dump<'_>, findings: &[Finding]| -> CliResult<()> {
         for found in findings {
             dump.note_recoverable(found);
             dump.finding(Some(found))?;
-            dump.out.line(format!("{}{}", verdict(found), print::keys(dump, found)))?;
+            dump.out.line(format!("{}{}", verdict(found), metadata::keys(dump, found)))?;
         }
         Ok(())
     };
@@ -119,7 +103,7 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliR
             }
             print_findings(dump, findings)
         }
-        ForeignItem::Entry(it) => entry(dump, &mut Vec::new(), &it, Some(it.position)),
+        ForeignItem::Entry(it) => print_version(dump, it.position, None, &Entry::from(it)),
     })?;
     let TableTotals { entries: versions, blocks, damaged, .. } = totals;
     Ok(GetTotals { versions, blocks, damaged, false_positive: false })
@@ -173,7 +157,7 @@ fn report(dump: &mut Dump<'_>, findings: &[Finding], level: Option<Level>) -> Cl
     Ok(())
 }
 
-fn head(
+pub(super) fn head(
     dump: &mut Dump<'_>,
     file: &dyn File,
     head: &ForeignHead,
@@ -225,7 +209,7 @@ fn head(
 
     for found in findings {
         let offset = found.offset.map_or(String::new(), |it| format!("{it:#010x} "));
-        dump.out.line(format!("{offset}{}{}", verdict(found), print::keys(dump, found)))?;
+        dump.out.line(format!("{offset}{}{}", verdict(found), metadata::keys(dump, found)))?;
     }
     warn_of_range_keys(dump.out, head);
     if head.has_plain_keys {
@@ -235,6 +219,12 @@ fn head(
         dump.out.hint("this SSTable was built for ingestion: its sequence number 0 is a placeholder, and the store's manifest holds the real one");
     }
     report(dump, findings, level)
+}
+
+/// Returns the text that names an SSTable's column family before each key.
+pub(super) fn family_label(head: &ForeignHead) -> String {
+    let family = head.properties.family_name().filter(|name| name != "default");
+    family.map_or(String::new(), |name| format!("[{name}] "))
 }
 
 pub(super) fn warn_of_range_keys(out: &mut Output, head: &ForeignHead) {
@@ -256,7 +246,7 @@ fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> CliResult<()> {
     Ok(())
 }
 
-fn block(
+pub(super) fn block(
     dump: &mut Dump<'_>,
     block: &ForeignBlock,
     compression: Option<&str>,
@@ -284,7 +274,8 @@ fn block(
     if let Some(bounds) = bounds {
         let [first, last] = bounds.each_ref().map(|(key, seqno, kind)| {
             let mut line = Vec::new();
-            version_into(dump, &mut line, key, *seqno, *kind);
+            let bound = ForeignEntry { position: 0, key, seqno: *seqno, kind: *kind, value: &[] };
+            Entry::from(bound).key_into(&mut line, dump.out);
             String::from_utf8_lossy(&line).into_owned()
         });
         about.push(format!("{}, {first} .. {last}", plural(*entries, "entry")));
@@ -295,62 +286,11 @@ fn block(
         line += &format!("  {}", about.join(", "));
     }
     for found in findings {
-        let keys = if bounds.is_none() { print::keys(dump, found) } else { String::new() };
+        let keys = if bounds.is_none() { metadata::keys(dump, found) } else { String::new() };
         line += &format!("  {}: {}{keys}", found.code, found.detail());
     }
     dump.out.line(line)?;
     report(dump, findings, level)
-}
-
-/// Prints an entry, using `line` as a buffer. If `position` (the entry's index) is given, uses the
-/// output format of the `get` subcommand.
-fn entry(
-    dump: &mut Dump<'_>,
-    line: &mut Vec<u8>,
-    entry: &ForeignEntry<'_>,
-    position: Option<u64>,
-) -> CliResult<()> {
-    let ForeignEntry { key, seqno, kind, .. } = *entry;
-    let value = (!entry.is_tombstone()).then_some(entry.value);
-    let to = (kind == ForeignKind::RangeDeletion).then_some(entry.value);
-    if dump.out.is_json() {
-        return dump.out.report(fields!(
-            t: if position.is_some() { "version" } else { "entry" },
-            entry: position,
-            key: ByteString(key),
-            seqno,
-            kind: kind.id(),
-            value: value.map(ByteString),
-            decoded_key: dump.out.data.decoded_key(key),
-            decoded: value.and_then(|value| dump.out.data.decoded_of(key, value)),
-            to: to.map(ByteString),
-        ));
-    }
-
-    line.clear();
-    line.extend_from_slice(b"    ");
-    if let Some(position) = position {
-        line.extend(format!("entry {position}: ").bytes());
-    }
-    version_into(dump, line, key, seqno, kind);
-    if let Some(value) = value {
-        line.extend_from_slice(b" = \"");
-        dump.out.data.value_of_into(line, key, value);
-        line.push(b'"');
-    }
-    if let Some(to) = to {
-        line.extend(format!(" up to {}", dump.quoted(to)).bytes());
-    }
-    dump.out.encoded_line(line)
-}
-
-/// Appends an internal key to `line`, as in `"bar"#14,DEL`.
-fn version_into(dump: &Dump<'_>, line: &mut Vec<u8>, key: &[u8], seqno: SeqNo, kind: ForeignKind) {
-    line.push(b'"');
-    dump.out.data.user_key_into(line, key);
-    // Writing to memory cannot fail.
-    let _ = write!(line, "\"#{seqno},");
-    line.extend(kind.id().bytes().map(|it| it.to_ascii_uppercase()));
 }
 
 fn name(position: Option<u64>) -> String {

@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
-use super::{foreign, print};
+use super::entry::Entry;
+use super::{foreign, metadata};
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::selection::unknown_keyspace;
 use crate::cli::store::Catalog;
 use crate::cli::view::store_of;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, plural};
-use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
+use crate::inspect::{TableMeta, live_files};
 use crate::shell_command::ShellCommand;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
@@ -52,7 +53,7 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
 
     dump.defer_legend(path);
     if dump.out.is_json() {
-        dump.name_keyspace_of(user)?;
+        dump.name_keyspace(Keyspace::split(user).0)?;
     }
 
     let totals = if live_files::is_dir(&dump.vfs, path) {
@@ -71,31 +72,23 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
 }
 
 fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals> {
-    let may_hold = |LiveFiles { tables, state, .. }| {
-        let Some(state) = state else { return tables };
-        let around = state.tables().filter(|(_, table)| {
-            (&*table.smallest.user..=&*table.largest.user).contains(&user)
-                || table.ranges.tombstones.iter().any(|range| range.touches(user, user))
-        });
-        around.map(|(level, it)| (dir.join(format!("{}.sst", it.number)), Some(level))).collect()
+    let may_hold = |table: &TableMeta| {
+        (&*table.smallest.user..=&*table.largest.user).contains(&user)
+            || table.ranges.tombstones.iter().any(|range| range.touches(user, user))
     };
 
     let mut all = GetTotals::default();
-    dump.dump_paths(
-        &[dir.to_owned()],
-        |live| Ok(may_hold(live)),
-        |dump, file, level| {
-            dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
-            let level = level.map_or(String::new(), |level| format!(" {level}"));
-            dump.out.line(format_args!("{}{level}", file.path().display()))?;
-            let totals = in_table(dump, file, user)?;
-            all.versions += totals.versions;
-            all.blocks += totals.blocks;
-            all.damaged += totals.damaged;
-            all.false_positive |= totals.false_positive;
-            Ok(true)
-        },
-    )?;
+    dump.tables_if(dir, may_hold, |dump, file, level| {
+        dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
+        let level = level.map_or(String::new(), |level| format!(" {level}"));
+        dump.out.line(format_args!("{}{level}", file.path().display()))?;
+        let totals = in_table(dump, file, user)?;
+        all.versions += totals.versions;
+        all.blocks += totals.blocks;
+        all.damaged += totals.damaged;
+        all.false_positive |= totals.false_positive;
+        Ok(true)
+    })?;
 
     if all.versions == 0 && !dump.is_incomplete {
         dump.out.hint("no SSTable has the key in this keyspace; --keyspace selects another, and `beach find` also searches the WAL files");
@@ -124,10 +117,12 @@ fn in_native_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResu
     for range in covering {
         totals.versions += 1;
         let found = EntryReport { key: &range.from, trailer: range.trailer(), value: &range.to };
-        dump.out.report(fields!("range_tombstone", ..entry: print::entry_fields(dump, &found)))?;
-        let mut line = b"a range tombstone covers the key: ".to_vec();
-        dump.entry_into(&mut line, &found);
-        dump.out.line(String::from_utf8_lossy(&line))?;
+        let entry = Entry::from(found);
+        dump.out.report(fields!("range_tombstone", ..entry: entry.fields(dump.out)))?;
+        dump.out.encoded_line_with(|line, out| {
+            line.extend_from_slice(b"a range tombstone covers the key: ");
+            entry.text_into(line, out);
+        })?;
     }
     Ok(totals)
 }
@@ -150,29 +145,30 @@ fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
             let versions = plural(*versions, "version");
             dump.out.line(format!("block {block} at {offset:#x}, {size} bytes: {versions}"))
         }
-        GetItem::Version { entry, offset, found } => version(dump, *entry, *offset, found),
+        GetItem::Version { entry, offset, found } => {
+            print_version(dump, *entry, *offset, &Entry::from(*found))
+        }
         GetItem::Damage(found) => {
             dump.finding(Some(found))?;
-            dump.out.line(format!("{}{}", verdict(found), print::keys(dump, found)))
+            dump.out.line(format!("{}{}", verdict(found), metadata::keys(dump, found)))
         }
     }
 }
 
-fn version(
+/// Prints the entry with this index in its block. `offset` is the place of its value in the file.
+pub(super) fn print_version(
     dump: &mut Dump<'_>,
-    entry: u64,
+    index: u64,
     offset: Option<u64>,
-    found: &EntryReport<'_>,
+    entry: &Entry<'_>,
 ) -> CliResult<()> {
-    let offset = if found.trailer.is_tombstone() { None } else { offset };
-    if dump.out.is_json() {
-        let version = print::entry_fields(dump, found);
-        return dump.out.report(fields!("version", entry, ..version, offset));
-    }
-    let mut line = format!("    entry {entry}: ").into_bytes();
-    dump.entry_into(&mut line, found);
-    if let Some(offset) = offset {
-        line.extend_from_slice(format!(", value at {offset:#x}").as_bytes());
-    }
-    dump.out.encoded_line(&line)
+    let offset = entry.value.and(offset);
+    dump.out.report(fields!("version", entry: index, ..version: entry.fields(dump.out), offset))?;
+    dump.out.encoded_line_with(|line, out| {
+        line.extend_from_slice(format!("    entry {index}: ").as_bytes());
+        entry.text_into(line, out);
+        if let Some(offset) = offset {
+            line.extend_from_slice(format!(", value at {offset:#x}").as_bytes());
+        }
+    })
 }

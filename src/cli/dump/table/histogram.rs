@@ -77,9 +77,9 @@ fn count(
 ) -> CliResult<TableTotals> {
     counts.add(file, prefix_size, &mut |item| {
         if let TableItem::Entry(entry) = &item
-            && !entry.trailer.is_tombstone()
+            && let Some(value) = entry.user_value()
         {
-            largest.offer(entry.value.len(), file.path(), || {
+            largest.offer(value.len(), file.path(), || {
                 let KeyFields { keyspace, key, .. } = dump.out.data.key_fields(entry.key);
                 LargeValue { keyspace, key: key.0.to_vec(), seqno: entry.trailer.seqno() }
             });

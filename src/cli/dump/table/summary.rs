@@ -1,27 +1,15 @@
 //! Summarizes an SSTable of any engine for the terminal view.
-//!
-//! The whole file is read and verified, as in the physical view. Only its first entries and its
-//! first findings are kept.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use super::entries::{family_label, foreign_row, native_row};
-use super::foreign;
+use super::foreign::family_label;
+use super::view::Part;
 use crate::SeqNo;
-use crate::cli::view::PagedRow;
-use crate::cli::{CliResult, CommandError, Dump, Output, plural};
-use crate::inspect::Origin;
-use crate::inspect::foreign::parts::{
-    ForeignHandle, ForeignHead, ForeignItem, read_with_compression,
-};
-use crate::inspect::table::{TableItem, TableTotals, read_table};
-use crate::inspect::{Filter, Finding, Properties};
+use crate::cli::{Output, plural};
+use crate::inspect::foreign::parts::{ForeignBlock, ForeignHandle, ForeignHead};
+use crate::inspect::table::{TableItem, TableTotals};
+use crate::inspect::{Filter, Finding, Origin, Properties};
 use crate::text::datetime::format_with_zone;
-use crate::vfs::File;
-
-/// The number of entries that a summary keeps.
-const ENTRIES_KEPT: usize = 10;
 
 /// The number of findings that a summary keeps.
 const FINDINGS_KEPT: usize = 5;
@@ -52,146 +40,105 @@ pub(super) struct TableSummary {
     pub(super) filter: Option<String>,
     /// A description of why and when the SSTable was written.
     pub(super) origin: Option<String>,
-    /// The first entries, if entries were requested.
-    pub(super) entries: Vec<PagedRow>,
     /// The first findings.
     pub(super) findings: Vec<Finding>,
     /// The number of findings that were not kept.
     pub(super) omitted_findings: u64,
+    /// The text that names another engine's column family before each key.
+    pub(super) label: String,
+    /// The key range, the sequence numbers and the key count that BeachDB's properties record.
+    recorded_keys: Option<[String; 2]>,
+    recorded_seqnos: Option<(SeqNo, SeqNo)>,
+    distinct_keys: u64,
+    foreign_head: Option<ForeignHead>,
+    /// The end of the last data block of another engine.
+    data_end: u64,
 }
 
 impl TableSummary {
-    /// Reads and verifies an SSTable.
-    pub(super) fn read(
-        dump: &Dump<'_>,
-        file: &dyn File,
-        with_entries: bool,
-    ) -> CliResult<TableSummary> {
-        let mut summary = TableSummary { size: file.size()?, ..TableSummary::default() };
-        summary.totals = match foreign::open(dump, file) {
-            Some(file) => summary.read_foreign(&*dump.out, &file, with_entries)?,
-            None => summary.read_native(&*dump.out, file, with_entries)?,
-        };
-        Ok(summary)
+    pub(super) fn new(size: u64) -> TableSummary {
+        TableSummary { size, ..TableSummary::default() }
     }
 
-    fn read_native(
-        &mut self,
-        out: &Output,
-        file: &dyn File,
-        with_entries: bool,
-    ) -> CliResult<TableTotals> {
-        let mut recorded_keys = None;
-        let mut distinct_keys = 0;
-        let totals = read_table::<CommandError>(file, with_entries, &mut |item| {
-            if let Some(found) = item.finding() {
-                self.add_finding(found);
+    pub(super) fn add_part(&mut self, out: &Output, part: Part<'_>) {
+        for found in part.findings() {
+            self.add_finding(found);
+        }
+        match part {
+            Part::BeachDb(item) => self.add_item(out, item),
+            Part::ForeignHead(head, _) => {
+                self.label = family_label(head);
+                self.foreign_head = Some(head.clone());
             }
-            match item {
-                TableItem::Footer(report) => {
-                    self.format = "BeachDB SSTable".to_owned();
-                    if let Some(footer) = &report.footer {
-                        self.format += &format!(", version {}", footer.version);
-                        self.index_size = u64::from(footer.index.size);
-                        self.filter_size = u64::from(footer.filter.size);
-                    }
-                }
-                TableItem::Properties(_, properties) => {
-                    let Properties { smallest, largest, .. } = properties;
-                    recorded_keys = Some([
-                        out.data.compact_key(&smallest.user),
-                        out.data.compact_key(&largest.user),
-                    ]);
-                    if !with_entries {
-                        self.seqnos = Some((properties.min_seqno, properties.max_seqno));
-                    }
-                    distinct_keys = properties.distinct_keys;
-                    self.origin = Some(native_origin(properties));
-                }
-                TableItem::Filter(_, filter) => {
-                    self.filter = Some(native_filter(filter, distinct_keys));
-                }
-                TableItem::Root(handle, _) => self.index_size += u64::from(handle.size),
-                TableItem::Block(block) => {
-                    let content =
-                        block.stored.map(|(name, size)| (name.to_owned(), u64::from(size)));
-                    self.add_block(u64::from(block.handle.size), content);
-                    if let Some((first, last)) = &block.bounds {
-                        self.extend_keys(
-                            out.data.compact_key(&first.user),
-                            out.data.compact_key(&last.user),
-                        );
-                    }
-                }
-                TableItem::Entry(entry) => {
-                    self.add_entry(entry.trailer.seqno(), &|| native_row(out, &entry));
-                }
-                TableItem::Index(..) | TableItem::Damage(_) => {}
+            Part::ForeignBlock(block, compression) => {
+                self.add_foreign_block(out, block, compression)
             }
-            Ok(())
-        })?;
+        }
+    }
 
+    /// Completes the facts after the last part. Without entries, the properties give the seqnos.
+    pub(super) fn finish(&mut self, totals: &TableTotals, has_entries: bool) {
+        self.totals = totals.clone();
+        if !has_entries {
+            self.seqnos = self.recorded_seqnos;
+        }
         // If a block is unreadable, only the properties have the whole key range.
-        if totals.bounds.is_none() && recorded_keys.is_some() {
-            self.keys = recorded_keys;
+        if totals.bounds.is_none() && self.recorded_keys.is_some() {
+            self.keys = self.recorded_keys.take();
         }
-        Ok(totals)
+        if let Some(head) = self.foreign_head.take() {
+            self.describe_foreign(&head, self.data_end, totals.damaged == 0);
+        }
     }
 
-    fn read_foreign(
-        &mut self,
-        out: &Output,
-        file: &Arc<dyn File>,
-        with_entries: bool,
-    ) -> CliResult<TableTotals> {
-        let mut metadata = None;
-        let mut prefix = String::new();
-        let mut data_end = 0;
-        let totals = read_with_compression::<CommandError>(
-            file,
-            None,
-            with_entries,
-            &mut |item, compression| {
-                match item {
-                    ForeignItem::Head(head, findings) => {
-                        for found in findings {
-                            self.add_finding(found);
-                        }
-                        prefix = family_label(head);
-                        metadata = Some(head.clone());
-                    }
-                    ForeignItem::Block(block) => {
-                        for found in &block.findings {
-                            self.add_finding(found);
-                        }
-                        if block.position.is_some() {
-                            let content_size = block.packing.map(|(_, size)| size as u64);
-                            let content = compression.map(str::to_owned).zip(content_size);
-                            self.add_block(block.handle.end() - block.handle.offset, content);
-                            data_end = block.handle.end();
-                        }
-                        // Range deletions are sorted separately, so they give the key range only if the
-                        // SSTable has no other entries.
-                        if let Some([first, last]) = &block.bounds
-                            && (block.position.is_some() || self.keys.is_none())
-                        {
-                            let key =
-                                |key: &[u8]| format!("{prefix}{}", out.data.compact_user_key(key));
-                            self.extend_keys(key(&first.0), key(&last.0));
-                        }
-                    }
-                    ForeignItem::Entry(entry) => {
-                        self.add_entry(entry.seqno, &|| foreign_row(out, &prefix, &entry));
-                    }
+    fn add_item(&mut self, out: &Output, item: &TableItem<'_>) {
+        match item {
+            TableItem::Footer(report) => {
+                self.format = "BeachDB SSTable".to_owned();
+                if let Some(footer) = &report.footer {
+                    self.format += &format!(", version {}", footer.version);
+                    self.index_size = u64::from(footer.index.size);
+                    self.filter_size = u64::from(footer.filter.size);
                 }
-                Ok(())
-            },
-        )?;
-
-        if let Some(head) = &metadata {
-            self.describe_foreign(head, data_end, totals.damaged == 0);
+            }
+            TableItem::Properties(_, properties) => {
+                let bounds = [&properties.smallest, &properties.largest];
+                self.recorded_keys = Some(bounds.map(|key| out.data.compact_key(&key.user)));
+                self.recorded_seqnos = Some((properties.min_seqno, properties.max_seqno));
+                self.distinct_keys = properties.distinct_keys;
+                self.origin = Some(native_origin(properties));
+            }
+            TableItem::Filter(_, filter) => {
+                self.filter = Some(native_filter(filter, self.distinct_keys));
+            }
+            TableItem::Root(handle, _) => self.index_size += u64::from(handle.size),
+            TableItem::Block(block) => {
+                let content = block.stored.map(|(name, size)| (name, u64::from(size)));
+                self.add_block(u64::from(block.handle.size), content);
+                if let Some((first, last)) = &block.bounds {
+                    let [first, last] = [first, last].map(|key| out.data.compact_key(&key.user));
+                    self.extend_keys(first, last);
+                }
+            }
+            TableItem::Entry(_) | TableItem::Index(..) | TableItem::Damage(_) => {}
         }
-        Ok(totals)
+    }
+
+    fn add_foreign_block(&mut self, out: &Output, block: &ForeignBlock, compression: Option<&str>) {
+        if block.position.is_some() {
+            let content = compression.zip(block.packing.map(|(_, size)| size as u64));
+            self.add_block(block.handle.end() - block.handle.offset, content);
+            self.data_end = block.handle.end();
+        }
+        // Range deletions are sorted separately, so they give the key range only if the SSTable has no
+        // other entries.
+        if let Some(bounds) = &block.bounds
+            && (block.position.is_some() || self.keys.is_none())
+        {
+            let text = |key: &[u8]| format!("{}{}", self.label, out.data.compact_user_key(key));
+            let [first, last] = bounds.each_ref().map(|(key, ..)| text(key));
+            self.extend_keys(first, last);
+        }
     }
 
     /// Adds the facts in a foreign SSTable's metadata. The data blocks end at `data_end`.
@@ -229,13 +176,13 @@ impl TableSummary {
     }
 
     /// Counts a data block. `content` is its compression and uncompressed size, if it is readable.
-    fn add_block(&mut self, size: u64, content: Option<(String, u64)>) {
+    fn add_block(&mut self, size: u64, content: Option<(&str, u64)>) {
         self.data_size = self.data_size.saturating_add(size);
         let Some((compression, content_size)) = content else { return };
         self.block_content_size += content_size;
         self.block_stored_size += size;
-        if compression != "none" {
-            self.compressions.insert(compression);
+        if compression != "none" && !self.compressions.contains(compression) {
+            self.compressions.insert(compression.to_owned());
         }
     }
 
@@ -244,12 +191,9 @@ impl TableSummary {
         self.keys.get_or_insert([first, String::new()])[1] = last;
     }
 
-    fn add_entry(&mut self, seqno: SeqNo, row: &dyn Fn() -> PagedRow) {
+    pub(super) fn add_seqno(&mut self, seqno: SeqNo) {
         let (low, high) = self.seqnos.unwrap_or((seqno, seqno));
         self.seqnos = Some((low.min(seqno), high.max(seqno)));
-        if self.entries.len() < ENTRIES_KEPT {
-            self.entries.push(row());
-        }
     }
 }
 

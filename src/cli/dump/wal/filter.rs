@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use super::keyspace_names::KeyspaceNames;
 use super::operation::Operation;
 use super::stats::OpStats;
-use crate::cli::Output;
 use crate::cli::args::{LogWindow, OpKind};
 use crate::cli::dump::selection::Selection;
+use crate::cli::{CliResult, Dump};
 use crate::inspect::Period;
 use crate::inspect::foreign::journal::ForeignState;
 use crate::inspect::foreign::resolve::{Resolved, ResolvedItem};
@@ -95,10 +95,8 @@ pub(super) struct RecordFilter {
     pub(super) names: KeyspaceNames,
     /// With `--stats`, the selected operations are counted here instead of being shown.
     pub(super) stats: Option<OpStats>,
-    /// Whether the operations of a shown record are listed.
-    pub(super) with_ops: bool,
-    /// The number of batches shown.
-    pub(super) shown: u64,
+    /// The number of operations that were listed or counted.
+    shown: u64,
     /// The first operation of the current BeachDB store that `--last` did not skip.
     pub(super) first_unskipped: Option<SeqNo>,
     /// Whether the last batch was in the window. It is `None` before the first batch.
@@ -123,16 +121,16 @@ impl RecordFilter {
         self.criteria.window != LogWindow::default() || self.selects_ops()
     }
 
-    /// Returns the number of batches shown, or `None` if no filter is active.
+    /// Returns the number of operations shown, or `None` if no filter is active.
     pub(super) fn shown(&self) -> Option<u64> {
         self.is_active().then_some(self.shown)
     }
 
-    /// Warns if no file had the selected keyspace.
-    pub(super) fn warn_if_keyspace_is_unknown(&mut self, out: &mut Output) {
+    /// Fails if no file had the selected keyspace.
+    pub(super) fn check_keyspace(&mut self, dump: &Dump<'_>, paths: &[PathBuf]) -> CliResult<()> {
         // A WAL without operations has not looked the name up yet.
         self.criteria.selection.keys(|name| self.names.number_of(name));
-        self.criteria.selection.warn_if_keyspace_is_unknown(out);
+        self.criteria.selection.check_keyspace(dump, paths)
     }
 
     pub(super) fn begin_file(&mut self, path: &Path) {
@@ -234,6 +232,7 @@ impl RecordFilter {
             return false;
         }
         let is_taken = self.quota.take(OpKind::Ingest);
+        self.shown += u64::from(is_taken);
         self.note_unskipped(ingest.seqno);
         if is_taken && let Some(stats) = &mut self.stats {
             stats.add_ingest(ingest, &mut self.names);
@@ -271,6 +270,7 @@ impl RecordFilter {
     /// Counts a selected operation, and returns whether it is shown.
     fn take(&mut self, op: &Operation<'_>) -> bool {
         let is_taken = self.quota.take(op.kind);
+        self.shown += u64::from(is_taken);
         if is_taken && let Some(stats) = &mut self.stats {
             stats.add(op, &mut self.names);
         }

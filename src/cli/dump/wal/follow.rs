@@ -34,7 +34,8 @@ pub(super) fn follow(
         following.reader.view.begin_path(&mut following.dump, path);
         following.store(args, path)?;
     } else {
-        following.log(path, FileExpectation::default(), None)?;
+        let expect = following.dump.recorded_log(path);
+        following.log(path, expect, None)?;
     }
 
     let Following { mut dump, reader, .. } = following;
@@ -70,7 +71,10 @@ impl Following<'_, '_> {
 
         let manifest = live.manifest.as_deref().map(live_files::number_of).unwrap_or_default();
         if args.wants_old_logs() {
-            let history = args.window.logs(dir, StoreHistory::read(dir)?, true, &mut self.dump)?;
+            let history = args.window.logs(dir, StoreHistory::read(dir)?, &mut self.dump)?;
+            if let Some(gap) = history.gap.filter(|_| args.asks_for_history()) {
+                self.dump.out.warn(gap.warning);
+            }
             self.reader.follow_store(
                 dir,
                 manifest,
@@ -123,7 +127,8 @@ impl Following<'_, '_> {
             } else {
                 None
             };
-            expect = FileExpectation { first_seqno, ..FileExpectation::default() };
+            let end = live.logs.iter().find(|(log, _)| *log == path).and_then(|(_, it)| it.end);
+            expect = FileExpectation { first_seqno, end, ..FileExpectation::default() };
         }
     }
 
@@ -139,7 +144,10 @@ impl Following<'_, '_> {
         loop {
             let skips = std::mem::take(&mut self.skips_existing);
             let polled = follower.poll::<CommandError>(&mut |item| match item {
-                LogItem::Frame(frame) if skips && frame.finding.is_none() => Ok(()),
+                LogItem::Frame(frame) if skips && frame.finding.is_none() => {
+                    self.reader.skip(&frame);
+                    Ok(())
+                }
                 item => self.reader.item(&mut self.dump, &item),
             });
             self.reader.view.pause(self.dump.out)?;
@@ -152,7 +160,11 @@ impl Following<'_, '_> {
             if has_new_data {
                 continue;
             }
-            if follower.is_replaced(&self.dump.vfs) {
+            let is_replaced = match dir {
+                Some(dir) => follower.is_abandoned(&self.dump.vfs, dir)?,
+                None => follower.is_replaced(&self.dump.vfs),
+            };
+            if is_replaced {
                 return Err(Error::Moved { path: path.to_owned() }.into());
             }
             if self.is_complete(&follower, path, dir)? {

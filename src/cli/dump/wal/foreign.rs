@@ -147,7 +147,6 @@ impl ForeignLogDump<'_> {
         let mut unannounced = Some(ForeignContent::Batch { seqno: batch.first, ops });
         let mut announce = |dump: &mut Dump<'_>, reader: &mut LogReader| {
             let Some(content) = unannounced.take() else { return Ok(()) };
-            reader.filter.shown += 1;
             reader.view.foreign_record(dump, record, content)
         };
         if !self.reader.filter.is_active() {
@@ -183,10 +182,6 @@ impl ForeignLogDump<'_> {
 
     fn item(&mut self, dump: &mut Dump<'_>, item: &ResolvedItem<'_>) -> CliResult<()> {
         let LogReader { filter, view, .. } = self.reader;
-        if !filter.with_ops {
-            return Ok(());
-        }
-
         let marker = match &item.content {
             Resolved::Op(op) => {
                 return view.operation(dump, &Operation::of_foreign(item, op), &mut filter.names);

@@ -25,7 +25,7 @@ pub(super) struct Operation<'a> {
     pub(super) attributes: Attributes,
     /// The exclusive end of a range delete, unless it reaches the end of the keyspace.
     pub(super) end: Option<&'a [u8]>,
-    /// The size of the key and the stored value in bytes.
+    /// The size of the user's key and value in bytes.
     pub(super) size: u64,
     pub(super) source: Source<'a>,
 }
@@ -49,6 +49,7 @@ impl<'a> Operation<'a> {
                 Op::Delete { .. } => (OpKind::Del, None),
                 Op::DeleteRange { from, to } => (OpKind::DelRange, Keyspace::split_end(from, to)),
             };
+            let user_value = (kind == OpKind::Put).then_some(value);
             Operation {
                 kind,
                 seqno: Some(seqno),
@@ -56,10 +57,10 @@ impl<'a> Operation<'a> {
                 batch_edges: (position == 1, position == count),
                 keyspace,
                 key,
-                value: (kind == OpKind::Put).then_some(value),
+                value: user_value,
                 attributes,
                 end,
-                size: (key.len() + op.value().len()) as u64,
+                size: (key.len() + user_value.or(end).unwrap_or_default().len()) as u64,
                 source: Source::BeachDb(op),
             }
         })

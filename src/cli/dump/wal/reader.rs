@@ -107,6 +107,12 @@ impl LogReader {
         if let LogItem::Frame(frame) = item
             && let LogRecord::Batch(payload, count) = &frame.content
         {
+            // A recovery copies the last writes before a crash into the next WAL.
+            let is_repeated = payload.first.plus(*count) <= self.next_seqno && *count > 0;
+            if is_repeated && self.followed.is_some() && frame.finding.is_none() {
+                return Ok(());
+            }
+
             // An ingest takes a sequence number without writing to the WAL, so it leaves a gap.
             if payload.first != self.next_seqno {
                 self.look_for_ingests();
@@ -136,6 +142,13 @@ impl LogReader {
         dump.finding(item.finding())
     }
 
+    /// Takes note of a frame that is not wanted, so that a copy of it is not shown either.
+    pub(super) fn skip(&mut self, frame: &LogFrame<'_>) {
+        if let LogRecord::Batch(payload, count) = &frame.content {
+            self.next_seqno = payload.first.plus(*count);
+        }
+    }
+
     fn frame(
         &mut self,
         dump: &mut Dump<'_>,
@@ -158,17 +171,14 @@ impl LogReader {
                 shown = Shown::Yes;
                 self.announce(dump, frame)?;
             }
-            if self.filter.with_ops {
-                dump.name_keyspace_of(stored.key())?;
-                self.view.operation(dump, &op, &mut self.filter.names)?;
-            }
+            dump.name_keyspace(op.keyspace)?;
+            self.view.operation(dump, &op, &mut self.filter.names)?;
         }
         Ok(())
     }
 
     /// Reports a frame without its operations.
     fn announce(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
-        self.filter.shown += u64::from(matches!(frame.content, LogRecord::Batch(..)));
         self.view.frame(dump, frame, self.filter.is_active())
     }
 

@@ -81,6 +81,14 @@ pub(super) struct Summary<'a> {
     pub(super) is_live_only: bool,
     /// Whether `--from` or `--to` was given.
     pub(super) has_key_range: bool,
+    /// The last write that a selection could not search, because no WAL has it any more.
+    pub(super) begins_after: Option<SeqNo>,
+}
+
+impl Summary<'_> {
+    fn history_text(&self) -> Option<String> {
+        self.begins_after.map(|seqno| format!("the retained WALs begin after seqno {seqno}"))
+    }
 }
 
 /// Prints the content of WALs. A view that omits a part keeps the default method.
@@ -147,7 +155,9 @@ pub(super) trait WalView: FrameView {
     ) -> CliResult<()>;
 
     fn summary(&mut self, dump: &mut Dump<'_>, summary: &Summary<'_>) -> CliResult<()> {
-        let Some(stats) = summary.stats else { return Ok(()) };
-        stats.print(dump.out)
+        if let Some(stats) = summary.stats {
+            stats.print(dump.out)?;
+        }
+        summary.history_text().map_or(Ok(()), |text| dump.out.line(text))
     }
 }

@@ -64,13 +64,11 @@ impl LogWindow {
             && self.to_seq.is_none_or(|to| first.0 <= to)
     }
 
-    /// Finds the WAL files for the window, and warns if some operations in the window are in no WAL
-    /// file. Without `needs_oldest`, that warning is left to the caller.
+    /// Finds the WAL files for the window, and the operations in the window that are in no WAL file.
     pub(super) fn logs(
         &self,
         dir: &Path,
         store: StoreHistory,
-        needs_oldest: bool,
         dump: &mut Dump<'_>,
     ) -> CliResult<SelectedHistory> {
         let StoreHistory { view, history, ingests } = store;
@@ -91,9 +89,6 @@ impl LogWindow {
             let overall = missing_in(&LogWindow::default()).unwrap_or(upto);
             HistoryGap { upto, warning: gap_warning(dir, &history.timeline, overall) }
         });
-        if needs_oldest && let Some(gap) = &gap {
-            dump.out.warn(&gap.warning);
-        }
         self.report_times(&history, dump.out);
 
         let LogHistory { timeline, mut logs } = history;

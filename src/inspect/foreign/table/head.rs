@@ -3,6 +3,7 @@
 use super::ForeignTable;
 use super::blocks::{ForeignBlocks, note_flip};
 use crate::error::Result;
+use crate::format::coding::ByteReader;
 use crate::format::foreign::content::{ForeignDecodeError, split_key};
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::table::checksum::ChecksumKind;
@@ -163,8 +164,8 @@ impl ForeignTable {
         Ok(head)
     }
 
-    /// Whether the SSTable is a standalone file in LevelDB's format, and its intact index has a key
-    /// that cannot be an internal key.
+    /// Whether the SSTable is a standalone file in LevelDB's format, and its keys are not internal keys.
+    /// An index key that cannot be an internal key is the sign of that, unless the other keys can.
     fn has_plain_keys(&self, head: &ForeignHead) -> Result<bool> {
         let may_have = self.dialect.is_none() && head.format.dialect == Dialect::LevelDb;
         if !may_have {
@@ -174,15 +175,32 @@ impl ForeignTable {
 
         // The scan reads the index again, and reports its problems.
         let ignored = &mut ForeignNotes::default();
-        let mut entries = ForeignBlocks::new(head.format)
-            .read_decoded(self, index, Code::IndexDamaged, "index", ForeignEntries::new, ignored)?
-            .unwrap_or_default();
-        while let Some((key, _)) = entries.advance() {
-            if split_key(key)
-                .is_none_or(|(_, trailer)| Dialect::RocksDb.kind(trailer.0 as u8).is_err())
-            {
-                return Ok(true);
+        let mut read_block = |handle| {
+            let mut blocks = ForeignBlocks::new(head.format);
+            let code = Code::IndexDamaged;
+            blocks.read_decoded(self, handle, code, "block", ForeignEntries::new, ignored)
+        };
+        let is_internal = |key: &[u8]| {
+            split_key(key)
+                .is_some_and(|(_, trailer)| Dialect::RocksDb.kind(trailer.0 as u8).is_ok())
+        };
+
+        let mut index = read_block(index)?.unwrap_or_default();
+        while let Some((key, value)) = index.advance() {
+            if is_internal(key) {
+                continue;
             }
+            let handle = ForeignHandle::read(&mut ByteReader::new(value));
+            let (Some(handle), Some(_)) = (handle, split_key(key)) else { return Ok(true) };
+
+            let mut entries = read_block(handle)?.unwrap_or_default();
+            let mut internal_count = 0;
+            let mut plain_count = 0;
+            while let Some((key, _)) = entries.advance() {
+                internal_count += u64::from(is_internal(key));
+                plain_count += u64::from(!is_internal(key));
+            }
+            return Ok(internal_count == 0 || plain_count > internal_count);
         }
         Ok(false)
     }

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::format::coding::ByteReader;
 use crate::format::foreign::content::{ForeignDecodeError, split_key};
 use crate::format::foreign::dialect::ForeignKind;
+use crate::format::foreign::table::checksum::ChecksumKind;
 use crate::format::foreign::table::entries::ForeignEntries;
 use crate::format::foreign::table::unpack::{ForeignCompression, Unpacker};
 use crate::format::foreign::table::{ForeignFormat, ForeignHandle, columnar};
@@ -341,7 +342,15 @@ pub(super) fn version_of(
     if format.has_value_prefix() {
         trailer.0 &= !HIDDEN;
     }
-    Ok((user, trailer, format.dialect.kind(trailer.0 as u8)?))
+    let byte = trailer.0 as u8;
+    match format.dialect.kind(byte) {
+        Ok(kind) => Ok((user, trailer, kind)),
+        // The block has passed its checksum, so its writer knows this kind.
+        Err(ForeignDecodeError::Malformed) if format.checksum.kind != ChecksumKind::None => {
+            Err(ForeignDecodeError::Unknown(format!("an entry of type {byte}")))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// The blocks in which Pebble keeps older values.

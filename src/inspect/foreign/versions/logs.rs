@@ -11,7 +11,7 @@ use super::{
 use crate::error::Result;
 use crate::format::foreign::dialect::ForeignKind;
 use crate::inspect::foreign::indexeddb::map_key;
-use crate::inspect::foreign::{ForeignNotes, ForeignStore, KeyOrder};
+use crate::inspect::foreign::{ForeignNotes, ForeignStore};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery};
 use crate::types::SeqNo;
 
@@ -32,7 +32,8 @@ pub(in crate::inspect::foreign) struct SortedLogs {
 struct LoggedDeletion {
     range: KeyRange,
     seqno: SeqNo,
-    order: KeyOrder,
+    /// Whether the deletion covers exactly `range`. Otherwise that is the whole column family.
+    is_exact: bool,
     /// The index of the WAL.
     log: usize,
 }
@@ -61,9 +62,10 @@ impl ScanContext {
 
         let mut unapplied_counts = BTreeMap::new();
         for deletion in logs.deletions.iter().filter(|it| overlaps(&it.range, &query.range)) {
-            match deletion.order {
-                KeyOrder::Unknown => *unapplied_counts.entry(deletion.log).or_default() += 1,
-                _ => deletions.add(deletion.range.clone(), deletion.seqno),
+            if deletion.is_exact {
+                deletions.add(deletion.range.clone(), deletion.seqno);
+            } else {
+                *unapplied_counts.entry(deletion.log).or_default() += 1;
             }
         }
         for (log, count) in unapplied_counts {
@@ -95,14 +97,11 @@ impl SortedLogs {
             let shape = store.key_format(op.family);
             let seqno = op.trailer.seqno();
             if op.kind == ForeignKind::RangeDeletion {
-                let range = shape.range(op.key, op.value, /* has_last */ false);
+                let deleted = shape.deleted_range(op.key, op.value);
+                let is_exact = deleted.is_some();
+                let range = deleted.unwrap_or_else(|| shape.all());
                 if dead.is_none_or(still_deletes) && overlaps(&range, &query.range) {
-                    deletions.push(LoggedDeletion {
-                        range,
-                        seqno,
-                        order: shape.order,
-                        log: at.log,
-                    });
+                    deletions.push(LoggedDeletion { range, seqno, is_exact, log: at.log });
                 }
                 return;
             }

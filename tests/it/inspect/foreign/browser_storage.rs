@@ -354,8 +354,6 @@ fn a_value_of_local_storage_reaches_a_script_unescaped() {
         metadata.starts_with(r#"{"modified":"2026-12-29T"#) && metadata.contains(r#""size":62"#),
         "{metadata}"
     );
-
-    assert!(store.beach("scan site --decode chromium").2.contains("use --match"));
 }
 
 #[test]

@@ -106,7 +106,7 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
     for (name, count, listed) in LISTED.into_iter().step_by(by_tier(4, 1)) {
         let store = StoreCopy::of(name);
         let has_current = store.path("CURRENT").exists();
-        let (status, pairs, said) = store.beach("--enc hex scan");
+        let (status, pairs, said) = store.beach("--enc hex scan --trust-comparator");
         let expected = if has_current { 0 } else { 3 };
         assert_eq!(
             (status, pairs.lines().count(), digest(&pairs)),
@@ -121,8 +121,10 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
             "{name}"
         );
 
-        assert_eq!(store.tool("beach", "--db new load --no-sync -", &store.beach("dump").1).0, 0);
-        let (status, differences, _) = store.beach("diff db new");
+        let dump = store.beach("dump --trust-comparator").1;
+        let loaded = store.tool("beach", "--db new load --no-sync --lenient -", &dump).0;
+        assert_eq!(loaded, if has_current { 0 } else { 6 }, "{name}");
+        let (status, differences, _) = store.beach("diff db new --trust-comparator");
         assert_eq!((status, &*differences), (expected, ""), "{name}");
 
         if has_current {
@@ -143,9 +145,10 @@ fn single_keys_and_ranges_agree_with_the_list() {
         let all: Vec<_> = listed.lines().filter_map(|line| line.split_once('\t')).collect();
         let (keys, values): (Vec<_>, Vec<_>) = all.iter().rev().step_by(97).copied().unzip();
         assert!(name != "minecraft" || keys[0].starts_with("ffff"));
-        let (status, got, _) = store.beach(&format!("--enc hex get {}", keys.join(" ")));
+        let (status, got, _) =
+            store.beach(&format!("--enc hex --trust-comparator get {}", keys.join(" ")));
         assert_eq!((status, got.lines().collect()), (0, values), "{name}");
-        assert_eq!(store.beach(&format!("--enc hex exists {}00", keys[1])).0, 1);
+        assert_eq!(store.beach(&format!("--enc hex --trust-comparator exists {}00", keys[1])).0, 1);
         let range = store.beach(&format!("--enc hex scan --from {} --to {}", keys[2], keys[0])).1;
         assert!(range.lines().eq(listed.lines().skip(all.len() - 195).take(194)), "{name}");
         assert_eq!(store.beach("--in other scan --count").0, 2);

@@ -473,3 +473,11 @@ fn unsupported_records_and_commands_are_named_in_the_error() {
         assert_output(run_dump_on_bytes(tool, line, &bytes), 5, &[what]);
     }
 }
+
+/// RocksDB would read the type 24 as a put, but only Pebble ends a WAL with that marker.
+#[test]
+fn an_excise_in_a_closed_wal_of_pebble_is_refused() {
+    let mut bytes = encode_log(NUMBERED, 11, &[batch(1000, 1, "24 user:0000 user:9999")]);
+    bytes.extend([0, 0, 0, 0, 0, 0, 5, 12, 0, 0, 0]);
+    assert_output(run_dump_on_bytes("beach-walDump", "", &bytes), 5, &["excised"]);
+}

@@ -10,6 +10,7 @@ mod leveldb;
 mod logs;
 mod lookalikes;
 mod merge;
+mod migration;
 mod mistaken_paths;
 mod replay;
 mod rocksdb;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use beachdb::format::coding::put_varint;
+use beachdb::format::foreign::record::masked;
 use beachdb::inspect::foreign::doctor;
 use beachdb::inspect::foreign::parts::{ForeignItem, is_foreign_table, read_foreign_table};
 use beachdb::vfs::sim::SimVfs;
@@ -447,4 +448,30 @@ fn blocks_are_found_after_a_large_corrupt_region() -> beachdb::Result<()> {
     let bytes = [&noise[..], b"\xff", &sound[..sound.len() - 48]].concat();
     assert_eq!(Listing::of(&bytes, None)?.lines(), Listing::of(&sound, None)?.lines());
     Ok(())
+}
+
+/// The last entry of a table in LevelDB's format also gives the only key of the index.
+#[test]
+fn an_entry_of_an_unknown_type_is_refused_wherever_it_is() {
+    let sealed = |bytes: &mut Vec<u8>, entries: &[(Vec<u8>, Vec<u8>)]| {
+        let mut block = PebbleTableBuilder::default();
+        block.block(entries);
+        let summed = &block.bytes[..block.bytes.len() - 4];
+        let handle = varints(&[bytes.len(), summed.len() - 1]);
+        bytes.extend([summed, &masked(crc32c::crc32c(summed)).to_le_bytes()].concat());
+        handle
+    };
+    for kinds in [[1, 0, 42], [42, 0, 1]] {
+        let entry = |(key, kind)| (internal_key(key, 1, kind), Vec::new());
+        let entries: Vec<_> = ["a", "b", "c"].into_iter().zip(kinds).map(entry).collect();
+        let mut bytes = Vec::new();
+        let data = sealed(&mut bytes, &entries);
+        let meta = sealed(&mut bytes, &[]);
+        let mut footer = [meta, sealed(&mut bytes, &[(entries[2].0.clone(), data)])].concat();
+        footer.resize(40, 0);
+        bytes.extend([&footer[..], &0xdb47_7524_8b80_fb57_u64.to_le_bytes()].concat());
+
+        let (status, _, why, _) = tool(&bytes, "it");
+        assert!(status == 5 && why.contains("an entry of type 42"), "{status}: {why}");
+    }
 }

@@ -87,7 +87,7 @@ fn the_json_of_a_finding_has_the_column_family_and_the_user_keys() {
 #[test]
 fn a_column_family_with_a_binary_name_has_its_ttl() {
     let store = copy("ttl-binary-name");
-    assert_eq!(store.beach(r"get --decode-ttl --keyspace \x01 a").1, "plain\n");
+    assert_eq!(store.beach(r"get --keyspace \x01 a").1, "plain\n");
 }
 
 #[test]

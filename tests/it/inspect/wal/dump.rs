@@ -61,7 +61,10 @@ fn a_lost_first_record_is_identified_from_the_manifest() {
     let ran = beach.run(WAL, &["--json", "sand"]);
     let hole = ran.of_kind("hole").remove(0);
     assert_eq!((&hole["seqno_before"], &hole["ops_missing"]), (&0.into(), &1.into()), "{hole}");
-    let alone = beach.run(WAL, &["--json", &log(&beach)]);
+    assert_eq!(beach.run(WAL, &["--json", &log(&beach)]).of_kind("hole"), [hole]);
+
+    std::fs::rename(beach.home().join(log(&beach)), beach.home().join("alone")).expect("a move");
+    let alone = beach.run(WAL, &["--json", "alone"]);
     let hole = alone.of_kind("hole").remove(0);
     assert_eq!((&hole["seqno_before"], &hole["seqno_after"]), (&().into(), &2.into()), "{hole}");
 }

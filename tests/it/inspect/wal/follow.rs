@@ -103,8 +103,8 @@ fn a_live_log_is_followed_into_its_successor() {
     }
 }
 
-/// A writer dies before it has synced. Recovery writes those records again into a new WAL, and the
-/// duplicates are not corruption.
+/// A writer dies before it has synced. Recovery writes those records again into a new WAL. The
+/// duplicates are not corruption, and are not shown.
 #[test]
 fn records_that_recovery_writes_again_are_no_damage() {
     let beach = Beach::new();
@@ -122,7 +122,7 @@ fn records_that_recovery_writes_again_are_no_damage() {
     let db = Db::open(&left).expect("open");
     put_buffered(&db, "later");
     let text = following.read_until("\"later\"#3,PUT").join("\n");
-    assert!(text.contains("\"again\"#2,PUT") && !text.contains("DAMAGED"), "{text}");
+    assert!(!text.contains("\"again\"#2,PUT") && !text.contains("DAMAGED"), "{text}");
 }
 
 /// A frame appears in parts, as from a slow writer, and is not printed until it is complete. A bad
@@ -149,18 +149,18 @@ fn half_a_frame_is_waited_for() {
     beach.damage(&name, |bytes| bytes[frames[1]..].fill(0));
     let following =
         FollowProcess::spawn(&beach, &["--follow", "--physical", &format!("sand/{name}")]);
-    following.read_until("seqno 1,");
+    following.read_until("#1,PUT");
 
     put(frames[1], frames[1] + 30);
     assert!(following.is_silent());
 
     put(frames[1], frames[2]);
-    following.read_until("seqno 2,");
+    following.read_until("#2,PUT");
 
     put(frames[3], frames[3] + 80);
-    let printed = following.read_until("seqno 4,");
+    let printed = following.read_until("#4,PUT");
     assert!(printed[0].contains("zero-filled"), "{printed:?}");
-    assert_eq!(printed.len(), 2, "{printed:?}");
+    assert_eq!(printed.len(), 3, "{printed:?}");
     assert!(following.is_silent());
 }
 

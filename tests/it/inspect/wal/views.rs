@@ -20,17 +20,12 @@ fn pretty(beach: &Beach, words: &[&str]) -> String {
 }
 
 #[test]
-fn a_pipe_gets_the_operations_unless_the_physical_view_is_selected() {
+fn a_pipe_gets_the_physical_view() {
     let beach = Beach::busy();
     let out = |words: &[&str]| beach.run(WAL, words).out;
-    let with_ops = out(&["--ops", "sand"]);
-    assert_eq!(out(&["sand"]), with_ops);
-    assert_eq!(out(&["--physical", "--ops", "sand"]), with_ops);
-    let frames: String =
-        with_ops.split_inclusive('\n').filter(|line| !line.starts_with("    ")).collect();
-    assert_ne!(frames, with_ops);
-    assert_eq!(out(&["--physical", "sand"]), frames);
-    assert!(beach.run(WAL, &["--json", "sand"]).of_kind("op").is_empty());
+    let physical = out(&["--physical", "sand"]);
+    assert_eq!(out(&["sand"]), physical);
+    assert_eq!(out(&["--ops", "sand"]), physical);
 }
 
 /// The keyspace's name is flushed, so the view has to read it from the store.
@@ -55,7 +50,8 @@ fn a_bracket_joins_a_batch_and_empty_columns_are_left_out() {
     assert!(view.contains("seqno time UTC op key value") && !view.contains("TTL"), "{view}");
     assert_eq!(view.chars().filter(|it| !it.is_ascii()).collect::<String>(), "┌│└─");
     assert!(view.ends_with("4 operations in 2 batches, no corruption."), "{view}");
-    assert!(pretty(&beach, &["--key", "tide", "sand"]).contains("Showing 2 of 4 operations"));
+    let wal = format!("sand/{}", beach.names(".wal")[0]);
+    assert!(pretty(&beach, &["--key", "tide", &wal]).contains("Showing 2 of 4 operations"));
 }
 
 #[test]

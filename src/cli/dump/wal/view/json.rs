@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::{ForeignContent, Marker, WalView};
+use crate::Attributes;
 use crate::cli::dump::view::JsonView;
 use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::{Operation, Source};
@@ -116,10 +117,10 @@ impl WalView for JsonView {
             ..native,
             ..foreign,
             value: op.value.map(ByteString),
-            ..attributes: op.attributes,
+            ..attributes: (op.attributes != Attributes::default()).then_some(op.attributes),
             ..decoded,
-            to: op.end.map(ByteString),
-            raft,
+            ..end: op.end.map(|end| fields!(to: ByteString(end))),
+            ..raft: raft.map(|raft| fields!(raft)),
             ..state,
         ))?;
 

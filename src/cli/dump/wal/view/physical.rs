@@ -12,6 +12,7 @@ use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::view::PhysicalView;
 use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::{Operation, Source};
+use crate::cli::output::push_number;
 use crate::cli::{CliResult, Dump, Output, plural};
 use crate::inspect::foreign::records::ForeignRecord;
 use crate::inspect::ingests::Ingest;
@@ -54,12 +55,8 @@ impl WalView for PhysicalView {
         op: &Operation<'_>,
         names: &mut KeyspaceNames,
     ) -> CliResult<()> {
-        let mut line = std::mem::take(&mut dump.out.line_buffer);
-        line.clear();
         // Writing to memory cannot fail.
-        let _ = write_operation(&mut line, dump.out, op, names);
-        dump.out.encoded_line(&line)?;
-        dump.out.line_buffer = line;
+        dump.out.encoded_line_with(|line, out| _ = write_operation(line, out, op, names))?;
 
         #[cfg(all(feature = "server", unix))]
         if let Some(entry) = op.raft_entry() {
@@ -142,11 +139,15 @@ fn write_operation(
     line.push(b'"');
     out.data.user_key_into(line, op.key);
     match op.seqno {
-        Some(seqno) => write!(line, "\"#{seqno},")?,
+        Some(seqno) => {
+            line.extend_from_slice(b"\"#");
+            push_number(line, seqno.0);
+            line.push(b',');
+        }
         None => write!(line, "\"#?,")?,
     }
     match op.source {
-        Source::BeachDb(stored) => write!(line, "{}", stored.kind())?,
+        Source::BeachDb(stored) => line.extend_from_slice(stored.kind().name().as_bytes()),
         Source::Foreign(resolved) => write!(line, "{}", resolved.op.kind.id().to_uppercase())?,
     }
 

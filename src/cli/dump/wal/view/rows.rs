@@ -6,8 +6,8 @@ use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::{Operation, Source};
 use crate::cli::dump::{attributes_text, foreign_value};
 use crate::cli::output::{DIM, PLAIN, YELLOW};
-use crate::cli::view::{Column, PagedRow, PagedTable};
-use crate::cli::{Output, plural};
+use crate::cli::view::{Column, Content, PagedTable};
+use crate::cli::{CliResult, Output, plural};
 use crate::inspect::ingests::Ingest;
 use crate::text::datetime::{date_and_time, is_utc};
 use crate::{Attributes, DEFAULT_NAME, Keyspace, SeqNo};
@@ -46,7 +46,7 @@ pub(super) fn split_date(written_ms: Option<u64>, is_unabridged: bool) -> (Strin
 
 /// An operation, an ingest, or a transaction marker of another engine.
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub(super) struct Row<'a> {
     /// Whether the row is the first of its batch, and whether it is the last.
     batch_edges: (bool, bool),
     seqno: Option<SeqNo>,
@@ -54,10 +54,10 @@ pub(super) struct Row {
     op: &'static str,
     /// The keyspace's name, or `None` for the default keyspace.
     keyspace: Option<String>,
-    key: String,
-    value: String,
-    /// See [`PagedRow::range_end`].
-    range_end: Option<(&'static str, String)>,
+    key: Content<'a>,
+    value: Content<'a>,
+    /// See [`crate::cli::view::PagedRow::range_end`].
+    range_end: Option<(&'static str, Content<'a>)>,
     ttl: String,
     /// The reason why recovery does not apply the operation as it stands, if there is one.
     pub(super) state: &'static str,
@@ -65,16 +65,20 @@ pub(super) struct Row {
     is_secondary: bool,
 }
 
-impl Row {
-    pub(super) fn of_operation(out: &Output, op: &Operation<'_>, names: &mut KeyspaceNames) -> Row {
+impl<'a> Row<'a> {
+    pub(super) fn of_operation(
+        out: &Output,
+        op: &Operation<'a>,
+        names: &mut KeyspaceNames,
+    ) -> Row<'a> {
         let mut row = Row {
             batch_edges: op.batch_edges,
             seqno: op.seqno,
             written_ms: op.written_ms,
             op: if op.kind == OpKind::DelRange { "del range" } else { op.kind.into() },
             keyspace: op.selectable_name(names),
-            key: key_text(out, op.key),
-            range_end: op.end.map(|end| ("up to", key_text(out, end))),
+            key: key_cell(op.key),
+            range_end: op.end.map(|end| ("up to", key_cell(end))),
             is_secondary: op.keyspace == Keyspace::SYSTEM,
             ..Row::default()
         };
@@ -87,12 +91,9 @@ impl Row {
             row.ttl = ttl_text(expires_ms.saturating_sub(written_ms));
         }
         if let Some(value) = op.value {
-            row.value = value_text(out, op, value);
+            row.value = value_cell(out, op, value, attributes);
         } else if op.kind == OpKind::DelRange && op.end.is_none() {
-            row.value = "to the end".to_owned();
-        }
-        if attributes != Attributes::default() {
-            row.value += &format!(" ({})", attributes_text(attributes).trim_start());
+            row.value = "to the end".into();
         }
 
         if let Source::Foreign(resolved) = op.source {
@@ -108,7 +109,7 @@ impl Row {
         row
     }
 
-    pub(super) fn of_marker(out: &Output, marker: &Marker<'_>) -> Row {
+    pub(super) fn of_marker(out: &Output, marker: &Marker<'_>) -> Row<'a> {
         let mut parts = Vec::new();
         match marker.seqnos {
             Some((first, last)) if first == last => parts.push(format!("as seqno {first}")),
@@ -120,14 +121,18 @@ impl Row {
         Row {
             batch_edges: marker.batch_edges,
             op: marker.kind,
-            key: marker.transaction.map_or(String::new(), |name| out.data.encode(name)),
-            value: parts.join(", "),
+            key: marker.transaction.map_or(String::new(), |name| out.data.encode(name)).into(),
+            value: parts.join(", ").into(),
             is_secondary: true,
             ..Row::default()
         }
     }
 
-    pub(super) fn of_ingest(out: &Output, ingest: &Ingest, names: &mut KeyspaceNames) -> Row {
+    pub(super) fn of_ingest(
+        out: &Output,
+        ingest: &'a Ingest,
+        names: &mut KeyspaceNames,
+    ) -> Row<'a> {
         let (keyspace, first) = Keyspace::split(&ingest.smallest.user);
         let (last_keyspace, last) = Keyspace::split(&ingest.largest.user);
         let label = match names.name(last_keyspace) {
@@ -141,36 +146,56 @@ impl Row {
             written_ms: Some(ingest.time_ms),
             op: "ingest",
             keyspace: names.name(keyspace),
-            key: key_text(out, first),
-            value: plural(ingest.sum(|it| it.entries), "entry"),
-            range_end: Some(("through", label + &key_text(out, last))),
+            key: key_cell(first),
+            value: plural(ingest.sum(|it| it.entries), "entry").into(),
+            range_end: Some((
+                "through",
+                (label + &or_empty(out.data.compact_user_key(last))).into(),
+            )),
             ..Row::default()
         }
     }
 
-    pub(super) fn into_cells(self, is_unabridged: bool) -> PagedRow {
+    pub(super) fn add_to(
+        self,
+        table: &mut PagedTable,
+        clock: &mut Clock,
+        out: &mut Output,
+    ) -> CliResult<()> {
         let bracket = match self.batch_edges {
             (true, true) => "─",
             (true, false) => "┌",
             (false, false) => "│",
             (false, true) => "└",
         };
-        let (date, time) = split_date(self.written_ms, is_unabridged);
+        if clock.written_ms != self.written_ms {
+            let texts = split_date(self.written_ms, out.is_unabridged());
+            *clock = Clock { written_ms: self.written_ms, texts };
+        }
+        let (date, time) = &clock.texts;
+
         let keyspace = if self.is_secondary { "" } else { DEFAULT_NAME };
         let data = if self.is_secondary { DIM } else { PLAIN };
-        let cells = vec![
-            (DIM, bracket.to_owned()),
-            (data, self.seqno.map_or(String::new(), |seqno| seqno.to_string())),
-            (DIM, time),
-            (data, self.op.to_owned()),
-            (data, self.keyspace.unwrap_or_else(|| keyspace.to_owned())),
+        let cells = [
+            (DIM, bracket.into()),
+            (data, self.seqno.map_or(Content::default(), |seqno| Content::Number(seqno.0))),
+            (DIM, time.as_str().into()),
+            (data, self.op.into()),
+            (data, self.keyspace.as_deref().unwrap_or(keyspace).into()),
             (data, self.key),
             (data, self.value),
-            (data, self.ttl),
-            (YELLOW, self.state.to_owned()),
+            (data, self.ttl.into()),
+            (YELLOW, self.state.into()),
         ];
-        PagedRow { cells, caption: date, range_end: self.range_end }
+        table.add(out, &cells, date, self.range_end)
     }
+}
+
+/// The time of the last row, with its caption and its cell. Most rows repeat it.
+#[derive(Debug, Default)]
+pub(super) struct Clock {
+    written_ms: Option<u64>,
+    texts: (String, String),
 }
 
 /// Makes an empty key or value visible.
@@ -178,19 +203,31 @@ fn or_empty(text: String) -> String {
     if text.is_empty() { "\"\"".to_owned() } else { text }
 }
 
-fn key_text(out: &Output, key: &[u8]) -> String {
-    or_empty(out.data.compact_user_key(key))
+fn key_cell(key: &[u8]) -> Content<'_> {
+    if key.is_empty() { or_empty(String::new()).into() } else { Content::Key(key) }
 }
 
-fn value_text(out: &Output, op: &Operation<'_>, value: &[u8]) -> String {
+/// Returns the cell of a value, with the attributes that have no column.
+fn value_cell<'a>(
+    out: &Output,
+    op: &Operation<'_>,
+    value: &'a [u8],
+    attributes: Attributes,
+) -> Content<'a> {
     #[cfg(all(feature = "server", unix))]
     if let Some(entry) = op.raft_entry() {
-        return crate::cli::raft_log::line(&entry, out);
+        return crate::cli::raft_log::line(&entry, out).into();
     }
-    or_empty(match op.source {
+    let has_attributes = attributes != Attributes::default();
+    let text = match op.source {
+        Source::BeachDb(_) if !has_attributes && !value.is_empty() => return Content::Value(value),
         Source::BeachDb(_) => out.data.value(value),
         Source::Foreign(resolved) => foreign_value::describe(out, resolved.op.kind, op.key, value),
-    })
+    };
+    if !has_attributes {
+        return or_empty(text).into();
+    }
+    format!("{} ({})", or_empty(text), attributes_text(attributes).trim_start()).into()
 }
 
 /// Formats the time from a write's time mark to its expiry in its two largest units, as in `1h30m`.

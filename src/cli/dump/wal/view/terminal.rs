@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::rows::{self, Row};
+use super::rows::{self, Clock, Row};
 use super::{ForeignContent, Marker, Summary, WalView};
 use crate::cli::dump::finding_text::{FindingText, missing_ops};
 use crate::cli::dump::foreign_log::engines;
@@ -10,7 +10,7 @@ use crate::cli::dump::hex_dump;
 use crate::cli::dump::view::FrameView;
 use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::Operation;
-use crate::cli::output::{BOLD, PLAIN, RED, YELLOW};
+use crate::cli::output::{BOLD, PLAIN, YELLOW};
 use crate::cli::view::{PagedTable, print_wrapped, unclosed_notice};
 use crate::cli::{CliResult, Dump, Output, Status, plural};
 use crate::inspect::Finding;
@@ -30,6 +30,7 @@ const UNVERIFIED_SIZE_MAX: u64 = 150;
 #[derive(Debug)]
 pub(super) struct TerminalView {
     table: PagedTable,
+    clock: Clock,
     /// Whether `table` has the columns for a Raft log.
     has_raft_columns: bool,
     is_following: bool,
@@ -189,7 +190,7 @@ impl WalView for TerminalView {
 
     /// Prints the statistics, if any, and the summary line.
     fn summary(&mut self, dump: &mut Dump<'_>, summary: &Summary<'_>) -> CliResult<()> {
-        let Summary { totals: ref all, stats, is_live_only, has_key_range } = *summary;
+        let Summary { totals: ref all, stats, is_live_only, has_key_range, .. } = *summary;
         if dump.is_incomplete && !self.has_title && self.title.is_none() {
             return Ok(());
         }
@@ -201,7 +202,7 @@ impl WalView for TerminalView {
         };
         let mut parts = vec![match all.ops {
             _ if dump.is_incomplete => {
-                format!("The dump is incomplete: {} shown", plural(self.ops_shown, "operation"))
+                format!("Showing {}", plural(self.ops_shown, "operation"))
             }
             0 if is_live_only => "The live WALs have no operations".to_owned(),
             0 if self.is_filtered => "The WALs that were read have no operations".to_owned(),
@@ -228,12 +229,9 @@ impl WalView for TerminalView {
         ];
         let others = others.into_iter().filter(|(count, _)| *count > 0);
         parts.extend(others.map(|(count, word)| plural(count, word)));
-        let is_corrupt = matches!(dump.status, Status::Damage);
-        if is_corrupt && all.damaged == 0 {
-            parts.push("corruption elsewhere in the store".to_owned());
-        } else if !is_corrupt && !dump.is_incomplete {
-            parts.push("no corruption".to_owned());
-        }
+        let (color, verdict) = dump.verdict(all.damaged, "no corruption");
+        parts.extend(verdict.map(str::to_owned));
+        let history = summary.history_text().map_or(String::new(), |text| format!("; {text}"));
 
         if self.has_title {
             dump.out.line("")?;
@@ -243,13 +241,12 @@ impl WalView for TerminalView {
         }
         // A corrupt store does not open, and `--stats` has this view even in a plain pipe.
         let is_plain_pipe = stats.is_some() && !dump.out.is_terminal();
-        if !is_corrupt && !is_plain_pipe {
+        if dump.status != Status::Damage && !is_plain_pipe {
             for notice in &self.notices {
                 print_wrapped(dump.out, YELLOW, notice)?;
             }
         }
-        let color = if is_corrupt { RED } else { PLAIN };
-        print_wrapped(dump.out, color, &format!("{}.", parts.join(", ")))?;
+        print_wrapped(dump.out, color, &format!("{}{history}.", parts.join(", ")))?;
         self.pause(dump.out)
     }
 }
@@ -258,6 +255,7 @@ impl TerminalView {
     pub(super) fn new(out: &Output, is_following: bool, is_filtered: bool) -> TerminalView {
         TerminalView {
             table: rows::table(out),
+            clock: Clock::default(),
             has_raft_columns: false,
             is_following,
             is_filtered,
@@ -288,7 +286,7 @@ impl TerminalView {
         print_wrapped(out, BOLD, &title)
     }
 
-    fn row(&mut self, out: &mut Output, mut row: Row) -> CliResult<()> {
+    fn row(&mut self, out: &mut Output, mut row: Row<'_>) -> CliResult<()> {
         self.print_title(out)?;
         if self.has_raft_columns {
             self.switch_table(out, rows::table(out))?;
@@ -296,7 +294,7 @@ impl TerminalView {
         if self.is_record_skipped && matches!(row.state, "" | rows::PREPARED) {
             row.state = "skipped";
         }
-        self.table.row(out, row.into_cells(out.is_unabridged()))
+        row.add_to(&mut self.table, &mut self.clock, out)
     }
 
     /// Switches between the ordinary columns and those for a Raft log.

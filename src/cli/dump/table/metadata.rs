@@ -1,49 +1,26 @@
-//! Prints the parts of an SSTable as text or NDJSON.
+//! Prints the parts of a BeachDB SSTable that describe it, as text or NDJSON.
 
-use serde::Serialize;
-
-use crate::Keyspace;
+use crate::FileNumber;
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::{ByteString, CliResult, Dump, fields, finding, plural};
-use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
+use crate::inspect::table::{FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, Properties, utc};
-use crate::{Attributes, FileNumber, Level, ValueKind};
 
-/// Prints the parts of one SSTable.
-#[derive(Debug)]
-pub(super) struct Printer {
-    level: Option<Level>,
+#[derive(Debug, Default)]
+pub(super) struct MetadataPrinter {
     /// The offset of the last reported corruption. If the next part starts at the same offset, it
     /// is the corrupt part, which the reader has corrected in memory.
     last_damage_offset: Option<u64>,
 }
 
-impl Printer {
-    pub(super) fn new(level: Option<Level>) -> Printer {
-        Printer { level, last_damage_offset: None }
-    }
-
-    /// Prints one part of an SSTable. In NDJSON mode, also prints the part's finding, if it has
-    /// one.
-    pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
-        if let TableItem::Entry(report) = item {
-            dump.name_keyspace_of(report.key)?;
-            return entry(dump, report);
-        }
-        self.print(dump, item)?;
-        match item.finding() {
-            Some(found) => dump.finding(Some(&found.clone().in_level(self.level))),
-            None => Ok(()),
-        }
-    }
-
+impl MetadataPrinter {
     /// Formats the start of the line for an intact or corrected part.
     fn place(&self, handle: Handle, name: &str) -> String {
         let is_corrected = self.last_damage_offset == Some(handle.offset);
         place(handle, name, if is_corrected { "corrected in memory" } else { "ok" })
     }
 
-    fn print(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
+    pub(super) fn print(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
         match item {
             TableItem::Footer(report) => footer(dump, report),
             TableItem::Properties(handle, properties) => self.properties(dump, *handle, properties),
@@ -60,8 +37,7 @@ impl Printer {
                 let parts = plural(*leaves, "part");
                 dump.out.line(format!("{place}  {parts} of the index"))
             }
-            TableItem::Block(report) => block(dump, report),
-            TableItem::Entry(_) => Ok(()),
+            TableItem::Block(_) | TableItem::Entry(_) => Ok(()),
             TableItem::Damage(damage) => {
                 self.last_damage_offset = damage.offset;
                 let offset = damage.offset.unwrap_or_default();
@@ -173,68 +149,6 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
     dump.print_legend()?;
     let verdict = report.damage.as_ref().map_or("ok".to_owned(), verdict);
     dump.out.line(format!("{offset:#010x} {:>8} footer      {verdict}", report.end - offset))
-}
-
-fn block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
-    if dump.out.is_json() {
-        return report_block(dump, report);
-    }
-
-    let word = if report.damage.is_some() { "DAMAGED" } else { "ok" };
-    let mut line = place(report.handle, &format!("block {}", report.position), word);
-    if let Some((compression, size)) = report.stored {
-        line += &format!("  {compression}, {size} bytes of content");
-    }
-    if let Some((first, last)) = &report.bounds {
-        line += &format!(", {}, {} .. ", plural(report.entries, "entry"), dump.key(first));
-        line += &dump.key(last);
-    }
-    if let Some(damage) = &report.damage {
-        line += &format!("  {}: {}", damage.code, damage.detail());
-        if report.bounds.is_none() {
-            line += &keys(dump, damage);
-        }
-    }
-    dump.out.line(line)
-}
-
-fn report_block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
-    let bounds = report.bounds.as_ref();
-    dump.out.report(fields!(
-        "block",
-        block: report.position,
-        ..handle: report.handle,
-        compression: report.stored.map(|(compression, _)| compression),
-        content_size: report.stored.map(|(_, size)| size),
-        entries: bounds.map(|_| report.entries),
-        first: bounds.map(|(first, _)| first),
-        last: bounds.map(|(_, last)| last),
-        ..damage: finding::damage(report.damage.as_ref()),
-    ))
-}
-
-fn entry(dump: &mut Dump<'_>, report: &EntryReport<'_>) -> CliResult<()> {
-    if dump.out.is_json() {
-        return dump.out.report(fields!("entry", ..entry: entry_fields(dump, report)));
-    }
-    dump.entry_line(report)
-}
-
-/// Returns the NDJSON fields of an entry. Only a put has a value, and only a range tombstone has an
-/// end key.
-pub(super) fn entry_fields<'a>(
-    dump: &Dump<'_>,
-    report: &EntryReport<'a>,
-) -> impl Serialize + use<'a> {
-    let EntryReport { key, trailer, value } = *report;
-    let kind = trailer.kind();
-    let (attributes, value) = kind.map(|kind| Attributes::of(kind, value)).unwrap_or_default();
-    let (value, to) = match kind {
-        Some(ValueKind::Put | ValueKind::PutWith) => (Some(ByteString(value)), None),
-        Some(ValueKind::DeleteRange) => (None, Keyspace::split_end(key, value).map(ByteString)),
-        Some(ValueKind::Delete) | None => (None, None),
-    };
-    fields!(..key: dump.out.data.key_fields(key), ..trailer, value, ..attributes, to)
 }
 
 /// Formats the start of the line for an SSTable part: offset, size, name and verdict.

@@ -1,0 +1,92 @@
+//! Walks the SSTables of any engine, and reports their parts and their selected entries to the view.
+
+use std::path::PathBuf;
+
+use super::entry::Entry;
+use super::filter::EntryFilter;
+use super::foreign;
+use super::view::{FileTotals, Part, TableFile, TableView};
+use crate::cli::dump::selection::Selection;
+use crate::cli::{CliResult, Dump, fields};
+use crate::inspect::foreign::parts::ForeignItem;
+use crate::inspect::table::TableItem;
+
+/// Dumps the SSTables at the paths.
+pub(super) fn dump(
+    mut dump: Dump<'_>,
+    paths: &[PathBuf],
+    selection: &Selection,
+    view: &mut dyn TableView,
+) -> CliResult {
+    let mut filter = EntryFilter::new(selection);
+    let mut all = FileTotals::default();
+    for path in paths {
+        view.begin_path(&mut dump, path);
+        let was_incomplete = std::mem::take(&mut dump.is_incomplete);
+        let files_before = dump.files;
+        dump.tables(std::slice::from_ref(path), |dump, file, level| {
+            let table = TableFile { file, level };
+            let totals = read(dump, &table, &mut filter, view)?;
+            view.end_of_file(dump, &table, &totals)?;
+            all.add(&totals);
+            Ok(totals.read.damaged == 0)
+        })?;
+
+        let is_empty = !dump.is_incomplete && dump.files == files_before;
+        view.end_of_path(&mut dump, path, is_empty)?;
+        dump.is_incomplete |= was_incomplete;
+    }
+
+    selection.check_keyspace(&dump, paths)?;
+    view.summary(&mut dump, &all)?;
+    dump.end(fields!(
+        blocks: all.read.blocks,
+        entries: all.read.entries,
+        tombstones: all.read.tombstones,
+        damaged: all.read.damaged,
+        shown: selection.is_given.then_some(all.shown),
+        unchecked_bytes: selection.is_given.then_some(all.unchecked),
+    ))
+}
+
+/// Reports the content of one SSTable, but not its end.
+pub(super) fn read(
+    dump: &mut Dump<'_>,
+    table: &TableFile<'_>,
+    filter: &mut EntryFilter<'_>,
+    view: &mut dyn TableView,
+) -> CliResult<FileTotals> {
+    let with_entries = view.begin_file(table)?;
+    let mut progress = dump.out.reading_bar("read", Some(table.file.size()?));
+    let shown_before = filter.shown;
+    let unchecked_before = filter.unchecked;
+
+    let read = if let Some(file) = foreign::open(dump, table.file) {
+        filter.read_foreign(&file, with_entries, &mut |item, compression| match item {
+            ForeignItem::Entry(entry) => view.entry(dump, &Entry::from(entry)),
+            ForeignItem::Head(head, findings) => {
+                view.part(dump, table, Part::ForeignHead(head, findings))
+            }
+            ForeignItem::Block(block) => {
+                progress.set(block.handle.offset);
+                view.part(dump, table, Part::ForeignBlock(block, compression))
+            }
+        })
+    } else {
+        filter.read(table.file, with_entries, &mut |item| match &item {
+            TableItem::Entry(entry) => view.entry(dump, &Entry::from(*entry)),
+            part => {
+                if let TableItem::Block(block) = part {
+                    progress.set(block.handle.offset);
+                }
+                view.part(dump, table, Part::BeachDb(part))
+            }
+        })
+    };
+    drop(progress);
+
+    view.flush(dump.out)?;
+    let shown = filter.shown - shown_before;
+    let unchecked = filter.unchecked - unchecked_before;
+    Ok(FileTotals { read: read?, is_selection: filter.selection.is_given, shown, unchecked })
+}
