@@ -152,6 +152,12 @@ impl Output {
         self.is_terminal
     }
 
+    /// Prepares standard output for many megabytes.
+    pub(crate) fn expect_much(&self) {
+        #[cfg(target_os = "linux")]
+        streams::enlarge_pipe(&io::stdout());
+    }
+
     /// Sleeps for `length`. Fails instead if the reader has closed standard output.
     pub(crate) fn pause(&self, length: Duration) -> CliResult<()> {
         if is_deserted(&io::stdout()) {

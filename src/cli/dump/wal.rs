@@ -131,6 +131,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
 
 /// Dumps the selected operations of the WALs at the paths.
 fn list(args: &WalArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
+    out.expect_much();
     let mut filter = args.filter(out)?;
     let mut counted = match args.last {
         Some(count) => last::keep_last(&mut filter, paths, count),

@@ -18,6 +18,7 @@ pub(super) fn dump(
     selection: &Selection,
     view: &mut dyn TableView,
 ) -> CliResult {
+    dump.out.expect_much();
     let mut filter = EntryFilter::new(selection);
     let mut all = FileTotals::default();
     for path in paths {
