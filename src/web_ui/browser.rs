@@ -58,21 +58,19 @@ thread_local! {
     static STORE: RefCell<Option<PracticeStore>> = const { RefCell::new(None) };
 }
 
-/// Handles the request `METHOD ADDRESS BODY`. Writes the response body to standard output and
-/// returns the HTTP status.
+/// Handles the request `METHOD ADDRESS BODY`, whose body is in hexadecimal. Writes the response
+/// body to standard output and returns the HTTP status.
 #[unsafe(no_mangle)]
 extern "C" fn request(size: usize) -> u16 {
     let request = read_argument(size);
     let mut parts = request.splitn(3, ' ');
     let method = parts.next().unwrap_or_default();
     let address = parts.next().unwrap_or_default();
-    let body = parts.next().unwrap_or_default();
+    let body = hex::decode(parts.next().unwrap_or_default()).unwrap_or_default();
 
     let answer = STORE.with_borrow_mut(|store| match store {
-        Some(store) => store.handle_request(method, address, body.as_bytes()),
-        None => {
-            store.insert(PracticeStore::first()?).handle_request(method, address, body.as_bytes())
-        }
+        Some(store) => store.handle_request(method, address, &body),
+        None => store.insert(PracticeStore::first()?).handle_request(method, address, &body),
     });
 
     let (status, body) = match answer {

@@ -18,6 +18,8 @@ mod axis;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod bytes;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
+mod entries;
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod feed;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod json;

@@ -10,9 +10,14 @@ export const launch = (options, flags = []) => puppeteer.launch({...options, exe
 export const browser = await launch();
 export const page = await browser.newPage(), complaints = [], report = {};
 page.on('console', (m) => ['error', 'warn'].includes(m.type()) && !page.expectedErrors?.test(m.text()) && complaints.push(m.text()));
-page.on('response', async (answer) => answer.status() >= 500 && complaints.push(`${answer.request().method()} ${answer.url()}: ${await answer.text()}`));
+page.on('response', async (answer) => answer.status() >= 500 && !page.expectedFailures?.test(answer.url()) && complaints.push(`${answer.request().method()} ${answer.url()}: ${await answer.text()}`));
 page.on('pageerror', (error) => complaints.push(String(error.stack ?? error)));
-page.on('dialog', (dialog) => complaints.push(`a dialog: ${dialog.message()}`));
+export const dialogs = [];
+page.on('dialog', (dialog) => {
+  dialogs.push(dialog.type());
+  if (dialog.type() === 'beforeunload') dialog.accept();
+  else complaints.push(`a dialog: ${dialog.message()}`);
+});
 
 export const wait = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 export const text = (selector) => page.$eval(selector, (e) => e.textContent);

@@ -119,9 +119,9 @@ async function lesson() {
   assert.deepEqual(await readThrough(2), steps);
   if (address.startsWith('http')) assert(await page.evaluate(leastTimePerWord) >= 250, 'automatic play is too fast to read');
 
-  // The live picture has the lesson's store, and the browser's Back button returns to the lesson.
+  // The live picture has the learner's store, and the browser's Back button returns to the lesson.
   await page.click('#leave');
-  await until('the live picture', () => document.getElementById('holds').textContent.includes('in 5 SSTables') && document.getElementById('key').checkVisibility());
+  await until('the live picture', () => document.getElementById('holds').textContent.includes('in 4 SSTables') && document.getElementById('key').checkVisibility());
   assert.equal(new URL(page.url()).hash, '');
   await page.goBack();
   assert.equal((await place(2)).position, 0);
@@ -194,8 +194,6 @@ function learnerActions(number, last, below) {
 async function randomLessons() {
   const seed = Number(process.env.BEACH_LESSON_SEED ?? 1);
   const used = new Set();
-  // An explanation asks for the bytes of files that the store has removed since.
-  page.expectedErrors = /404/;
   for (let number = 1; number <= 6; number++) {
     await page.goto(lessonAddress(number));
     const steps = await readThrough(number);

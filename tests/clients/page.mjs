@@ -6,12 +6,16 @@ import fs from 'node:fs';
 import path from 'node:path';
 import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
 import {book} from './page-book.mjs';
+import {bytes} from './page-bytes.mjs';
 import {embedded} from './page-embedded.mjs';
 import {facts, memory} from './page-facts.mjs';
 import {keyspaces, newKeyspace} from './page-keyspaces.mjs';
+import {learner} from './page-learner.mjs';
 import {lessonVisits} from './page-lessons.mjs';
 import {edits} from './page-manifest.mjs';
 import {mixture} from './page-mixture.mjs';
+import {endedCluster, lessonWords, refusals, restarts} from './page-present.mjs';
+import {expiry, reads} from './page-reads.mjs';
 import {writeProfile} from './profile.mjs';
 import {siteVisits} from './site.mjs';
 
@@ -57,6 +61,14 @@ const visits = {
   edits,
   book,
   embedded,
+  bytes,
+  reads,
+  expiry,
+  learner,
+  restarts,
+  lessonWords,
+  refusals,
+  endedCluster,
   ...lessonVisits,
   ...siteVisits,
 
@@ -116,9 +128,6 @@ const visits = {
     await click('#play');
     await until('the present', () => document.getElementById('play').textContent !== 'To now');
 
-    // The list of lessons warns that they replace what was put.
-    await click('#learn');
-    await until('a warning', () => document.getElementById('explained').textContent.includes('what you have put will be gone'));
     await click('#reset');
     await says('An empty store');
     await click('#demo');
@@ -228,7 +237,7 @@ const visits = {
 
 try {
   await page.setViewport({width: 1280, height: 800});
-  if (what !== 'facts' && what !== 'book' && what !== 'embedded' && what !== 'writeProfile' && !(what in siteVisits) && !(what in lessonVisits)) await open(address);
+  if (what !== 'facts' && what !== 'book' && what !== 'refusals' && what !== 'lessonWords' && what !== 'embedded' && what !== 'writeProfile' && !(what in siteVisits) && !(what in lessonVisits)) await open(address);
   await visits[what]();
   if (complaints.length) throw new Error(complaints.join('\n'));
   console.log(JSON.stringify(report));

@@ -37,6 +37,7 @@ mod slow_clients;
 #[cfg(target_os = "linux")]
 mod transaction_limits;
 pub(crate) mod web_ui;
+mod web_ui_rules;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

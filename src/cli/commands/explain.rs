@@ -162,6 +162,9 @@ fn outcome(step: &TraceStep) -> String {
         TraceOutcome::Found { seqno, kind: Some(ValueKind::Delete), .. } => {
             format!("tombstone #{seqno}")
         }
+        TraceOutcome::Found { seqno, kind: Some(ValueKind::DeleteRange), .. } => {
+            format!("range tombstone #{seqno}")
+        }
         TraceOutcome::Found { seqno, value_size, .. } => {
             format!("value #{seqno}, {}", plural(value_size, "byte"))
         }

@@ -2,16 +2,16 @@
 //! second process, so that the user can kill it from the web UI.
 
 mod proxy;
+mod router;
 mod store;
 
 use std::sync::Arc;
 
 use crate::cli::args::PlayArgs;
 use crate::cli::demo_server;
-use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, Output};
 use crate::web_ui::page::PageMode;
-use proxy::Practice;
+use router::Router;
 
 /// Serves the web UI for a practice store until a signal arrives.
 pub(super) fn play(options: &PlayArgs, out: &mut Output) -> CliResult {
@@ -19,10 +19,13 @@ pub(super) fn play(options: &PlayArgs, out: &mut Output) -> CliResult {
         return store::serve(dir, out);
     }
     demo_server::run_until_signal(&options.stage, "a practice store", out, |listener| {
-        let practice = Practice::begin(ScratchDir::create("play")?)?;
+        let router = Arc::new(Router::new()?);
+        let supervisor = Arc::clone(&router).supervise();
         let mode = PageMode::Practice(crate::web_ui::live::practice::ENTRIES);
-        demo_server::open(listener, mode, move |request| {
-            Arc::clone(&practice).handle_request(request)
-        })
+        let runtime = demo_server::open(listener, mode, move |request| {
+            Arc::clone(&router).handle_request(request)
+        })?;
+        runtime.spawn(supervisor);
+        Ok(runtime)
     })
 }

@@ -28,6 +28,10 @@ const FRONT: &str = "BeachDB
 /openapi.json    the OpenAPI description of these routes
 ";
 
+/// The reply at `/` for a browser whose user may see only a part of the store.
+const FORBIDDEN: &str =
+    "The web UI shows the whole store, so it needs a user who may read all keys.\n";
+
 impl HttpClient<'_> {
     /// `/`: the web UI for browsers, and a short text for other clients.
     pub(super) async fn index(
@@ -40,7 +44,12 @@ impl HttpClient<'_> {
         }
         // Authenticate here: a browser prompts for a password on this request, but not on later
         // ones.
-        self.check_may_observe(request).await?;
+        match self.check_may_observe(request).await {
+            Err(HttpError::Command(why)) if why.starts_with("NOPERM") => {
+                return Ok(text(StatusCode::FORBIDDEN, "text/plain; charset=utf-8", FORBIDDEN));
+            }
+            result => result?,
+        }
         let writes = self.state.server.with(|server| server.page_writes).unwrap_or(false);
         let mode = if writes { PageMode::Write } else { PageMode::Watch };
         let mut page = text(StatusCode::OK, "text/html; charset=utf-8", page::front(mode));

@@ -15,7 +15,8 @@ use crate::runtime::host::{HostRuntime, HostStream};
 use crate::text::json::{ByteString, fields, line, object};
 use crate::vfs::sim::SimVfs;
 use crate::web_ui::live::practice::{
-    self, ENTRIES, InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, practice_options,
+    self, DEMO_PREFIX, DEMO_REFUSED, ENTRIES, InitialContent, Ledger, SHOP, VALUE_SIZE_MAX,
+    practice_options,
 };
 use crate::web_ui::live::{EventFeed, FeedItem, ObserverState, ShownFiles, trace_line};
 use crate::{Db, Error, Key, Keyspace, Options, Result};
@@ -35,6 +36,8 @@ pub(super) struct PracticeStore {
     ledger: Ledger,
     /// The number of practice stores that were created before this store.
     earlier: u64,
+    /// Whether anybody but the demo has written to the store.
+    has_user_writes: bool,
 }
 
 /// The state of a simulated process, from opening the store until the process is killed.
@@ -173,7 +176,12 @@ impl PracticeStore {
 
     fn new(earlier: u64, beginning: InitialContent) -> Result<PracticeStore> {
         let process = SimProcess::of_new_store(earlier, beginning)?;
-        Ok(PracticeStore { process, ledger: Ledger::of(beginning), earlier })
+        Ok(PracticeStore {
+            process,
+            ledger: Ledger::of(beginning),
+            earlier,
+            has_user_writes: false,
+        })
     }
 
     /// Handles a request and returns the response body, or `None` if the requested key or file does
@@ -184,6 +192,8 @@ impl PracticeStore {
         address: &str,
         body: &[u8],
     ) -> Result<Option<Vec<u8>>> {
+        let is_demo = address.starts_with(DEMO_PREFIX);
+        let address = address.strip_prefix(DEMO_PREFIX).unwrap_or(address);
         let (path, query) = address.split_once('?').unwrap_or((address, ""));
         let param = |name| parameter(address, name);
         if body.len() > VALUE_SIZE_MAX {
@@ -208,6 +218,9 @@ impl PracticeStore {
                 return Ok(value.map(|value| value.to_vec()));
             }
             ("GET", None, "/v1/keys") => return list_keys(db, address).map(Some),
+            ("PUT" | "DELETE", ..) if is_demo && self.has_user_writes => {
+                return Err(Error::InvalidArgument(DEMO_REFUSED.to_owned()));
+            }
             ("PUT" | "DELETE", Some(key), _) => {
                 let key = db.keyspace(&keyspace_name(address))?.key(key);
                 let value = (method == "PUT").then(|| body.to_vec());
@@ -216,6 +229,7 @@ impl PracticeStore {
                     None => db.delete(key)?,
                 };
                 self.ledger.acknowledge((address.to_owned(), value));
+                self.has_user_writes |= !is_demo;
             }
             ("GET", None, "/v1/events") => self.process.emit_state()?,
             ("GET", None, "/practice/files") => {
@@ -255,7 +269,7 @@ impl PracticeStore {
     fn recover(&mut self, disk: SimVfs, is_power_loss: bool) -> Result<()> {
         // The page expects the field only after a power loss.
         let power = is_power_loss.then_some(true);
-        emit(&object(&fields!("killed", acked: self.ledger.acked(), power)));
+        emit(&object(&fields!("killed", power)));
         self.process = SimProcess::begin(self.earlier, disk)?;
 
         let db = &self.process.db;

@@ -1,6 +1,8 @@
 //! Maps keys to positions between 0 and 1, so that equal widths hold equal amounts of data.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use crate::format::table::TableMeta;
@@ -22,7 +24,8 @@ const LABEL_SIZE_MAX: usize = 120;
 pub(crate) struct KeyAxis {
     /// Keys in ascending order, each with the number of bytes up to that key.
     points: Vec<(Vec<u8>, u64)>,
-    /// The size of the largest level or, if only L0 has data, of its largest SSTable.
+    /// The bytes that fill the whole width. In a live store, this is the size of the largest level or, if only L0 has
+    /// data, of its largest SSTable.
     pub(super) total: u64,
 }
 
@@ -57,17 +60,42 @@ pub(crate) struct DrawnTable<'a> {
 }
 
 impl KeyAxis {
-    /// Builds the axis from the key ranges in the largest level or, if only L0 has data, of its
-    /// largest SSTable. Use this if the files cannot be read.
-    pub(crate) fn of(tables: &[(Level, &TableMeta)]) -> KeyAxis {
-        let of =
-            |level: u8| tables.iter().filter(move |(it, _)| it.0 == level).map(|(_, table)| *table);
-        let levels =
-            (1..Level::COUNT as u8).map(|level| (of(level).map(|it| it.size).sum::<u64>(), level));
-        match levels.max() {
-            Some((1.., level)) => KeyAxis::new(of(level)),
-            _ => KeyAxis::new(of(0).max_by_key(|table| table.size).into_iter()),
+    /// Builds the axis from the key ranges and sizes of SSTables, which may have existed at different times.
+    ///
+    /// Each SSTable gets at least the width that its size calls for. The narrow SSTables come first, because they show
+    /// best where the data lies. A wider one then spreads only the bytes that its range still lacks.
+    pub(crate) fn of(tables: &[&TableMeta]) -> KeyAxis {
+        let ends = tables.iter().flat_map(|table| [&table.smallest.user, &table.largest.user]);
+        let keys: Vec<_> = ends.collect::<BTreeSet<_>>().into_iter().collect();
+        let index_of = |key| keys.partition_point(|other| *other < key);
+        let mut spans: Vec<_> = tables
+            .iter()
+            .map(|table| {
+                (index_of(&table.smallest.user), index_of(&table.largest.user), table.size)
+            })
+            .collect();
+        spans.sort_by_key(|(first, last, _)| last - first);
+
+        // Each key has the number of bytes between its predecessor and itself.
+        let mut weights = vec![0; keys.len()];
+        for (first, last, size) in spans {
+            let lacking = size.saturating_sub(weights[first + 1..=last].iter().sum());
+            let mut spread = 0;
+            for index in first + 1..=last {
+                if spread == lacking {
+                    break;
+                }
+                let share = if index == last {
+                    1.0
+                } else {
+                    fraction(keys[first], keys[last], keys[index])
+                };
+                let reached = (share * lacking as f64) as u64;
+                weights[index] += reached - spread;
+                spread = reached;
+            }
         }
+        KeyAxis::of_weights(keys.into_iter().cloned().zip(weights).collect())
     }
 
     /// Builds the axis from the indexes of a store's SSTables, which show where their data lies.
@@ -87,8 +115,11 @@ impl KeyAxis {
             weights.append(&mut samples);
         }
 
-        let levels: Vec<_> = tables().map(|(_, level, meta)| (level, meta)).collect();
-        KeyAxis { total: KeyAxis::of(&levels).total, ..KeyAxis::of_weights(weights) }
+        let sizes =
+            |level| tables().filter(move |(_, it, _)| it.0 == level).map(|(.., meta)| meta.size);
+        let largest_level = (1..=Level::MAX.0).map(|level| sizes(level).sum()).max();
+        let total = largest_level.filter(|size| *size > 0).or(sizes(0).max()).unwrap_or(0);
+        KeyAxis { total, ..KeyAxis::of_weights(weights) }
     }
 
     /// Returns about [`SAMPLES`] of the keys that define the axis, including the first and the last.
@@ -130,13 +161,6 @@ impl KeyAxis {
             hi,
             thick: (table.size as f64 / even).min(1.0),
         }
-    }
-
-    /// Builds the axis from SSTables that are sorted and do not overlap.
-    fn new<'t>(tables: impl Iterator<Item = &'t TableMeta>) -> KeyAxis {
-        let ends =
-            |it: &TableMeta| [(it.smallest.user.clone(), 0), (it.largest.user.clone(), it.size)];
-        KeyAxis::of_weights(tables.flat_map(ends).collect())
     }
 
     /// Builds the axis from keys, each with the number of bytes just before it.

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::json::entries;
+use super::entries::Listing;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
 use crate::inspect::frames::{self, FileExpectation};
@@ -52,7 +52,8 @@ impl ShownFiles {
 
     /// Describes a `part` of an SSTable, or the WAL record that contains the offset `at`, with one
     /// line of JSON per field. Returns `None` if the file does not exist. The part
-    /// `entries` has one line for each of the SSTable's first entries instead.
+    /// `entries` has one line for each of the SSTable's first entries instead, and one for each
+    /// corrupt part among them.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the file is neither an SSTable nor a WAL; an I/O error if it
@@ -102,12 +103,16 @@ fn table_part(file: &dyn File, name: table::PartName) -> Result<Vec<u8>> {
 }
 
 fn first_entries(file: Arc<dyn File>) -> Result<Vec<u8>> {
-    let found = entries(Versions::of_table(file, KeyRange::default())?, ENTRIES_MAX)?;
+    let path = file.path().to_owned();
+    let listing = Listing::read(Versions::of_table(file, KeyRange::default())?, ENTRIES_MAX)?;
     let mut lines = Vec::new();
-    for entry in found.values().flatten() {
+    for entry in listing.entries_up_to(&path, u64::MAX) {
         lines.extend(line(&fields!("entry", ..entry)));
     }
-    lines.extend(summary_line(0));
+    for part in listing.corrupt_parts(&path, None) {
+        lines.extend(line(&fields!("corrupt", ..part)));
+    }
+    lines.extend(line(&fields!("summary", regions: 0, complete: listing.corruption.is_empty())));
     Ok(lines)
 }
 

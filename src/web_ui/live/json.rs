@@ -2,21 +2,22 @@
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Serialize;
 
-use super::axis::{DrawnTable, KeyAxis, keyspace_of};
+use super::axis::{DrawnTable, KeyAxis};
 use super::bytes::ShownFiles;
+use super::entries::{CorruptPart, EntryFields, Listing, key_fields, value_preview};
 use super::feed::{EventFeed, FeedItem, WRITES_SHOWN};
 use super::keyspaces::ReportedKeyspaces;
 use super::new_tables::ListedTable;
 use crate::format::batch::Op;
 use crate::format::filename;
 use crate::format::table::TableMeta;
-use crate::inspect::versions::{VersionPlace, VersionQuery, Versions};
+use crate::inspect::versions::{VersionQuery, Versions};
 use crate::inspect::view::StoreView;
-use crate::text::json::{ByteString, KeyFields, Nullable, fields, object};
+use crate::text::json::{ByteString, Nullable, fields, object};
 use crate::{
     Attributes, Db, Event, FileNumber, Keyspace, Level, Result, Trace, TraceOutcome, TracePlace,
     ValueKind,
@@ -32,9 +33,6 @@ pub(super) const LISTED_SIZE_MAX: u64 = 1 << 20;
 
 /// Microseconds between progress reports of a compaction.
 const MERGED_US: u64 = 100_000;
-
-/// How many bytes of a value are shown.
-const VALUE_SHOWN: usize = 100;
 
 /// Tracks the state that an observer has been sent, and turns further changes into lines of JSON.
 #[derive(Debug, Default)]
@@ -77,36 +75,12 @@ struct TableFields<'a> {
     table: DrawnTable<'a>,
     from: Option<String>,
     list: Option<Vec<EntryFields>>,
+    /// The parts that the list lacks, because they cannot be read.
+    corrupt: Option<Vec<CorruptPart>>,
 }
-
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct EntryFields {
-    keyspace: Option<String>,
-    #[serde(serialize_with = "crate::types::bytes")]
-    key: Vec<u8>,
-    /// For a range tombstone, the end of its range.
-    to: Option<RangeEnd>,
-    value: Nullable<String>,
-    seq: u64,
-    /// The offset of its frame or block.
-    at: u64,
-    size: u64,
-}
-
-/// The end of a range; if empty, the end of the keyspace.
-#[derive(Clone, Debug, Serialize)]
-struct RangeEnd(#[serde(serialize_with = "crate::types::bytes")] Vec<u8>);
 
 fn numbers(numbers: &[FileNumber]) -> Vec<u64> {
     numbers.iter().map(|number| number.0).collect()
-}
-
-fn key_fields(stored: &[u8]) -> KeyFields<'_> {
-    KeyFields {
-        keyspace: keyspace_of(stored),
-        keyspace_name: None,
-        key: ByteString(Keyspace::split(stored).1),
-    }
 }
 
 /// The memtables, newest first, each with a few of its keys.
@@ -127,46 +101,6 @@ impl Serialize for StoredKeyFields {
     fn serialize<S: serde::Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
         key_fields(&self.0).serialize(out)
     }
-}
-
-/// Returns the start of a value as text, replacing invalid UTF-8.
-fn value_preview(value: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&value[..value.len().min(VALUE_SHOWN)]).into_owned();
-    if value.len() > VALUE_SHOWN {
-        format!("{}…", text.trim_end_matches('\u{fffd}'))
-    } else {
-        text
-    }
-}
-
-/// The entries that a read may see, by file. Only the first `limit` versions are read.
-pub(super) fn entries(
-    mut versions: Versions,
-    limit: u64,
-) -> Result<BTreeMap<PathBuf, Vec<EntryFields>>> {
-    let mut entries: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for _ in 0..limit {
-        let Some(version) = versions.next()? else { break };
-        if version.dead.is_some() {
-            continue;
-        }
-
-        let KeyFields { keyspace, key, .. } = key_fields(version.key);
-        let to = (version.kind == ValueKind::DeleteRange)
-            .then(|| Keyspace::split_end(version.key, version.value).unwrap_or_default());
-        let VersionPlace { offset: at, size, .. } = version.place;
-        let entry = EntryFields {
-            keyspace,
-            key: key.0.to_vec(),
-            to: to.map(|to| RangeEnd(to.to_vec())),
-            value: Nullable((!version.kind.is_tombstone()).then(|| value_preview(version.value))),
-            seq: version.seqno.0,
-            at,
-            size,
-        };
-        entries.entry(version.place.path.to_owned()).or_default().push(entry);
-    }
-    Ok(entries)
 }
 
 impl ObserverState {
@@ -200,18 +134,19 @@ impl ObserverState {
         let count = tables.iter().map(|(_, table)| table.entries).sum::<u64>();
         let bytes = tables.iter().map(|(_, table)| table.size).sum::<u64>() + stats.memtable_bytes;
         let is_small = count + stats.memtable_entries <= LISTED_MAX * 4 && bytes <= LISTED_SIZE_MAX;
-        let mut lists = if is_small {
+        let mut listing = None;
+        if is_small {
             let query = VersionQuery { values: true, ..VersionQuery::default() };
-            Some(entries(Versions::of_store(&*self.files.vfs, &view, query)?, u64::MAX)?)
-        } else {
-            None
-        };
-        let mut list = |path: &Path| {
-            let mut list = lists.as_mut()?.remove(path).unwrap_or_default();
-            // Later writes are reported as events.
-            list.retain(|entry| entry.seq <= stats.last_seqno.0);
-            Some(list)
-        };
+            let read =
+                Listing::read(Versions::of_store(&*self.files.vfs, &view, query)?, u64::MAX)?;
+            // An SSTable has a key range that bounds its corruption. Any other corruption could hide any key.
+            let is_table = |path| view.tables.iter().any(|table| table.file.path() == path);
+            if read.corruption.iter().all(|finding| is_table(&finding.path)) {
+                listing = Some(read);
+            }
+        }
+        // Later writes are reported as events.
+        let list = |path: &Path| Some(listing.as_ref()?.entries_up_to(path, self.seqno));
 
         let mut logs = Vec::new();
         for log in &view.logs {
@@ -221,8 +156,13 @@ impl ObserverState {
         }
         let mut levels = vec![Vec::new(); Level::COUNT];
         for (level, table) in &tables {
-            let list = list(&self.files.dir.join(filename::table(table.number)));
-            levels[usize::from(level.0)].push(TableFields { list, ..self.table(table, None) });
+            let path = self.files.dir.join(filename::table(table.number));
+            let corrupt = listing.as_ref().map(|listing| listing.corrupt_parts(&path, Some(table)));
+            levels[usize::from(level.0)].push(TableFields {
+                list: list(&path),
+                corrupt: corrupt.filter(|parts| !parts.is_empty()),
+                ..self.table(table, None)
+            });
         }
 
         let jobs: Vec<_> = running.iter().filter_map(|it| self.job_begun(it)).collect();
@@ -239,6 +179,7 @@ impl ObserverState {
         let state = fields!(
             name,
             seq: self.seqno,
+            now_ms: db.now_ms(),
             memtable: memtable,
             memtables: memtables(db),
             immutable: stats.immutable_memtables,
@@ -454,7 +395,7 @@ impl ObserverState {
     }
 
     fn table<'t>(&self, table: &'t TableMeta, from: Option<String>) -> TableFields<'t> {
-        TableFields { table: self.axis.table(table), from, list: None }
+        TableFields { table: self.axis.table(table), from, list: None, corrupt: None }
     }
 
     /// Describes a new SSTable, with its entries if it is among the `listed` ones.
@@ -558,19 +499,15 @@ fn step_details(step: &crate::TraceStep) -> impl Serialize {
 
 /// Encodes a write whose record has `size` bytes at the offset `at` of the WAL with number `log`.
 fn write_line(seq: u64, op: Op<'_>, log: u64, at: u64, size: u64) -> Vec<u8> {
-    let value = match op {
-        Op::Put { .. } | Op::PutWith { .. } => {
-            Some(value_preview(Attributes::of(op.kind(), op.value()).1))
-        }
-        Op::Delete { .. } | Op::DeleteRange { .. } => None,
-    };
+    let (Attributes { expires_ms, .. }, value) = Attributes::of(op.kind(), op.value());
+    let value = Nullable((!op.kind().is_tombstone()).then(|| value_preview(value)));
     let to = match op {
         Op::DeleteRange { from, to } => Some(Keyspace::split_end(from, to).unwrap_or_default()),
         _ => None,
     };
     let key = key_fields(op.key());
-    let value = Nullable(value);
-    object(&fields!("write", seq, ..key, value, to: to.map(ByteString), log, at, size))
+    let to = to.map(ByteString);
+    object(&fields!("write", seq, ..key, value, expires_ms, to, log, at, size))
 }
 
 /// A summary of a finished job.

@@ -4,7 +4,8 @@
 //! the next compaction may have removed those SSTables.
 
 use super::bytes::ShownFiles;
-use super::json::{EntryFields, LISTED_MAX, LISTED_SIZE_MAX, entries};
+use super::entries::{EntryFields, Listing};
+use super::json::{LISTED_MAX, LISTED_SIZE_MAX};
 use crate::format::filename;
 use crate::inspect::versions::{KeyRange, Versions};
 use crate::table::Table;
@@ -46,6 +47,10 @@ fn list_table(files: &ShownFiles, number: FileNumber) -> Option<ListedTable> {
     }
 
     let versions = Versions::of_table(file, KeyRange::default()).ok()?;
-    let entries = entries(versions, u64::MAX).ok()?.remove(&path)?;
+    let listing = Listing::read(versions, u64::MAX).ok()?;
+    if !listing.corruption.is_empty() {
+        return None;
+    }
+    let entries = listing.entries_up_to(&path, u64::MAX);
     Some(ListedTable { meta: TableMeta { number, ..table.meta().clone() }, entries })
 }

@@ -16,6 +16,13 @@ pub(crate) const ENTRIES: u64 = crate::web_ui::page::PRACTICE_ENTRIES;
 /// The largest value that the page may put.
 pub(crate) const VALUE_SIZE_MAX: usize = 1 << 20;
 
+/// The demo puts this before the paths of its requests.
+pub(crate) const DEMO_PREFIX: &str = "/demo";
+
+/// The answer to a write of the demo, once a user has written to the store.
+pub(crate) const DEMO_REFUSED: &str =
+    "the demo writes only to a store that nobody else has written to; Reset gives you a new one";
+
 /// The size in bytes at which a compaction starts the next SSTable: about eight entries.
 const TABLE_SIZE: u64 = 150;
 

@@ -13,7 +13,7 @@ const COLUMN = 94;
 const BEAT = 420, READING = 3500;
 
 const news = new News(), heard = [], past = [];
-let now = null, film = null, readUntil = 0;
+let now = null, film = null, readUntil = 0, hasEnded = false;
 
 // ── One write, slowed down ───────────────────────────────────────────────────────────────────────
 
@@ -71,6 +71,7 @@ const isInContact = (member) => (member.silent_ms ?? Infinity) <= 1000;
 /** A server's role, and which servers it is in contact with. */
 function describe(s, lead) {
   const {status, process} = s;
+  if (hasEnded) return {role: 'no longer reports', contact: 'showing its last report'};
   if (!isCurrent(s)) return {role: process === 'up' ? 'has not replied yet' : `is ${process}`, contact: 'showing its last report'};
 
   if (status.role === 'leader') {
@@ -100,6 +101,7 @@ function reachWords(s, lead) {
 }
 
 function lagWords(s, lead) {
+  if (hasEnded) return '';
   const {node, role, last, committed, applied} = s.status;
   const isStuck = isCurrent(s) && role === 'leader' && last > committed && past.at(-8)?.committed[node] === committed;
   if (isStuck) return `${count(last - committed, 'entry', 'entries')} uncommitted`;
@@ -121,7 +123,7 @@ function drawServer(s, i, columns, lead) {
     const button = orders.children[j], [order, words, back, backWords] = ORDERS[j], text = isDone ? backWords : words;
     if (button.textContent !== text) button.textContent = text;
     button.dataset.order = isDone ? back : order;
-    button.disabled = s.process === 'starting' || j > 0 && isDown || j === 2 && isPaused;
+    button.disabled = hasEnded || s.process === 'starting' || j > 0 && isDown || j === 2 && isPaused;
   });
   drawStrip(row.children[1], s, i, columns);
   fill(row.lastChild, reachWords(s, lead));
@@ -164,7 +166,7 @@ function drawLoad({answered, unanswered, lost, waiting_ms: waiting}) {
   };
   const rates = past.map((_, i) => rate(i)), max = Math.max(100, ...rates), isLate = waiting > 400;
   $('answers').className = isLate ? 'late' : '';
-  fill($('answers'), isLate ? html`<b>no answer</b>for ${seconds(waiting)}` : html`<b>${Math.round(rates.at(-1))} writes/s</b>are answered`);
+  fill($('answers'), hasEnded ? html`<b>no writes</b>since the demo ended` : isLate ? html`<b>no answer</b>for ${seconds(waiting)}` : html`<b>${Math.round(rates.at(-1))} writes/s</b>are answered`);
   $('pulse').firstChild.setAttribute('d', rates.length > 1 ? `M${rates.map((r, i) => `${300 - rates.length + i} ${(39 - r / max * 37).toFixed(1)}`).join('L')}` : '');
   fill($('counts'), html`${count(answered, 'answer')}, ${lost ? html`<span class="lost">${count(lost, 'write')} lost</span>` : 'nothing lost'}${unanswered > 0 && html`<br><span class="dim">${count(unanswered, 'write')} without an answer</span>`}`);
 }
@@ -200,13 +202,20 @@ source.onmessage = ({data}) => {
   const state = JSON.parse(data);
   if (state.ms < now?.ms) return location.reload(); // another demo has begun at the same address
   now = state;
+  hasEnded = false;
   past.push({ms: now.ms, answered: now.load.answered, committed: Object.fromEntries(now.servers.map((s) => [s.node, s.status?.committed]))});
   if (past.length > 300) past.shift();
   look(now.load.writes[0]);
   news.tell(now).forEach(tell);
   draw();
 };
-source.onerror = () => say('The demo has ended.');
+source.onerror = () => {
+  hasEnded = true;
+  clearTimeout(film?.timer);
+  if (film) film.shown = film.steps.length;
+  say('The demo has ended.');
+  draw();
+};
 
 $('rows').onclick = async ({target}) => {
   const {order} = target.dataset;

@@ -1,7 +1,7 @@
 // Updates the page to match a plan, and touches only what has changed. Sizes are read beforehand, so drawing never waits for them.
 
 import {TAG, heads, layout} from './scene.js';
-import {fill, html, name, time} from './words.js';
+import {fill, html, name, prefixName, time, wholeName} from './words.js';
 
 const $ = (id) => document.getElementById(id);
 const calm = matchMedia('(prefers-reduced-motion: reduce)');
@@ -96,6 +96,7 @@ function ground(p) {
   $('memory').style.cssText = `left:${left}px;right:0;height:${p.water}px`;
   $('disk').style.cssText = `top:${p.water}px;right:0;bottom:0`;
   $('floor').style.cssText = `top:${p.rows[6] - 7}px;left:${left}px`;
+  $('gone').textContent = p.s.replaying === null ? 'The process is gone, and its memory with it.' : 'A new process replays the WAL into its memory.';
   $('gone').style.cssText = `left:${p.left + 8}px;top:${p.shelves[1] + p.u * .3}px`;
 }
 
@@ -114,7 +115,7 @@ function words(p, view) {
     put(element, css, `key ${p.hasCells && h.w < 46 && !isTall ? 'tight' : ''} ${h.key === undefined ? 'prefix' : trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
     element.what = {ask: h.key, prefix: h.prefix};
     element.tabIndex = -1;
-    element.ariaLabel = element.title = !view.canAsk ? h.words : h.key === undefined ? `list ${name(h.prefix)}` : `get ${h.words}`;
+    element.ariaLabel = element.title = !view.canAsk ? h.words : h.key === undefined ? `list ${prefixName(h.prefix)}` : `get ${p.hasCells ? wholeName(h.key) : h.words}`;
   }
   if (p.slim) return;
   const side = (id, x, y, content) => put(one(id), `transform:translate(${x}px,${y}px)`, 'side', content);
@@ -130,7 +131,7 @@ function words(p, view) {
 }
 
 const sample = (kind, text, meaning) => html`<span><span class="${kind}">${text}</span>${meaning}</span>`;
-const CELLS = html`<div id="legend"><span class="wide">Across is the key, down is the age:</span>${[sample('v', '9', 'newest version'), sample('v old', '12', 'hidden by a newer one'), sample('v del', 'del', 'tombstone'), sample('frame unsynced', '', 'not fsynced yet')]}</div>`;
+const CELLS = html`<div id="legend"><span class="wide">Across is the key, down is the age:</span>${[sample('v', '9', 'newest version'), sample('v old', '12', 'hidden or expired'), sample('v del', 'del', 'tombstone'), sample('frame unsynced', '', 'not fsynced yet')]}</div>`;
 const BARS = (p, {zoom: [a, b]}) => html`<div id="legend"><span class="wide">Across is the key, down is the age.</span>${p.paths.length > 0 && html`<span>Height: how much data is there. Scroll or press + for single SSTables.</span>`}${b - a < 1 && html`<button data-whole>Whole store</button>`}</div>`;
 
 // ── A read is a line dropped at its key: it ends at the first version it meets ───────────────────
@@ -146,7 +147,7 @@ function trace(p, view) {
     // Among cells, it has a line of its own above them.
     const y = p.hasCells ? row + TAG / 2 : row + (item?.h ?? p.u) / 2;
     end = goal ? goal.y : y;
-    const found = step.outcome === 'found', words = found ? t.found ? `found ${t.found}` : t.expired ? 'found: expired' : t.deleted_by ? 'found: hidden by a range delete' : 'tombstone: deleted' : OUTCOMES[step.outcome];
+    const found = step.outcome === 'found', words = found ? t.isFound ? `found ${t.found}` : t.expired ? 'found: expired' : t.isRangeDeleted ? 'found: hidden by a range delete' : 'tombstone: deleted' : OUTCOMES[step.outcome];
     const spent = step.from ? ` · block ${step.block} from ${step.from}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? step.from ? ' with opening the SSTable' : ' to open the SSTable' : ''), isAbsent = i === steps.length - 1 && !found;
     const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 8}px;max-width:${room}px`;
     put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.n ? `SSTable ${step.n}` : step.place === 'level' ? `L${step.level}` : step.place}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);

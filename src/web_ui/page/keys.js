@@ -1,9 +1,10 @@
 // The keyspace selector, and the list of keys with a prefix.
 
+import {escape, ofText} from './escape.js';
 import {longSharedStart} from './labels.js';
-import * as store from './store.js';
+import {store} from './store.js';
 import {linkTo} from './values.js';
-import {fill, html, inKeyspace, keyIn, name} from './words.js';
+import {fill, html, inKeyspace, keyIn, name, prefixName, wholeName} from './words.js';
 
 /** The number of keys on a page of the list. */
 const PAGE_KEYS = 50;
@@ -18,7 +19,8 @@ const PREVIEW_SIZE = 80;
  * @property {string[]} ends The last key of each earlier page.
  */
 
-/** @typedef {KeyQuery & {keys: string[], previews: string[], hasMore: boolean}} KeyPage */
+/** @typedef {{words: string, isValue: boolean}} Preview The start of a value, or the reason why there is none. */
+/** @typedef {KeyQuery & {keys: string[], previews: Preview[], hasMore: boolean}} KeyPage */
 
 /** Lets the user choose a keyspace, or name a new keyspace that the next put creates. */
 export class KeyspaceSelector {
@@ -41,7 +43,7 @@ export class KeyspaceSelector {
   }
 
   /** The name of the selected keyspace. It is empty while a new keyspace has no name yet. */
-  get name() { return this.select.value || this.input.value.trim(); }
+  get name() { return this.select.value || this.input.value; }
 
   /**
    * Offers these keyspaces, and keeps the selection if it is among them.
@@ -51,11 +53,26 @@ export class KeyspaceSelector {
     if (keyspaces === this.#shown) return;
     this.#shown = keyspaces;
     const selected = this.name, names = ['default', ...Object.values(keyspaces).sort()];
-    const options = names.map((it) => html`<option value="${it}">${it}</option>`);
+    const options = names.map((it) => html`<option value="${it}">${escape(ofText(it))}</option>`);
     fill(this.select, html`${options}${this.canCreate && html`<option value="">New keyspace …</option>`}`);
     this.select.value = names.includes(selected) ? selected : this.input.hidden ? 'default' : '';
     this.input.hidden = this.select.value !== '';
     if (this.input.hidden) this.input.value = '';
+  }
+}
+
+/**
+ * Reads the start of a value. A listing would send whole values, however large they are.
+ * @param {string} key
+ * @returns {Promise<Preview>}
+ */
+async function preview(key) {
+  try {
+    const value = await store.value(key, PREVIEW_SIZE);
+    if (!value) return {words: 'absent by now', isValue: false};
+    return {words: escape(value.bytes) + (value.isWhole ? '' : '…'), isValue: true};
+  } catch {
+    return {words: 'cannot be read here', isValue: false};
   }
 }
 
@@ -69,9 +86,8 @@ export async function readKeys({keyspace, prefix, ends}) {
   /** @type {object[]} */
   const entries = await store.list(keyspace, prefix, ends.at(-1), PAGE_KEYS + 1);
   const keys = entries.slice(0, PAGE_KEYS).map((it) => keyIn(it));
-  // A listing would send whole values, however large they are. A key that has gone meanwhile gets no preview.
-  const preview = (/** @type {string} */ key) => store.value(inKeyspace(keyspace, key), PREVIEW_SIZE).then((it) => it.text, () => '');
-  return {keyspace, prefix, ends, keys, previews: await Promise.all(keys.map(preview)), hasMore: entries.length > PAGE_KEYS};
+  const previews = await Promise.all(keys.map((key) => preview(inKeyspace(keyspace, key))));
+  return {keyspace, prefix, ends, keys, previews, hasMore: entries.length > PAGE_KEYS};
 }
 
 /**
@@ -94,11 +110,13 @@ export function keysPage({keyspace, prefix, ends, keys, previews, hasMore}) {
   const plain = keys.length ? `These are numbers ${range} of the keys${matching}. Click a key to watch its get, or a value to open it.` : `This keyspace has no ${before ? 'more ' : ''}keys${matching}.`;
   const shared = longSharedStart(keys);
   const rows = keys.map((key, i) => {
-    const whole = inKeyspace(keyspace, key), words = shared ? `…${name(key.slice(shared.length))}` : name(key) || 'the empty key';
+    const whole = inKeyspace(keyspace, key);
+    const words = shared ? `…${prefixName(key.slice(shared.length))}` : name(key);
+    const value = previews[i].isValue ? previews[i].words : html`<i>${previews[i].words}</i>`;
     // An attribute cannot hold every byte, so the key is percent-encoded.
-    return html`<div><button data-get="${encodeURIComponent(whole)}" title="${name(key)}">${words}</button><a href="${linkTo(whole)}">${previews[i] || '""'}</a></div>`;
+    return html`<div><button data-get="${encodeURIComponent(whole)}" title="${wholeName(key)}">${words}</button><a href="${linkTo(whole)}">${value}</a></div>`;
   });
-  return html`<h2>Keys in ${keyspace}</h2><p class="plain">${plain}</p>
+  return html`<h2>Keys in ${escape(ofText(keyspace))}</h2><p class="plain">${plain}</p>
     <p>${before > 0 && html`<button data-turn="previous">Previous</button> `}${hasMore && html`<button data-turn="next">Next</button>`}</p>
-    ${shared && html`<p class="dim shared">… stands for ${name(shared)}</p>`}<div class="rows" id="keys">${rows}</div>`;
+    ${shared && html`<p class="dim shared">… stands for ${wholeName(shared)}</p>`}<div class="rows" id="keys">${rows}</div>`;
 }

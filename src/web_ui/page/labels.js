@@ -1,6 +1,6 @@
 // Labels the key axis with the prefixes of the keys that the server has sampled.
 
-import {name, partsOf} from './words.js';
+import {partsOf, prefixName} from './words.js';
 
 /** A prefix gets a label only if its keys take at least this many pixels. */
 const LABEL_WIDTH_MIN = 56;
@@ -56,7 +56,7 @@ export function prefixLabels(samples, [from, to], {left, width, slim}) {
   const shown = samples.filter((_, i) => (samples[i + 1]?.p ?? 1) >= from && (samples[i - 1]?.p ?? 0) <= to);
   const shared = sharedStart(shown[0].key, shown[shown.length - 1].key);
   const xOf = (/** @type {number} */ p) => left + width * Math.max(0, Math.min(1, (p - from) / (to - from)));
-  const wordsOf = (/** @type {string} */ key) => (partsOf(shared).bytes.length > 7 ? `…${name(key.slice(shared.length))}` : name(key));
+  const wordsOf = (/** @type {string} */ key) => (partsOf(shared).bytes.length > 7 ? `…${prefixName(key.slice(shared.length))}` : prefixName(key));
 
   /** @type {{prefix: string, first: string, last: string, lo: number, hi: number}[]} */
   const runs = [];

@@ -2,10 +2,12 @@
 
 import {recordSteps} from './lesson_steps.js';
 import {LESSONS} from './lessons.js';
+import {partsShown} from './panels.js';
+import {Parts} from './parts.js';
 import {blank} from './state.js';
+import {lessonStore} from './store.js';
 
 /** @typedef {import('./lesson_steps.js').Step} Step */
-/** @typedef {import('./lesson_steps.js').StoreState} StoreState */
 
 /** How long each frame of a step is shown before the next frame. */
 const FRAME_MS = 380;
@@ -43,6 +45,8 @@ export class Lesson {
   #shownMs = 0;
   /** The index of the step's frame that is shown. */
   #frameIndex = 0;
+  /** @type {Parts | undefined} The bytes of the lesson's files, which outlive its store. */
+  parts;
   #recording = new AbortController();
 
   /** @param {number} number The lesson's number, from 1. */
@@ -66,21 +70,30 @@ export class Lesson {
   }
 
   /**
-   * Runs the lesson on a new store. If that fails, the only caption gives the reason.
-   * @param {(state: StoreState) => Promise<unknown>} onIdle As for `recordSteps`.
+   * Runs the lesson on a store of its own, and then discards that store. If that fails, the only caption gives the reason.
+   * @param {() => void} onProgress
    */
-  async record(onIdle) {
+  async record(onProgress) {
+    const {signal} = this.#recording;
+    let discard = () => {};
     try {
-      this.steps = await recordSteps(this.script, this.#recording.signal, (state) => {
+      const store = await lessonStore(this.script.store);
+      discard = () => store.end();
+      const parts = new Parts(store);
+      this.parts = parts;
+      this.steps = await recordSteps(store, this.script, signal, (state) => {
         // The first picture need not wait for the rest of the lesson.
         const [first] = this.steps[0].frames;
         if (!first.state.name) first.state = state;
-        return onIdle(state);
+        onProgress();
+        // The store runs ahead of the learner, so the bytes of its files are read before a later request removes them.
+        return Promise.all(partsShown(state).map(([name, query]) => parts.read(state, name, query)));
       });
     } catch (error) {
       this.steps[0].caption = `The lesson could not run: ${error instanceof Error ? error.message : error}. Press Repeat to try again.`;
     }
     this.stopRecording();
+    discard();
     this.isReady = true;
     this.goTo(this.#wanted);
   }

@@ -1,12 +1,12 @@
-// Runs a lesson's requests on a new practice store, and cuts the store's events into steps with one caption each.
+// Runs a lesson's requests on a store of its own, and cuts the store's events into steps with one caption each.
 //
 // All requests are sent when the lesson opens. The learner then moves through the recorded states, so no click can change how
 // the lesson ends.
 
 import {run} from './practice.js';
 import {apply, blank, entriesOf, isDeleted, isWorking, read, unfold} from './state.js';
-import * as store from './store.js';
 
+/** @typedef {typeof import('./store.js').store} Store */
 /** @typedef {{t: string} & Record<string, any>} StoreEvent An event, in the form that `read` in state.js returns. */
 /** @typedef {Record<string, any>} StoreState The state of the picture, as `apply` in state.js returns it. */
 /** @typedef {{event: StoreEvent, state: StoreState}} Frame An event, and the state after it. */
@@ -34,14 +34,17 @@ class Subscription {
   #error = null;
   #wake = () => {};
 
-  /** @param {AbortSignal} signal Ends the subscription. */
-  constructor(signal) {
+  /**
+   * @param {Store} store
+   * @param {AbortSignal} signal Ends the subscription.
+   */
+  constructor(store, signal) {
     const receive = (/** @type {StoreEvent} */ event) => {
       if (SHOWN_EVENTS.has(event.t)) this.#events.push(read(event));
       this.#wake();
       return true;
     };
-    store.watch(receive, () => this.#fail('the store does not answer'), signal);
+    store.watch(receive, () => this.#fail('its store does not answer'), signal);
     signal.addEventListener('abort', () => this.#fail('the lesson was closed'));
   }
 
@@ -165,19 +168,16 @@ function stepsOf(frames, summary) {
 }
 
 /**
- * Replaces the practice store, runs a lesson on it, and returns the steps.
+ * Runs a lesson on its new store, and returns the steps.
+ * @param {Store} store
  * @param {import('./lessons.js').LessonScript} script
  * @param {AbortSignal} signal Stops the lesson. The caller also aborts it after the lesson, which ends the subscription.
  * @param {(state: StoreState) => Promise<unknown>} onIdle Is called whenever the store has exactly the files of this state.
  * @returns {Promise<Step[]>}
  */
-export async function recordSteps(script, signal, onIdle) {
+export async function recordSteps(store, script, signal, onIdle) {
   signal.throwIfAborted();
-  await store.begin(script.store);
-  signal.throwIfAborted();
-
-  // A subscription that starts after the store was replaced gets no event of the old store.
-  const subscription = new Subscription(signal);
+  const subscription = new Subscription(store, signal);
   const opening = await subscription.frames(blank(), (frames) => frames.length > 0);
   const steps = [{caption: script.introduction, frames: opening.slice(0, 1)}];
   let last = opening[0];
@@ -187,7 +187,7 @@ export async function recordSteps(script, signal, onIdle) {
     const frames = [];
     for (const request of requests) {
       signal.throwIfAborted();
-      const trace = await run(request);
+      const trace = await run(store, request);
       const isComplete = request === 'kill' ? isRecoveryComplete : isWriteComplete;
       const caused = trace ? framesOf(last.state, [read(trace)]) : await subscription.frames(last.state, isComplete);
       // Every start of the store reports its recovery, but only the report after a kill has a caption.

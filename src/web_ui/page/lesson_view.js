@@ -59,10 +59,8 @@ export function showLesson(lesson) {
 /**
  * Returns the panel that lists all lessons.
  * @param {number | undefined} openNumber The number of the open lesson.
- * @param {boolean} hasOwnWrites Whether a new store would discard the user's writes.
  */
-export function lessonList(openNumber, hasOwnWrites) {
+export function lessonList(openNumber) {
   const items = LESSONS.map(({title}, index) => html`<li><button data-lesson="${index + 1}" aria-current="${index + 1 === openNumber ? 'page' : 'false'}"><b>${index + 1}</b>${title}</button></li>`);
-  const warning = hasOwnWrites && html`, so what you have put will be gone. The timeline and <i>Save</i> will still have it`;
-  return html`<h2>Six lessons</h2><p class="plain">Each lesson begins with a new store${warning}.</p><ol id="lessons">${items}</ol>`;
+  return html`<h2>Six lessons</h2><p class="plain">Each lesson has a store of its own, so your keys stay as they are.</p><ol id="lessons">${items}</ol>`;
 }

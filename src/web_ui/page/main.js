@@ -1,6 +1,7 @@
 // User input, and the clock that drives the animation.
 
 import {answer, draw} from './draw.js';
+import {escape, unescape} from './escape.js';
 import {Film, recording} from './film.js';
 import {showGauges} from './gauges.js';
 import {neighbour} from './keyboard.js';
@@ -12,11 +13,11 @@ import {Parts} from './parts.js';
 import {Player} from './player.js';
 import {PLUG, plugPage} from './plug.js';
 import {Script, run} from './practice.js';
-import {TICKS_KEPT, contents, isListed} from './state.js';
-import * as store from './store.js';
+import {TICKS_KEPT, contents, isListed, nextExpiry} from './state.js';
+import {again, demoStore, store} from './store.js';
 import {showTimeline} from './timeline.js';
 import {linkTo, linkedKey, valuePage} from './values.js';
-import {download, fill, html, inKeyspace, isInternal, keyspaceName, name, partsOf, time, typed, useNames} from './words.js';
+import {bytesIn, cut, download, fill, html, inKeyspace, isInternal, keyspaceName, name, partsOf, time, useNames} from './words.js';
 
 const $ = (id) => document.getElementById(id);
 
@@ -26,7 +27,7 @@ const isPractice = MODE === 'practice', isFilm = MODE === 'film', canWrite = isP
 
 const player = isFilm ? new Film(JSON.parse($('film').textContent)) : new Player(), {recorded} = player;
 const view = {zoom: [0, 1], entries: recorded?.entries ?? +ENTRIES, canAsk: !isFilm, hasMemory: !isFilm || !!recorded};
-const parts = new Parts(store.regions, recorded?.parts);
+const parts = new Parts(store, recorded?.parts);
 const keyspace = new KeyspaceSelector($('keyspace'), $('new-keyspace'), canWrite);
 if (recorded) document.documentElement.dataset.mode = 'recording';
 
@@ -93,14 +94,15 @@ function callLine(call, index) {
 function refresh() {
   if (!chosen) return;
   const hadFocus = $('explained').contains(document.activeElement);
-  fill($('explained'), chosen.lessons ? lessonList(lesson?.number, !!sessionStorage.wrote) : chosen.plug ? plugPage(chosen.plug) : chosen.keys ? keysPage(chosen.keys) : chosen.value ? valuePage(chosen) : explain(withLiveGauges(), chosen, view.hasMemory && read));
+  fill($('explained'), chosen.lessons ? lessonList(lesson?.number) : chosen.plug ? plugPage(chosen.plug) : chosen.keys ? keysPage(chosen.keys) : 'value' in chosen ? valuePage(chosen) : explain(withLiveGauges(), chosen, view.hasMemory && read));
   if (hadFocus && !$('explained').contains(document.activeElement)) $('panel').focus({preventScroll: isEmbedded});
 }
 
-/** The regions of a part of a file. Those of an earlier practice store, and those of a film, are known or lost. */
+/** The regions of a part of a file. Those of an earlier practice store, of a lesson and of a film are known or lost. */
 function read(name, query) {
-  const s = withLiveGauges(), known = parts.get(s, name, query);
-  if (known || isFilm || !lesson && s.name !== player.state.name) return known ?? null;
+  const s = withLiveGauges(), known = (lesson ? lesson.parts : parts)?.get(s, name, query);
+  if (lesson) return known?.length ? known : lesson.isReady ? null : undefined;
+  if (known || isFilm || s.name !== player.state.name) return known ?? null;
   parts.read(s, name, query).then(refresh);
   return undefined;
 }
@@ -109,7 +111,8 @@ function choose(what) {
   const hadFocus = $('panel').contains(document.activeElement);
   if (what && !hadFocus) opener = document.activeElement;
   chosen = what;
-  if (what?.value || linkedKey(location.hash) !== null) history.replaceState(null, '', what?.value ? linkTo(what.key) : location.pathname + location.search);
+  const isValue = what && 'value' in what;
+  if (isValue || linkedKey(location.hash) !== null) history.replaceState(null, '', isValue ? linkTo(what.key) : location.pathname + location.search);
   $('panel').hidden = !what;
   document.body.classList.toggle('explaining', !!what);
   refresh();
@@ -164,6 +167,7 @@ requestAnimationFrame(function frame(now) { // hidden pages get no frames, so th
   }
   const played = player.pass(Math.min(60, passed));
   if (isPractice) practise(passed);
+  if (!isFilm) followClock();
   if (played.length) redraw(played);
   if (!isFilm && !player.isFrozen && hasEnded() && now > retry) connect();
 });
@@ -173,18 +177,34 @@ requestAnimationFrame(function frame(now) { // hidden pages get no frames, so th
 const RETRY_MS = 3000;
 let hasEnded = () => true, watching = null;
 
+/** Why the events have stopped, if they have. */
+let silence = null;
+
+/** How far the store's clock is ahead of the browser's. */
+let clockOffset = 0;
+
+/** A key expires without an event of the store, so the page adds one. */
+function followClock() {
+  const ms = Date.now() + clockOffset;
+  if (!player.waiting && nextExpiry(player.state) <= ms) player.take({t: 'clock', ms});
+}
+
 /** Subscribes to the store's events. A page that was hidden for long, or refused, starts over. */
 function connect() {
   if (lesson) return;
   retry = performance.now() + RETRY_MS;
   watching = new AbortController();
-  hasEnded = store.watch(hear, ({error}) => {
+  hasEnded = store.watch(hear, (why) => {
+    if (why === silence) return;
+    silence = why;
     if (isHeld()) player.goOn();
-    player.take({t: 'silent', why: error?.message});
+    player.take({t: 'silent', why});
   }, watching.signal);
 }
 
 function hear(event) {
+  silence = null;
+  if (event.t === 'hello') clockOffset = event.state.now_ms - Date.now();
   const isTaken = player.take(event);
   if (!isHeld()) return isTaken;
   // Too many events are waiting. The page reconnects only while it plays, and the gauges would stop until then.
@@ -196,16 +216,11 @@ function hear(event) {
   return isTaken;
 }
 
-/** Settles when the requests so far have been answered. A lesson waits for it, so that none of them reaches the lesson's store. */
-let answered = Promise.resolve();
-
 /** Runs a request to the store, and says so if it fails. */
 async function act(what) {
   goOn();
   try {
-    const request = what();
-    answered = Promise.allSettled([answered, request]).then(() => {});
-    const trace = await request;
+    const trace = await what();
     if (trace?.steps) player.take(trace);
   } catch (error) {
     player.show({t: 'note', say: `That did not work: ${error.message}.`});
@@ -220,7 +235,14 @@ function get(key) {
   return act(() => store.get(key, !isPractice));
 }
 
-const showValue = (key) => act(async () => choose({key, value: await store.value(key)}));
+/** The key whose value was asked for last. An earlier answer that arrives late is not shown. */
+let wantedKey = null;
+
+const showValue = (key) => act(async () => {
+  wantedKey = key;
+  const result = await store.value(key).then((value) => ({value}), (error) => ({value: null, failure: error.message}));
+  if (wantedKey === key) choose({key, ...result});
+});
 
 /** Opens the lesson, or shows the value of the key, that the address names. */
 function followLink() {
@@ -239,27 +261,33 @@ function listPrefix(prefix) {
 
 function ask(what) {
   if (!keyspace.name) return $('new-keyspace').focus();
-  const key = $('key').value.trim();
-  if (what === 'list') return listKeys({keyspace: keyspace.name, prefix: typed(key), ends: []});
-  if (!key) return $('key').focus();
-  const bytes = inKeyspace(keyspace.name, typed(key)), {value} = $('value');
-  if (what === 'get') return get(bytes);
-  isBusy = false;
-  noteOwnWrites(true);
-  $('key').value = $('value').value = '';
-  if (document.activeElement === $('value')) $('key').focus();
-  player.expect((event) => event.t === 'write' && partsOf(event.key).bytes === typed(key));
+  const fields = {key: $('key').value, value: $('value').value};
+  if (what !== 'list' && !fields.key) return $('key').focus();
   return act(async () => {
-    // Only a practice store writes a tombstone for an absent key. If this get fails, the delete reports its own outcome.
-    const isAbsent = what === 'remove' && !isPractice && await store.get(bytes, false).then((it) => it.value === undefined, () => false);
-    await (what === 'put' ? store.put(bytes, value) : store.remove(bytes)).catch((error) => {
-      if (!$('key').value) [$('key').value, $('value').value] = [key, value];
+    const bytes = unescape(fields.key), key = inKeyspace(keyspace.name, bytes);
+    if (what === 'list') return listKeys({keyspace: keyspace.name, prefix: bytes, ends: []});
+    if (what === 'get') return get(key);
+    const value = what === 'put' ? unescape(fields.value) : null;
+    $('key').value = $('value').value = '';
+    if (document.activeElement === $('value')) $('key').focus();
+    return write(key, value).catch((error) => {
+      if (!$('key').value) [$('key').value, $('value').value] = [fields.key, fields.value];
       throw error;
     });
-    if (isAbsent) player.show({t: 'note', say: `${name(bytes)} is absent, so the server wrote no tombstone for it.`});
-    // The picture of a large store does not show each write.
-    else if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${what === 'put' ? `put ${name(bytes)}=${value}` : `delete ${name(bytes)}`}.`});
   });
+}
+
+/** Puts a value, or with null deletes the key. */
+async function write(key, value) {
+  isBusy = false;
+  ownKeys.add(key);
+  player.expect((event) => event.t === 'write' && partsOf(event.key).bytes === partsOf(key).bytes);
+  // Only a practice store writes a tombstone for an absent key. If this get fails, the delete reports its own outcome.
+  const isAbsent = value === null && !isPractice && await store.get(key, false).then((it) => bytesIn(it, 'value') === null, () => false);
+  await (value === null ? store.remove(key) : store.put(key, value));
+  if (isAbsent) player.show({t: 'note', say: `${name(key)} is absent, so the server wrote no tombstone for it.`});
+  // The picture of a large store does not show each write.
+  else if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${value === null ? `delete ${name(key)}` : `put ${name(key)}=${cut(escape(value), 30)}`}.`});
 }
 
 // ── The practice store ───────────────────────────────────────────────────────────────────────────
@@ -267,9 +295,24 @@ function ask(what) {
 const script = new Script();
 let pause = 6000, isAsking = false;
 
-/** Whether somebody has written to this practice store, also before a reload. */
-const noteOwnWrites = (has) => { sessionStorage.wrote = has || ''; };
-if (DISK) noteOwnWrites(false); // a store in the browser does not outlast its page
+/** The keys that were written from this page since the store was reset. */
+const ownKeys = new Set();
+
+// A store in the browser does not outlast its page, so the browser asks before it leaves.
+if (DISK) addEventListener('beforeunload', (event) => ownKeys.size && event.preventDefault());
+
+if (isBusy && !DISK) store.allowsDemo().then((isAllowed) => isAllowed || stopDemo(), () => {});
+
+function stopDemo() {
+  isBusy = false;
+  show();
+}
+
+/** Sends a request of the demo. The store refuses a write if somebody else has written to it. */
+const demonstrate = (line) => act(() => run(demoStore, line).catch((error) => {
+  stopDemo();
+  throw error;
+}));
 
 const WELCOME = {t: 'note', say: `This is a small database at work${DISK ? ' in your browser, on a simulated disk' : ': every write, file and byte of it is real'}. Watch it, try it, or begin with the lessons.`};
 let isWelcome = isPractice;
@@ -281,14 +324,14 @@ async function practise(ms) {
   if (pause > 0 || isAsking || !hasRoom || !isBusy || player.position !== null) return;
   const line = script.line();
   isAsking = true;
-  await act(() => run(line));
+  await demonstrate(line);
   pause = line.startsWith('get') ? 2300 : 700;
   isAsking = false;
 }
 
 function reset() {
   isBusy = false;
-  noteOwnWrites(false);
+  ownKeys.clear();
   script.again();
   player.finish();
   player.show({t: 'note', say: 'A new store is being created …'});
@@ -301,13 +344,15 @@ async function pullThePlug() {
   isBusy = false;
   player.finish();
   player.expect((event) => event.t === 'write');
-  const report = await store.pullThePlug(plug, typed('kiwi'), value);
-  if (chosen?.plug) choose({plug: {...plug, report, put: `kiwi=${value}`}});
+  let key = 'kiwi';
+  for (let number = 2; ownKeys.has(key); number++) key = `kiwi${number}`;
+  const report = await store.pullThePlug(plug, key, value);
+  if (chosen?.plug) choose({plug: {...plug, report, put: `${key}=${value}`}});
 }
 
 // ── Lessons ──────────────────────────────────────────────────────────────────────────────────────
 
-/** Opens a lesson on a new store. With null, it returns to the live picture. */
+/** Opens a lesson. With null, it returns to the live picture. */
 function setLesson(number) {
   lesson?.stopRecording();
   watching?.abort();
@@ -324,14 +369,8 @@ function setLesson(number) {
     return goOn();
   }
 
-  noteOwnWrites(false);
   const showIfOpen = () => lesson === opened && show();
-  // The store runs ahead of the learner, so the bytes of its files are read before a later request removes them.
-  const readFiles = (s) => {
-    showIfOpen();
-    return Promise.all(partsShown(s).map((part) => parts.read(s, ...part)));
-  };
-  answered = answered.then(() => opened.record(readFiles)).then(showIfOpen);
+  opened.record(showIfOpen).then(showIfOpen);
 }
 
 /** Goes to the address of a lesson, or with null to that of the live picture. */
@@ -405,7 +444,7 @@ $('step').onclick = () => {
   player.isFrozen = true;
   const played = player.step();
   if (played.length) redraw(played);
-  else if (isPractice && !isAsking) act(() => run(script.line())).then(() => { player.isFrozen = true; });
+  else if (isPractice && !isAsking) demonstrate(script.line()).then(() => { player.isFrozen = true; });
 };
 $('speed').onchange = (event) => {
   player.speed = +event.target.value;
@@ -415,7 +454,7 @@ $('reset').onclick = () => {
   choose(null);
   reset();
 };
-$('kill').onclick = () => act(store.kill);
+$('kill').onclick = () => act(() => store.kill());
 $('plug').onclick = () => choose({plug: PLUG});
 $('learn').onclick = () => choose({lessons: true});
 $('next').onclick = () => moveLesson(() => lesson.next());
@@ -431,7 +470,7 @@ $('calls').onclick = (event) => {
   if (key !== undefined) showValue(key);
   if (!event.target.closest('[data-slowest]')) return;
   goOn();
-  player.take(store.again(player.current.slowest));
+  player.take(again(player.current.slowest));
 };
 $('show-gauges').onclick = ({target}) => target.setAttribute('aria-expanded', target.getAttribute('aria-expanded') === 'false');
 $('gauges').onclick = (event) => {

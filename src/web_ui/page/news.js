@@ -58,8 +58,8 @@ export class News {
   /** What it means that the others cannot reach a server. */
   #consequence(s, {servers}) {
     const there = servers.filter(isThere).length;
-    if (there * 2 <= servers.length) return `${there || 'None'} of ${servers.length} can be reached: that is not a quorum (a majority), so nothing can be committed.`;
-    return s.node === this.#lead.node ? 'It was the leader, so the followers will time out and hold an election.' : `${there} of ${servers.length} form a quorum (a majority), so writes continue.`;
+    if (there * 2 <= servers.length) return `No quorum (a majority) of the ${servers.length} servers can reach each other, so nothing can be committed, and no election starts.`;
+    return s.node === this.#lead.node ? 'It was the leader. If the followers can still reach each other, they time out and hold an election.' : `${there} of ${servers.length} form a quorum (a majority), so writes continue.`;
   }
 
   #leads(now) {

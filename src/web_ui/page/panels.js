@@ -3,26 +3,27 @@
 import {BOTTOM, keysOf} from './axis.js';
 import {gaugePage} from './gauges.js';
 import {longSharedStart} from './labels.js';
-import {contents, entriesOf, readEntry, isDeleted, newest, said, tables} from './state.js';
-import {bytes, count, file, html, name, percent} from './words.js';
+import {explainRead} from './reads.js';
+import {contents, entriesOf, readEntry, isDeleted, said, tables} from './state.js';
+import {bytes, count, file, html, name, percent, prefixName, wholeName} from './words.js';
 
 const facts = (list) => html`<dl>${list.filter(Boolean).map(([what, it]) => html`<dt>${what}</dt><dd>${it}</dd>`)}</dl>`;
-const entry = (v) => `"${name(v.key)}" #${v.seq}${isDeleted(v) ? ', DEL' : ''}`;
+const entry = (v, words = prefixName(v.key)) => `"${words}" #${v.seq}${v.to ? ', DELRANGE' : isDeleted(v) ? ', DEL' : ''}`;
 
 /** The rows of some entries. A long start that all their keys share is shown only once. */
 function list(entries) {
   const shown = entries.slice(0, 64);
   const shared = longSharedStart(shown.map((v) => v.key).sort());
-  const words = (v) => (shared ? entry({...v, key: v.key.slice(shared.length)}).replace('"', '"…') : entry(v));
-  const rows = shown.map((v) => html`<button data-key="${encodeURIComponent(v.key)}" title="${name(v.key)}"><span>${words(v)}</span><span>${v.value ?? ''}</span></button>`);
-  return html`${shared && html`<p class="dim shared">… stands for ${name(shared)}</p>`}<div class="rows">${rows}</div>`;
+  const words = (v) => (shared ? entry(v, `…${prefixName(v.key.slice(shared.length))}`) : entry(v));
+  const rows = shown.map((v) => html`<button data-key="${encodeURIComponent(v.key)}" title="${wholeName(v.key)}"><span>${words(v)}</span><span>${v.value ?? ''}</span></button>`);
+  return html`${shared && html`<p class="dim shared">… stands for ${wholeName(shared)}</p>`}<div class="rows">${rows}</div>`;
 }
 
 const NUMBERING = `The levels are always numbered L0 to L${BOTTOM}. The oldest data lies in L${BOTTOM}, and the levels above it are used from the bottom up as the store grows. A store therefore never has to move all its data to make room for another level.`;
 
 /** Bytes of a file and what they mean, once they have arrived. */
 function hex(regions) {
-  if (regions === null) return html`<p class="dim">These bytes are not in the recording.</p>`;
+  if (regions === null) return html`<p class="dim">These bytes were not recorded.</p>`;
   if (!regions) return html`<p class="dim">reading …</p>`;
   if (!regions.length) return html`<p class="dim">The file is gone by now.</p>`;
   const row = (r) => html`<span>${(r.hex.match(/../g) ?? []).slice(0, 8).join(' ')}${r.hex.length > 16 ? ' …' : ''}</span><i>${r.name}${r.value && `: ${r.value}`}</i>`;
@@ -31,9 +32,14 @@ function hex(regions) {
 
 /** The first entries of an SSTable. Those of a large SSTable are read from its file. */
 function firstEntries(t, read) {
-  const entries = t.list ?? (read && read(file(t.n), 'part=entries')?.map(readEntry));
-  if (!entries?.length) return null;
+  const lines = (!t.list && read && read(file(t.n), 'part=entries')) || [];
+  const entries = t.list ?? lines.filter((it) => it.t === 'entry').map(readEntry), corrupt = t.corrupt ?? lines.filter((it) => it.t === 'corrupt');
   const shown = Math.min(entries.length, 64);
+  if (corrupt.length) {
+    const parts = corrupt.map((it) => html`<p class="fault">This SSTable is corrupt${it.offset !== undefined && ` at offset 0x${it.offset.toString(16)}`}: ${it.what}.</p>`);
+    return html`${parts}<h3>${shown ? 'Entries that can still be read' : 'No entry can be read'}</h3>${list(entries)}`;
+  }
+  if (!shown) return null;
   return html`<h3>${shown < t.entries ? `The first ${count(shown, 'entry', 'entries')}` : 'Entries'}</h3>${list(entries)}`;
 }
 
@@ -57,12 +63,8 @@ const PAGES = {
       read && html`<h3>Byte by byte</h3>${hex(read(name, `at=${f.at}`))}`];
   },
   key(s, key) {
-    const places = [['memtable', s.mem], ...s.waiting.map((m) => ['immutable memtable', m]), ...s.levels.flatMap((level, i) => level.map((t) => [`L${i}, SSTable ${t.n}`, t]))];
-    const versions = places.flatMap(([where, {list: all}]) => (all ?? []).filter((v) => v.key === key).map((v) => ({...v, where}))).sort((a, b) => b.seq - a.seq), top = versions[0];
-    const isGone = top && newest(s).get(key) > top.seq;
-    const plain = !top ? 'No version of this key is left.' : isGone ? 'Deleted, with a whole range of keys: a read returns none of its versions.' : isDeleted(top) ? 'Deleted: the newest version is a tombstone, which hides everything below it.'
-      : versions.length > 1 ? `A read returns ${top.value}, the newest of ${versions.length} versions. The others wait for a compaction to drop them.` : `A read returns ${top.value}. No other version of the key is left.`;
-    return [name(key), plain, html`<h3>All versions, newest first</h3>${versions.map((v, i) => html`<p class="version"><span>${entry(v)} ${v.value ?? ''}</span><span>${i || isGone ? 'hidden' : 'returned'}</span><small>${v.where}</small></p>`)}`];
+    const {sentence, versions} = explainRead(s, key);
+    return [wholeName(key), sentence, html`<h3>All versions, newest first</h3>${versions.map((v) => html`<p class="version"><span>${entry(v)} ${v.value ?? ''}</span><span>${v.fate}</span><small>${v.where}</small></p>`)}`];
   },
   level(s, level) {
     const sum = (field) => s.levels[level].reduce((n, t) => n + t[field], 0);
@@ -103,15 +105,16 @@ const PAGES = {
 
 /** What the store holds, in one line. A practice store's memtable is full at a number of entries, any other at a size. */
 export function summary(s, {entries: full, hasMemory, canAsk}) {
+  if (s.isSilent) return html`<b>Not connected.</b> ${s.name && 'The picture shows the last known state.'}`;
   if (s.down || !s.name) return html`${s.down && 'Recovering …'}`;
   const it = contents(s), entries = count(it.entries, 'entry', 'entries');
   // Its place stands for the key, since an attribute cannot hold every byte.
   const key = (end) => (canAsk ? html`<button data-ask="${end}" aria-label="get ${name(it[end])}">${name(it[end])}</button>` : html`<b>${name(it[end])}</b>`);
   if (!it.entries) return html`<b>${hasMemory ? 'No keys yet' : 'No SSTables'}</b>`;
-  const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'SSTable')} (${bytes(it.size)})`;
+  const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'SSTable')} (${bytes(it.size)}${it.corrupt ? `, ${it.corrupt} corrupt` : ''})`;
   const memory = `${it.tables ? it.inMemory.toLocaleString('en') : 'all'} in memory (memtable ${full ? percent(entriesOf(s.mem), full) : percent(s.mem.size, s.mem.full)} full)`;
   const where = !hasMemory || !it.inMemory ? `all in ${disk}` : it.tables ? `${memory}, the rest in ${disk}` : `${memory} and in the WAL`;
-  return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b title="An expired key counts until a compaction drops it">${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
+  return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b>${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
 }
 
 /** The parts of files that the explanations of a store show. */

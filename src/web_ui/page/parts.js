@@ -9,9 +9,9 @@ export class Parts {
   #known;
   #asked = new Map();
 
-  /** `fetch` gets the regions of a part from the store; `known` is what `all` was when a recording was made. */
-  constructor(fetch, known = []) {
-    this.fetch = fetch;
+  /** `store` has the files; `known` is what `all` was when a recording was made. */
+  constructor(store, known = []) {
+    this.store = store;
     this.#known = new Map(known);
   }
 
@@ -28,7 +28,7 @@ export class Parts {
       setTimeout(() => this.#known.delete(id), RETRY_MS);
       return [];
     };
-    this.#asked.set(id, this.fetch(name, query).catch(failed).then((regions) => {
+    this.#asked.set(id, this.store.regions(name, query).catch(failed).then((regions) => {
       if (this.#known.size >= KEPT_MAX) this.#known.delete(this.#known.keys().next().value);
       this.#known.set(id, regions);
       this.#asked.delete(id);

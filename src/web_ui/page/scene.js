@@ -2,7 +2,7 @@
 
 import {BOTTOM, keyAt, keysOf} from './axis.js';
 import {prefixLabels} from './labels.js';
-import {entriesOf, isDeleted, isListed, newest, said, tables, title, versions} from './state.js';
+import {entriesOf, isCorrupt, isDeleted, isExpired, isListed, newest, said, tables, title, versions} from './state.js';
 import {bytes, count, cut, file, html, name, partsOf, percent} from './words.js';
 
 /** Tables of L0 that are merged together. */
@@ -25,7 +25,7 @@ export function layout(s, view) {
     s, slim, hasGutter, left, width, right: left + width, keys, hasCells, cell, items: [], labels: [], paths: [], shelves: [], rows: {}, full: view.entries, hasMemory: view.hasMemory,
     /** Where a key's column begins, or a place between 0 and 1 lies. */
     at: (it) => (hasCells ? column.get(it) ?? left : left + (it - from) / (to - from) * width),
-    span: (t) => (hasCells ? [column.get(t.first), column.get(t.last) + cell] : [p.at(t.lo), p.at(t.hi)]),
+    span: (t) => (hasCells ? [left + cell * keys.filter((key) => key < t.first).length, left + cell * keys.filter((key) => key <= t.last).length] : [p.at(t.lo), p.at(t.hi)]),
     flush: s.jobs.find((j) => j.kind === 'flush'), merge: s.jobs.find((j) => j.kind === 'compaction'),
     newest: newest(s), steps: new Map((s.trace?.steps ?? []).map((step) => [step.n ?? step.place, step])), hit: s.trace?.steps.at(-1),
   };
@@ -37,7 +37,8 @@ export function layout(s, view) {
   return p;
 }
 
-const columns = (s) => [...new Set([...versions(s), ...s.lost, ...(s.trace ? [s.trace] : [])].map((v) => v.key))].sort();
+/** The entries at the ends of a corrupt SSTable may be unreadable, but its bar needs their columns. */
+const columns = (s) => [...new Set([...[...versions(s), ...s.lost, ...(s.trace ? [s.trace] : [])].map((v) => v.key), ...tables(s).filter(isCorrupt).flatMap((t) => [t.first, t.last])])].sort();
 
 // ── Rows: a unit is as high as the window allows ─────────────────────────────────────────────────
 
@@ -105,13 +106,13 @@ const inside = (p, row, y, height, edge) => (p.s.trace?.steps.some((step) => row
 
 /** `writer` is the flush or compaction that wrote this copy of the version. A copy is a new item, so its original stays in its place. */
 function cell(p, v, [y, height], place, where, isOut = false, writer = undefined) {
-  const isOld = p.newest.get(v.key) > v.seq, dead = isDeleted(v), words = cut(v.value ?? 'del', 24), gap = p.cell < 30 ? 1 : 2;
+  const isOld = p.newest.get(v.key) > v.seq, dead = isDeleted(v), expired = isExpired(p.s, v), words = cut(v.value ?? 'del', 24), gap = p.cell < 30 ? 1 : 2;
   p.items.push({
     id: writer === undefined ? `v${v.seq}` : `v${v.seq} by ${writer}`, seq: v.seq, what: {key: v.key}, x: p.at(v.key) + gap, y, w: p.cell - 2 * gap, h: height, isAgain: v.again, isVersion: true,
     original: writer === undefined ? undefined : p.items.find((it) => it.seq === v.seq),
-    kind: ['v', place, dead && 'del', v.wait ? 'wait' : isOld && 'old', isOut && v.key !== p.s.trace.key && 'out', p.hit?.seq === v.seq && 'hit'].filter(Boolean).join(' '),
+    kind: ['v', place, dead && 'del', v.wait ? 'wait' : (isOld || expired) && 'old', isOut && v.key !== p.s.trace.key && 'out', p.hit?.seq === v.seq && 'hit'].filter(Boolean).join(' '),
     content: html`<span>${p.cell < 18 ? '' : words}</span>${height > 30 && html`<small>#${v.seq}</small>`}`,
-    label: `${words} #${v.seq}: ${said(v)}, in ${where}${v.wait ? ', not fsynced yet' : isOld ? ', hidden by a newer version' : ''}`,
+    label: `${words} #${v.seq}: ${said(v)}, in ${where}${v.wait ? ', not fsynced yet' : isOld ? ', hidden by a newer version' : expired ? ', expired' : ''}`,
   });
 }
 
@@ -149,8 +150,8 @@ function bar(p, t, level, y, height) {
   if (b < p.left || a > p.right) return;
   const x = Math.max(a, p.left), w = Math.min(b, p.right) - x, tall = p.hasCells || !level ? height : Math.max(3, height * t.thick);
   p.items.push({
-    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `SSTable ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}, in L${level}, ${name(t.first)} … ${name(t.last)}`, isFlushed: !level,
-    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${w > 90 && 'SSTable '}${t.n}` : undefined,
+    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `SSTable ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}, in L${level}, ${name(t.first)} … ${name(t.last)}${isCorrupt(t) ? ', corrupt' : ''}`, isFlushed: !level,
+    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input', isCorrupt(t) && 'corrupt'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${w > 90 && 'SSTable '}${t.n}` : undefined,
   });
   if (!p.hasCells) return;
   const seen = new Set();
@@ -162,6 +163,7 @@ function bar(p, t, level, y, height) {
 
 /** A table's name and size, in the widest gap between its entries. */
 function caption(p, t) {
+  if (isCorrupt(t) && !t.list.length) return html`<span data-css="left:0;right:0">corrupt</span>`;
   const places = [...new Set(t.list.map((v) => p.at(v.key)))].sort((a, b) => a - b);
   let from = 0, gap = 0;
   places.slice(1).forEach((x, i) => {

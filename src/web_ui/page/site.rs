@@ -10,7 +10,7 @@ use super::{MODULES, PAGE, PRACTICE_ENTRIES, STYLE, bundled, film};
 /// store page's modules.
 const NEARBY: &[(&str, &str)] = modules!("site": "engine" "nearby");
 
-/// The JavaScript modules of `examine.html`. They are bundled after the `words` module.
+/// The JavaScript modules of `examine.html`. They are bundled after the modules `escape` and `words`.
 const EXAMINE: &[(&str, &str)] =
     modules!("site": "engine" "given" "views" "bytes" "saving" "stores" "value" "examine");
 
@@ -54,7 +54,7 @@ pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
         ("page.css", STYLE.to_owned()),
         ("examine.css", include_str!("site/examine.css").to_owned()),
         ("practice.js", script(&empty_film, [NEARBY, MODULES])),
-        ("examine.js", script("", [&MODULES[..1], EXAMINE])),
+        ("examine.js", script("", [&MODULES[..2], EXAMINE])),
         (
             "module.js",
             format!("globalThis.beach = {{worker: () => {{\n{worker}}}, module: '{packed}'}};\n"),

@@ -1,17 +1,19 @@
 // What the page knows about the store: a function of the events so far.
 
 import {BOTTOM, keysOf, placeOf} from './axis.js';
-import {bytes, count, cut, endIn, file, isInternal, keyIn, name, time, useNames} from './words.js';
+import {escape} from './escape.js';
+import {bytes, bytesIn, count, cut, endIn, file, isInternal, keyIn, name, time, useNames} from './words.js';
 
 export const TICKS_KEPT = 240;
 const EDITS_KEPT = 40, CALLS_KEPT = 3;
 
 const GROUND = 'Memory is above the line, disk is below it.';
+const EMPTY = 'An empty store: put something into it.';
 const RUSH = 'Writes come too fast to be shown one by one, so they are only counted.';
 
 export const blank = () => ({
   seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [], keyspaces: {}, samples: [],
-  trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', say: 'An empty store: put something into it.',
+  trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', nowMs: 0, say: '',
 });
 
 /** `list` is null if there are too many entries to list them; `entries` and a few `keys` stand for it then. */
@@ -21,8 +23,10 @@ export const entriesOf = (m) => m.list?.length ?? m.entries;
 
 export const tables = (s) => s.levels.flat();
 const short = (value) => cut(value, 30);
-export const said = (v) => (v.value === null ? `delete ${name(v.key)}` : `put ${name(v.key)}=${short(v.value)}`);
+export const said = (v) => (v.to ? `delete a range from ${name(v.key)}` : v.value === null ? `delete ${name(v.key)}` : `put ${name(v.key)}=${short(v.value)}`);
 export const isDeleted = (v) => v.value === null;
+export const isExpired = (s, v) => v.expiresMs <= s.nowMs;
+export const isCorrupt = (t) => t.corrupt?.length > 0;
 
 /** Whether a flush or a compaction is running or due. */
 export const isWorking = (s) => s.jobs.length + s.waiting.length > 0;
@@ -32,9 +36,16 @@ export const isListed = (s) => [s.mem, ...s.waiting, ...tables(s)].every((it) =>
 
 // ── Events as the server tells them ──────────────────────────────────────────────────────────────
 
-const entry = (v) => ({key: keyIn(v), to: endIn(v), value: v.value ?? null, seq: v.seq, at: v.at, size: v.size});
+/** A value as it is shown, or null if there is none. */
+function valueIn(object) {
+  const value = bytesIn(object, 'value');
+  return value === null ? null : escape(value);
+}
+
+const entry = (v) => ({key: keyIn(v), to: endIn(v), value: valueIn(v), expiresMs: v.expires_ms, seq: v.seq, at: v.at, size: v.size});
 export const readEntry = entry;
-const table = (t) => ({...t, first: keyIn({...t, keyspace: t.first_in}, 'first'), last: keyIn({...t, keyspace: t.last_in}, 'last'), list: t.list?.map(entry) ?? null});
+const range = (t) => ({...t, first: keyIn({...t, keyspace: t.first_in}, 'first'), last: keyIn({...t, keyspace: t.last_in}, 'last')});
+const table = (t) => ({...range(t), list: t.list?.map(entry) ?? null, corrupt: t.corrupt?.map(range)});
 
 const outline = (m) => ({entries: m.entries, size: m.entries && m.bytes, keys: m.keys.map((it) => keyIn(it))});
 
@@ -50,7 +61,8 @@ export function read(e) {
   case 'flush_ended': return {...e, table: e.table && table(e.table)};
   case 'flush_split': case 'compaction_ended': return {...e, tables: e.tables.map(table)};
   case 'changed': return {...e, levels: e.levels.map((level) => level.map(table))};
-  case 'get': case 'merged': return {...e, key: keyIn(e)};
+  case 'get': return {...e, key: keyIn(e), value: valueIn(e)};
+  case 'merged': return {...e, key: keyIn(e)};
   default: return e;
   }
 }
@@ -110,18 +122,18 @@ const changes = {
     });
     const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? (made.length ? `flush to SSTable ${made.join(' ')}` : 'flush') : mergeText(gone, made)}));
     return {
-      ...blank(), name: h.name, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
+      ...blank(), name: h.name, nowMs: h.now_ms, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
       slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
-      say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? blank().say : isSame && !s.isSilent ? s.say : GROUND,
+      say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? EMPTY : isSame && !s.isSilent ? s.say : GROUND,
     };
   },
 
   write(s, e) {
-    const v = {key: e.key, to: e.to, value: e.value, seq: e.seq, wait: true}, last = s.logs.at(-1);
+    const v = {key: e.key, to: e.to, value: e.value, expiresMs: e.expiresMs, seq: e.seq, wait: true}, last = s.logs.at(-1);
     const log = last && {...last, frames: last.frames && [...last.frames, {...v, at: e.at, size: e.size, log: e.log, synced: false}]};
     return {
       seq: e.seq, trace: null, mem: {...s.mem, list: s.mem.list && [...s.mem.list, v]}, logs: log ? [...s.logs.slice(0, -1), log] : s.logs, calls: call(s, {seq: e.seq, text: said(v), waits: true}),
-      say: isDeleted(v) ? `A delete is a write too: a tombstone for ${name(v.key)} goes to the end of the WAL and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the WAL, and into the memtable.`,
+      say: isDeleted(v) ? `A delete is a write too: a tombstone for ${v.to ? 'a range from ' : ''}${name(v.key)} goes to the end of the WAL and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the WAL, and into the memtable.`,
     };
   },
 
@@ -182,7 +194,7 @@ const changes = {
     const stays = e.kept?.some(isDeleted) ? 'the tombstone is copied, because it must hide what lies below' : 'the newest version is copied';
     return {
       jobs: s.jobs.map((j) => (j === job ? next : j)),
-      say: !e.kept ? s.say : e.kept.length ? `${name(e.key)}: ${stays}${gone && `, and ${gone} ${older > 1 ? 'are' : 'is'} left out`}.` : `${name(e.key)}: deleted, and nothing older lies below. So ${gone} ${older ? 'are' : 'is'} left out.`,
+      say: !e.kept ? s.say : e.kept.length ? `${name(e.key)}: ${stays}${gone && `, and ${gone} ${older > 1 ? 'are' : 'is'} left out`}.` : !tombstones ? `${name(e.key)}: no read returns this key any more, so it is left out.` : `${name(e.key)}: deleted, and nothing older lies below. So ${gone} ${older ? 'are' : 'is'} left out.`,
     };
   },
 
@@ -216,26 +228,28 @@ const changes = {
 
   keyspaces: (s, e) => ({keyspaces: {...s.keyspaces, ...namesIn(e.keyspaces)}}),
   note: (s, {say}) => ({say}),
+  clock: (s, {ms}) => ({nowMs: ms}),
   recorded: (s, e) => e.state,
   looked: (s) => ({trace: null, say: isListed(s) ? s.say : GROUND}),
   named: (s, e) => ({name: e.name, say: 'No known edit of this manifest has an SSTable.'}),
 
   get(s, e) {
     if (!e.asked) return {slowest: {...e, beside: s.jobs.map((j) => j.kind)}};
-    const last = e.steps.at(-1), isThere = last?.outcome === 'found', found = isThere && !last.deleted && !e.expired && (e.value === undefined ? bytes(last.size) : short(e.value));
+    const last = e.steps.at(-1), isThere = last?.outcome === 'found', isFound = isThere && !last.deleted && !e.expired;
+    const found = isFound ? (e.value === null ? bytes(last.size) : short(e.value)) : null;
     const read = e.steps.filter((step) => step.from), passed = e.steps.filter((step) => ['range', 'filter'].includes(step.outcome)).length;
-    const us = time(e.us);
-    const answer = found ? `is ${found}` : e.expired ? 'has expired' : e.deleted_by ? 'is absent: a range delete hides it' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
+    const us = time(e.us), isRangeDeleted = !!e.deleted_by || last?.kind === 'del_range';
+    const answer = isFound ? `is ${found}` : e.expired ? 'has expired' : isRangeDeleted ? 'is absent: a range delete hides it' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
     return {
-      trace: {...e, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)} → ${found || 'absent'}`, answer: us, found: found ? e.key : undefined}),
+      trace: {...e, isFound, isRangeDeleted, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)} → ${found ?? 'absent'}`, answer: us, found: isFound ? e.key : undefined}),
       say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. The get ${passed ? `ruled out ${count(passed, 'SSTable')} and ` : ''}read ${count(read.length, 'block')}${isListed(s) ? '' : `, in ${us}`}.`,
     };
   },
 
   killed: (s, e) => ({
-    mem: memtable([], s.mem.full), waiting: [], jobs: [], trace: null, down: true, lost: [s.mem, ...s.waiting].flatMap((m, i) => (m.list ?? []).map((v) => ({...v, shelf: Math.min(i, 1)}))),
+    mem: memtable([], s.mem.full), waiting: [], jobs: [], trace: null, down: true, replaying: null, lost: [s.mem, ...s.waiting].flatMap((m, i) => (m.list ?? []).map((v) => ({...v, shelf: Math.min(i, 1)}))),
     calls: s.calls.map((c) => (c.waits ? {...c, waits: false, answer: 'no answer'} : c)),
-    say: e.power ? 'The power is gone: all that was in memory, and perhaps what was not fsynced.' : 'Kill −9: the process is gone, and everything in its memory. The WAL is still there.',
+    say: e.power ? 'The power is gone: all that was in memory, and perhaps what was not fsynced.' : e.exited ? 'The process has ended, and its memory is gone. Its files are still there.' : 'Kill −9: the process is gone, and everything in its memory. The WAL is still there.',
   }),
 
   replayed: (s, {entry: v}) => ({
@@ -261,7 +275,7 @@ const changes = {
   },
 
   failed: (s, e) => ({say: `A background job failed: ${e.error}`, jobs: []}),
-  silent: (s, e) => ({isSilent: true, say: e.why ? `The store did not start: ${e.why}.` : 'The server does not answer. The page keeps trying.', trace: null}),
+  silent: (s, e) => ({isSilent: true, say: `${e.why[0].toUpperCase()}${e.why.slice(1)}.`, trace: null}),
 };
 
 /** The order of L0. File numbers do not show the age, because a compaction within L0 gives old data a new number. */
@@ -279,10 +293,10 @@ function exchanged(levels, {gone, tables: made, output}) {
 
 /** What the store holds. Keys can be counted only where every entry is known; elsewhere, entries are. */
 export function contents(s) {
-  const memtables = [s.mem, ...s.waiting], inMemory = memtables.reduce((n, m) => n + entriesOf(m), 0), all = tables(s), top = isListed(s) && newest(s);
-  const keys = top ? [...new Set(versions(s).filter((v) => !isDeleted(v) && !isInternal(v.key) && top.get(v.key) === v.seq).map((v) => v.key))] : [...memtables.flatMap(keysOf), ...all.flatMap((t) => [t.first, t.last])];
+  const memtables = [s.mem, ...s.waiting], inMemory = memtables.reduce((n, m) => n + entriesOf(m), 0), all = tables(s), top = isListed(s) && !all.some(isCorrupt) && newest(s);
+  const keys = top ? [...new Set(versions(s).filter((v) => !isDeleted(v) && !isExpired(s, v) && !isInternal(v.key) && top.get(v.key) === v.seq).map((v) => v.key))] : [...memtables.flatMap(keysOf), ...all.flatMap((t) => [t.first, t.last])];
   const [first, last] = keys.reduce(([a = keys[0], b = keys[0]], key) => [key < a ? key : a, key > b ? key : b], []);
-  return {keys: top ? keys.length : null, first, last, inMemory, entries: all.reduce((n, t) => n + t.entries, inMemory), tables: all.length, size: all.reduce((n, t) => n + t.size, 0)};
+  return {keys: top ? keys.length : null, first, last, inMemory, entries: all.reduce((n, t) => n + t.entries, inMemory), tables: all.length, corrupt: all.filter(isCorrupt).length, size: all.reduce((n, t) => n + t.size, 0)};
 }
 
 /** Where a slow read spent most of its time. */
@@ -298,6 +312,9 @@ function cause({us, steps, beside = []}) {
 
 /** Every version that is known, in memory and in tables. */
 export const versions = (s) => [...s.mem.list ?? [], ...s.waiting.flatMap((m) => m.list ?? []), ...tables(s).flatMap((t) => t.list ?? [])];
+
+/** The time at which the next known version expires. */
+export const nextExpiry = (s) => Math.min(...versions(s).map((v) => v.expiresMs).filter((ms) => ms > s.nowMs));
 
 /** The newest version of each key that a read may return. */
 export function newest(s) {

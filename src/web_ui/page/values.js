@@ -1,10 +1,11 @@
 // The panel for a key's value, and the address that opens it.
 
-import {bytes, count, html, inKeyspace, keyspaceName, name, partsOf, percentEncoded} from './words.js';
+import {escape, toText} from './escape.js';
+import {bytes, count, html, inKeyspace, keyspaceName, partsOf, percentEncoded, wholeName} from './words.js';
 
 /**
  * @typedef {object} ShownValue
- * @property {string} text The value as text, or its beginning.
+ * @property {string} bytes The value, or its beginning.
  * @property {boolean} isWhole
  * @property {number | null} size The size in bytes, if it is known.
  * @property {number | null} expiresMs The expiry time, if the key has a TTL.
@@ -68,10 +69,20 @@ function ttlText(expiresMs) {
 
 /**
  * Returns the panel for a key's value.
- * @param {{key: string, value: ShownValue}} shown
+ * @param {{key: string, value: ShownValue | null, failure?: string}} shown The value is null if the key is absent or the read failed.
  */
-export function valuePage({key, value: {text, isWhole, size, expiresMs}}) {
+export function valuePage({key, value, failure}) {
+  const heading = html`<h2>${wholeName(key)}</h2>`;
+  if (failure) return html`${heading}<p class="plain">The value cannot be read: ${failure}.</p>`;
+  if (!value) return html`${heading}<p class="plain">This key is absent.</p>`;
+
+  const {isWhole, size, expiresMs} = value;
   const exact = size !== null && size >= 1024 && ` (${count(size, 'byte')})`;
-  return html`<h2>${name(key)}</h2><dl>${size !== null && html`<dt>size</dt><dd>${bytes(size)}${exact}</dd>`}<dt>TTL</dt><dd>${ttlText(expiresMs)}</dd></dl>
-    <p class="value">${isWhole ? indentedJson(text) : `${text} …`}</p><p><a href="${linkTo(key)}">Link to this key</a></p>`;
+  const lines = escape(value.bytes).replace(/\\./g, (it) => (it === '\\n' ? '\\n\n' : it));
+  // Indenting hides the value's own spaces, so the stored bytes are shown too.
+  const text = toText(value.bytes);
+  const indented = isWhole ? indentedJson(text) : text;
+  const json = indented !== text && !text.includes('\ufffd') && html`<h3>As indented JSON</h3><p class="value">${indented}</p><h3>As stored</h3>`;
+  return html`${heading}<dl>${size !== null && html`<dt>size</dt><dd>${bytes(size)}${exact}</dd>`}<dt>TTL</dt><dd>${ttlText(expiresMs)}</dd></dl>
+    ${json}<p class="value">${lines}${!isWhole && ' …'}</p><p><a href="${linkTo(key)}">Link to this key</a></p>`;
 }

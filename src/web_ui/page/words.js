@@ -1,5 +1,7 @@
 // Formats text, numbers and keys for people. What comes from a store is escaped, so it is never run.
 
+import {escape, ofText} from './escape.js';
+
 export const raw = (text) => ({raw: text});
 
 const escaped = (text) => String(text).replace(/[&<>"']/g, (c) => `&#${c.charCodeAt(0)};`);
@@ -24,8 +26,16 @@ export function download(blob, name) {
 /** A byte beside its digits. */
 export const letter = (byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : '·');
 
-/** Shortens a text to at most `max` characters. */
-export const cut = (words, max) => (words.length > max ? `${words.slice(0, max - 1)}…` : words);
+/** Shortens an escaped text to at most `max` characters, without splitting a character or an escape. */
+export function cut(words, max) {
+  if (words.length <= max) return words;
+  let kept = '';
+  for (const [unit] of words.matchAll(/\\x..|\\.|./gsu)) {
+    if (kept.length + unit.length >= max) break;
+    kept += unit;
+  }
+  return `${kept}…`;
+}
 
 export const count = (n, one, many = `${one}s`) => `${n.toLocaleString('en')} ${n === 1 ? one : many}`;
 
@@ -50,13 +60,16 @@ export const file = (n, kind = 'sst') => `${String(n).padStart(6, '0')}.${kind}`
 // an event, and its name if the key was typed or listed.
 
 const MARK = '\u0100';
-const utf8 = new TextEncoder(), text = new TextDecoder('utf-8', {fatal: true});
 
-const ofText = (some) => Array.from(utf8.encode(some), (byte) => String.fromCharCode(byte)).join('');
+/** The bytes in an object's field of this name, or in `…_b64` if they are not text; null if it has neither. */
+export function bytesIn(object, name) {
+  const text = object[name] ?? null, base64 = object[`${name}_b64`];
+  return text !== null ? ofText(text) : base64 === undefined ? null : atob(base64);
+}
 
 /** The key in an object's field of this name, or in `…_b64` if it is not text. */
 export function keyIn(object, name = 'key') {
-  const key = object[name] === undefined ? atob(object[`${name}_b64`] ?? '') : ofText(object[name]);
+  const key = bytesIn(object, name) ?? '';
   return object.keyspace ? MARK + object.keyspace + MARK + key : key;
 }
 
@@ -87,23 +100,24 @@ export function useNames(keyspaces) {
 /** The name of a keyspace, or its number if the name is unknown. */
 export const keyspaceName = (keyspace) => (keyspace === '#1' ? 'internal' : keyspace[0] === '#' && names[keyspace] || keyspace);
 
-/** A key for display: bytes that are not text are written as \xff. */
+/** A whole key for display. Typing its bytes as they are shown reaches this key. */
+export function wholeName(key) {
+  const {keyspace, bytes} = partsOf(key);
+  // A key in the default keyspace must not look as if it had another.
+  return keyspace === null ? escape(bytes).replace(/^\[(?=.*\] )/, '\\x5b') : `[${escape(ofText(keyspaceName(keyspace)))}] ${escape(bytes)}`;
+}
+
+/** A key for display, shortened if it is long. */
 export function name(key) {
   if (shown.has(key)) return shown.get(key);
-  const {keyspace, bytes} = partsOf(key);
-  let words;
-  try {
-    words = text.decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0))).replace(/[\0-\x1f\x7f]/g, hex);
-  } catch {
-    words = bytes.replace(/[^ -~]/g, hex);
-  }
-  words = cut(words, 60);
-  if (keyspace !== null) words = `[${cut(keyspaceName(keyspace), 30)}] ${words}`;
+  const words = cut(wholeName(key), partsOf(key).keyspace === null ? 60 : 90);
   if (shown.size > 5000) shown.clear();
   shown.set(key, words);
   return words;
 }
-const hex = (c) => `\\x${c.charCodeAt(0).toString(16).padStart(2, '0')}`;
+
+/** The name of a prefix. The prefix of a whole keyspace has no bytes, but it is not the empty key. */
+export const prefixName = (prefix) => (partsOf(prefix).bytes === '' ? name(prefix).slice(0, -2) : name(prefix));
 
 /** Percent-encodes the bytes of a key. */
 export const percentEncoded = (bytes) => bytes.replace(/[^A-Za-z0-9_-]/g, (c) => `%${c.charCodeAt(0).toString(16).padStart(2, '0')}`);
@@ -111,13 +125,11 @@ export const percentEncoded = (bytes) => bytes.replace(/[^A-Za-z0-9_-]/g, (c) =>
 /** The URL of a key below a path. */
 export function addressOf(path, key, query = '') {
   const {keyspace, bytes} = partsOf(key);
+  if (bytes === '.' || bytes === '..') throw new Error(`a browser removes the key "${bytes}" from a URL, so the page sent nothing; use the command line for this key`);
   const escapes = percentEncoded(bytes);
   const words = [keyspace !== null && `in=${encodeURIComponent(isInternal(key) ? keyspace : keyspaceName(keyspace))}`, query].filter(Boolean).join('&');
   return `${path}/${escapes}${words && `?${words}`}`;
 }
-
-/** The key for a text that was typed in. */
-export const typed = ofText;
 
 /** The key with these bytes in the keyspace with this name. */
 export const inKeyspace = (keyspace, bytes) => (keyspace === 'default' ? bytes : MARK + keyspace + MARK + bytes);

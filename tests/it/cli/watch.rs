@@ -141,6 +141,16 @@ fn a_missing_keyspace_is_reported() {
     }
 }
 
+#[test]
+fn a_range_tombstone_is_not_explained_as_a_value() {
+    let place = TestDir::with(&[("b", "1"), ("c", "2")]);
+    place.run(["flush"]).expect(0);
+    place.run(["del", "--from", "b", "--to", "d"]).expect(0);
+    place.run(["flush"]).expect(0);
+    let explained = place.run(["explain", "get", "b"]).expect(1);
+    assert!(explained.text().contains("range tombstone #3"), "{}", explained.text());
+}
+
 /// A get in the server takes the same steps as one in a separate process, but its second get finds
 /// the block in the cache.
 #[test]

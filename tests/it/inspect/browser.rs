@@ -104,6 +104,16 @@ fn the_book_has_search_and_runs_the_lessons_in_their_chapters() {
 }
 
 #[test]
+fn keys_and_values_are_not_changed_without_a_server() {
+    visit("bytes");
+}
+
+#[test]
+fn a_learners_keys_stay_without_a_server() {
+    visit("learner");
+}
+
+#[test]
 fn a_put_creates_a_keyspace_without_a_server() {
     visit("newKeyspace");
 }

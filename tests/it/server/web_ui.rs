@@ -88,7 +88,7 @@ fn every_action_of_the_web_ui_works_on_a_practice_store() {
 }
 
 /// Runs a scenario against a new `beach play`.
-fn visit_practice_store(what: &str) {
+pub(super) fn visit_practice_store(what: &str) {
     let home = tempfile::tempdir().expect("a directory");
     let play = WebUiProcess::start(&["play"], home.path());
     visit(what, &play.address, home.path());
@@ -217,7 +217,7 @@ fn a_lesson_starts_after_the_executable_was_replaced() {
     std::fs::remove_file(&executable).expect("the old executable is removed");
     install();
 
-    for head in ["POST /practice/begin", "POST /practice/kill"] {
+    for head in ["POST /lessons", "POST /practice/begin", "POST /practice/kill"] {
         let response = http_call_port(port, head, "").expect("a response");
         assert_eq!(response.status, 200, "{head}: {}", response.body);
     }

@@ -2,6 +2,7 @@
 //! SSTable.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -9,9 +10,8 @@ use std::time::Instant;
 
 use crate::Options;
 use crate::cli::commands::serve::stop_on_stdin_eof;
-use crate::cli::scratch::is_non_empty;
 use crate::cli::{CliResult, CommandError, Output, Status, fields};
-use crate::runtime::processes::{ChildProcess, own_executable};
+use crate::runtime::processes::{ChildProcess, own_executable, was_killed};
 use crate::server::{Server, ServerOptions};
 use crate::web_ui::live::practice::{ENTRIES, InitialContent, practice_options};
 
@@ -49,15 +49,17 @@ pub(super) struct StoreProcess {
 }
 
 impl StoreProcess {
-    /// Starts a process, and first creates the store if there is none.
-    pub(super) fn start(dir: &Path, beginning: InitialContent) -> CliResult<StoreProcess> {
-        if !is_non_empty(dir) {
-            beginning.create(Options::new(), dir)?;
+    /// Starts a process, and first creates the store if its content is given.
+    pub(super) fn start(dir: &Path, content: Option<InitialContent>) -> CliResult<StoreProcess> {
+        if let Some(content) = content {
+            content.create(Options::new(), dir)?;
         }
 
         let failed = CommandError::trying("start a second process");
         let program = own_executable().map_err(&failed)?;
         let mut command = Command::new(program);
+        // Ctrl-C must not reach the process, or it would be started again while this one stops.
+        command.process_group(0);
         let mut child =
             ChildProcess::start(command.args(["play", "--store"]).arg(dir)).map_err(&failed)?;
 
@@ -70,9 +72,13 @@ impl StoreProcess {
         Ok(StoreProcess { child, port, opened_us })
     }
 
-    /// Kills the process with SIGKILL, so that it cannot clean up.
-    pub(super) fn kill(&mut self) {
+    pub(super) fn is_running(&mut self) -> bool {
+        self.child.is_running()
+    }
+
+    /// Kills the process with SIGKILL, unless it has ended. Returns whether SIGKILL was the cause of its end.
+    pub(super) fn kill(&mut self) -> bool {
         // If the kill fails, the next process finds the store locked.
-        let _ = self.child.kill();
+        self.child.kill().is_ok_and(was_killed)
     }
 }

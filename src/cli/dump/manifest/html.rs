@@ -25,6 +25,9 @@ const DOCTYPE: &str = "<!doctype html>";
 /// Keys are truncated to this many bytes, so that long keys do not increase memory use.
 const KEY_KEPT_MAX: usize = 256;
 
+/// The most SSTables of the history from which the key axis is built.
+const AXIS_TABLES_MAX: usize = 1000;
+
 /// Runs `beach-manifest html`.
 pub(super) fn html(dump: &mut Dump<'_>, target: &Path, out: Option<&Path>) -> CliResult {
     if out.is_none() && (dump.out.is_json() || std::io::stdout().is_terminal()) {
@@ -137,12 +140,12 @@ impl Animation {
     /// Serializes the edits as a JSON array of events for the page. Each event lists, by level, the
     /// SSTables that the edit added. Edits that change no SSTable are left out.
     fn events(&self, name: &str, keyspaces: &BTreeMap<Keyspace, String>, end: &State) -> String {
-        let left: Vec<_> = end.tables().collect();
-        let all = self.edits.iter().flat_map(|edit| &edit.added).map(|(level, it)| (*level, it));
-        // The key axis is derived from the final tree's SSTables. If that tree is empty, use the
-        // largest SSTable in the history instead.
-        let largest = all.max_by_key(|(_, table)| table.size).map(|(_, table)| (Level(0), table));
-        let axis = KeyAxis::of(if left.is_empty() { largest.as_slice() } else { &left });
+        // The axis covers the final tree and the earlier SSTables. A long history contributes only a sample.
+        let added: Vec<_> = self.edits.iter().flat_map(|edit| &edit.added).collect();
+        let sample = added.iter().step_by(added.len().div_ceil(AXIS_TABLES_MAX).max(1));
+        let mut tables: Vec<_> = sample.map(|(_, table)| table).collect();
+        tables.extend(end.tables().map(|(_, table)| table));
+        let axis = KeyAxis::of(&tables);
 
         let named = keyspaces.iter().filter(|(keyspace, _)| **keyspace != Keyspace::DEFAULT);
         let keyspaces: Vec<_> =

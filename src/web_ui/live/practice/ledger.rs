@@ -51,10 +51,6 @@ impl Ledger {
         self.unsure.push(written);
     }
 
-    pub(crate) fn acked(&self) -> u64 {
-        self.acked
-    }
-
     pub(crate) fn keys(&self) -> Vec<String> {
         self.last.keys().chain(self.unsure.iter().map(|(key, _)| key)).cloned().collect()
     }

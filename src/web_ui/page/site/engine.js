@@ -69,7 +69,8 @@ export function practiceStore() {
 
   const fetch = (address, {method = 'GET', body = ''} = {}) => new Promise((...settle) => {
     waiting.set(++asked, settle);
-    send({id: asked, request: `${method} ${address} ${body}`});
+    const bytes = typeof body === 'string' ? new TextEncoder().encode(body) : body;
+    send({id: asked, request: `${method} ${address} ${Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')}`});
   });
 
   class EventSource {

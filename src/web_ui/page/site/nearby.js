@@ -7,4 +7,4 @@ const store = practiceStore();
 /** `EMPTY_FILM` stands before the modules. */
 const fetch = async (address, options) => (address === '/page/film.html' ? new Response(EMPTY_FILM) : store.fetch(address, options));
 
-globalThis.nearby = {...store, fetch};
+globalThis.nearby = {...store, fetch, another: practiceStore};

@@ -82,6 +82,34 @@ fn l0_is_drawn_by_age_and_keyspaces_by_name() {
     assert!(report["holds"].as_str().is_some_and(|it| it.contains("[files] k03000")), "{report}");
 }
 
+/// The final tree has one SSTable, whose two ends do not show where the data of the earlier ones lies.
+#[test]
+fn equal_sstables_of_the_history_get_equal_widths() {
+    let beach = Beach::new();
+    let db = beachdb::Db::open(beach.store()).expect("open");
+    for prefix in ["order", "product", "user"] {
+        let mut batch = beachdb::WriteBatch::new();
+        for number in 0..2000 {
+            batch.put(format!("{prefix}:{number:04}"), "v");
+        }
+        db.write(batch, beachdb::Durability::Buffered).expect("written");
+        db.flush().expect("flush");
+    }
+    db.compact::<&[u8], _>(..).expect("compact");
+    db.close().expect("close");
+
+    let page = fs::read_to_string(page_of(&beach)).expect("UTF-8");
+    let (_, rest) = page.split_once("application/json\">").expect("the events");
+    let (events, _) = rest.split_once("</script>").expect("their end");
+    let events: Vec<Value> = serde_json::from_str(events).expect("JSON");
+    let levels = events.iter().flat_map(|event| event["levels"].as_array().expect("levels"));
+    let tables: Vec<_> = levels.flat_map(|level| level.as_array().expect("SSTables")).collect();
+    for table in &tables[..3] {
+        let width = table["hi"].as_f64().expect("an end") - table["lo"].as_f64().expect("a start");
+        assert!((0.3..0.37).contains(&width), "{table}");
+    }
+}
+
 /// Long keys, binary keys and keys with a closing script tag do not break the page or make it
 /// large, and its script runs.
 #[test]
