@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Runs the campaigns, keeps what each of them said, and writes docs/internals/evidence.md from that.
+"""Runs the campaigns, and keeps what each of them said.
 
 usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the results
-       tests/evidence.py page              write the tables of docs/internals/evidence.md and fuzz/README.md
        tests/evidence.py list              name what can be run, with the date and the commit of its record
 
-`run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
-seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
+`run` builds what it needs, and replaces the record of each name in tests/evidence.json (date, commit, command,
+seconds, status, and what was printed in the end). A run that fails is recorded as
 failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs
 cargo-fuzz, `syscalls` strace, `examples` SQLite, Redis, PostgreSQL and Git, `cluster` and `wine` root, and
 `large` 15 GB beside the build.
@@ -31,8 +30,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS = os.path.join(ROOT, "tests", "evidence.json")
-PAGE = os.path.join(ROOT, "docs", "internals", "evidence.md")
-FUZZ_PAGE = os.path.join(ROOT, "fuzz", "README.md")
 # A record can name a commit only if these paths have no uncommitted changes.
 SOURCES = ["src", "Cargo.toml", "Cargo.lock"]
 FIRST_SEED = int(os.environ.get("FIRST_SEED") or random.randrange(1, 10**9))
@@ -363,127 +360,7 @@ def run(names):
         failed += [name] if status != 0 else []
     if failed:
         print(f"to repeat what failed: FIRST_SEED={FIRST_SEED} tests/evidence.py run {' '.join(failed)}", flush=True)
-    page()
-    if failed:
         sys.exit(f"failed: {', '.join(failed)}")
-
-
-# The page.
-
-
-def count(value):
-    return f"{value:,}"
-
-
-# What each run went through, from the fields of its summary.
-KILLS = "{kills} of {cycles} worker processes killed during {operations} operations"
-SENTENCES = {
-    "power": "{states} disk states ({distinct} distinct, {kills} after a kill) from {cycles} histories",
-    "faults": "{runs} runs with {injected} injected I/O errors, and {states} resulting disk states",
-    "damage": "{damages} corrupted files",
-    "bits": "{damages} corrupted files",
-    "repair": "{rounds} corrupted stores: {whole} fully repaired, {reported} repaired with reported losses",
-    "variants": "{answers} results compared across sets of options",
-    "mixed": "{cycles} histories with {steps} steps",
-    "crowd": "{acknowledged} writes acknowledged, {failed} writes made to fail",
-    "run": KILLS,
-    "failpoints": KILLS,
-    "large": "In a store of {megabytes} MB on disk, " + KILLS + ", and {compaction_kills} full compactions killed, "
-    "each followed by `check` and a comparison of all keys",
-    "bank": KILLS,
-    "server": "{kills} servers killed under load, {answered} requests answered",
-    "cluster": "{actions} requests, with {kills} servers killed, {pauses} paused, {cuts} isolated and {replaced} replaced, "
-    "and with {corruptions} corrupt stores, {stalled_disks} stalled disks, {full_disks} full disks and {skewed_clocks} wrong clocks. "
-    "While a majority was healthy, a write always succeeded within {unserved_ms} ms.",
-    "simulation": "2,000 simulated clusters",
-    "sameness": "{commands} commands with the same replies as Redis 7.0, from ten seeds",
-    "mutants": "{caught} of {mutants} deliberate bugs caught",
-    "syscalls": "{kills} kills at system calls",
-    "jobs": "{jobs} generated jobs that pause and resume, {faulty} of them faulty, each with the right verdict of the kill test",
-    "routes": "{commands} generated command lines, {succeeded} of them successful, "
-    "with the same results without a server, beside one and in a cluster",
-    "examples": "{verdicts} crash tests of SQLite, Redis, PostgreSQL and Git, "
-    "each with [the verdict in the manual](../disk-faults.md#results-for-sqlite-redis-postgresql-and-git)",
-    "flips": "{flips} flipped bits, each located by `beach check`",
-    "hostile": "20,000 mutated inputs for each fuzz target",
-    "orderings": "{tests} `loom` models of the lock-free readers",
-    "queue": "{tests} `loom` tests of the real commit queue",
-    "fuzz": "{runs} inputs for [{targets} targets](../../fuzz/README.md#the-recorded-run)",
-    "asan": "{tests} tests of the engine and its unsafe code under AddressSanitizer",
-    "wine": "{unit_tests} unit tests and {integration_tests} integration tests of the Windows build under Wine, "
-    "and the same dumps as on Linux for {stores} stores of other engines",
-}
-
-
-def runs_table(records):
-    lines = ["| Command | Date and commit | What was tested |", "|---|---|---|"]
-    for name in RUNS:
-        record = records.get(name)
-        if record is None:
-            continue
-        if record["status"] != 0 or not record["summary"]:
-            said = f"**failed**, status {record['status']}"
-        else:
-            counts = {key: count(value) for key, value in record["summary"].items() if isinstance(value, int)}
-            said = SENTENCES[name].format(**counts)
-        lines.append(f"| `{record['command']}` | {record['date']}, at {record['commit']} | {said} |")
-    return lines
-
-
-def answers(records, name, file, kinds):
-    """The sum over some kinds of damage to a kind of file."""
-    rows = records.get(name, {}).get("rows", [])
-    rows = [row for row in rows if row["file"] == file and row["damage"] in kinds]
-    fields = ("damages", "must_refuse", "refused", "on_read", "as_tail", "harmless", "earlier")
-    return {field: sum(row[field] for row in rows) for field in fields}
-
-
-def losses_table(records):
-    lines = ["| Fault | Cases | Outcome | Silent losses |", "|---|---|---|---|"]
-
-    def row(fault, times, answer, losses):
-        lines.append(f"| {fault} | {count(times)} | {answer} | {losses} |")
-
-    flips = answers(records, "bits", "log", ("flip",))
-    answer = f"{count(flips['refused'])} rejected at open; {count(flips['as_tail'])} reported as a torn tail, in bytes that no data depends on"
-    answer += f"; {count(flips['harmless'])} not reported, and without effect on the store's data"
-    row("A bit is flipped in a WAL", flips["damages"], answer, flips["earlier"])
-    tables = answers(records, "bits", "table", ("flip",))
-    answer = f"{count(tables['on_read'])} detected on read; {count(tables['harmless'])} in bytes that only the tools read"
-    row("A bit is flipped in an SSTable", tables["damages"], answer, tables["earlier"])
-    gone = answers(records, "damage", "log", ("missing", "emptied", "halved", "cut"))
-    answer = f"{count(gone['refused'])} rejected at open"
-    row("A WAL is missing or truncated", gone["damages"], answer, gone["damages"] - gone["refused"])
-    older = answers(records, "damage", "log", ("older",))
-    answer = f"{count(older['refused'])} rejected at open; {count(older['earlier'])} opened as an earlier state of the store"
-    losses = f"{records['damage']['summary']['violations']} of the {count(older['must_refuse'])} cases that the manifest makes detectable"
-    row("A WAL is replaced by an older copy", older["damages"], answer, losses)
-    syncs = [place for place in records["faults"]["rows"] if place["op"] in ("sync", "syncdir")]
-    runs, silent = (sum(place[field] for place in syncs) for field in ("runs", "silent"))
-    answer = f"{count(runs - silent)} returned an error; {count(silent)} had no effect except that the old manifest stayed in use"
-    row("An fsync fails", runs, answer, records["faults"]["summary"]["violations"])
-    return lines
-
-
-def fuzz_table(records: dict) -> list[str]:
-    lines = ["| Target | Inputs in the fast build | Inputs with AddressSanitizer | Edges covered |", "|---|---:|---:|---:|"]
-    for row in records["fuzz"]["rows"]:
-        fast_runs = count(row["fast_runs"]) if "fast_runs" in row else "-"
-        lines.append(f"| `{row['target']}` | {fast_runs} | {row['runs']:,} | {row['edges']:,} |")
-    return lines
-
-
-def page():
-    records = read_records()
-    tables = ((PAGE, "runs", runs_table), (PAGE, "losses", losses_table), (FUZZ_PAGE, "targets", fuzz_table))
-    for path, name, table in tables:
-        with open(path) as file:
-            text = file.read()
-        pattern = rf"(<!-- {name}: [^\n]*-->\n)(.*?)(<!-- end of {name} -->)"
-        body = "\n".join(table(records))
-        text = re.sub(pattern, lambda found: found[1] + body + "\n" + found[3], text, flags=re.S)
-        with open(path, "w") as file:
-            file.write(text)
 
 
 def main():
@@ -493,8 +370,6 @@ def main():
         sys.exit(f"there is no run {', '.join(unknown)}; tests/evidence.py list names them")
     if words[:1] == ["run"]:
         run(words[1:] or list(RUNS))
-    elif words == ["page"]:
-        page()
     elif words == ["list"]:
         for name, what in RUNS.items():
             record = read_records().get(name)
