@@ -212,6 +212,9 @@ pub(crate) struct StoreArgs {
     /// Declare that the store's custom comparator treats only identical keys as equal
     #[arg(long, global = true, help_heading = help::FOREIGN_HEADING)]
     pub trust_comparator: bool,
+    /// Remove the timestamps from the values of a RocksDB TTL database, which is the default
+    #[arg(long, global = true, hide = true)]
+    pub decode_ttl: bool,
 }
 
 impl StoreArgs {
