@@ -123,7 +123,7 @@ def run(program, engine, store, workload, setting):
         figures[f"Seconds of flushing and compaction after the {what}"] = result["settling"]
         figures[f"MiB that the {what} wrote to the disk"] = result["written"] >> 20
         figures[f"MiB in the directory after the {what}"] = sum(path.stat().st_blocks for path in store.rglob("*")) >> 11
-        tables = [path for path in store.rglob("*") if path.suffix == ".sst" or path.parent.name == "tables"]
+        tables = [path for path in store.rglob("*") if path.suffix in (".sst", ".blob") or path.parent.name == "tables"]
         figures[f"MiB of SSTables after the {what}"] = sum(path.stat().st_blocks for path in tables) >> 11
     if workload in ORDERED:
         what = WORKLOADS[workload].lower()

@@ -3,7 +3,7 @@
 
 usage: benches/sizes.py PICTURE.svg [MILLIONS...]
 
-Fills a store of each size, reads it, prints the table of docs/reference/benchmarks.md and draws it. Needs `cargo build --release`,
+Fills a store of each size, reads it, prints a table and draws it. Needs `cargo build --release`,
 and for a hundred million keys 10 GB in the temporary directory and as much memory for the page cache.
 """
 

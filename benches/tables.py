@@ -36,16 +36,12 @@ TABLES = {
     "slow-writers": Table("cargo bench -q --no-default-features --bench slow_writers", page=ROOT / "benches/README.md"),
     "orders": Table("benches/peers.py orders"),
     "overwritten": Table("benches/peers.py overwritten"),
-    "text": Table("benches/peers.py text --workloads fill --engines beachdb-zstd rocksdb rocksdb-dictionary"),
     "large": Table("benches/peers.py large"),
     "durable": Table("benches/peers.py durable --rounds 9"),
     "scans": Table("benches/peers.py scans"),
-    "series": Table("benches/peers.py series"),
     "strategies": Table("benches/strategies.py 300000"),
-    "scale": Table("benches/sizes.py docs/images/sizes.svg 1 2 10 100"),
     "recovery": Table("benches/recovery.py"),
     "server": Table("benches/redis.py --tests set,get,mset --keys 100000 --memory 1G", peer="redis-server"),
-    "counters": Table("benches/redis.py --tests incr --keys 100000 --memory 1G", peer="redis-server"),
     "cluster": Table("benches/cluster.py --rounds 3", peer="etcd"),
 }
 

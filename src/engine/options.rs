@@ -286,7 +286,7 @@ impl Options {
     ///
     /// The WALs of the latest flush are retained even if they exceed this size. After each flush,
     /// retained WALs use at most a tenth of the free disk space. They are removed when the disk is
-    /// full and when the whole store is compacted.
+    /// full, and by [`Db::erase_history`](crate::Db::erase_history).
     #[must_use]
     #[doc(alias("wal_size_limit", "retained WAL"))]
     pub fn old_logs_size(mut self, bytes: u64) -> Options {
