@@ -157,7 +157,7 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
         let relevant = command.get_arguments().filter(|option| {
             option.is_global_set() && groups::is_relevant(option.get_id().as_str(), path)
         });
-        let listed = relevant.filter(|option| !is_foreign(option));
+        let listed = relevant.filter(|option| !is_foreign(option) && !option.is_hide_set());
         let names: Vec<_> = listed.filter_map(Arg::get_long).collect();
         let text = format!("--{}; see `{program} --help`", names.join(", --"));
         sections.push(hang(&(heading(command, "Global options") + " "), 2, &text, width));

@@ -94,7 +94,7 @@ const SHARED_BLOCKS: &str = r#"
 truncate -s 400M "$DIR/disk" && mkfs.xfs -q "$DIR/disk" && mkdir "$DIR/m" &&
 mount -o loop "$DIR/disk" "$DIR/m" && mkfifo "$DIR/f" || exit 77
 cd "$DIR/m" || exit 77
-"$BEACH" --db db apply --no-sync "$DIR/f" & writer=$!
+"$BEACH" --db db apply --batch 1 --no-sync "$DIR/f" & writer=$!
 exec 3>"$DIR/f"
 lines() { seq -f '{"op":"put","key":"k%.0f","value":"0123456789"}' "$1" "$2" >&3; }
 lines 1001 2000

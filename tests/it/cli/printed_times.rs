@@ -82,7 +82,7 @@ fn the_removal_that_find_shows_leads_back_to_the_value() -> beachdb::Result<()> 
 
             let next_line = row(seqno).nth(1).expect("a line");
             let is_range = effects[removal - 1] == Effect::RangeDelete;
-            assert_eq!(next_line.contains("range delete"), is_range, "{}", view.text());
+            assert_eq!(next_line.contains("deleted by range delete"), is_range, "{}", view.text());
             let line = if is_range { next_line } else { row(removal).next().expect("a row") };
             let time = time_in(line).expect("a time");
             ambiguous_count += usize::from(time.len() > "2023-11-14 22:13:20+".len());

@@ -66,11 +66,11 @@ pub(super) fn read(
         filter.read_foreign(&file, with_entries, &mut |item, compression| match item {
             ForeignItem::Entry(entry) => view.entry(dump, &Entry::from(entry)),
             ForeignItem::Head(head, findings) => {
-                view.part(dump, table, Part::ForeignHead(head, findings))
+                report(dump, view, table, Part::ForeignHead(head, findings))
             }
             ForeignItem::Block(block) => {
                 progress.set(block.handle.offset);
-                view.part(dump, table, Part::ForeignBlock(block, compression))
+                report(dump, view, table, Part::ForeignBlock(block, compression))
             }
         })
     } else {
@@ -80,7 +80,7 @@ pub(super) fn read(
                 if let TableItem::Block(block) = part {
                     progress.set(block.handle.offset);
                 }
-                view.part(dump, table, Part::BeachDb(part))
+                report(dump, view, table, Part::BeachDb(part))
             }
         })
     };
@@ -90,4 +90,16 @@ pub(super) fn read(
     let shown = filter.shown - shown_before;
     let unchecked = filter.unchecked - unchecked_before;
     Ok(FileTotals { read: read?, is_selection: filter.selection.is_given, shown, unchecked })
+}
+
+fn report(
+    dump: &mut Dump<'_>,
+    view: &mut dyn TableView,
+    table: &TableFile<'_>,
+    part: Part<'_>,
+) -> CliResult<()> {
+    for found in part.findings() {
+        dump.out.note_finding(found);
+    }
+    view.part(dump, table, part)
 }

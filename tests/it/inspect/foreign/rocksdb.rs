@@ -97,8 +97,10 @@ fn every_store_is_listed_as_its_engine_lists_it() {
         assert_eq!(status, expected, "{name}: {said}");
         assert_eq!(said.contains(&format!("warning: {wide} key")), wide > 0, "{said}");
 
-        assert_eq!(store.tool("beach", "--db new load --no-sync -", &dump).0, 0);
-        let (status, differences, _) = store.beach("--json diff db new");
+        // The dump of a store with named columns is incomplete, so only a lenient load accepts it.
+        let load = format!("--db new load --no-sync {}-", if wide > 0 { "--lenient " } else { "" });
+        assert_eq!(store.tool("beach", &load, &dump).0, expected, "{name}");
+        let (status, differences, _) = store.beach("--json diff db new --trust-comparator");
         assert_valid("diff", &differences);
         let summary: Value = serde_json::from_str(&differences).expect("only a summary");
         assert_eq!((status, &summary["equal"]), (expected, &listed.0.into()), "{name}");
