@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::history::KeyChange;
 use super::oracle::{Batch, OpEffect, Violation, ensure, expect_ok};
 use super::runner::{apply_in_transaction, durability, write_batch};
+use crate::format::keyspace::DEFAULT_NAME;
 use crate::runtime::inline::InlineRuntime;
 use crate::{
     Attributes, Db, Error, Keyspace, KeyspaceHandle, SeqNo, Transaction, Writable, WriteBatch,
@@ -67,7 +68,7 @@ pub(super) const KEYSPACE_NAME: &str = "events";
 pub(super) fn open_handle(db: &Db, keyspace: Keyspace) -> crate::Result<Option<KeyspaceHandle>> {
     let is_named = db.snapshot().keyspace(KEYSPACE_NAME)? == keyspace;
     let name = match keyspace {
-        Keyspace::DEFAULT => crate::DEFAULT_NAME.to_owned(),
+        Keyspace::DEFAULT => DEFAULT_NAME.to_owned(),
         _ if is_named => KEYSPACE_NAME.to_owned(),
         _ => keyspace.to_string(),
     };
