@@ -73,6 +73,8 @@ impl KeyAxis {
             .map(|table| {
                 (index_of(&table.smallest.user), index_of(&table.largest.user), table.size)
             })
+            // A single key has no width, and a corrupt manifest can have the two keys in the wrong order.
+            .filter(|(first, last, _)| first < last)
             .collect();
         spans.sort_by_key(|(first, last, _)| last - first);
 
