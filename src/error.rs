@@ -130,7 +130,7 @@ pub enum Error {
 #[cfg(feature = "cli")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorClass {
-    /// The request is wrong, so only its sender can mend it.
+    /// The request is wrong, so the client must change it.
     Invalid,
     /// A file has wrong bytes.
     Corruption,

@@ -85,12 +85,17 @@ pub(crate) fn printable(line: &str) -> Cow<'_, str> {
 pub(crate) fn excerpt(input: impl AsRef<[u8]>) -> String {
     const SIZE_MAX: usize = 60;
     let input = input.as_ref();
-    let begins_character = |at: &usize| input[*at] & 0xc0 != 0x80;
     if input.len() <= SIZE_MAX {
         return escape(input);
     }
-    let end = (SIZE_MAX - 3..=SIZE_MAX).rfind(begins_character).unwrap_or(SIZE_MAX);
-    escape(&input[..end]) + "..."
+    escape(cut(input, SIZE_MAX)) + "..."
+}
+
+/// Returns at most `size_max` bytes from the start of a longer input, without splitting a UTF-8 character.
+pub(crate) fn cut(input: &[u8], size_max: usize) -> &[u8] {
+    let begins_character = |at: &usize| input[*at] & 0xc0 != 0x80;
+    let end = (size_max.saturating_sub(3)..=size_max).rfind(begins_character);
+    &input[..end.unwrap_or(size_max)]
 }
 
 /// Decodes standard base64.

@@ -190,7 +190,10 @@ fn dump_history(
         None => StoreHistory::read(dir)?,
     };
     let history = args.window.logs(dir, store, dump)?;
-    if let Some(gap) = history.gap.as_ref().filter(|_| needs_oldest && args.asks_for_history()) {
+    if needs_oldest
+        && args.asks_for_history()
+        && let Some(gap) = &history.gap
+    {
         dump.out.warn(&gap.warning);
     }
     reader.begin_store(history.ingests, /* with_old */ true);

@@ -85,7 +85,9 @@ impl DataFormat {
     pub(crate) fn compact_key_into(&self, line: &mut Vec<u8>, keyspace: Keyspace, key: &[u8]) {
         let start = line.len();
         let name = self.keyspaces.get(&keyspace).filter(|name| !name.contains(['\\', ']']));
-        if let Some(name) = name.filter(|_| keyspace != Keyspace::DEFAULT) {
+        if keyspace != Keyspace::DEFAULT
+            && let Some(name) = name
+        {
             line.push(b'[');
             line.extend_from_slice(name.as_bytes());
             line.extend_from_slice(b"] ");

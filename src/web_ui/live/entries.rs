@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::axis::keyspace_of;
 use crate::inspect::Finding;
 use crate::inspect::versions::{VersionPlace, Versions};
+use crate::text::encode::cut;
 use crate::text::json::{ByteString, KeyFields, Nullable};
 use crate::{Keyspace, Result, TableMeta, ValueKind};
 
@@ -124,7 +125,5 @@ pub(super) fn value_preview(value: &[u8]) -> OwnedBytes {
     if value.len() <= VALUE_SHOWN {
         return OwnedBytes(value.to_vec());
     }
-    let begins_character = |at: &usize| value[*at] & 0xc0 != 0x80;
-    let end = (VALUE_SHOWN - 3..=VALUE_SHOWN).rfind(begins_character).unwrap_or(VALUE_SHOWN);
-    OwnedBytes([&value[..end], "…".as_bytes()].concat())
+    OwnedBytes([cut(value, VALUE_SHOWN), "…".as_bytes()].concat())
 }

@@ -308,7 +308,7 @@ function stopDemo() {
   show();
 }
 
-/** Sends a request of the demo. The store refuses a write if somebody else has written to it. */
+/** Sends a request of the demo. The store refuses the demo's writes after a user's first write. */
 const demonstrate = (line) => act(() => run(demoStore, line).catch((error) => {
   stopDemo();
   throw error;

@@ -132,7 +132,7 @@ class Store {
 
 export const store = new Store('');
 
-/** The same store for the demo, whose writes it refuses once somebody else has written to it. */
+/** The demo's route to the same store. The store refuses the demo's writes after a user's first write. */
 export const demoStore = new Store('/demo');
 
 /** Creates a store that belongs to one run of a lesson. */

@@ -72,7 +72,9 @@ impl Following<'_, '_> {
         let manifest = live.manifest.as_deref().map(live_files::number_of).unwrap_or_default();
         if args.wants_old_logs() {
             let history = args.window.logs(dir, StoreHistory::read(dir)?, &mut self.dump)?;
-            if let Some(gap) = history.gap.filter(|_| args.asks_for_history()) {
+            if args.asks_for_history()
+                && let Some(gap) = history.gap
+            {
                 self.dump.out.warn(gap.warning);
             }
             self.reader.follow_store(
