@@ -1,16 +1,15 @@
 //! The commit queue: writers wait in order of arrival, and the first writer becomes the leader.
 //!
-//! This module and its children take their locks and atomics from `super::sync`, so that the tests
+//! This module and its children take their locks from `super::sync`, so that the tests
 //! can compile them a second time under `loom`.
 
 #[path = "queue/leader.rs"]
 mod leader;
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use super::sync::{AtomicBool, Condvar, Mutex, ThreadId, spin_until, thread_id};
+use super::sync::{Condvar, Mutex, ThreadId, thread_id};
 use crate::engine::write::request::{Callback, Evaluate, LocalWork, Request, Turn, run_callback};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
@@ -37,9 +36,6 @@ struct QueuedWriter {
     /// The callback that receives the result of a non-blocking request. If such a request becomes
     /// the leader, the commit worker commits the group on its behalf.
     callback: Mutex<Option<Callback>>,
-    /// Whether the state has left `Waiting`. A spinning writer can read this flag without taking
-    /// the lock.
-    is_notified: AtomicBool,
     changed: Condvar,
 }
 
@@ -200,7 +196,6 @@ impl QueuedWriter {
             is_submitted: callback.is_some(),
             state: Mutex::new(QueuedState::Waiting(Some(request))),
             callback: Mutex::new(callback),
-            is_notified: AtomicBool::new(false),
             changed: Condvar::new(),
         })
     }
@@ -232,7 +227,7 @@ impl QueuedWriter {
     /// Lets this follower run its transaction on its own thread, and returns the batch.
     fn ask(&self, turn: Turn) -> WriteBatch {
         *self.state.lock() = QueuedState::Asked(Some(turn));
-        self.notify();
+        self.changed.notify_one();
 
         let mut state = self.state.lock();
         loop {
@@ -249,7 +244,7 @@ impl QueuedWriter {
             *state = QueuedState::Leading(request.take());
         }
         drop(state);
-        self.notify();
+        self.changed.notify_one();
     }
 
     fn complete(&self, result: Result<SeqNo>) {
@@ -258,11 +253,6 @@ impl QueuedWriter {
             return run_callback(callback, result);
         }
         *self.state.lock() = QueuedState::Done(result);
-        self.notify();
-    }
-
-    fn notify(&self) {
-        self.is_notified.store(true, Ordering::Release);
         self.changed.notify_one();
     }
 
@@ -271,7 +261,6 @@ impl QueuedWriter {
         // An inline worker has no thread of its own. If the commit worker is inline and must lead a
         // group, run it on this thread.
         while worker.get().is_some_and(|worker| worker.help()) {}
-        spin_until(|| self.is_notified.load(Ordering::Acquire));
 
         let mut state = self.state.lock();
         loop {

@@ -3,16 +3,10 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::PoisonError;
 
-pub(super) use loom::sync::atomic::AtomicBool;
 pub(super) use loom::thread::ThreadId;
 
 pub(super) fn thread_id() -> ThreadId {
     loom::thread::current().id()
-}
-
-/// One round stands for any number of rounds.
-pub(super) fn spin_until(is_done: impl Fn() -> bool) {
-    is_done();
 }
 
 #[derive(Default)]
