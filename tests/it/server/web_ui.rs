@@ -63,6 +63,11 @@ impl WebUiProcess {
         WebUiProcess { process, address }
     }
 
+    fn port(&self) -> u16 {
+        let (_, port) = self.address.trim_end_matches('/').rsplit_once(':').expect("an address");
+        port.parse().expect("a port")
+    }
+
     /// Stops the process with SIGINT, and checks that it has removed its files.
     pub(super) fn stop(mut self, home: &Path) {
         self.process.signal(Signal::INT);
@@ -211,8 +216,7 @@ fn a_lesson_starts_after_the_executable_was_replaced() {
     let install = || std::fs::hard_link(env!("CARGO_BIN_EXE_beach"), &executable).expect("a link");
     install();
     let play = WebUiProcess::start_from(&executable, &["play"], home.path());
-    let (_, port) = play.address.trim_end_matches('/').rsplit_once(':').expect("an address");
-    let port: u16 = port.parse().expect("a port");
+    let port = play.port();
 
     std::fs::remove_file(&executable).expect("the old executable is removed");
     install();
@@ -220,6 +224,33 @@ fn a_lesson_starts_after_the_executable_was_replaced() {
     for head in ["POST /lessons", "POST /practice/begin", "POST /practice/kill"] {
         let response = http_call_port(port, head, "").expect("a response");
         assert_eq!(response.status, 200, "{head}: {}", response.body);
+    }
+    play.stop(home.path());
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_write_to_a_paused_practice_store_ends_with_an_error() {
+    let home = tempfile::tempdir().expect("a directory");
+    let play = WebUiProcess::start(&["play"], home.path());
+    let port = play.port();
+
+    let parent = play.process.id();
+    let children = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
+    let store: i32 = children.expect("a list").trim().parse().expect("one child");
+    let process = rustix::process::Pid::from_raw(store).expect("a pid");
+    rustix::process::kill_process(process, Signal::STOP).expect("it pauses");
+    super::until("the store's process is paused", || {
+        let status = std::fs::read_to_string(format!("/proc/{store}/status")).ok()?;
+        status.contains("(stopped)").then_some(())
+    });
+
+    let refused = http_call_port(port, "PUT /v1/keys/tide", "low").expect("a response");
+    assert!(refused.body.contains("does not respond"), "{}", refused.body);
+    for head in ["POST /practice/begin", "PUT /v1/keys/tide"] {
+        let response = http_call_port(port, head, "").expect("a response");
+        assert!(response.status < 300, "{head}: {}", response.body);
     }
     play.stop(home.path());
 }

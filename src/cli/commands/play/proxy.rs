@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::RwLock;
+use tokio::time::timeout;
 
 use super::store::StoreProcess;
 use crate::cli::demo_server::{
@@ -32,6 +33,9 @@ use crate::web_ui::live::practice::{
 
 /// How long to wait before reconnecting to the store's process.
 const RETRY: Duration = Duration::from_millis(20);
+
+/// How long a request waits for the store's process, which may have been paused from outside.
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// A process that ends by itself, or by a signal from outside, is restarted this many times in a row.
 const RESTARTS_MAX: u32 = 5;
@@ -339,5 +343,10 @@ async fn send_request(port: u16, request: Request<Full<Bytes>>) -> io::Result<Re
         client::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     // The connection task ends after the response. Its errors surface through the response.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(io::Error::other)
+
+    let Ok(response) = timeout(RESPONSE_WAIT_MAX, sender.send_request(request)).await else {
+        let why = "the store's process does not respond. Press Kill −9 to recover the store";
+        return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+    };
+    response.map_err(io::Error::other)
 }
