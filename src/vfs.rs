@@ -132,6 +132,11 @@ pub trait File: Send + Sync + fmt::Debug {
     /// only saves space, so it may do nothing.
     fn trim_unshared(&self, _size: u64) {}
 
+    /// Whether the file has another hard link, which would see every write to this file.
+    fn has_other_links(&self) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Whether the file counts against the process's limit on open files.
     fn has_descriptor(&self) -> bool {
         true

@@ -3,9 +3,11 @@
 //! Invariants:
 //! - Nothing is written before the lock is held and the directory is known to be a BeachDB store or
 //!   free for one.
-//! - Reopening after a clean close writes only the pid in LOCK.
+//! - An ordinary reopening after a clean close writes only the pid in LOCK.
 //! - After a crash, everything replayed is made durable (`recover`), and the ends of the WALs are
 //!   recorded in the manifest, before the store can be used. Nothing is appended after a torn tail.
+//! - Nothing is appended to a WAL or manifest that has another hard link, as after `cp -al`. The
+//!   write would also change the other copy of the store.
 //! - Orphan files are removed only after all of that has succeeded.
 
 pub(super) mod load;
@@ -305,17 +307,18 @@ fn resume(
         options.manifest_size,
     );
     manifest.undo_hint = loaded.undo_hint.clone();
-    if changes_format {
-        // Older versions of BeachDB would accept the existing manifest, but cannot read the data
-        // written from now on. Start a new manifest first, so that older versions refuse to open
-        // the store.
+
+    // After a change of format, older versions of BeachDB would accept the existing manifest, but
+    // cannot read the new data. A new manifest makes them refuse the store.
+    let is_shared = loaded.manifest_file.has_other_links()?;
+    if changes_format || is_shared {
         manifest.require_rollover();
     }
 
     // Append to the last WAL only after a clean close, and never after a torn tail (Rule 7 in
     // docs/internals/durability.md). A new manifest also needs a new WAL, because the close frames of the
     // last WAL name the old manifest.
-    let wal = if loaded.can_continue() && compression == remembered {
+    let wal = if loaded.can_continue()? && compression == remembered && !is_shared {
         resume_clean(&files, &counters, &loaded)?
     } else {
         recover::recover(&files, &counters, &mut manifest, &loaded)?

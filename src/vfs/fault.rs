@@ -397,6 +397,10 @@ impl File for FaultFile {
     fn is_in_place(&self) -> Result<bool> {
         self.file.is_in_place()
     }
+
+    fn has_other_links(&self) -> Result<bool> {
+        self.file.has_other_links()
+    }
 }
 
 #[cfg(test)]

@@ -588,6 +588,10 @@ impl File for OsFile {
         let _ = fadvise(&self.file, offset, NonZeroU64::new(size), kind);
     }
 
+    fn has_other_links(&self) -> Result<bool> {
+        Ok(self.file.metadata().map_err(self.failed("read"))?.nlink() > 1)
+    }
+
     fn is_in_place(&self) -> Result<bool> {
         let (dir, name) = self.vfs.resolve(&self.path);
         let at_path = identity(dir, name);

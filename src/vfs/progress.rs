@@ -170,6 +170,10 @@ impl File for CountedFile {
         self.inner.advise(advice)
     }
 
+    fn has_other_links(&self) -> Result<bool> {
+        self.inner.has_other_links()
+    }
+
     fn is_in_place(&self) -> Result<bool> {
         self.inner.is_in_place()
     }

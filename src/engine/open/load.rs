@@ -105,11 +105,12 @@ impl LoadedStore {
         self.predates_keyspaces() || self.manifest_header.version < BASE_VERSION
     }
 
-    /// Whether writing can continue in the last WAL: it was closed cleanly and has the current
-    /// format version.
-    pub(super) fn can_continue(&self) -> bool {
-        self.is_clean()
-            && self.logs.last().is_some_and(|log| log.facts.scan.header.version == BASE_VERSION)
+    /// Whether writing can continue in the last WAL: it was closed cleanly, has the current format
+    /// version, and belongs to this store alone.
+    pub(super) fn can_continue(&self) -> Result<bool> {
+        let Some(log) = self.logs.last() else { return Ok(false) };
+        let is_current = log.facts.scan.header.version == BASE_VERSION;
+        Ok(self.is_clean() && is_current && !log.file.has_other_links()?)
     }
 
     /// Whether the store predates keyspaces and has keys that would be mistaken for

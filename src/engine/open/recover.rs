@@ -67,7 +67,8 @@ pub(super) fn recover(
     let (log, log_file) = files.create_log(fill, needed, 0)?;
     let mut wal = Wal::fresh(files, counters, log, log_file);
 
-    // A store that was closed cleanly needs a new WAL only because its format changes.
+    // A store that was closed cleanly needs a new WAL only if its format changes, or if a copy
+    // shares its files.
     let reason = if loaded.is_clean() { Reason::Rotate } else { Reason::Recovery };
     let mut edit = Edit { reason, ..Edit::default() };
     if unsynced > 0 {

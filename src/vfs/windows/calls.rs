@@ -60,11 +60,17 @@ pub(super) fn identity(file: &fs::File) -> io::Result<(u64, u128)> {
         return Ok((long.VolumeSerialNumber, u128::from_le_bytes(long.FileId.Identifier)));
     }
 
-    let mut short = BY_HANDLE_FILE_INFORMATION::default();
-    // SAFETY: the handle is open, and the call fills exactly this structure.
-    check(unsafe { GetFileInformationByHandle(handle, &raw mut short) })?;
+    let short = information(file)?;
     let id = u128::from(short.nFileIndexHigh) << 32 | u128::from(short.nFileIndexLow);
     Ok((short.dwVolumeSerialNumber.into(), id))
+}
+
+/// Returns a file's basic metadata, such as the number of its hard links.
+pub(super) fn information(file: &fs::File) -> io::Result<BY_HANDLE_FILE_INFORMATION> {
+    let mut found = BY_HANDLE_FILE_INFORMATION::default();
+    // SAFETY: the handle is open, and the call fills exactly this structure.
+    check(unsafe { GetFileInformationByHandle(file.as_raw_handle(), &raw mut found) })?;
+    Ok(found)
 }
 
 /// Returns the space that this user may still use, and the total space, in bytes.

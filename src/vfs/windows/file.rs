@@ -124,6 +124,10 @@ impl File for OsFile {
         Ok(self.file.metadata().map_err(self.failed("read"))?.len())
     }
 
+    fn has_other_links(&self) -> Result<bool> {
+        Ok(calls::information(&self.file).map_err(self.failed("read"))?.nNumberOfLinks > 1)
+    }
+
     fn is_in_place(&self) -> Result<bool> {
         let is_same = match retry(|| open_any(&self.absolute, 0)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

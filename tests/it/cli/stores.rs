@@ -200,3 +200,35 @@ fn a_directory_that_cannot_be_created_is_an_error() {
     }
     assert!(std::path::Path::new(BEACH).exists());
 }
+
+/// `cp -al` and backup tools make such copies.
+#[test]
+fn copies_by_hard_links_do_not_see_each_others_writes() {
+    for is_killed in [false, true] {
+        let original = TestDir::with(&[("shared", "1")]);
+        if is_killed {
+            let mut writer = original.hold_lock();
+            writer.signal(rustix::process::Signal::KILL);
+            writer.wait();
+        }
+        let shared = original.run(["scan"]).expect(0).text().to_owned();
+        let copy = TestDir::new();
+        std::fs::create_dir(copy.db()).expect("a directory");
+        for path in original.file_states().into_keys() {
+            let name = path.file_name().expect("a name");
+            std::fs::hard_link(&path, copy.db().join(name)).expect("a link");
+        }
+
+        // The first writer leaves the manifest to the other store, but still shares the WAL.
+        copy.run(["put", "the copy", "2"]).expect(0);
+        original.run(["scan"]).expect(0).prints(&shared);
+        original.run(["put", "the original", "3"]).expect(0);
+
+        for (store, own) in [(&copy, "the copy\t2\n"), (&original, "the original\t3\n")] {
+            for step in ["check", "flush", "compact", "check"] {
+                store.run(["scan"]).expect(0).prints(format!("{shared}{own}"));
+                store.run([step]).expect(0);
+            }
+        }
+    }
+}
