@@ -38,7 +38,7 @@ use crate::cli::{
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::open_files::FileOpener;
 use crate::inspect::view::StoreTable;
-use crate::inspect::{Code, Finding, InternalKey, TableMeta, identify, utc};
+use crate::inspect::{Code, Finding, InternalKey, TableMeta, identify, unfinished, utc};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 use crate::{Attributes, Error, FileNumber, Level, Result};
@@ -236,9 +236,21 @@ impl<'o> Dump<'o> {
             for found in store.findings_about(path).filter(|found| is_unseen_by_dump(found)) {
                 self.report_elsewhere(found.clone(), None);
             }
-            return Ok(vec![(self.vfs.open(path, Access::Read), X::of(path, &store))]);
+
+            let file = self.vfs.open(path, Access::Read);
+            if file.as_ref().is_ok_and(|file| store.is_unfinished(&**file)) {
+                self.out.hint(format_args!(
+                    "{} holds no data: a writer was interrupted while creating it, or is still creating it",
+                    path.display()
+                ));
+                return Ok(Vec::new());
+            }
+            return Ok(vec![(file, X::of(path, &store))]);
         }
 
+        if unfinished::has_lock_file(&self.vfs, path)? {
+            live_files::expect_created(&self.vfs, path)?;
+        }
         let (findings, remedy, shown, targets) = waiting::retry_while_moved(|| {
             let mut live = live_files::live(&self.vfs, path)?;
             let findings = std::mem::take(&mut live.findings);

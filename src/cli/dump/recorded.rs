@@ -12,8 +12,9 @@ use crate::inspect::frames::FileExpectation;
 use crate::inspect::live_files::{self, LiveFiles, number_of, table_identity};
 use crate::inspect::log_history::old_logs;
 use crate::inspect::view::StoreView;
-use crate::inspect::{Finding, Header, TableMeta};
+use crate::inspect::{Finding, Header, TableMeta, unfinished};
 use crate::types::{FileId, StoreId};
+use crate::vfs::File;
 use crate::vfs::os::OsVfs;
 use crate::{FileNumber, Keyspace, Level};
 
@@ -99,6 +100,12 @@ impl StoreRecords {
     /// Returns the store's findings about one of its files.
     pub(super) fn findings_about(&self, path: &Path) -> impl Iterator<Item = &Finding> {
         self.live.findings.iter().filter(move |found| found.path.file_name() == path.file_name())
+    }
+
+    /// Whether a writer never finished creating a WAL or manifest. The dump reports a file that cannot be
+    /// read, so an error is ignored here.
+    pub(super) fn is_unfinished(&self, file: &dyn File) -> bool {
+        unfinished::is_unfinished(&OsVfs, &self.dir, &self.live, file).unwrap_or(false)
     }
 
     /// Whether a path is an SSTable that does not come from this store.

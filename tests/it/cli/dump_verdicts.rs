@@ -100,11 +100,45 @@ fn no_dump_finds_corruption_after_a_kill() {
 
         let dumps = format!(
             "cd '{}'; beach --db . check; beach-manifest check .; beach-manifest --history .
-            beach-walDump --old .; beach-walDump *.wal; beach-sstDump .",
+            beach-walDump --old .; beach-sstDump .
+            beach-walDump *.wal; beach-manifest MANIFEST-*",
             place.db().display()
         );
         shell(&place, &dumps).expect(0);
     }
+}
+
+/// Each command leaves a file as a kill does at one step of its creation.
+#[test]
+fn an_unfinished_wal_or_manifest_is_corrupt_only_if_the_store_uses_it() {
+    let starts = [
+        ("beach-walDump", "000090.wal", "*.wal", ": >"),
+        ("beach-walDump", "000090.wal", "*.wal", "head -c 16384 /dev/zero >"),
+        ("beach-manifest", "MANIFEST-000090", "MANIFEST-*", ": >"),
+        ("beach-manifest", "MANIFEST-000090", "MANIFEST-*", "head -c 64 manifest >"),
+        ("beach-manifest", "MANIFEST-000090", "MANIFEST-*", "head -c 100 manifest >"),
+    ];
+    for (dump, name, all, write) in starts {
+        let place = prepared(&format!("beach put a 1; cp s/MANIFEST-* manifest; {write} s/{name}"));
+        for view in ["", "--pretty", "--json"] {
+            let ran = shell(&place, &format!("{dump} {view} s/{all}")).expect(0);
+            assert!(ran.err.contains(&format!("{name} holds no data")), "{}", ran.err);
+        }
+
+        // Outside its store, the file may just as well have lost its content.
+        shell(&place, &format!("mkdir copy; mv s/{name} copy; {dump} copy/{name}")).expect(3);
+        shell(&place, &format!("{write} $(ls s/{all}); {dump} s/{all}")).expect(3);
+    }
+}
+
+#[test]
+fn an_interrupted_creation_is_no_corruption() {
+    let place = prepared("mkdir s; touch s/LOCK s/000001.wal s/MANIFEST-000002");
+    for program in ["beach check --db", "beach-walDump", "beach-sstDump", "beach-manifest"] {
+        let ran = shell(&place, &format!("{program} s")).expect(5);
+        assert!(ran.err.contains("its creation was interrupted"), "{program}: {}", ran.err);
+    }
+    shell(&place, "beach-walDump s/*.wal; beach-manifest s/MANIFEST-*").expect(0);
 }
 
 /// The store has the header of a manifest that a killed writer never made current.
@@ -119,6 +153,11 @@ fn the_history_leaves_out_the_manifest_of_an_interrupted_rollover() {
     for command in ["check", "--history", "--last 2", "summarize", "lsm"] {
         shell(&place, &format!("beach-manifest {command} s")).expect(0);
     }
+    shell(&place, "beach-manifest s/MANIFEST-*").expect(0);
+
+    // The oldest manifest was current once, so the loss of its edits is corruption.
+    let truncate = "oldest=$(ls s/MANIFEST-* | head -n 1); : > $oldest; beach-manifest $oldest";
+    shell(&place, truncate).expect(3);
 }
 
 #[test]
