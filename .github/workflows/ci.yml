@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 90
     # The script installs Debian's packages, and the tests mount file systems and need ext4 for their temporary files.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev --volume /mnt:/tmp
     steps:
       - uses: actions/checkout@v5
@@ -29,7 +29,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: cargo test
       - run: .ci/slow-tests
 
@@ -42,7 +42,7 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: cargo test --lib --test it
       - run: .ci/slow-tests
       - run: cargo run -- tour

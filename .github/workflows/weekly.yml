@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev --volume /mnt:/tmp
     steps:
       - uses: actions/checkout@v5
@@ -28,7 +28,7 @@ jobs:
     name: Security advisories of the dependencies
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/prepare
@@ -58,7 +58,7 @@ jobs:
     timeout-minutes: 300
     # The cluster campaign creates network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev --volume /mnt:/tmp
     env:
       FIRST_SEED: ${{ inputs.first_seed }}

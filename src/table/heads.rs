@@ -119,7 +119,8 @@ impl Heads {
         while let Some(below) = levels.last().filter(|level| level.len() > FANOUT) {
             // Represent each group by its largest value, because a search skips a group only if all
             // of its values are smaller than the target.
-            let above = below.chunks_exact(FANOUT).map(|group| group[FANOUT - 1]).collect();
+            let (groups, _) = below.as_chunks::<FANOUT>();
+            let above = groups.iter().map(|group| group[FANOUT - 1]).collect();
             levels.push(above);
         }
         Heads { levels }

@@ -126,7 +126,7 @@ impl NewKeyspaces {
         let mut state = self.state.lock();
         while !keyspace.has_number() {
             let next = |last| (last + 1 < Keyspace::NONEXISTENT.0).then_some(last + 1);
-            let taken = self.last_number.fetch_update(Ordering::AcqRel, Ordering::Acquire, next);
+            let taken = self.last_number.try_update(Ordering::AcqRel, Ordering::Acquire, next);
             let Ok(last) = taken else { return };
 
             let number = Keyspace(last + 1);

@@ -43,7 +43,7 @@ pub(super) fn arrange(content: &mut [u8]) -> bool {
     let Some(Columns { count, trailers, ends, wide }) = Columns::of(content) else { return false };
     let rows = content[trailers.clone()].to_vec();
     let columns = &mut content[trailers];
-    for (row, bytes) in rows.chunks_exact(ROW).enumerate() {
+    for (row, bytes) in rows.as_chunks::<ROW>().0.iter().enumerate() {
         for (column, &byte) in bytes.iter().enumerate() {
             columns[column * count + row] = byte;
         }
@@ -76,8 +76,8 @@ pub(super) fn restore(content: &mut [u8]) -> bool {
             *row |= u64::from(byte) << (8 * shift);
         }
     }
-    for (bytes, row) in content[trailers].chunks_exact_mut(ROW).zip(rows) {
-        bytes.copy_from_slice(&row.to_le_bytes());
+    for (bytes, row) in content[trailers].as_chunks_mut().0.iter_mut().zip(rows) {
+        *bytes = row.to_le_bytes();
     }
 
     let end = |size: u32, before: u32| (size.wrapping_add(before), size.wrapping_add(before));
@@ -96,7 +96,7 @@ fn replace<const N: usize>(numbers: &mut [u8], by: impl Fn(u32, u32) -> (u32, u3
     let (keys, values) = numbers.split_at_mut(numbers.len() / 2);
     for half in [keys, values] {
         let mut before = 0;
-        for bytes in half.chunks_exact_mut(N) {
+        for bytes in half.as_chunks_mut::<N>().0 {
             let mut number = [0; 4];
             number[..N].copy_from_slice(bytes);
             let (new, next) = by(u32::from_le_bytes(number), before);

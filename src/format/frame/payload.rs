@@ -174,8 +174,8 @@ impl TimePayload {
 /// Concatenates the numbers in little-endian form. `BYTES` must be eight times `COUNT`.
 fn join<const COUNT: usize, const BYTES: usize>(numbers: [u64; COUNT]) -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
-    for (place, number) in bytes.chunks_exact_mut(8).zip(numbers) {
-        place.copy_from_slice(&number.to_le_bytes());
+    for (place, number) in bytes.as_chunks_mut().0.iter_mut().zip(numbers) {
+        *place = number.to_le_bytes();
     }
     bytes
 }

@@ -123,7 +123,7 @@ impl Root {
 
         let count = (lines as usize).div_ceil(PIECE_LINES);
         let sums = cursor.take(4 * count).ok_or("too short for the Bloom filter's checksums")?;
-        let sums = sums.chunks_exact(4).map(|sum| ByteReader::new(sum).u32().unwrap_or_default());
+        let sums = sums.as_chunks().0.iter().copied().map(u32::from_le_bytes);
         let leaves = Block::new(content[HEADER_SIZE + 4 * count..].to_vec())?;
         leaves.verify_order()?;
         let filter = FilterPieces { probes, lines, checksums: sums.collect() };

@@ -61,7 +61,7 @@ impl MemoryClaim {
             let all = taken + self.needed - self.held;
             (all <= pool.size || taken == self.held).then_some(all)
         };
-        let has_room = pool.taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, grown).is_ok();
+        let has_room = pool.taken.try_update(Ordering::AcqRel, Ordering::Acquire, grown).is_ok();
         if has_room {
             self.held = self.needed;
         }

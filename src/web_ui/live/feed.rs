@@ -189,7 +189,7 @@ impl Listener for EventFeed {
         }
         let one_less = |left: u32| left.checked_sub(1);
         let is_shown =
-            self.writes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok();
+            self.writes_left.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok();
         if !is_shown {
             self.skipped_writes.fetch_add(1, Ordering::Relaxed);
         }

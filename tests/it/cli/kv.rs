@@ -64,7 +64,7 @@ fn arguments_are_literal_bytes() {
 #[test]
 fn standard_input_is_stored_exactly_as_the_value() {
     let place = TestDir::new();
-    for value in [vec![], b"x".to_vec(), b"x\n".to_vec(), [b'y', b'\n'].repeat(500_000)] {
+    for value in [vec![], b"x".to_vec(), b"x\n".to_vec(), b"y\n".repeat(500_000)] {
         place.feed(&["put", "k", "--value-file", "-"], &value).expect(0);
         place.run(["get", "--raw", "k"]).expect(0).prints(&value);
     }

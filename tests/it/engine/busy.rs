@@ -347,7 +347,7 @@ fn open_and_refresh(
 
     while is_left() || !enough.load(Ordering::Acquire) {
         let take = |left: u64| Some(left.saturating_sub(1));
-        _ = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        _ = left.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         clock.sleep_us(1000);
 
         let done: Vec<u64> = (0..GROUPS).map(|group| progress.done(group)).collect();

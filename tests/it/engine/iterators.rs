@@ -126,7 +126,7 @@ impl Walk {
     /// the range is invalid, and stays invalid until it is repositioned.
     pub(crate) fn with_cursor(&self, cursor: &mut Cursor, pairs: &[Pair<'_>]) {
         cursor.first().expect("a move");
-        let mut at = Some(0usize).filter(|_| !pairs.is_empty());
+        let mut at = (!pairs.is_empty()).then_some(0usize);
 
         for (step, call) in self.calls.iter().enumerate() {
             let (moved, to) = match call {

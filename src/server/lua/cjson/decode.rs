@@ -140,7 +140,7 @@ impl JsonDecoder<'_> {
                     return Ok(JsonToken::Scalar(self.call.text(&text)?));
                 }
                 escapes @ [_, b'u', ..] => {
-                    let units = escapes.chunks_exact(6).map_while(code_unit);
+                    let units = escapes.as_chunks().0.iter().map_while(code_unit);
                     let Some(Ok(character)) = char::decode_utf16(units).next() else {
                         break "invalid unicode escape code";
                     };
@@ -215,7 +215,7 @@ impl JsonDecoder<'_> {
 }
 
 /// Parses an escape of the form `\uXXXX` as a UTF-16 code unit.
-fn code_unit(escape: &[u8]) -> Option<u16> {
+fn code_unit(escape: &[u8; 6]) -> Option<u16> {
     let mut unit = 0;
     for digit in escape.strip_prefix(b"\\u")? {
         unit = unit << 4 | char::from(*digit).to_digit(16)? as u16;

@@ -57,8 +57,8 @@ fn check_older_data(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<S
                     }
                 }
             }
-            for deeper in level + 1..=output {
-                for older in &shape.levels[deeper] {
+            for (deeper, tables) in shape.levels[..=output].iter().enumerate().skip(level + 1) {
+                for older in tables {
                     if stays_in_span(deeper, older) {
                         return Some(format!("{} jumps over {}", table.number, older.number));
                     }
