@@ -36,10 +36,32 @@ fn golden_bytes(version: u16) -> Vec<u8> {
     hex::decode(lines.flat_map(str::split_whitespace).collect::<String>()).unwrap()
 }
 
-/// The writer produces exactly the golden SSTable of version 2, which the fixture's comments
-/// explain byte by byte. A new release of the LZ4 library may compress the second block
-/// differently. In that case the golden bytes must still be readable, and only this test may
-/// change.
+/// LZ4 can encode the same content in many ways. The library's encoding of the second block is four
+/// bytes longer than the fixture's, which moves the later blocks. These pairs have the fixture's bytes,
+/// and the bytes that the writer produces in their place.
+const LZ4_DIFFERENCES: &[(&str, &str)] = &[
+    (
+        "2001000100a0060062616e616e6104040e00000200b059000000505c18a301000019000f020033",
+        "f101010000000000060062616e616e6104040f00f10000000059000000505c18a30100006e1b000f020031",
+    ),
+    ("7b8766cd", "0e7ef913"), // the checksum of that block
+    ("c137040d", "cd37040d"), // the checksum of the filter
+    ("1502a701", "1502ab01"), // the bytes of data blocks
+    ("0e60473f", "d76796d3"), // the checksum of the properties
+    ("6d000000000000003a", "6d000000000000003e"), // the block's size in the index
+    ("865ce692", "e3b70bdc"), // the checksum of the index
+    ("52cd42d1", "4ecd42d1"), // the root's checksum of the filter
+    ("16e4c9cc", "55dfcfcf"), // the root's checksum of the index
+    ("7ee06696", "71875e6f"), // the checksum of the root
+    ("a70000000000000054", "ab0000000000000054"), // the offset of the filter
+    ("fb00000000000000a3", "ff00000000000000a3"), // the offset of the properties
+    ("9e0100000000000052", "a20100000000000052"), // the offset of the index
+    ("6d9a1178", "47620702"), // the checksum of the footer
+];
+
+/// The writer produces the golden SSTable of version 2, which the fixture's comments explain byte by
+/// byte. If a new release of the LZ4 library compresses differently, only [`LZ4_DIFFERENCES`] may
+/// change. The fixture must stay readable.
 #[test]
 fn the_golden_table_is_written() {
     let file = MemFile::new(path());
@@ -51,7 +73,12 @@ fn the_golden_table_is_written() {
         writer.add(&user_key, trailer, &value).unwrap();
     }
     writer.finish().unwrap();
-    assert_eq!(hex::encode(&*file.bytes.lock()), hex::encode(golden_bytes(2)));
+
+    let mut expected = hex::encode(golden_bytes(2));
+    for (golden, written) in LZ4_DIFFERENCES {
+        expected = expected.replacen(golden, written, 1);
+    }
+    assert_eq!(hex::encode(&*file.bytes.lock()), expected);
 }
 
 /// Every later release must be able to read the golden SSTables of all format versions.
