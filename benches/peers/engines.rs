@@ -43,10 +43,15 @@ pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine
                 let flags = heed::EnvFlags::NO_SYNC | heed::EnvFlags::WRITE_MAP;
                 options.map_size(2 << 30).flags(flags).open(dir).unwrap()
             };
-            let mut writing = env.write_txn().unwrap();
-            let db = env.create_database(&mut writing, None).unwrap();
-            writing.commit().unwrap();
-            Box::new(Lmdb(db, env))
+            // The database borrows its environment, which stays open until the process ends.
+            let env: &'static heed::Env = Box::leak(Box::new(env));
+            let created =
+                env.create_databases_and_commit(env.write_txn().unwrap(), |opener, writing| {
+                    opener
+                        .create_database::<Bytes, Bytes>(writing, None)
+                        .map(heed::CommitOrAbort::<_, ()>::Commit)
+                });
+            Box::new(Lmdb(created.unwrap().unwrap_commit(), env))
         }
         _ => panic!("no engine {name}"),
     }
@@ -149,7 +154,7 @@ impl Engine for Fjall {
     }
 }
 
-struct Lmdb(heed::Database<Bytes, Bytes>, heed::Env);
+struct Lmdb(heed::Database<'static, Bytes, Bytes>, &'static heed::Env);
 
 impl Engine for Lmdb {
     fn put(&self, key: &Key, value: &[u8], is_durable: bool) {

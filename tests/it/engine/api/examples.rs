@@ -20,8 +20,8 @@ fn is_up_to_date(program: &Path) -> bool {
 /// Runs an example and returns its output. `cargo test` builds the examples, but
 /// `cargo test --test it` does not, so a stale example is run through Cargo.
 fn run(name: &str) -> String {
-    let this = std::env::current_exe().expect("this program");
-    let built: PathBuf = this.ancestors().nth(2).expect("deps").join("examples").join(name);
+    let built: PathBuf =
+        Path::new(env!("CARGO_BIN_EXE_beach")).with_file_name("examples").join(name);
     let mut command = if is_up_to_date(&built) {
         Command::new(built)
     } else {
