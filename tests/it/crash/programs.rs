@@ -166,11 +166,9 @@ fn the_examples_for_testing_your_program_work() {
 
     // Some kills are timed, so the order that is lost depends on the machine's load.
     let (out, err) = yard.run(hasty, 7);
+    assert!(out.starts_with("lost \"order:") && out.contains("acknowledged), found "), "{out}");
     let (repeated, _) = yard.run(repeat_command(&err), 7);
-    for report in [out, repeated] {
-        assert!(report.starts_with("lost \"order:"), "{report}");
-        assert!(report.contains("acknowledged), found "), "{report}");
-    }
+    assert_eq!(repeated.lines().next(), out.lines().next());
 
     if has(Need::Sqlite, "python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
         // `python3` may be a wrapper script that makes more system calls than the program itself,
