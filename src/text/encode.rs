@@ -130,8 +130,9 @@ fn escape(bytes: &[u8]) -> String {
 /// Copies runs of plain ASCII, the usual case, and takes the slow path for the rest. Multi-byte
 /// characters contain no ASCII bytes, so none is split.
 fn escape_into(out: &mut Vec<u8>, mut bytes: &[u8]) {
-    let is_plain = |byte: &u8| matches!(byte, b' '..=b'[' | b']'..=b'~');
-    // Check sixteen bytes at a time, without a branch for each byte.
+    // The compiler checks sixteen bytes at a time only if these closures have no branches. A pattern
+    // with two ranges would give it a branch for each byte.
+    let is_plain = |byte: &u8| (b' '..=b'~').contains(byte) & (*byte != b'\\');
     let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, it| all & is_plain(it));
 
     while !bytes.is_empty() {
