@@ -24,7 +24,8 @@ export async function restarts() {
   await page.$eval('#speed', (select) => select.add(new Option('very fast', '1000')));
   await page.select('#speed', '1000');
   await write('#put', ['mine', 'precious'], ['mine', 'precious']);
-  await says('put mine=precious would survive');
+  // A get of the demo can skip the captions of this write, so the test waits for the picture.
+  await until('the write', () => document.querySelector('#scene button.v[aria-label*=precious]'));
 
   for (const signal of ['SIGKILL', 'SIGTERM', 'SIGKILL', 'SIGKILL', 'SIGKILL']) {
     process.kill(processWith('play --store'), signal);
