@@ -14,8 +14,10 @@ fsync=$1
 shift
 
 # Git must ignore your own settings. GIT_DIR keeps it out of any repository around ./scratch, even if a crash ruins .git.
-unset "${!GIT_@}"
-export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_DIR=.git
+# Each command sets these variables itself, because a replay does not inherit them from this script.
+variables='
+unset $(env | grep -o "^GIT_[A-Z_0-9]*")
+export GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 GIT_DIR=.git'
 
 # The setup creates the starting contents, which count as durable.
 setup='
@@ -52,4 +54,4 @@ case $? in
   *) echo "grep failed"; exit 1 ;;
 esac'
 
-exec beach-crash "$@" --dir scratch --setup "$setup" --check "$check" -- sh -c "$program"
+exec beach-crash "$@" --dir scratch --setup "$variables$setup" --check "$variables$check" -- sh -c "$variables$program"

@@ -19,9 +19,11 @@ shift 2
 for bin in /usr/lib/postgresql/*/bin; do :; done
 
 # The server listens only on a socket in a temporary directory, so the clients cannot reach another PostgreSQL.
-unset "${!PG@}"
-PGHOST=$(mktemp -d)
-export PATH=$bin:$PATH PGHOST PGUSER=test PGDATABASE=postgres
+# Each command sets these variables itself, because a replay does not inherit them from this script.
+home=$(mktemp -d)
+variables="unset \$(env | grep -o '^PG[A-Z_]*')
+export PATH='$bin':\$PATH PGHOST='$home' PGUSER=test PGDATABASE=postgres
+"
 
 # A killed server leaves a segment of shared memory behind. Remove each unused segment that one of our servers created.
 # After a failure, the temporary directory must stay, because the kept states link to it.
@@ -29,26 +31,29 @@ clean_up() {
     status=$?
     while read -r pid; do
         awk -v pid="$pid" '$5 == pid && $7 == 0 { print $2 }' /proc/sysvipc/shm | xargs -r -n 1 ipcrm -m
-    done < "$PGHOST/pids"
+    done < "$home/pids"
     if [ "$status" = 7 ]; then
-        echo "The kept states need $PGHOST. Remove it together with them."
+        echo "The kept states need $home. Remove it together with them."
     else
-        rm -rf "$PGHOST"
+        rm -rf "$home"
     fi
 }
-touch "$PGHOST/pids"
+touch "$home/pids"
 trap clean_up EXIT
 
 # initdb is slow, so it runs once, and the setup copies its result. The test needs neither of the two template databases.
 # The link moves the files of dynamic shared memory out of ./scratch, so that the test does not record them.
-seed=$PGHOST/seed
-initdb -D "$seed" -U test -A trust --no-sync --no-locale --wal-segsize=1 > /dev/null
-echo 'create table orders (key text, body text); alter table orders alter body set storage plain' |
-    postgres --single -D "$seed" -c log_checkpoints=off postgres > /dev/null
-postgres -D "$seed" -c "$setting" -C port > /dev/null || usage
+seed=$home/seed
+(
+    eval "$variables"
+    initdb -D "$seed" -U test -A trust --no-sync --no-locale --wal-segsize=1 > /dev/null
+    echo 'create table orders (key text, body text); alter table orders alter body set storage plain' |
+        postgres --single -D "$seed" -c log_checkpoints=off postgres > /dev/null
+    postgres -D "$seed" -c "$setting" -C port > /dev/null || usage
+)
 rm -rf "$seed/base/1" "$seed/base/4"
-mv "$seed/pg_dynshmem" "$PGHOST"
-ln -s "$PGHOST/pg_dynshmem" "$seed"
+mv "$seed/pg_dynshmem" "$home"
+ln -s "$home/pg_dynshmem" "$seed"
 setup='cp -a "$PGHOST/seed" data'
 
 # The test starts the server before the program, and again after each crash. It waits until pg_isready succeeds.
@@ -71,7 +76,7 @@ done | stdbuf -oL psql -Xq -v ON_ERROR_STOP=1
 END
 )
 
-# The server's start has hundreds of steps, and `run` would kill it at each. Aim the kills just after the fifth row instead.
+# The server's start has hundreds of states, and `run` would start the server on each. Aim the kills just after the fifth row instead.
 rows=3
 if [ "$1" = run ]; then
     rows=500
@@ -88,5 +93,5 @@ case $? in
   *) echo "grep failed"; exit 1 ;;
 esac'
 
-beach-crash "$@" --dir scratch --ignore "$PGHOST" --setup "$setup" --server "$server -c $setting" \
-    --ready 'pg_isready -q' --check "$check" -- sh -c "$program" sh "$rows"
+beach-crash "$@" --dir scratch --ignore "$home" --setup "$variables$setup" --server "$variables$server -c $setting" \
+    --ready "${variables}pg_isready -q" --check "$variables$check" -- sh -c "$variables$program" sh "$rows"

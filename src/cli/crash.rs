@@ -32,6 +32,10 @@ impl From<TestError> for CommandError {
         match error {
             TestError::Usage(message) => CommandError::Usage(message),
             TestError::NoVerdict(reason) => CommandError::Vacuous(format!("no verdict: {reason}")),
+            #[cfg(target_os = "linux")]
+            TestError::Unrecordable { reason, advice } => {
+                CommandError::Vacuous(format!("no verdict: {reason}; {advice}"))
+            }
             TestError::Io(action, error) => CommandError::trying(action)(error),
             TestError::Engine(error) => error.into(),
             TestError::NotAStore(error) => {

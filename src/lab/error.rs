@@ -11,6 +11,13 @@ pub(crate) enum TestError {
     Usage(String),
     /// The test cannot judge the program, for this reason.
     NoVerdict(String),
+    /// A record cannot describe the program's run. The kill test then does without one, and any other
+    /// test has no verdict.
+    #[cfg(all(feature = "cli", target_os = "linux"))]
+    Unrecordable {
+        reason: String,
+        advice: &'static str,
+    },
     /// An action, such as "read scratch/log", has failed with the system's error.
     Io(String, io::Error),
     Engine(Error),

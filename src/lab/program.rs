@@ -1,10 +1,10 @@
 //! Crash tests of the user's own program.
 //!
 //! Each test begins a `trial`, which owns a `workspace`, creates the starting contents, and keeps the
-//! `kept_states` and the `saved_test` of a failure. `kill` then kills the program again and again. The
-//! other tests need Linux: the `recorder` records the program, and the `judge` checks a state. The
-//! power-loss test gets its states from `lab::power_loss`. `disk_full` and `fsync_fails` get them from a
-//! `rerun` of the program in which a call fails.
+//! `kept_states` and the `saved_test` of a failure. On Linux, the `recorder` records the program. The
+//! `judge` checks each state. `kill` restarts the program on the states of the record, and also kills it for
+//! real, which works on every system. The power-loss test gets its states from `lab::power_loss`. `disk_full`
+//! and `fsync_fails` get them from a `rerun` of the program in which a call fails.
 //!
 //! All tests run the user's shell commands through `commands`, with the user's `server` if there is
 //! one. `contents` reads a database, and `transcript` compares it with the printed operations.
@@ -12,6 +12,7 @@
 //! Three rules hold for all four tests:
 //!
 //! 1. A test runs in a directory that it owns, and stops the program before it changes a file outside.
+//!    It removes nothing outside.
 //! 2. A test that has left out a part of the program's work gives no verdict.
 //! 3. A failure is saved as a file that can be replayed.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
@@ -25,7 +26,6 @@ mod environment;
 mod excerpt;
 #[cfg(target_os = "linux")]
 pub(crate) mod fsync_fails;
-#[cfg(target_os = "linux")]
 pub(crate) mod judge;
 pub(crate) mod kept_states;
 pub(crate) mod kill;

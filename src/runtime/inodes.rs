@@ -44,6 +44,11 @@ pub(crate) fn create_fifo(path: &Path) -> io::Result<()> {
     Ok(mknodat(CWD, path, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?)
 }
 
+/// Creates the file of a socket on which no process listens.
+pub(crate) fn create_stale_socket(path: &Path) -> io::Result<()> {
+    Ok(mknodat(CWD, path, FileType::Socket, Mode::RUSR | Mode::WUSR, 0)?)
+}
+
 /// Copies the extended attributes of an entry, as far as the file systems and the user's rights allow.
 pub(crate) fn copy_extended_attributes(from: &Path, to: &Path) {
     /// Linux limits a value, and the list of names, to this size.

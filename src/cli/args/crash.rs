@@ -47,9 +47,10 @@ pub(crate) enum CrashVerb {
     /// For a program that is not a key-value store, give --check instead. The program may then print
     /// anything.
     ///
-    /// The program and all its child processes are killed at system calls and at random moments.
-    /// The program is then restarted on the same store, with a different number in BEACH_SEED each
-    /// time. It also fails the test if it hangs after a kill. The test stops the program before it
+    /// The test records one run, judges every state that a kill of that run can leave, and restarts the
+    /// program on those states. It also kills the program and its child processes for real. Each start gets
+    /// another number in BEACH_SEED. The program must exit within --wait, unless you give --service, and it
+    /// must neither fail nor hang after a kill. The test stops the program before it
     /// changes an existing file outside the test's directory, and then exits with 4. To test power loss, use `power`.
     #[command(override_usage = "beach-crash run [OPTIONS] [--db <DIR>]
        beach-crash run [OPTIONS] [--db <DIR>|--dump <CMD>|--check <CMD>]
@@ -143,8 +144,8 @@ pub(crate) enum CrashVerb {
     Mutants(MutantsArgs),
     /// Reproduce a recorded failure; exit 7 if it still fails
     ///
-    /// The file of a test of your own program repeats that test with its directory, environment and
-    /// starting contents. Such a file holds shell commands, so replay only a file that you trust.
+    /// The file of a test of your own program repeats that test with its starting contents, and with
+    /// your present scripts and environment. Such a file holds shell commands, so replay only a file that you trust.
     Replay(ArtifactArgs),
     /// Shrink a recorded failure to a few operations, and print a test
     Minimize(ArtifactArgs),
@@ -227,8 +228,8 @@ pub(crate) struct BankArgs {
 /// The options that `run` and `bank` share.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct KillArgs {
-    /// How many times to start the program or worker [default: enough for the profile's number
-    /// of kills, or no limit with --duration]
+    /// How many times to start the worker, or how many starts a program's sample has [default: set by
+    /// --profile, or no limit with --duration]
     #[arg(long, value_name = "N")]
     pub cycles: Option<u64>,
     /// The seed of the workload [default: random]
@@ -237,7 +238,7 @@ pub(crate) struct KillArgs {
     /// Start no new cycle after this time, like 90 or 2m
     #[arg(long, value_name = "SECS", value_parser = parse_seconds)]
     pub duration: Option<u64>,
-    /// The size of the test: ci makes 100 kills; full makes 2,000, and requires every kind of event
+    /// The size of the test: ci makes 100 kills, or a sample of 60 for a program; full makes 2,000, and requires every kind of event
     /// to occur
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,

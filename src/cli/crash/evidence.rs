@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::cli::args::crash::KillArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, YELLOW};
 use crate::cli::view::{ELLIPSIS, Rows, Width, print_wrapped};
-use crate::cli::{CliResult, Output, ProgressBar, plural, size};
+use crate::cli::{CliResult, Output, ProgressBar, size};
 use crate::lab::evidence::{Evidence, Verdict};
 use crate::lab::program::criterion::Criterion;
 use crate::shell_command::ShellCommand;
@@ -82,15 +82,6 @@ impl EvidenceView {
         } else {
             out.count_bar(label, total)
         }
-    }
-
-    /// Prints one line for all kills of the first start that showed no fault.
-    pub(super) fn print_first_start(&self, kill_count: u64, out: &mut Output) -> CliResult<()> {
-        if self.is_shown() && kill_count > 0 {
-            let kills = plural(kill_count, "kill");
-            out.line(format_args!("The first start survived {kills}."))?;
-        }
-        out.flush_stdout()
     }
 
     pub(super) fn print(&mut self, evidence: &Evidence, out: &mut Output) -> CliResult<()> {

@@ -1,5 +1,4 @@
-//! The four tests of the user's own program. `run` kills it, and the other three record it, which
-//! needs Linux.
+//! The four tests of the user's own program. Only `run` works on other systems than Linux.
 
 #[cfg(target_os = "linux")]
 mod disk_full;
@@ -11,6 +10,7 @@ mod fsync_fails;
 mod power;
 #[cfg(target_os = "linux")]
 mod power_report;
+mod remarks;
 pub(super) mod replay;
 mod run;
 #[cfg(target_os = "linux")]
@@ -20,21 +20,25 @@ mod time_limit;
 
 use crate::cli::args::crash::CrashVerb;
 use crate::cli::{CliResult, CommandError, Output};
-use crate::lab::program::saved_test::Origin;
+use crate::lab::program::saved_test::{Invocation, Origin};
+use crate::lab::tracer::guard::GuardLog;
 
 /// Runs a test and prints its result. Returns `None` if the command tests no program of the user's.
 pub(super) fn test(verb: &CrashVerb, origin: Origin<'_>, out: &mut Output) -> Option<CliResult> {
+    let invocation = &Invocation { origin, guard_log: GuardLog::default() };
     let result = match verb {
-        CrashVerb::Run(args) if !args.own.program.is_empty() => run::run(args, origin, out),
+        CrashVerb::Run(args) if !args.own.program.is_empty() => run::run(args, invocation, out),
         CrashVerb::Power { own, .. } if own.trial.program.is_empty() => return None,
         #[cfg(target_os = "linux")]
         CrashVerb::Power { campaign, own, .. } => {
-            power::run(own, campaign.extent.duration, origin, out)
+            power::run(own, campaign.extent.duration, invocation, out)
         }
         #[cfg(target_os = "linux")]
-        CrashVerb::DiskFull(args) => disk_full::run(&args.trial, args.duration, origin, out),
+        CrashVerb::DiskFull(args) => disk_full::run(&args.trial, args.duration, invocation, out),
         #[cfg(target_os = "linux")]
-        CrashVerb::FsyncFails(args) => fsync_fails::run(&args.trial, args.duration, origin, out),
+        CrashVerb::FsyncFails(args) => {
+            fsync_fails::run(&args.trial, args.duration, invocation, out)
+        }
         #[cfg(not(target_os = "linux"))]
         CrashVerb::Power { .. } | CrashVerb::DiskFull(_) | CrashVerb::FsyncFails(_) => {
             let why = crate::lab::program::CANNOT_TRACE.to_owned();
@@ -42,7 +46,7 @@ pub(super) fn test(verb: &CrashVerb, origin: Origin<'_>, out: &mut Output) -> Op
         }
         _ => return None,
     };
-    Some(result.map_err(mention_input))
+    Some(result.map_err(|error| mention_input(remarks::add_to(error, &invocation.guard_log, out))))
 }
 
 /// Explains a missing verdict further, if the user has redirected input that was meant for the program.

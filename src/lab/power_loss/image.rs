@@ -86,14 +86,15 @@ pub(crate) enum EntryKind {
     File(FileContent),
     Directory,
     Symlink(PathBuf),
+    Fifo,
 }
 
 /// All nodes at one moment. Clones share the nodes that they do not change.
 #[derive(Clone)]
-struct Image(Vec<Arc<Node>>);
+pub(super) struct Image(Vec<Arc<Node>>);
 
 impl Image {
-    fn starting(record: &Record) -> Image {
+    pub(super) fn starting(record: &Record) -> Image {
         Image(record.nodes.iter().cloned().map(Arc::new).collect())
     }
 
@@ -103,7 +104,7 @@ impl Image {
         }
     }
 
-    fn apply(&mut self, call: &Call) {
+    pub(super) fn apply(&mut self, call: &Call) {
         match &call.effect {
             Effect::Write { node, offset, bytes, .. } => {
                 self.change_file(*node, |file| file.write_at(bytes, *offset))
@@ -136,14 +137,14 @@ impl Image {
     }
 
     /// Gives a node the modification time of a call.
-    fn touch(&mut self, node: NodeId, call: &Call) {
+    pub(super) fn touch(&mut self, node: NodeId, call: &Call) {
         if let Some(modified_ns) = call.modified_ns {
             Arc::make_mut(&mut self.0[node]).attributes.modified_ns = modified_ns;
         }
     }
 
     /// Applies the part of a write, or of a truncation's zeros, that lies in this range of the file.
-    fn apply_part(&mut self, node: NodeId, call: &Call, part: Range<u64>) {
+    pub(super) fn apply_part(&mut self, node: NodeId, call: &Call, part: Range<u64>) {
         self.change_file(node, |file| match &call.effect {
             Effect::Write { offset, bytes, .. } => {
                 let start = (part.start - offset) as usize;
@@ -155,7 +156,7 @@ impl Image {
     }
 
     /// Lists the nodes that can be reached from the root.
-    fn disk_state(&self) -> DiskState {
+    pub(super) fn disk_state(&self) -> DiskState {
         let mut entries = Vec::new();
         let mut hash = Xxh3::new();
         let mut unlisted = vec![(PathBuf::new(), ROOT)];
@@ -169,6 +170,7 @@ impl Image {
                 let kind = match &self.0[node].kind {
                     NodeKind::File(content) => EntryKind::File(content.clone()),
                     NodeKind::Symlink(target) => EntryKind::Symlink(target.clone()),
+                    NodeKind::Fifo => EntryKind::Fifo,
                     NodeKind::Directory(_) => {
                         if seen.insert(node) {
                             unlisted.push((path.clone(), node));
@@ -213,6 +215,7 @@ impl DiskEntry {
                 hash.update(&content.hash().to_le_bytes());
             }
             EntryKind::Directory => hash.update(b"d"),
+            EntryKind::Fifo => hash.update(b"p"),
             EntryKind::Symlink(target) => {
                 hash.update(b"l");
                 add_path(hash, target);

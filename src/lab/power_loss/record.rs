@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use crate::lab::name_mask::mask_name;
 use crate::vfs::sim::FileContent;
 
-/// The index of a file, directory or symbolic link in [`Record::nodes`].
+/// The index of a file, directory, symbolic link or FIFO in [`Record::nodes`].
 ///
 /// Calls refer to nodes instead of paths. Hard links, renamed directories and removed open files
 /// therefore need no special case.
@@ -42,7 +42,7 @@ impl Node {
     pub(crate) fn size(&self) -> u64 {
         match &self.kind {
             NodeKind::File(content) => content.size(),
-            NodeKind::Directory(_) | NodeKind::Symlink(_) => 0,
+            NodeKind::Directory(_) | NodeKind::Symlink(_) | NodeKind::Fifo => 0,
         }
     }
 }
@@ -63,6 +63,7 @@ pub(crate) enum NodeKind {
     File(FileContent),
     Directory(BTreeMap<OsString, NodeId>),
     Symlink(PathBuf),
+    Fifo,
 }
 
 /// One step of the program. Reports number the calls from 1.
@@ -81,6 +82,11 @@ pub(crate) struct Call {
     /// Whether this call and the one before it are stores to mapped memory that were found together.
     /// The order in which the program made such a *group* of stores is unknown.
     pub(crate) joins_previous: bool,
+    /// The kernel's name for the system call. It is `None` for a store to mapped memory, and for each
+    /// further effect of one system call, such as the second line of a write.
+    pub(crate) system_call: Option<&'static str>,
+    /// Whether the call is a write with `O_DIRECT`, which a kill does not interrupt.
+    pub(crate) is_direct: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -148,7 +154,16 @@ impl Effect {
 
 impl Call {
     pub(crate) fn new(verb: &'static str, path: String, effect: Effect) -> Call {
-        Call { verb, path, to: None, effect, modified_ns: None, joins_previous: false }
+        Call {
+            verb,
+            path,
+            to: None,
+            effect,
+            modified_ns: None,
+            joins_previous: false,
+            system_call: None,
+            is_direct: false,
+        }
     }
 
     /// The path of [`Effect::sync_target`] at the time of this call.

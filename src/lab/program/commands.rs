@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use super::environment::program_variables;
+use super::environment::{caches, program_variables};
 use super::excerpt::Excerpt;
 use super::pipes::CommandPipes;
 use super::printed::PrintedFile;
-use super::saved_test::Origin;
 use super::server::{ServerCommands, TestServer};
 use super::tree;
 use super::trial::TrialOptions;
@@ -81,8 +80,6 @@ pub(crate) struct CommandRunner {
     /// The time limit of one command.
     pub(super) wait: Duration,
     pub(super) guard: Guard,
-    /// For a replay, the environment of the original test, which replaces that of this process.
-    saved_environment: Option<Vec<(OsString, OsString)>>,
     /// The environment variables that every command and the program get.
     variables: Vec<(&'static str, OsString)>,
     /// The further variables of the program.
@@ -112,37 +109,34 @@ impl CommandRunner {
             let created = fs::create_dir(&path).and_then(|()| tree::canonical(&path));
             created.map_err(TestError::file("create", &path))
         };
-        let guard = Guard::new(Boundary {
+        // A project that lies in a cache is not disposable.
+        let caches = caches().into_iter().map(|cache| resolve(&cache));
+        let boundary = Boundary {
             dir: dir.to_owned(),
             temporary_dir: create("tmp")?,
-            exempt_dir: create("cache")?,
+            exempt_dir: create("logs")?,
+            caches: caches.filter(|cache| !start_dir.starts_with(cache)).collect(),
             patterns: options.ignore.to_vec(),
             absolute_patterns: options
                 .ignore
                 .iter()
                 .map(|it| resolve(&start_dir.join(it)))
                 .collect(),
-        });
+        };
+        let guard = Guard { boundary, log: options.invocation.guard_log.clone() };
 
         let mut supervisor = Supervisor::new();
         if options.wants_tracing {
             let this = own_executable().map_err(TestError::trying("find this program"))?;
-            let mut probe = Command::new(this);
-            probe.arg("--version").stdout(Stdio::piped());
+            let probe = || {
+                let mut probe = Command::new(&this);
+                probe.arg("--version").stdout(Stdio::piped());
+                probe
+            };
             supervisor.try_tracing(probe, &guard);
             if !supervisor.is_tracing {
                 return Err(TestError::NoVerdict(super::CANNOT_TRACE.to_owned()));
             }
-        }
-
-        let mut saved_environment = None;
-        let mut java_options = std::env::var_os("JAVA_TOOL_OPTIONS");
-        if let Origin::Replayed(replayed) = options.origin {
-            let saved = replayed.test.environment.iter();
-            let saved: Vec<_> = saved.map(|(name, value)| (name.get(), value.get())).collect();
-            let java = saved.iter().find(|(name, _)| name == "JAVA_TOOL_OPTIONS");
-            java_options = java.map(|(_, value)| value.clone());
-            saved_environment = Some(saved);
         }
 
         let Boundary { temporary_dir, exempt_dir, .. } = &guard.boundary;
@@ -150,13 +144,12 @@ impl CommandRunner {
             supervisor,
             interrupt: options.interrupt,
             wait: options.wait,
-            saved_environment,
             variables: vec![
                 ("PWD", dir.into()),
                 ("BEACH_START_DIR", start_dir.into()),
                 ("BEACH_DB", store.into()),
             ],
-            program_variables: program_variables(temporary_dir, exempt_dir, java_options),
+            program_variables: program_variables(temporary_dir, exempt_dir),
             guard,
             server: None,
             failure_output: RefCell::default(),
@@ -164,14 +157,14 @@ impl CommandRunner {
         })
     }
 
-    /// Removes the files that the program has created in its `TMPDIR`, and elsewhere outside the directory.
-    pub(super) fn forget_program(&self) -> TestResult {
-        self.guard.remove_created();
+    /// Empties the program's `TMPDIR`, and returns its path.
+    pub(super) fn empty_temporary_dir(&self) -> TestResult<&Path> {
         let dir = &self.guard.boundary.temporary_dir;
         if tree::find(dir)?.is_some() {
             tree::remove(dir)?;
         }
-        fs::create_dir(dir).map_err(TestError::file("create", dir))
+        fs::create_dir(dir).map_err(TestError::file("create", dir))?;
+        Ok(dir)
     }
 
     /// Starts this server for all later commands.
@@ -322,9 +315,6 @@ impl CommandRunner {
     }
 
     fn set_up(&self, command: &mut Command) {
-        if let Some(saved) = &self.saved_environment {
-            command.env_clear().envs(saved.iter().cloned());
-        }
         command.envs(self.variables.iter().cloned()).current_dir(&self.guard.boundary.dir);
     }
 }

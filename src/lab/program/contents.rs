@@ -6,10 +6,12 @@ use super::commands::{CommandRunner, Ending, UserCommand};
 use super::transcript::{NamedKey, StoreContents, ValueDigest};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::evidence::Replay;
+use crate::lab::model::tool_checks::damage_in;
 use crate::operation::Record;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, waiting};
 use crate::text::expiry;
+use crate::vfs::os::OsVfs;
 use crate::{Error, Options};
 
 /// Parses the output of `--dump`, and passes each record to a function. The error is a message.
@@ -29,14 +31,6 @@ pub(crate) enum Reading {
     Unreadable(String),
     /// The user's server did not come up. The text ends with the server's log.
     ServerDown(String),
-}
-
-impl Reading {
-    /// Whether the dump may have failed only because the program has not created its database yet. That
-    /// needs a dump that fails on the starting contents too, and a program that has acknowledged nothing.
-    pub(super) fn may_precede_creation(&self, fails_at_start: bool, acknowledged: u64) -> bool {
-        matches!(self, Reading::Unreadable(_)) && fails_at_start && acknowledged == 0
-    }
 }
 
 impl ContentSource {
@@ -63,7 +57,7 @@ impl ContentSource {
     }
 }
 
-/// Reads a store. If there is a server, that server must first come up on the store.
+/// Reads a store, and checks its files. If there is a server, that server must first come up on the store.
 fn read_served_store(runner: &CommandRunner, dir: &Path) -> TestResult<Reading> {
     if runner.server.is_some()
         && let Ending::ServerDown(why) =
@@ -76,12 +70,15 @@ fn read_served_store(runner: &CommandRunner, dir: &Path) -> TestResult<Reading> 
         Err(TestError::Engine(error @ Error::Corruption(_))) => {
             Ok(Reading::Unreadable(error.to_string()))
         }
-        read => Ok(read?.map_or(Reading::NoStore, Reading::Contents)),
+        Ok(Some(contents)) => {
+            Ok(damage_in(&OsVfs, dir)?.map_or(Reading::Contents(contents), Reading::Unreadable))
+        }
+        read => read.map(|_| Reading::NoStore),
     }
 }
 
 /// Reads a store without changing it. Returns `None` if there is no store in `dir`.
-pub(super) fn read_store(dir: &Path) -> TestResult<Option<StoreContents>> {
+fn read_store(dir: &Path) -> TestResult<Option<StoreContents>> {
     if_store(dir, || scan_store(dir))
 }
 

@@ -1,23 +1,23 @@
-//! The environment variables that keep the habits of a program's runtime inside the test.
+//! Keeps the habits of a program's runtime, such as its caches, out of the test.
 
+use std::env;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Returns the variables for the program. Its temporary files go to `temporary_dir`, and the caches
-/// that cannot be turned off go to `cache_dir`. `java_options` is the user's `JAVA_TOOL_OPTIONS`.
+/// Returns the variables for the program. Its temporary files go to `temporary_dir`, and the logs that
+/// cannot be turned off go to `exempt_dir`.
 pub(super) fn program_variables(
     temporary_dir: &Path,
-    cache_dir: &Path,
-    java_options: Option<OsString>,
+    exempt_dir: &Path,
 ) -> Vec<(&'static str, OsString)> {
     let temporary = || temporary_dir.as_os_str().to_owned();
-    let cache = |name: &str| cache_dir.join(name).into_os_string();
+    let exempt = |name: &str| exempt_dir.join(name).into_os_string();
 
     // Java ignores TMPDIR, and keeps statistics in /tmp. The user's options come last, so they win.
     let mut java = OsString::from("-XX:-UsePerfData \"-Djava.io.tmpdir=");
     java.push(temporary_dir);
     java.push("\" ");
-    java.push(java_options.unwrap_or_default());
+    java.push(env::var_os("JAVA_TOOL_OPTIONS").unwrap_or_default());
 
     vec![
         ("TMPDIR", temporary()),
@@ -28,13 +28,24 @@ pub(super) fn program_variables(
         ("PYTHONDONTWRITEBYTECODE", "1".into()),
         ("JAVA_TOOL_OPTIONS", java),
         ("NODE_DISABLE_COMPILE_CACHE", "1".into()),
-        // Some versions of Node.js would hand their file operations to io_uring.
-        ("UV_USE_IO_URING", "0".into()),
-        ("npm_config_logs_dir", cache("npm")),
+        ("npm_config_logs_dir", exempt("npm")),
         ("npm_config_update_notifier", "false".into()),
-        ("GOCACHE", cache("go")),
-        ("GOTMPDIR", cache_dir.into()),
         // The `go` command keeps its counters in this directory.
-        ("TEST_TELEMETRY_DIR", cache("go-telemetry")),
+        ("TEST_TELEMETRY_DIR", exempt("go-telemetry")),
     ]
+}
+
+/// Returns the user's cache directories, and the files in which Cargo notes the use of its own cache.
+pub(super) fn caches() -> Vec<PathBuf> {
+    let named = |variable: &str| env::var_os(variable).map(PathBuf::from);
+    let named = |variable: &str| named(variable).filter(|path| path.is_absolute());
+    let in_home = |name: &str| Some(env::home_dir()?.join(name));
+
+    let mut caches = Vec::from_iter(named("XDG_CACHE_HOME").or_else(|| in_home(".cache")));
+    caches.extend(named("GOCACHE"));
+    if let Some(cargo) = named("CARGO_HOME").or_else(|| in_home(".cargo")) {
+        caches.extend([".global-cache", ".global-cache-journal"].map(|name| cargo.join(name)));
+        caches.extend([".package-cache", ".package-cache-mutate"].map(|name| cargo.join(name)));
+    }
+    caches
 }

@@ -1,25 +1,28 @@
 //! Decides whether one state is acceptable, with `--check`, `--dump` or `--db`.
+//!
+//! [`Judge::examine`] is the only function that does so, for all four tests.
 
-use std::collections::{HashMap, HashSet};
-use std::ffi::OsString;
+#[cfg(target_os = "linux")]
+mod simulated;
+
+use std::collections::HashMap;
 use std::path::Path;
 use std::rc::Rc;
 
-use super::commands::{CommandRunner, UserCommand};
+use xxhash_rust::xxh3::xxh3_128;
+
 use super::contents::{ContentSource, Reading, empty_contents};
 use super::criterion::Method;
-use super::kept_states::KeptState;
-use super::output_pattern::UNFINISHED_LINE;
-use super::printed::PrintedFile;
-use super::recorder::Recorded;
-use super::server::TestServer;
-use super::transcript::{StoreContents, Transcript};
-use super::tree::writer::TreeWriter;
+use super::snapshot::{Snapshot, copy_contents};
+use super::transcript::{StoreContents, Transcript, WrongKey};
 use super::trial::{FinishedRun, Trial};
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::power_loss::{DiskState, Record};
-use crate::shell_command::quote;
+use crate::lab::evidence::Replay;
+#[cfg(target_os = "linux")]
+use crate::lab::power_loss::DiskState;
 use crate::text::units::plural;
+#[cfg(target_os = "linux")]
+pub(crate) use simulated::{ACCEPT_RESULT, ACCEPT_START, StateJudge};
 
 /// The cache of readings is emptied when it holds more keys than this.
 const CACHED_KEY_COUNT_MAX: usize = 1_000_000;
@@ -27,185 +30,189 @@ const CACHED_KEY_COUNT_MAX: usize = 1_000_000;
 /// The maximum number of wrong keys in a rejection.
 const LISTED_MAX: usize = 3;
 
-/// The advice for a check that cannot be trusted.
-pub(crate) const ACCEPT_START: &str =
-    "let the check accept those contents, or create the files that it needs with --setup";
-pub(crate) const ACCEPT_RESULT: &str =
-    "correct the check or the program, so that a normal run passes";
+/// The advice for a check that has given two answers.
 pub(crate) const BE_STABLE: &str = "let the check give the same answer for the same files";
+
+/// The contents of the test's directory.
+pub(super) enum Contents {
+    Copied(Rc<Snapshot>),
+    #[cfg(target_os = "linux")]
+    Recorded(DiskState),
+}
+
+/// The whole lines that the program has printed, in one start or in several.
+#[derive(Clone, Default)]
+pub(super) struct Printed {
+    pub(super) text: Vec<u8>,
+    /// The offsets in `text` at which a start has begun.
+    starts: Vec<usize>,
+}
+
+/// The hashes of a state's contents and of its lines.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct StateId(u128, u128);
+
+#[derive(Clone)]
+pub(super) enum Finding {
+    Acceptable(Observed),
+    /// The dump has failed, as it does on the starting contents, and nothing has been acknowledged yet.
+    /// The program may not have created its database.
+    NotCreated(String),
+    /// The check or the dump has failed with this message.
+    Rejected(String),
+    /// The store of `--db` is corrupt, as this message says.
+    Corrupt(String),
+    /// The user's server did not come up. The message quotes its log.
+    ServerDown(String),
+    WrongKeys(WrongKeys),
+}
+
+/// The facts about an acceptable database. With `--check`, there are none.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Observed {
+    pub(super) replay: Option<Replay>,
+    /// A hash of all keys and values.
+    pub(super) keys_hash: u64,
+    /// The numbers of acknowledged keys whose values differ from the starting contents, and do not.
+    pub(super) changed: u64,
+    pub(super) unchanged: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct WrongKeys {
+    pub(super) keys: Vec<WrongKey>,
+    /// The signs that the test is reading the wrong database.
+    pub(super) notes: Vec<String>,
+    /// Whether one thread's `ok` may have been applied to another thread's operations.
+    pub(super) may_mix_writers: bool,
+}
 
 pub(crate) struct Judge<'a> {
     pub(crate) trial: Trial<'a>,
-    /// The number of states that the dump could not read before the database had to exist, apart from the
-    /// starting contents. They may be harmless or damaged.
-    pub(crate) unjudged_count: u64,
-    starting_hash: u128,
-    /// The states that were judged, by the hash of the disk and the number of printed bytes.
-    judged: HashSet<(u128, usize)>,
-    /// The contents of the database in the starting state. It is `None` if the dump failed there.
-    before: Option<StoreContents>,
-    /// The readings of the database, by the hash of the disk.
+    /// The database in the starting state, or why the dump has failed there.
+    before: Result<StoreContents, String>,
+    /// Whether the dump has ever printed a key, which shows that its format is right.
+    has_seen_key: bool,
+    /// The readings of the database, by the hash of the contents.
     readings: HashMap<u128, Reading>,
     cached_key_count: usize,
-    /// The hash of the state in which the check or the dump ran last. The server's log and the
-    /// runner's output belong to it.
+    /// The lines that were parsed last. The next state usually has only a few more.
+    parsed: (Printed, Transcript),
+    findings: HashMap<StateId, Finding>,
+    /// The hash of the contents in which the check or the dump ran last. The server's log and the
+    /// runner's output belong to them.
     last_examined: Option<u128>,
 }
 
 impl<'a> Judge<'a> {
-    /// `record` is a run of the program that met no fault.
-    pub(crate) fn new(trial: Trial<'a>, record: &Record) -> TestResult<Judge<'a>> {
+    pub(super) fn new(trial: Trial<'a>, starting: &Contents) -> TestResult<Judge<'a>> {
         let mut judge = Judge {
+            parsed: (Printed::default(), Transcript::since(trial.began_ms)),
             trial,
-            unjudged_count: 0,
-            starting_hash: record.starting_state().hash,
-            judged: HashSet::new(),
-            before: None,
+            before: Ok(StoreContents::default()),
+            has_seen_key: false,
             readings: HashMap::new(),
             cached_key_count: 0,
+            findings: HashMap::new(),
             last_examined: None,
         };
 
-        if let Method::Compare(source) = &*judge.trial.method {
-            if parse(&record.printed, judge.trial.began_ms)?.confirmed == 0 {
-                let why = "the program acknowledged no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
-                return Err(TestError::NoVerdict(why.to_owned()));
+        if let Method::Compare(source) = &*Rc::clone(&judge.trial.method) {
+            judge.read(source, starting, /* follows_crash */ false)?;
+            match &judge.readings[&starting.hash()] {
+                Reading::Contents(contents) => judge.before = Ok(contents.clone()),
+                Reading::Unreadable(why) if source.is_dump() => judge.before = Err(why.clone()),
+                _ => {}
             }
-            judge.trial.workspace.build(&record.starting_state())?;
-            judge.before = match source.read(&judge.trial.runner)? {
-                Reading::Contents(contents) => Some(contents),
-                Reading::Unreadable(_) if source.is_dump() => None,
-                _ => Some(StoreContents::default()),
-            };
         }
         Ok(judge)
     }
 
-    /// Returns `None` if the state is acceptable after the program has printed `printed`, and the
-    /// rejection otherwise. `exit_code` is that of the program, if it has ended by itself.
-    pub(crate) fn rejection(
+    /// Judges a state. `exit_code` is the value of `BEACH_STATUS`. Unless the state `follows_crash`, a dump
+    /// whose output cannot be parsed is a usage error.
+    fn examine(
         &mut self,
-        disk: &DiskState,
-        printed: &[u8],
+        contents: &Contents,
+        printed: &Printed,
         exit_code: Option<i32>,
-    ) -> TestResult<Option<String>> {
+        follows_crash: bool,
+    ) -> TestResult<Finding> {
         self.trial.runner.interrupt.check()?;
-        let is_new = self.judged.insert((disk.hash, printed.len()));
-        if !is_new {
-            // A state is repeated to detect an unstable answer, which the cache would hide.
-            self.readings.remove(&disk.hash);
-        }
-
-        let method = Rc::clone(&self.trial.method);
-        let source = match &*method {
-            Method::Compare(source) => source,
+        match &*Rc::clone(&self.trial.method) {
             Method::Check(command) => {
-                self.trial.workspace.build(disk)?;
-                self.last_examined = Some(disk.hash);
-                return self.trial.runner.check(command, printed, exit_code);
+                self.build(contents)?;
+                self.last_examined = Some(contents.hash());
+                let runner = &self.trial.runner;
+                Ok(match runner.check(command, &printed.text, exit_code)? {
+                    None => Finding::Acceptable(Observed::default()),
+                    Some(why) if runner.server_failure().is_some() => Finding::ServerDown(why),
+                    Some(why) => Finding::Rejected(why),
+                })
             }
-        };
-
-        if !self.readings.contains_key(&disk.hash) {
-            self.trial.workspace.build(disk)?;
-            self.last_examined = Some(disk.hash);
-            // A test begins with the first and the last state. Once the database could be read in
-            // those, an error such as malformed output is caused by the state, not by the command line.
-            let is_proven = self.judged.len() > 2;
-            let reading = match source.read(&self.trial.runner) {
-                Err(TestError::Usage(why)) if is_proven => Reading::Unreadable(why),
-                Err(TestError::Engine(error) | TestError::NotAStore(error)) if is_proven => {
-                    Reading::Unreadable(error.to_string())
-                }
-                reading => reading?,
-            };
-            self.cache(disk.hash, reading);
-        }
-        self.compare(disk.hash, printed)
-    }
-
-    /// Runs the program again on the starting contents, and judges its data before the server is
-    /// killed. Returns false without a server, and with `--db`, which does not ask the server.
-    pub(crate) fn passes_against_running_server(&mut self, record: &Record) -> TestResult<bool> {
-        if self.trial.runner.server.is_none() {
-            return Ok(false);
-        }
-        self.trial.runner.forget_program()?;
-        self.trial.workspace.build(&record.starting_state())?;
-        self.last_examined = None;
-
-        let Trial { runner, words, began_ms, .. } = &self.trial;
-        let file = PrintedFile::create(&[])?;
-        match &*self.trial.method {
-            Method::Check(check) => {
-                let both =
-                    UserCommand::new("--check", &after_program(check, runner, words, file.path()));
-                Ok(runner.rejection(&both, &[file.variable()])?.is_none())
+            Method::Compare(source) => {
+                self.read(source, contents, follows_crash)?;
+                self.parse(printed)?;
+                Ok(self.compare(source, &self.readings[&contents.hash()]))
             }
-            Method::Compare(ContentSource::Command(dump, parser)) => {
-                let source =
-                    ContentSource::dump(&after_program(dump, runner, words, file.path()), *parser);
-                let Reading::Contents(found) = source.read(runner)? else { return Ok(false) };
-                let printed = file.read()?;
-                let empty = empty_contents();
-                let before = self.before.as_ref().unwrap_or(&empty);
-                Ok(parse(&printed, *began_ms)?.check(before, &found).wrong.is_empty())
-            }
-            Method::Compare(ContentSource::Store(_)) => Ok(false),
         }
     }
 
-    /// Saves the failing state of a cause.
-    pub(crate) fn keep(
+    /// Like [`Judge::examine`], but returns the earlier finding for a state that has been judged.
+    pub(super) fn examine_once(
         &mut self,
-        number: usize,
-        disk: &DiskState,
-        printed: &[u8],
-    ) -> TestResult<KeptState> {
-        let Trial { kept, runner, .. } = &mut self.trial;
-        let write = |dir: &Path| TreeWriter::new(dir.to_owned()).write(disk);
-        let mut state = kept.keep(&number.to_string(), printed, write)?;
-        if self.last_examined == Some(disk.hash) {
-            let log = runner.server.as_ref().map(TestServer::log_path);
-            kept.keep_messages(&mut state, &runner.failure_output.borrow(), log.as_deref())?;
+        contents: &Contents,
+        printed: &Printed,
+        follows_crash: bool,
+    ) -> TestResult<Finding> {
+        let id = self.id(contents, printed);
+        if !self.findings.contains_key(&id) {
+            let finding = self.examine(contents, printed, None, follows_crash)?;
+            self.findings.insert(id, finding);
         }
-        Ok(state)
+        Ok(self.findings[&id].clone())
     }
 
-    /// Fails with [`TestError::NoVerdict`] unless a test without a failure could have found one.
-    ///
-    /// `first` is the run without a fault, and `exit_code` is the value of `BEACH_STATUS` for it. `doubt`
-    /// is why one of its confirmations may have gone untested. Returns whether the check ignores the lines.
-    pub(crate) fn prove(
-        &mut self,
-        first: &Recorded,
-        exit_code: Option<i32>,
-        doubt: Option<&str>,
-    ) -> TestResult<bool> {
-        if self.unjudged_count > 0 {
-            return Err(TestError::NoVerdict(format!(
-                "the dump failed on the starting contents, and in {} before the first `ok`, so the test cannot tell whether those are damaged; let --dump succeed and print nothing if there is no database yet, or create the database with --setup",
-                plural(self.unjudged_count, "later state")
-            )));
-        }
+    /// Makes the next examination of a state look at its files again.
+    pub(super) fn forget(&mut self, contents: &Contents, printed: &Printed) {
+        self.findings.remove(&self.id(contents, printed));
+        self.readings.remove(&contents.hash());
+    }
 
-        let lines = &first.record.printed;
-        let unfinished_line = &first.observed.unfinished_line;
-        let doubt = doubt.or((!unfinished_line.is_empty()).then_some(UNFINISHED_LINE));
+    pub(super) fn id(&self, contents: &Contents, printed: &Printed) -> StateId {
+        StateId(contents.hash(), xxh3_128(&printed.text))
+    }
+
+    /// Puts these contents into the test's directory.
+    pub(super) fn build(&mut self, contents: &Contents) -> TestResult {
+        match contents {
+            Contents::Copied(snapshot) => self.trial.workspace.restore(&snapshot.path()),
+            #[cfg(target_os = "linux")]
+            Contents::Recorded(disk) => self.trial.workspace.build(disk),
+        }
+    }
+
+    /// Fails with [`TestError::NoVerdict`] unless the judge would notice the loss of the `result` of a run.
+    /// Returns whether the check ignores the printed lines.
+    pub(super) fn prove(&mut self, result: &Contents, run: &FinishedRun<'_>) -> TestResult<bool> {
         if let Method::Check(check) = &*Rc::clone(&self.trial.method) {
-            self.trial.workspace.build(&first.record.final_state())?;
-            let run = FinishedRun { lines, unfinished_line, exit_code, doubt, has_restarts: false };
-            return self.trial.prove_check(check, &run);
+            self.build(result)?;
+            return self.trial.prove_check(check, run);
         }
-
-        if let Some(doubt) = doubt {
+        if let Some(doubt) = run.doubt {
             return Err(TestError::NoVerdict(doubt.to_owned()));
         }
+
         // Later operations may undo earlier ones, so the comparison gets ever more of the lines.
-        let starting = first.record.starting_state();
-        for (count, end) in (1_usize..).zip(memchr::memchr_iter(b'\n', lines)) {
-            let is_offered = count < 16 || count.is_power_of_two() || end + 1 == lines.len();
-            if is_offered && self.rejection(&starting, &lines[..=end], None)?.is_some() {
+        let empty = empty_contents();
+        let before = self.before.as_ref().unwrap_or(&empty);
+        let mut transcript = Transcript::since(self.trial.began_ms);
+        let mut lines = run.lines.split_inclusive(|byte| *byte == b'\n').peekable();
+        let mut count = 0_usize;
+        while let Some(line) = lines.next() {
+            count += 1;
+            transcript.feed(line).map_err(TestError::Usage)?;
+            let is_offered = count < 16 || count.is_power_of_two() || lines.peek().is_none();
+            if is_offered && !transcript.check(before, before).wrong.is_empty() {
                 return Ok(false);
             }
         }
@@ -213,70 +220,195 @@ impl<'a> Judge<'a> {
         Err(TestError::NoVerdict(why.to_owned()))
     }
 
-    /// Compares the cached reading of a state with the printed operations.
-    fn compare(&mut self, hash: u128, printed: &[u8]) -> TestResult<Option<String>> {
-        let transcript = parse(printed, self.trial.began_ms)?;
-        let reading = &self.readings[&hash];
-        if reading.may_precede_creation(self.before.is_none(), transcript.confirmed) {
-            self.unjudged_count += u64::from(hash != self.starting_hash);
-            return Ok(None);
-        }
-
-        let empty = empty_contents();
-        let found = match reading {
-            Reading::Contents(contents) => contents,
-            Reading::NoStore => &empty,
-            Reading::Unreadable(reason) | Reading::ServerDown(reason) => {
-                return Ok(Some(reason.clone()));
-            }
-        };
-
-        let wrong = transcript.check(self.before.as_ref().unwrap_or(&empty), found).wrong;
-        if wrong.is_empty() {
-            return Ok(None);
-        }
-
-        let mut lines: Vec<String> =
-            wrong.iter().take(LISTED_MAX).map(ToString::to_string).collect();
-        if wrong.len() > LISTED_MAX {
-            lines.push(format!("and {}", plural((wrong.len() - LISTED_MAX) as u64, "more key")));
-        }
-        if matches!(reading, Reading::NoStore) {
-            lines.push("there is no store in the directory that --db names".to_owned());
-        }
-        Ok(Some(lines.join("\n")))
+    pub(super) fn judged_count(&self) -> u64 {
+        self.findings.len() as u64
     }
 
-    fn cache(&mut self, hash: u128, reading: Reading) {
+    /// Whether the judge compares keys, and does not ask `--check`.
+    pub(super) fn compares_keys(&self) -> bool {
+        matches!(*self.trial.method, Method::Compare(_))
+    }
+
+    /// Returns the path of the store, with `--db`.
+    pub(super) fn store(&self) -> Option<&Path> {
+        let Method::Compare(ContentSource::Store(dir)) = &*self.trial.method else { return None };
+        Some(dir)
+    }
+
+    /// Whether each state needs a new process.
+    #[cfg(target_os = "linux")]
+    pub(super) fn needs_command(&self) -> bool {
+        self.store().is_none() || self.trial.runner.server.is_some()
+    }
+
+    /// Whether `--check` or `--dump` has ever succeeded.
+    pub(super) fn has_command_passed(&self) -> bool {
+        match &*self.trial.method {
+            Method::Check(command) | Method::Compare(ContentSource::Command(command, _)) => {
+                command.has_passed()
+            }
+            Method::Compare(ContentSource::Store(_)) => true,
+        }
+    }
+
+    /// Puts the reading of these contents into the cache.
+    fn read(
+        &mut self,
+        source: &ContentSource,
+        contents: &Contents,
+        follows_crash: bool,
+    ) -> TestResult {
+        let hash = contents.hash();
+        if self.readings.contains_key(&hash) {
+            return Ok(());
+        }
+        self.build(contents)?;
+        self.last_examined = Some(hash);
+
+        let reading = match source.read(&self.trial.runner) {
+            Err(TestError::Usage(why)) if follows_crash && self.has_seen_key => {
+                Reading::Unreadable(why)
+            }
+            Err(TestError::Engine(error) | TestError::NotAStore(error)) if follows_crash => {
+                Reading::Unreadable(error.to_string())
+            }
+            reading => reading?,
+        };
+
         if self.cached_key_count > CACHED_KEY_COUNT_MAX {
             self.readings.clear();
             self.cached_key_count = 0;
         }
-        if let Reading::Contents(contents) = &reading {
-            self.cached_key_count += contents.pairs.len();
+        if let Reading::Contents(found) = &reading {
+            self.cached_key_count += found.pairs.len();
+            self.has_seen_key |= !found.pairs.is_empty();
         }
         self.readings.insert(hash, reading);
+        Ok(())
+    }
+
+    /// Makes `parsed` the transcript of these lines.
+    fn parse(&mut self, printed: &Printed) -> TestResult {
+        let (parsed, transcript) = &mut self.parsed;
+        let is_continued = printed.text.starts_with(&parsed.text)
+            && printed.starts.starts_with(&parsed.starts)
+            && printed.starts.get(parsed.starts.len()).is_none_or(|it| *it >= parsed.text.len());
+        if !is_continued {
+            *parsed = Printed::default();
+            *transcript = Transcript::since(self.trial.began_ms);
+        }
+
+        let mut offset = parsed.text.len();
+        for &start in &printed.starts[parsed.starts.len()..] {
+            transcript.feed(&printed.text[offset..start]).map_err(TestError::Usage)?;
+            transcript.begin_execution();
+            offset = start;
+        }
+        transcript.feed(&printed.text[offset..]).map_err(TestError::Usage)?;
+        parsed.clone_from(printed);
+        Ok(())
+    }
+
+    /// Compares a reading with the lines that were parsed last.
+    fn compare(&self, source: &ContentSource, reading: &Reading) -> Finding {
+        let (_, transcript) = &self.parsed;
+        let empty = empty_contents();
+        let found = match reading {
+            Reading::Contents(contents) => contents,
+            Reading::NoStore => &empty,
+            Reading::Unreadable(why) if !source.is_dump() => return Finding::Corrupt(why.clone()),
+            Reading::Unreadable(why) if self.before.is_err() && transcript.confirmed == 0 => {
+                return Finding::NotCreated(why.clone());
+            }
+            Reading::Unreadable(why) => return Finding::Rejected(why.clone()),
+            Reading::ServerDown(why) => return Finding::ServerDown(why.clone()),
+        };
+
+        let result = transcript.check(self.before.as_ref().unwrap_or(&empty), found);
+        if result.wrong.is_empty() {
+            return Finding::Acceptable(Observed {
+                replay: found.replay,
+                keys_hash: found.hash(),
+                changed: result.changed,
+                unchanged: result.unchanged,
+            });
+        }
+
+        let mut notes = Vec::new();
+        if let Reading::NoStore = reading {
+            notes.push("there is no store in the directory that --db names".to_owned());
+        } else if source.is_dump() && !self.has_seen_key {
+            let note =
+                "the dump has never printed a key, so check that it reads the program's database";
+            notes.push(note.to_owned());
+        }
+        if let Err(why) = &self.before
+            && result.wrong.iter().any(|key| key.kind == "unprinted")
+        {
+            notes.push(format!("the database was assumed to be empty at first, because {why}"));
+        }
+        let may_mix_writers = transcript.may_mix_writers();
+        Finding::WrongKeys(WrongKeys { keys: result.wrong, notes, may_mix_writers })
     }
 }
 
-/// Returns a shell command that runs the program and then `command`, so that both use the same start
-/// of the server. The program's output is appended to the file `printed`.
-fn after_program(
-    command: &UserCommand,
-    runner: &CommandRunner,
-    words: &[OsString],
-    printed: &Path,
-) -> String {
-    let words: Vec<String> = words.iter().map(quote).collect();
-    let variables = runner.program_variables.iter();
-    let variables: String =
-        variables.map(|(name, value)| format!(" {name}={}", quote(value))).collect();
-    let program = format!("export BEACH_SEED=1{variables}; exec {}", words.join(" "));
-    format!("({program}) >> {} || exit 1\n{}", quote(printed), command.text)
+impl Contents {
+    /// Writes the contents into an empty directory.
+    pub(super) fn write_into(&self, dir: &Path) -> TestResult {
+        match self {
+            Contents::Copied(snapshot) => copy_contents(&snapshot.path(), dir),
+            #[cfg(target_os = "linux")]
+            Contents::Recorded(disk) => {
+                super::tree::writer::TreeWriter::new(dir.into()).write(disk)
+            }
+        }
+    }
+
+    /// Returns the copy that holds the contents, unless they come from a record.
+    pub(super) fn snapshot(&self) -> Option<&Snapshot> {
+        match self {
+            Contents::Copied(snapshot) => Some(snapshot),
+            #[cfg(target_os = "linux")]
+            Contents::Recorded(_) => None,
+        }
+    }
+
+    /// Recorded contents are equal if their hashes are. Each copy counts as different from all others.
+    fn hash(&self) -> u128 {
+        match self {
+            Contents::Copied(snapshot) => snapshot.number().into(),
+            #[cfg(target_os = "linux")]
+            Contents::Recorded(disk) => disk.hash,
+        }
+    }
 }
 
-fn parse(printed: &[u8], began_ms: u64) -> TestResult<Transcript> {
-    let mut transcript = Transcript::since(began_ms);
-    transcript.feed(printed).map_err(TestError::Usage)?;
-    Ok(transcript)
+impl Printed {
+    /// Returns these lines together with those of one more start.
+    pub(super) fn followed_by(&self, lines: &[u8]) -> Printed {
+        let starts = [&self.starts[..], &[self.text.len()]].concat();
+        Printed { text: [&self.text, lines].concat(), starts }
+    }
+}
+
+impl Finding {
+    /// Returns the text that explains a state that is not acceptable.
+    pub(super) fn rejection(&self) -> Option<String> {
+        let wrong = match self {
+            Finding::Acceptable(_) => return None,
+            Finding::WrongKeys(wrong) => wrong,
+            Finding::NotCreated(why)
+            | Finding::Rejected(why)
+            | Finding::Corrupt(why)
+            | Finding::ServerDown(why) => return Some(why.clone()),
+        };
+
+        let (listed, others) = wrong.keys.split_at(wrong.keys.len().min(LISTED_MAX));
+        let mut lines: Vec<String> = listed.iter().map(ToString::to_string).collect();
+        if !others.is_empty() {
+            lines.push(format!("and {}", plural(others.len() as u64, "more key")));
+        }
+        lines.extend_from_slice(&wrong.notes);
+        Some(lines.join("\n"))
+    }
 }

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::KEPT_STATES_INDEX;
 use super::saved_test::SavedTest;
 use super::snapshot::copy_contents;
-use super::tree::{self, Stamp};
+use super::tree;
 use crate::lab::error::{TestError, TestResult};
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, scratch};
@@ -133,13 +133,17 @@ impl KeptStates {
         Ok(())
     }
 
-    /// Saves the test, and returns the absolute path of its file. The name is random, so that the command
-    /// for this file can never repeat a later test.
-    pub(super) fn keep_test(&mut self, test: &SavedTest) -> TestResult<PathBuf> {
-        let name = format!("beach-crash-{:08x}.json", ThreadRuntime::default().random_u64() as u32);
+    /// Returns an absolute path for the saved test. The name is random, so that the command for this file
+    /// can never repeat a later test.
+    pub(super) fn new_test_path(&self) -> PathBuf {
+        let number = ThreadRuntime::default().random_u64() as u32;
+        self.path.join(format!("beach-crash-{number:08x}.json"))
+    }
+
+    pub(super) fn keep_test(&mut self, path: &Path, test: &SavedTest) -> TestResult {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
         let text = format!("{:#}\n", serde_json::json!(test));
-        self.keep_file(&name, text.as_bytes())?;
-        Ok(self.path.join(name))
+        self.keep_file(&name, text.as_bytes()).map(drop)
     }
 
     /// Creates a private file, and returns the path to show to the user.
@@ -149,8 +153,6 @@ impl KeptStates {
         let mut file = tree::create_file(&path, &[])?;
         scratch::make_private(&path).map_err(&failed)?;
         io::copy(&mut contents, &mut file).map_err(&failed)?;
-        // Windows sets the time of a file when it is closed.
-        drop(file);
         self.list(&path)?;
         Ok(self.shown.join(name))
     }
@@ -189,14 +191,34 @@ fn holds_only_results(dir: &Path) -> TestResult<bool> {
     Ok(true)
 }
 
-/// Hashes the paths and stamps of an entry and everything below it. Returns `None` if a part of it
-/// cannot be read.
+/// Hashes the names and the contents of an entry and everything below it, so that a copy in another
+/// checkout has the same fingerprint. Returns `None` if a part of it cannot be read.
 fn fingerprint(root: &Path) -> Option<String> {
     let mut hash = Xxh3::new();
-    let walked = tree::walk(root, &mut |path, metadata| {
-        hash.update(path.as_os_str().as_encoded_bytes());
-        hash.update(format!("\0{:?}", Stamp::of(metadata)).as_bytes());
-    });
-    walked.ok()?;
+    add_entry(root, &mut hash).ok()?;
     Some(format!("{:032x}", hash.digest128()))
+}
+
+fn add_entry(path: &Path, hash: &mut Xxh3) -> TestResult {
+    let failed = TestError::file("read", path);
+    let entry = tree::inspect(path)?;
+    hash.update(path.file_name().unwrap_or_default().as_encoded_bytes());
+
+    if entry.is_dir() {
+        hash.update(b"/");
+        tree::with_access(path, &entry, || {
+            tree::children(path)?.iter().try_for_each(|child| add_entry(child, hash))
+        })?;
+    } else if entry.is_file() {
+        hash.update(format!("\0{}:", entry.len()).as_bytes());
+        tree::with_access(path, &entry, || {
+            let mut file = File::open(path).map_err(&failed)?;
+            io::copy(&mut file, hash).map(drop).map_err(&failed)
+        })?;
+    } else if entry.is_symlink() {
+        hash.update(b"\0->");
+        hash.update(fs::read_link(path).map_err(&failed)?.as_os_str().as_encoded_bytes());
+    }
+    hash.update(b"\0");
+    Ok(())
 }

@@ -24,17 +24,16 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::process::{Command, ExitStatus};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::process::Command;
 
 use super::commands::CommandRunner;
 use super::pipes::CommandPipes;
 use crate::lab::error::{TestError, TestResult};
-use crate::lab::power_loss::Record;
+use crate::lab::power_loss::{Call, Record};
+use crate::lab::tracer::Ended;
 use crate::lab::tracer::calls::NATIVE_ARCHITECTURE;
+use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
-use crate::runtime::{Runtime, waiting};
 use builder::RecordBuilder;
 pub(crate) use call_id::{CallCounter, CallId, ChosenCall};
 use handle::Handle;
@@ -46,6 +45,8 @@ pub(crate) use space::{Allocation, Fault};
 const RECORD_SIZE_MAX: u64 = 1 << 30;
 /// The most calls in a record.
 const CALL_COUNT_MAX: usize = 1_000_000;
+
+const USE_RUN: &str = "test it with `beach-crash run`";
 
 /// In a test with faults, reports use this name for a new file that the program writes outside the directory.
 pub(super) const TEMPORARY: &str = "(temporary)";
@@ -64,45 +65,52 @@ pub(crate) enum Disk {
     FailingSync(ChosenCall),
 }
 
-/// A run counts as a hang beyond these limits, because the program may be retrying for ever.
-#[derive(Clone, Copy)]
-pub(crate) struct RunLimits {
-    pub(super) time: Duration,
-    pub(super) calls: usize,
+/// A new part of the record.
+pub(super) enum RecordEvent<'e> {
+    Call(&'e Call),
+    /// The bytes of one write to standard output.
+    Output(&'e [u8]),
 }
 
-impl RunLimits {
-    pub(crate) const NONE: RunLimits = RunLimits { time: Duration::MAX, calls: usize::MAX };
+/// Receives each event while the program is stopped, and returns whether it may keep running.
+type OnEvent<'a> = &'a mut (dyn FnMut(RecordEvent<'_>) -> bool + Send);
+
+pub(super) struct RecordOptions<'a> {
+    pub(super) disk: Disk,
+    /// Whether the program is going to be restarted on the states. The record then has the files of
+    /// `--ignore` too, and is verified even if the program was killed.
+    pub(super) is_for_restarts: bool,
+    pub(super) on_event: OnEvent<'a>,
+    /// Is called every few milliseconds.
+    pub(super) may_continue: &'a mut dyn FnMut() -> bool,
 }
 
-/// One complete run of the program.
+/// One run of the program.
 pub(crate) struct Recorded {
     pub(crate) record: Record,
-    pub(crate) status: ExitStatus,
-    /// Whether the program was killed because it did not end in time.
+    pub(crate) pid: u32,
+    pub(crate) ended: Ended,
+    /// Whether the program was killed because `may_continue` returned false.
     pub(crate) has_hung: bool,
     /// The end of the program's standard error: see [`CommandPipes::errors`].
     pub(crate) errors: String,
     pub(crate) observed: Observations,
 }
 
-/// Runs the command until it exits, and records its changes to the test's directory. The
-/// program hangs if it makes no recorded call for the time `runner.wait`. `while_running` is called
-/// every few milliseconds.
+/// Runs the command until it exits or the options end it, and records its changes to the test's directory.
 ///
 /// # Errors
-/// [`TestError::NoVerdict`] if the record is incomplete or too large. No process of the program is
+/// [`TestError::Unrecordable`] if the record is incomplete or too large. No process of the program is
 /// left in any case.
 pub(super) fn record(
     runner: &CommandRunner,
     mut command: Command,
-    disk: Disk,
-    limits: RunLimits,
-    while_running: &mut dyn FnMut(),
+    options: RecordOptions<'_>,
 ) -> TestResult<Recorded> {
+    let RecordOptions { disk, is_for_restarts, on_event, may_continue } = options;
     if NATIVE_ARCHITECTURE.is_none() {
-        let why = "recording a program needs an x86-64 or AArch64 processor";
-        return Err(TestError::Usage(why.to_owned()));
+        let reason = "recording a program needs an x86-64 or AArch64 processor".to_owned();
+        return Err(TestError::Unrecordable { reason, advice: USE_RUN });
     }
 
     let failed = TestError::trying(format!("start {}", command.get_program().display()));
@@ -113,31 +121,20 @@ pub(super) fn record(
 
     let boundary = &runner.guard.boundary;
     let dir = &boundary.dir;
-    let is_ignored = &|path: &Path| boundary.is_ignored_inside(path);
-    let call_count = AtomicUsize::new(0);
+    let is_ignored = &|path: &Path| !is_for_restarts && boundary.is_ignored_inside(path);
     let builder = RecordBuilder::scan(dir, is_ignored)?;
-    let mut recorder = Recorder::new(builder, boundary, output, &call_count, disk);
+    let mut recorder = Recorder::new(builder, boundary, output, on_event, disk);
 
-    let began = waiting::now();
-    let mut last_count = 0;
-    let mut last_call_at = began;
+    let mut pid = 0;
     let mut is_late = false;
     let meanwhile = || {
         pipes.wait(runner.wait);
-        while_running();
-        let count = call_count.load(Ordering::Relaxed);
-        if count != last_count {
-            last_count = count;
-            last_call_at = waiting::now();
-        }
-        is_late = last_call_at.elapsed() > runner.wait
-            || began.elapsed() > limits.time
-            || count > limits.calls;
+        is_late = !may_continue();
         !is_late && runner.interrupt.check().is_ok()
     };
     let ended = runner
         .supervisor
-        .run_observed(command, &runner.guard, |_| (), &mut recorder, meanwhile)
+        .run_observed(command, &runner.guard, |id| pid = id, &mut recorder, meanwhile)
         .map_err(&failed)?;
     runner.interrupt.check()?;
     runner.guard.expect_no_refusal()?;
@@ -145,10 +142,22 @@ pub(super) fn record(
     let (record, observed) = recorder.finish()?;
     // The program may have exited just before the kill.
     let has_hung = is_late && ended.was_killed();
-    if !has_hung {
+    if !has_hung || is_for_restarts {
         verify::compare(&record, dir, is_ignored)?;
     }
-    Ok(Recorded { record, status: ended.status, has_hung, errors: pipes.errors(), observed })
+    Ok(Recorded { record, pid, ended, has_hung, errors: pipes.errors(), observed })
+}
+
+/// Returns the error for a run whose [`Observations::has_skipped_stores`] is set.
+pub(crate) fn skipped_stores() -> TestError {
+    let reason = "the mapped files are too large to be compared before each call, so some of their states were not recorded";
+    let advice = "test with smaller files, or with fewer calls";
+    TestError::Unrecordable { reason: reason.to_owned(), advice }
+}
+
+/// Returns the error for something that the program does.
+fn unrecordable(what: &str) -> TestError {
+    TestError::Unrecordable { reason: format!("{what}, which cannot be recorded"), advice: USE_RUN }
 }
 
 /// Creates a file without a name for the program's standard output, and returns its writing end

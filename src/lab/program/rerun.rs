@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use super::judge::{self, Judge};
-use super::recorder::{CallId, ChosenCall, Disk, Recorded, RunLimits};
-use super::trial::Trial;
+use super::judge::{self, StateJudge};
+use super::recorder::{CallId, ChosenCall, Disk, Recorded};
+use super::trial::{RunLimits, Trial};
 use crate::lab::error::TestResult;
 use crate::lab::power_loss::{DiskState, Record};
 use crate::runtime::processes::exit_code;
@@ -36,7 +36,7 @@ pub(crate) struct Failure<C> {
 }
 
 pub(crate) struct Reruns<'a> {
-    pub(crate) judge: Judge<'a>,
+    pub(crate) judge: StateJudge<'a>,
     starting: DiskState,
     limits: RunLimits,
 }
@@ -52,16 +52,16 @@ impl<'a> Reruns<'a> {
             time: trial.options.wait.saturating_add(elapsed * 2),
             calls: record.calls.len() + EXTRA_CALLS_MAX,
         };
-        let mut judge = Judge::new(trial, record)?;
+        let mut judge = StateJudge::new(trial, record)?;
         let starting = record.starting_state();
         if let Some(rejection) = judge.rejection(&starting, &[], Some(1))? {
             let what =
                 "rejects the starting contents, which a program that fails at once would leave";
-            return Err(judge.trial.faulty_check(what, judge::ACCEPT_START, &rejection));
+            return Err(judge.trial().faulty_check(what, judge::ACCEPT_START, &rejection));
         }
         if let Some(rejection) = judge.rejection(&record.final_state(), &record.printed, Some(0))? {
             let what = "rejects the final contents, although no call failed";
-            return Err(judge.trial.faulty_check(what, judge::ACCEPT_RESULT, &rejection));
+            return Err(judge.trial().faulty_check(what, judge::ACCEPT_RESULT, &rejection));
         }
         Ok(Reruns { judge, starting, limits })
     }
@@ -89,22 +89,22 @@ impl<'a> Reruns<'a> {
         disk: Disk,
         examine: impl Fn(&Recorded) -> Option<(C, DiskState)>,
     ) -> TestResult<Outcome<C>> {
-        self.judge.trial.workspace.build(&self.starting)?;
-        let run = self.judge.trial.record(disk, self.limits, &mut || ())?;
+        self.judge.trial().workspace.build(&self.starting)?;
+        let run = self.judge.trial().record(disk, self.limits, &mut || ())?;
         let Some((cause, disk)) = examine(&run) else {
-            self.judge.trial.expect_success(&run)?;
-            self.judge.trial.expect_change(&run.record)?;
+            self.judge.trial().expect_success(&run)?;
+            self.judge.trial().expect_change(&run.record)?;
             return Ok(Outcome::Missed);
         };
 
         let mut rejection = None;
         if !run.has_hung {
-            let status = Some(exit_code(run.status));
+            let status = Some(exit_code(run.ended.status));
             let mut check = || self.judge.rejection(&disk, &run.record.printed, status);
             let Some(text) = check()? else { return Ok(Outcome::Passed) };
             if check()?.is_none() {
                 let what = "rejected a state, and then accepted the same state";
-                return Err(self.judge.trial.faulty_check(what, judge::BE_STABLE, &text));
+                return Err(self.judge.trial().faulty_check(what, judge::BE_STABLE, &text));
             }
             rejection = Some(text);
         }

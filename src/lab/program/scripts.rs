@@ -6,6 +6,7 @@
 //! Only the argument of a known interpreter counts as a script. Otherwise a command such as
 //! `rm notes` or `sqlite3 shop.db` could be turned against a file of the user's.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf, is_separator};
 
@@ -15,8 +16,11 @@ use crate::shell_command;
 const INTERPRETERS: &str = "sh ash bash dash ksh zsh fish python pypy node nodejs deno bun tsx \
     perl ruby php lua luajit tclsh java julia elixir escript Rscript go cmd powershell pwsh";
 
-/// The commands that only run another command.
+/// The commands that only run another command, apart from `timeout`, which takes a duration first.
 const WRAPPERS: [&str; 3] = ["exec", "env", "stdbuf"];
+
+/// The options of `timeout` whose value is the next word.
+const TIMEOUT_OPTIONS: [&str; 4] = ["-s", "--signal", "-k", "--kill-after"];
 
 /// The options of an interpreter that may come before its script.
 const PLAIN_OPTIONS: [&str; 13] =
@@ -29,6 +33,10 @@ const SEPARATORS: [char; 6] = [' ', '\t', '\n', ';', '&', '|'];
 #[derive(Clone, Copy)]
 enum Role {
     Command,
+    /// An option of `timeout`, or its duration.
+    Duration,
+    /// The value of an option of `timeout`.
+    OptionValue,
     Script,
     Argument,
 }
@@ -83,6 +91,23 @@ impl ScriptFinder<'_> {
         result + rest
     }
 
+    /// Returns the files in the starting directory that these words name, as relative paths.
+    pub(super) fn named_in(&self, words: &[OsString]) -> BTreeSet<PathBuf> {
+        let mut files = BTreeSet::new();
+        for word in words {
+            let word = word.to_string_lossy();
+            let parts = word.split(|c: char| SEPARATORS.contains(&c) || "'\"<>=".contains(c));
+            for part in parts.chain([&*word]) {
+                let path = Path::new(part.strip_prefix("$BEACH_START_DIR/").unwrap_or(part));
+                let path = path.strip_prefix(self.start_dir).unwrap_or(path);
+                if path.is_relative() && self.start_dir.join(path).is_file() {
+                    files.insert(path.to_owned());
+                }
+            }
+        }
+        files
+    }
+
     /// Returns advice for the end of a message about a shell command, if the message names a file that
     /// exists only in the starting directory.
     pub(super) fn advice(&self, message: &str) -> String {
@@ -125,6 +150,22 @@ impl ScriptFinder<'_> {
             Role::Command
                 if WRAPPERS.contains(&&*text) || text.starts_with('-') || text.contains('=') =>
             {
+                false
+            }
+            Role::Command if text == "timeout" => {
+                *role = Role::Duration;
+                false
+            }
+            Role::Duration => {
+                if TIMEOUT_OPTIONS.contains(&&*text) {
+                    *role = Role::OptionValue;
+                } else if !text.starts_with('-') {
+                    *role = Role::Command;
+                }
+                false
+            }
+            Role::OptionValue => {
+                *role = Role::Duration;
                 false
             }
             Role::Command => {
@@ -195,6 +236,12 @@ mod tests {
             ("sh a.sh; echo 'x; sh a.sh y'", "sh '@/a.sh'; echo 'x; sh a.sh y'"),
             ("stdbuf -oL ./a.sh", "stdbuf -oL '@/./a.sh'"),
             ("stdbuf -oL rm ./a.sh", "stdbuf -oL rm ./a.sh"),
+            ("timeout 60 sh a.sh", "timeout 60 sh '@/a.sh'"),
+            (
+                "timeout -s KILL --foreground 1m ./a.sh",
+                "timeout -s KILL --foreground 1m '@/./a.sh'",
+            ),
+            ("timeout 60 rm ./a.sh", "timeout 60 rm ./a.sh"),
             ("go run a.sh", "go run '@/a.sh'"),
             ("rm a.sh", "rm a.sh"),
             ("python3 -mgzip a.sh", "python3 -mgzip a.sh"),

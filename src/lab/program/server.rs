@@ -6,7 +6,6 @@
 //! program. It waits for the program's descendants, which the test cannot tell from those of the server.
 #![allow(clippy::disallowed_methods, reason = "the server's log is not part of a store")]
 
-use std::cell::Cell;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -42,12 +41,11 @@ pub(super) struct TestServer {
     commands: ServerCommands,
     /// The absolute path of the directory with the log.
     dir: PathBuf,
-    has_run: Cell<bool>,
 }
 
 impl TestServer {
     pub(super) fn new(commands: ServerCommands, dir: PathBuf) -> TestServer {
-        TestServer { commands, dir, has_run: Cell::new(false) }
+        TestServer { commands, dir }
     }
 
     /// Begins a new log, and returns the command that starts the server and then runs `words`.
@@ -78,15 +76,9 @@ impl TestServer {
         self.dir.join(LOG_NAME)
     }
 
-    /// Whether [`TestServer::failure`] has ever found that the server came up.
-    pub(super) fn has_run(&self) -> bool {
-        self.has_run.get()
-    }
-
     /// Returns a message that quotes the log, unless the server came up at its last start.
     pub(super) fn failure(&self) -> Option<String> {
         if !self.dir.join(STARTING_NAME).exists() {
-            self.has_run.set(true);
             return None;
         }
 

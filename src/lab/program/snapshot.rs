@@ -1,24 +1,31 @@
 //! Copies the contents of the test's directory, so that they can be restored or kept.
 //!
 //! Every system copies files, directories and permissions. Unix adds symbolic links, hard links and
-//! owners. Linux adds holes, FIFOs and extended attributes. Sockets and devices are left out.
+//! owners. Linux adds holes, FIFOs and extended attributes. The file of a socket stays too, because a stale one can
+//! keep a program from starting. Devices are left out.
 #![allow(clippy::disallowed_methods, reason = "copies the files of another program")]
 
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::tree;
 use crate::lab::error::{TestError, TestResult};
 use crate::runtime::scratch::ScratchDir;
 
 /// A private copy of a directory, which is removed on drop.
-pub(super) struct Snapshot(ScratchDir);
+pub(super) struct Snapshot {
+    dir: ScratchDir,
+    number: u64,
+}
 
 impl Snapshot {
     pub(super) fn of(dir: &Path) -> TestResult<Snapshot> {
-        let snapshot = Snapshot(ScratchDir::create("snapshot")?);
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let snapshot = Snapshot { dir: ScratchDir::create("snapshot")?, number };
         let path = snapshot.path();
         fs::create_dir(&path).map_err(TestError::file("create", &path))?;
         // The program may have removed the directory, or replaced it with a link.
@@ -30,7 +37,12 @@ impl Snapshot {
 
     /// The copy has the permissions of the original, so it lies inside the private directory.
     pub(super) fn path(&self) -> PathBuf {
-        self.0.path().join("contents")
+        self.dir.path().join("contents")
+    }
+
+    /// No other snapshot of this process has the same number.
+    pub(super) fn number(&self) -> u64 {
+        self.number
     }
 }
 
@@ -116,7 +128,7 @@ fn copy_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
     copy.set_modified(metadata.modified()?)
 }
 
-/// Copies a symbolic link or a FIFO. Returns false for an entry that is left out.
+/// Copies a symbolic link, a FIFO or the file of a socket. Returns false for an entry that is left out.
 #[cfg(unix)]
 fn copy_special_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<bool> {
     use std::os::unix::fs::{FileTypeExt, symlink};
@@ -125,12 +137,22 @@ fn copy_special_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<
         symlink(fs::read_link(from)?, to)?;
         return Ok(true);
     }
-    if !metadata.file_type().is_fifo() {
+    let is_fifo = metadata.file_type().is_fifo();
+    if !is_fifo && !metadata.file_type().is_socket() {
         return Ok(false);
     }
     cfg_select! {
-        target_os = "linux" => crate::runtime::inodes::create_fifo(to).map(|()| true),
-        _ => Err(io::Error::other("only Linux can copy a FIFO")),
+        target_os = "linux" => {
+            use crate::runtime::inodes::{create_fifo, create_stale_socket};
+            if is_fifo { create_fifo(to) } else { create_stale_socket(to) }.map(|()| true)
+        }
+        // A socket's file holds no data, so a link serves as a copy wherever one can be made.
+        _ => {
+            if is_fifo {
+                return Err(io::Error::other("only Linux can copy a FIFO"));
+            }
+            Ok(fs::hard_link(from, to).is_ok())
+        }
     }
 }
 

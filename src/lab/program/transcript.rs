@@ -12,7 +12,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use serde::Serialize;
@@ -110,6 +110,12 @@ pub(crate) struct StoreContents {
 }
 
 impl StoreContents {
+    /// Returns a hash of the keys and values.
+    pub(super) fn hash(&self) -> u64 {
+        let pairs = self.pairs.iter();
+        pairs.fold(0, |hash, (key, value)| xxh3_64_with_seed(&key.0, hash ^ value.hash))
+    }
+
     /// Returns whether `found` matches `written`, allowing for expiry. The stored expiry time may
     /// be later than the printed one, because the store may have started the TTL later.
     fn matches(&self, written: Option<&ValueDigest>, found: Option<&ValueDigest>) -> bool {
@@ -163,8 +169,8 @@ pub(crate) struct Transcript {
     /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
     partial: Vec<u8>,
     lines: u64,
-    /// The number of executions that were added with [`Transcript::append`].
-    appended: u32,
+    /// The number of the present execution.
+    execution: u32,
     /// The number of `ok` lines that confirmed an operation.
     pub(crate) oks: u64,
     /// The number of confirmed operations.
@@ -175,18 +181,16 @@ pub(crate) struct Transcript {
 }
 
 /// A key whose value the transcript does not allow.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct WrongKey {
     /// The kind of violation: `lost`, `torn` or `unprinted`.
     pub(crate) kind: &'static str,
     key: NamedKey,
-    /// The line that wrote the expected value. `None` if the value predates this execution.
+    /// The line that wrote the expected value. It is `None` for a value of the starting contents.
     line: Option<u64>,
     expected: String,
     should_be_absent: bool,
     found: String,
-    /// The [`fingerprint`] of the value that was found.
-    fingerprint: Option<u64>,
 }
 
 impl WrongKey {
@@ -208,7 +212,7 @@ impl fmt::Display for WrongKey {
         let source = match (line, *kind) {
             (Some(line), "torn") => format!("line {line}, in a partially written batch"),
             (Some(line), _) => format!("line {line}, acknowledged"),
-            (None, _) => "as before this cycle".to_owned(),
+            (None, _) => "as in the starting contents".to_owned(),
         };
         let kind = if self.is_resurrected() { "resurrected" } else { kind };
         write!(f, "{kind} {key}: expected {expected} ({source}), found {found}")
@@ -250,43 +254,20 @@ impl Transcript {
         Ok(())
     }
 
-    /// Adds the transcript of the next execution. Its line numbers continue those of this
-    /// transcript.
-    pub(super) fn append(&mut self, later: Transcript) {
-        self.appended += 1;
-        let offset = self.lines;
-        for mut op in later.operations {
-            op.execution = self.appended;
-            op.line += offset;
-            op.batch += offset;
-            // The addition saturates, so `UNCONFIRMED` keeps its value.
-            op.confirmed = op.confirmed.saturating_add(offset);
-            self.operations.push(op);
-        }
-
-        // A later `ok` cannot confirm the operations of an execution that has ended.
-        self.writers.extend(later.writers);
+    /// Begins the output of the next execution, whose line numbers continue those so far. Its `ok` lines
+    /// cannot confirm the operations of an execution that has ended.
+    pub(super) fn begin_execution(&mut self) {
+        self.execution += 1;
+        self.partial.clear();
         for open in self.writers.values_mut() {
             open.indexes.clear();
             open.committed = 0;
         }
-
-        self.partial = later.partial;
-        self.lines += later.lines;
-        self.oks += later.oks;
-        self.confirmed += later.confirmed;
-        self.has_announced |= later.has_announced;
     }
 
     /// How many operations were printed.
     pub(crate) fn printed(&self) -> u64 {
         self.operations.len() as u64
-    }
-
-    /// Whether the program seems to buffer its output: no operation has arrived, or each arrived
-    /// together with its `ok`.
-    pub(crate) fn seems_buffered(&self) -> bool {
-        self.operations.is_empty() || (self.oks > 0 && !self.has_announced)
     }
 
     /// Whether one thread's `ok` may have been applied to another thread's operations.
@@ -365,7 +346,7 @@ impl Transcript {
             to,
             value,
             writer: open.writer,
-            execution: self.appended,
+            execution: self.execution,
             line,
             batch: line,
             confirmed: UNCONFIRMED,
@@ -457,7 +438,6 @@ impl KeyChecker {
                 expected: shown(expected),
                 should_be_absent: expected.is_none(),
                 found: shown(found),
-                fingerprint: found.map(|value| fingerprint(key, value)),
             }
         };
 
@@ -530,31 +510,4 @@ fn candidate_ops<'a>(covering: impl Iterator<Item = &'a PrintedOp>) -> Vec<&'a P
     let newest_execution = confirmed.map(|it| it.execution).max().unwrap_or(0);
     standing.retain(|it| it.execution >= newest_execution);
     standing
-}
-
-/// Remembers the earlier values of all keys, to recognize a key that has gone back to one of them.
-#[derive(Debug, Default)]
-pub(super) struct ValueHistory(HashSet<u64>);
-
-impl ValueHistory {
-    pub(super) fn add_contents(&mut self, contents: &StoreContents) {
-        self.0.extend(contents.pairs.iter().map(|(key, value)| fingerprint(key, value)));
-    }
-
-    pub(super) fn add_transcript(&mut self, transcript: &Transcript) {
-        let operations = transcript.operations.iter();
-        self.0.extend(operations.filter_map(|it| Some(fingerprint(&it.from, it.value.as_ref()?))));
-    }
-
-    /// Changes `unprinted` to `lost` if the key has one of its earlier values.
-    pub(super) fn reclassify(&self, key: &mut WrongKey) {
-        if key.kind == "unprinted" && key.fingerprint.is_some_and(|it| self.0.contains(&it)) {
-            key.kind = "lost";
-        }
-    }
-}
-
-/// A hash of a key together with a value.
-fn fingerprint(key: &NamedKey, value: &ValueDigest) -> u64 {
-    xxh3_64_with_seed(&key.0, value.hash)
 }

@@ -58,36 +58,30 @@ pub(super) fn canonical(path: &Path) -> io::Result<PathBuf> {
 }
 
 /// The metadata that shows whether an entry was replaced or a file was changed.
+#[cfg(target_os = "linux")]
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Stamp {
     Directory((u64, u64)),
     Other { identity: (u64, u64), size: u64, mode: u32, link_count: u64, times: [i64; 4] },
 }
 
+#[cfg(target_os = "linux")]
 impl Stamp {
     pub(super) fn of(metadata: &Metadata) -> Stamp {
         if metadata.is_dir() {
             return Stamp::Directory(identity(metadata));
         }
-        let identity = identity(metadata);
-        let size = metadata.len();
-        cfg_select! {
-            unix => Stamp::Other {
-                identity,
-                size,
-                mode: metadata.mode(),
-                link_count: metadata.nlink(),
-                times: [
-                    metadata.mtime(),
-                    metadata.mtime_nsec(),
-                    metadata.ctime(),
-                    metadata.ctime_nsec(),
-                ],
-            },
-            _ => {
-                let times = [change_time(metadata).as_nanos() as i64; 4];
-                Stamp::Other { identity, size, mode: 0, link_count: 1, times }
-            }
+        Stamp::Other {
+            identity: identity(metadata),
+            size: metadata.len(),
+            mode: metadata.mode(),
+            link_count: metadata.nlink(),
+            times: [
+                metadata.mtime(),
+                metadata.mtime_nsec(),
+                metadata.ctime(),
+                metadata.ctime_nsec(),
+            ],
         }
     }
 }

@@ -19,9 +19,9 @@ use super::commands::{CommandRunner, UserCommand};
 use super::contents::ContentSource;
 use super::criterion::{Criterion, Method};
 use super::kept_states::{KeptStates, REPLAY_DIR, START_STATE};
-use super::kill::replay::SavedKill;
+use super::kill::replay::SavedStart;
 use super::printed::PrintedFile;
-use super::saved_test::{self, Origin, SavedTest, Word};
+use super::saved_test::{self, Invocation, Origin, SavedTest, Word};
 use super::scripts::ScriptFinder;
 use super::server::ServerCommands;
 use super::snapshot::Snapshot;
@@ -29,13 +29,16 @@ use super::tree;
 use super::workspace::{Workspace, sibling};
 use crate::lab::error::{Interrupt, TestError, TestResult};
 use crate::runtime::scratch::ScratchDir;
-pub(super) use check_control::FinishedRun;
+use crate::shell_command::quote;
+pub(super) use check_control::{FinishedRun, have_same_contents};
+#[cfg(target_os = "linux")]
+pub(crate) use recording::RunLimits;
 pub(crate) use store::DEFAULT_STORE;
 
 /// The settings of a trial.
 #[derive(Clone)]
 pub(crate) struct TrialOptions<'a> {
-    pub(crate) origin: Origin<'a>,
+    pub(crate) invocation: Invocation<'a>,
     /// The value of `--dir`.
     pub(crate) dir: Option<&'a Path>,
     pub(crate) setup: Option<&'a str>,
@@ -69,7 +72,6 @@ pub(crate) struct Trial<'a> {
     pub(super) starting_lines: Vec<u8>,
     pub(super) kept: KeptStates,
     /// When the setup ended, in milliseconds since 1970.
-    #[cfg(target_os = "linux")]
     pub(super) began_ms: u64,
     /// Without `--dir`, the parent of the directory and of the kept states. It is dropped last.
     home: Option<ScratchDir>,
@@ -77,20 +79,26 @@ pub(crate) struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     pub(crate) fn begin(options: TrialOptions<'a>) -> TestResult<Trial<'a>> {
-        let start_dir = match options.origin {
+        let origin = options.invocation.origin;
+        let start_dir = match origin {
             Origin::Typed(_) => {
                 std::env::current_dir().map_err(TestError::trying("find the current directory"))?
             }
-            Origin::Replayed(replayed) => replayed.test.start_dir.get().into(),
-        };
-        let mut home = None;
-        let shown_dir = match (options.origin, options.dir) {
-            (Origin::Replayed(replayed), _) => replayed.test.dir.get().into(),
-            (_, Some(dir)) => dir.to_owned(),
-            (_, None) => home.insert(ScratchDir::create("crash")?).path().join("work"),
+            Origin::Replayed(replayed) => replayed.start_dir.to_owned(),
         };
 
-        let mut workspace = Workspace::claim(&shown_dir, &start_dir)?;
+        // A replay prefers the original path, because the data may contain it.
+        let claim = |dir: PathBuf| Workspace::claim(&dir, &start_dir).map(|claimed| (dir, claimed));
+        let claimed = match origin {
+            Origin::Typed(_) => options.dir.map(|dir| claim(dir.to_owned())).transpose()?,
+            Origin::Replayed(replayed) => claim(replayed.test.dir.get().into()).ok(),
+        };
+        let mut home = None;
+        let (shown_dir, mut workspace) = match claimed {
+            Some(claimed) => claimed,
+            None => claim(home.insert(ScratchDir::create("crash")?).path().join("work"))?,
+        };
+
         let dir = workspace.path().to_owned();
         let store = store::place(options.criterion, &dir)?;
         let mut runner = CommandRunner::new(&options, &dir, &start_dir, &store)?;
@@ -98,11 +106,11 @@ impl<'a> Trial<'a> {
 
         let kept;
         let starting_lines;
-        if let Origin::Replayed(replayed) = options.origin {
+        if let Origin::Replayed(replayed) = origin {
             let results = replayed.beside(REPLAY_DIR);
             kept = KeptStates::prepare(results.clone(), results, &start_dir)?;
-            workspace.restore(&replayed.beside(replayed.state))?;
-            let lines = replayed.beside(&format!("{}.printed", replayed.state));
+            workspace.restore(&replayed.beside(START_STATE))?;
+            let lines = replayed.beside(&format!("{START_STATE}.printed"));
             starting_lines = fs::read(&lines).map_err(TestError::file("read", &lines))?;
         } else {
             let shown = sibling(&shown_dir, ".failed");
@@ -147,38 +155,54 @@ impl<'a> Trial<'a> {
             starting,
             starting_lines,
             kept,
-            #[cfg(target_os = "linux")]
             began_ms: super::contents::empty_contents().now_ms,
             home,
         })
     }
 
-    /// Restores the starting contents, and removes the files that the program has left elsewhere.
     pub(super) fn restore_start(&mut self) -> TestResult {
-        self.runner.forget_program()?;
         self.workspace.restore(&self.starting.path())
     }
 
     /// Saves the test beside its kept states, and returns the absolute path of the file that repeats it.
-    pub(crate) fn save(&mut self, seed: Option<u64>, kills: Vec<SavedKill>) -> TestResult<PathBuf> {
-        let words = match self.options.origin {
+    pub(crate) fn save(
+        &mut self,
+        seed: Option<u64>,
+        starts: Vec<SavedStart>,
+    ) -> TestResult<PathBuf> {
+        let words = match self.options.invocation.origin {
             Origin::Typed(words) => words,
             Origin::Replayed(replayed) => return Ok(replayed.file.to_owned()),
         };
-        let variables = std::env::vars_os();
+        let file = self.kept.new_test_path();
         let test = SavedTest {
             kind: saved_test::KIND.to_owned(),
             words: words.iter().map(Word::new).collect(),
             start_dir: Word::new(&self.start_dir),
             dir: Word::new(self.workspace.path()),
-            environment: variables
-                .map(|(name, value)| (Word::new(name), Word::new(value)))
-                .collect(),
+            file: Word::new(&file),
+            scripts: self.scripts().named_in(&words[1..]).into_iter().map(Word::new).collect(),
+            variables: saved_test::variable_names(),
             seed,
-            kills,
+            starts,
         };
         self.kept.keep_copy(START_STATE, &self.starting.path(), &self.starting_lines)?;
-        self.kept.keep_test(&test)
+        self.kept.keep_test(&file, &test)?;
+        Ok(file)
+    }
+
+    /// Fails with [`TestError::NoVerdict`] if this is a replay that lacks variables of the original test.
+    /// The failure may have depended on them, so a pass would not show that it is gone.
+    pub(super) fn expect_same_variables(&self) -> TestResult {
+        let Origin::Replayed(replayed) = self.options.invocation.origin else { return Ok(()) };
+        let Some(names) = replayed.test.unset_variables() else { return Ok(()) };
+        let words: Vec<String> =
+            replayed.test.words_for(replayed.start_dir).iter().skip(1).map(quote).collect();
+        Err(TestError::NoVerdict(format!(
+            "the replay found no failure, but these variables of the original test are not set: {names}\n  set them, or, if they do not matter, run the test itself in {}: beach-crash {}",
+            replayed.start_dir.display(),
+            words.join(" ")
+        )))
     }
 
     pub(super) fn scripts(&self) -> ScriptFinder<'_> {
@@ -188,7 +212,9 @@ impl<'a> Trial<'a> {
 
 impl Drop for Trial<'_> {
     fn drop(&mut self) {
+        // A replay keeps its results beside the saved test.
         if self.kept.has_results()
+            && let Origin::Typed(_) = self.options.invocation.origin
             && let Some(home) = self.home.take()
         {
             home.keep();

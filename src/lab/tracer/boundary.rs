@@ -12,9 +12,10 @@ pub(crate) enum Area {
     Inside,
     /// The program's private `TMPDIR`.
     Temporary,
-    /// The paths of `--ignore`, the test's own files, and `/proc`.
+    /// The paths of `--ignore`, the test's own files, the user's caches, and `/proc`.
     Exempt,
-    /// The objects of POSIX shared memory, which look like files but hold no lasting data.
+    /// The objects of POSIX shared memory, which look like files but hold no lasting data. The program
+    /// may change any of them.
     SharedMemory,
     Outside,
 }
@@ -24,8 +25,10 @@ pub(crate) enum Area {
 pub(crate) struct Boundary {
     pub(crate) dir: PathBuf,
     pub(crate) temporary_dir: PathBuf,
-    /// The directory for the server's log and the caches of runtimes.
+    /// The directory for the logs of the server and of runtimes.
     pub(crate) exempt_dir: PathBuf,
+    /// The files and directories whose contents are disposable.
+    pub(crate) caches: Vec<PathBuf>,
     /// The patterns of `--ignore`, as they were typed.
     pub(crate) patterns: Vec<OsString>,
     /// The same patterns, as absolute paths.
@@ -42,7 +45,8 @@ impl Boundary {
         }
 
         let is_own = path.starts_with(&self.exempt_dir) || path.starts_with("/proc");
-        if is_own || self.is_ignored_outside(path) {
+        let is_cache = self.caches.iter().any(|cache| path.starts_with(cache));
+        if is_own || is_cache || self.is_ignored_outside(path) {
             Area::Exempt
         } else if path.parent() == Some(Path::new("/dev/shm")) {
             Area::SharedMemory
@@ -85,6 +89,7 @@ mod tests {
             dir: "/tmp/d".into(),
             temporary_dir: "/tmp/t/tmp".into(),
             exempt_dir: "/tmp/t/own".into(),
+            caches: vec!["/home/a/.cache".into()],
             patterns: vec!["tmp".into(), "*.pid".into()],
             absolute_patterns: vec!["/home/a [1]/logs".into(), "/var/run-*".into()],
         };
@@ -95,6 +100,8 @@ mod tests {
             ("/tmp/t/tmp/new", Area::Temporary),
             ("/tmp/t/own/log", Area::Exempt),
             ("/tmp/t/snapshot", Area::Outside),
+            ("/home/a/.cache/go-build/00", Area::Exempt),
+            ("/home/a/.cached", Area::Outside),
             ("/srv/app.pid", Area::Exempt),
             ("/home/a [1]/logs/today", Area::Exempt),
             ("/var/run-2/socket.lock", Area::Exempt),

@@ -17,18 +17,13 @@ const I386: u32 = 0x4000_0003;
 const ARM: u32 = 0x4000_0028;
 
 /// The x32 ABI has the architecture of x86-64, and sets this bit in the number of each call.
-const X32_BIT: u64 = 1 << 30;
+pub(super) const X32_BIT: u64 = 1 << 30;
 
 /// The `ioctl` requests `FICLONE` and `FICLONERANGE`.
 const REFLINK_REQUESTS: [i32; 2] = [0x4004_9409, 0x4020_940d];
 
 /// All three flags of `sync_file_range`.
 const WRITE_AND_WAIT: i32 = 7;
-
-/// `IORING_SETUP_SQPOLL`.
-const POLLED_RING: u32 = 1 << 1;
-/// `IORING_ENTER_REGISTERED_RING`.
-const REGISTERED_RING: i32 = 1 << 4;
 
 /// The verb of a call that sets or removes an extended attribute with a program's own data.
 pub(crate) const SET_EXTENDED_ATTRIBUTE: &str = "setxattr";
@@ -132,8 +127,10 @@ const PREPARING_CALLS: CallTable = &[
     (libc::SYS_madvise, "madvise"),
     (libc::SYS_ioctl, "ioctl"),
     (libc::SYS_io_uring_setup, "io_uring_setup"),
-    (libc::SYS_io_uring_enter, "io_uring_enter"),
 ];
+
+const NATIVE_TABLES: [CallTable; 4] =
+    [CHANGING_CALLS, ARCHITECTURE_CALLS, ATTRIBUTE_CALLS, PREPARING_CALLS];
 
 /// The kill points of 32-bit programs on a 64-bit system. These calls have the same numbers on x86
 /// and on Arm.
@@ -184,8 +181,12 @@ pub(crate) enum Operation {
         path: PathArgument,
         truncates: bool,
     },
-    /// Creates or removes one name.
-    ChangeName(PathArgument),
+    /// Creates one name.
+    CreateName(PathArgument),
+    RemoveName {
+        path: PathArgument,
+        is_directory: bool,
+    },
     /// Changes the permissions, the owner or the times of a file. The verb is `chmod`, `chown`,
     /// `utime` or [`SET_EXTENDED_ATTRIBUTE`]. A path at address 0, or an empty one, stands for its directory descriptor.
     SetAttributes {
@@ -196,10 +197,13 @@ pub(crate) enum Operation {
     Link {
         from: PathArgument,
         to: PathArgument,
+        follows_link: bool,
     },
     Rename {
         from: PathArgument,
         to: PathArgument,
+        /// The `RENAME_*` flags.
+        flags: u32,
     },
     TruncatePath(PathArgument),
     Truncate(i32),
@@ -231,15 +235,7 @@ pub(crate) enum Operation {
         count: u64,
         address: u64,
     },
-    /// `is_polled` is whether a thread of the kernel takes the ring's requests.
-    SetUpIoUring {
-        is_polled: bool,
-    },
-    /// Submits `count` requests. `ring` is `None` if the call does not name it by its descriptor.
-    EnterIoUring {
-        ring: Option<i32>,
-        count: u32,
-    },
+    SetUpIoUring,
     /// Creates a shared mapping of a file.
     MapShared(i32),
     /// Makes mapped memory writable.
@@ -286,6 +282,37 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
         .map(|(_, name)| *name)
 }
 
+/// The arguments without which a call cannot affect a file.
+#[derive(Clone, Copy)]
+pub(super) enum Condition {
+    Always,
+    /// The argument at `index` has one of these bits.
+    AnyBit {
+        index: u32,
+        bits: i32,
+    },
+    OneOf {
+        index: u32,
+        values: &'static [i32],
+    },
+}
+
+/// Returns the number of each native call that [`RawCall::decode`] knows, and when it can have an effect.
+pub(super) fn native_calls() -> impl Iterator<Item = (c_long, Condition)> {
+    NATIVE_TABLES.into_iter().flatten().map(|&(number, name)| {
+        let condition = match name {
+            "open" => Condition::AnyBit { index: 1, bits: libc::O_CREAT | libc::O_TRUNC },
+            "openat" => Condition::AnyBit { index: 2, bits: libc::O_CREAT | libc::O_TRUNC },
+            "mmap" => Condition::AnyBit { index: 3, bits: libc::MAP_SHARED },
+            "mprotect" | "pkey_mprotect" => Condition::AnyBit { index: 2, bits: libc::PROT_WRITE },
+            "madvise" => Condition::OneOf { index: 2, values: &[libc::MADV_REMOVE] },
+            "ioctl" => Condition::OneOf { index: 1, values: &REFLINK_REQUESTS },
+            _ => Condition::Always,
+        };
+        (number, condition)
+    })
+}
+
 impl RawCall {
     /// Whether the call uses the conventions of another architecture, such as 32-bit x86.
     pub(crate) fn is_foreign(&self) -> bool {
@@ -303,9 +330,7 @@ impl RawCall {
 
     fn name(&self) -> Option<&'static str> {
         let tables: &[CallTable] = match self.architecture {
-            _ if !self.is_foreign() => {
-                &[CHANGING_CALLS, ARCHITECTURE_CALLS, ATTRIBUTE_CALLS, PREPARING_CALLS]
-            }
+            _ if !self.is_foreign() => &NATIVE_TABLES,
             I386 | ARM => &[CALLS_32_BIT],
             _ => return (self.number == X32_BIT + 1).then_some("write"),
         };
@@ -382,14 +407,27 @@ impl RawCall {
                 let is_in_root = u64::from_ne_bytes(resolve) & libc::RESOLVE_IN_ROOT != 0;
                 open(PathArgument { is_in_root, ..path_at(0) }, pointed_to(2)? as i32)?
             }
-            "mkdir" | "mknod" | "unlink" | "rmdir" => Operation::ChangeName(path(0)),
-            "mkdirat" | "mknodat" | "unlinkat" => Operation::ChangeName(path_at(0)),
-            "symlink" => Operation::ChangeName(path(1)),
-            "symlinkat" => Operation::ChangeName(path_at(1)),
-            "link" => Operation::Link { from: path(0), to: path(1) },
-            "linkat" => Operation::Link { from: path_at(0), to: path_at(2) },
-            "rename" => Operation::Rename { from: path(0), to: path(1) },
-            "renameat" | "renameat2" => Operation::Rename { from: path_at(0), to: path_at(2) },
+            "mkdir" | "mknod" => Operation::CreateName(path(0)),
+            "mkdirat" | "mknodat" => Operation::CreateName(path_at(0)),
+            "symlink" => Operation::CreateName(path(1)),
+            "symlinkat" => Operation::CreateName(path_at(1)),
+            "unlink" => Operation::RemoveName { path: path(0), is_directory: false },
+            "rmdir" => Operation::RemoveName { path: path(0), is_directory: true },
+            "unlinkat" => Operation::RemoveName {
+                path: path_at(0),
+                is_directory: int(2) & libc::AT_REMOVEDIR != 0,
+            },
+            "link" => Operation::Link { from: path(0), to: path(1), follows_link: false },
+            "linkat" => Operation::Link {
+                from: path_at(0),
+                to: path_at(2),
+                follows_link: int(4) & libc::AT_SYMLINK_FOLLOW != 0,
+            },
+            "rename" => Operation::Rename { from: path(0), to: path(1), flags: 0 },
+            "renameat" => Operation::Rename { from: path_at(0), to: path_at(2), flags: 0 },
+            "renameat2" => {
+                Operation::Rename { from: path_at(0), to: path_at(2), flags: arguments[4] as u32 }
+            }
             "chmod" => set_attributes("chmod", path(0), 0),
             "fchmod" => set_attributes("chmod", own_file, 0),
             "fchmodat" => set_attributes("chmod", path_at(0), 0),
@@ -428,15 +466,7 @@ impl RawCall {
                 waits: int(3) == WRITE_AND_WAIT,
             },
             "io_submit" => Operation::SubmitAio { count: arguments[1], address: arguments[2] },
-            // The flags follow two fields of 4 bytes in `struct io_uring_params`.
-            "io_uring_setup" => {
-                let flags = self.thread.read_bytes(arguments[1].checked_add(8)?)?;
-                Operation::SetUpIoUring { is_polled: u32::from_ne_bytes(flags) & POLLED_RING != 0 }
-            }
-            "io_uring_enter" => Operation::EnterIoUring {
-                ring: (int(3) & REGISTERED_RING == 0).then_some(int(0)),
-                count: arguments[1] as u32,
-            },
+            "io_uring_setup" => Operation::SetUpIoUring,
             "mmap" if int(3) & (libc::MAP_SHARED | libc::MAP_ANONYMOUS) == libc::MAP_SHARED => {
                 Operation::MapShared(int(4))
             }

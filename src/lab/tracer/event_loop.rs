@@ -18,7 +18,7 @@ use rustix::process::{self, Pid, Signal, WaitOptions, WaitStatus};
 
 use super::Ended;
 use super::calls::RawCall;
-use super::ptrace::{self, CallStop};
+use super::ptrace::{self, CallStop, Stops};
 use super::short_write::ShortWrite;
 use super::tracee::Tracee;
 
@@ -94,15 +94,20 @@ impl Survivors {
 /// With `survivors`, the descendants of a process that has succeeded may run on until they exit too.
 pub(super) fn follow(
     root: Pid,
+    stops: Stops,
     observer: &mut dyn Observer,
     survivors: Option<&Survivors>,
 ) -> io::Result<Ended> {
     if let Some(status) = seize(root)? {
-        return Ok(Ended::from(ExitStatus::from_raw(status.as_raw())));
+        return match status.exit_status() {
+            Some(error_number) => Err(io::Error::from_raw_os_error(error_number)),
+            None => Ok(Ended::from(ExitStatus::from_raw(status.as_raw()))),
+        };
     }
 
     let mut tracer = Tracer {
         observer,
+        stops,
         threads: BTreeSet::new(),
         held: VecDeque::new(),
         failing: BTreeMap::new(),
@@ -194,6 +199,7 @@ fn seize(root: Pid) -> io::Result<Option<WaitStatus>> {
 
 struct Tracer<'o> {
     observer: &'o mut dyn Observer,
+    stops: Stops,
     /// The threads that have stopped at least once, and have not been reaped.
     threads: BTreeSet<Tracee>,
     held: VecDeque<RawCall>,
@@ -236,18 +242,21 @@ impl Tracer<'_> {
             return kill(thread.0);
         }
 
+        // Without the tracer's filter, a stop of this kind comes from the program's own filter.
+        let is_filtered = event == libc::PTRACE_EVENT_SECCOMP && self.stops == Stops::Filtered;
         match event {
-            0 if signal == libc::SIGTRAP | 0x80 => match ptrace::call_stop(thread) {
+            _ if is_filtered || signal == libc::SIGTRAP | 0x80 => match ptrace::call_stop(thread) {
                 Some(CallStop::Entry(call)) => self.enter(call),
                 Some(CallStop::Exit(result)) => self.leave(thread, result),
-                None => ptrace::resume(thread, 0),
+                None => ptrace::resume(thread, 0, self.stops),
             },
+            libc::PTRACE_EVENT_SECCOMP => ptrace::resume(thread, 0, self.stops),
             // The thread is about to receive this signal.
-            0 => ptrace::resume(thread, signal),
+            0 => ptrace::resume(thread, signal, self.stops),
             // This is a group-stop. Resuming the thread would undo it.
             libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => ptrace::listen(thread),
             // The thread is new, or a SIGCONT has arrived.
-            libc::PTRACE_EVENT_STOP => ptrace::resume(thread, 0),
+            libc::PTRACE_EVENT_STOP => ptrace::resume(thread, 0, self.stops),
             libc::PTRACE_EVENT_EXEC => {
                 // A thread that calls `exec` takes over the process id. Its old thread id and the
                 // old main thread both disappear without an exit event.
@@ -256,7 +265,7 @@ impl Tracer<'_> {
                 }
                 self.remove(thread);
                 self.add(thread);
-                ptrace::resume(thread, 0);
+                ptrace::resume(thread, 0, self.stops);
             }
             // The thread has created another. That one may have been reaped already, so it joins
             // `threads` only at its own first stop.
@@ -264,26 +273,26 @@ impl Tracer<'_> {
                 if let Some(child) = ptrace::event_thread(thread) {
                     self.observer.on_start(child);
                 }
-                ptrace::resume(thread, 0);
+                ptrace::resume(thread, 0, self.stops);
             }
         }
     }
 
     fn enter(&mut self, call: RawCall) {
         match self.observer.on_entry(&call) {
-            Action::Run => ptrace::resume(call.thread, 0),
+            Action::Run => ptrace::run_call(call.thread),
             Action::Hold => self.held.push_back(call),
             Action::Fail(error_number) => {
                 self.failing.insert(call.thread, error_number);
                 ptrace::skip_call(call.thread);
-                ptrace::resume(call.thread, 0);
+                ptrace::run_call(call.thread);
             }
             Action::Shorten(size) => {
                 let thread = call.thread;
                 if let Some(write) = ShortWrite::begin(call, size) {
                     self.shortened.insert(thread, write);
                 }
-                ptrace::resume(thread, 0);
+                ptrace::run_call(thread);
             }
             Action::Kill => self.kill_all(),
         }
@@ -300,7 +309,7 @@ impl Tracer<'_> {
 
         let may_continue = self.observer.on_exit(thread, result);
         if may_continue {
-            ptrace::resume(thread, 0);
+            ptrace::resume(thread, 0, self.stops);
         } else {
             self.kill_all();
         }

@@ -6,20 +6,20 @@ use std::path::PathBuf;
 
 use super::boundary::{Area, Boundary};
 use super::calls::{Operation, RawCall, WriteRequest, WriteSource};
-use super::touches::{Touch, TouchKind, touches};
+use super::touches::{Touch, touches};
 use super::tracee::Tracee;
-use super::{Action, CallEvent, FileChange, Observer, Reply, SystemCall};
+use super::{Action, CallEvent, Observer, Reply, SystemCall};
 
 /// Linux looks for a kill only between two pages of a write.
 const PAGE_SIZE: u64 = 4096;
 
-/// An observer that calls `on_event` before each call with a visible effect, and after every system
+/// An observer that calls `on_event` before each call with a visible effect, and after each traced
 /// call.
 pub(super) struct KillPoints<'b, F> {
     boundary: &'b Boundary,
     on_event: F,
-    /// The change that the running call of each thread makes if it succeeds.
-    changes: BTreeMap<Tracee, FileChange>,
+    /// The running call of each thread, if its success changes a file in the test's directory.
+    changes: BTreeMap<Tracee, SystemCall>,
     /// The thread whose write has been shortened. The program is killed when that write returns.
     tearing: Option<Tracee>,
     /// The file that the root process started with as its standard output. It is empty if that
@@ -50,12 +50,14 @@ impl<'b, F> KillPoints<'b, F> {
             Operation::Write(WriteRequest { descriptor, .. })
             | Operation::Send(descriptor)
             | Operation::Truncate(descriptor)
+            | Operation::MapShared(descriptor)
             | Operation::Allocate { descriptor, .. }
             | Operation::SyncFile(descriptor)
             | Operation::SyncFileSystem(Some(descriptor))
             | Operation::StartWriteback { descriptor, .. } => file_of(thread, descriptor),
             Operation::Open { path, .. }
-            | Operation::ChangeName(path)
+            | Operation::CreateName(path)
+            | Operation::RemoveName { path, .. }
             | Operation::TruncatePath(path)
             | Operation::Link { from: path, .. }
             | Operation::Rename { from: path, .. } => thread
@@ -65,9 +67,7 @@ impl<'b, F> KillPoints<'b, F> {
             Operation::SyncFileSystem(None)
             | Operation::SyncMemory { .. }
             | Operation::SubmitAio { .. } => None,
-            Operation::SetUpIoUring { .. }
-            | Operation::EnterIoUring { .. }
-            | Operation::MapShared(_)
+            Operation::SetUpIoUring
             | Operation::AllowStores
             | Operation::RemoveMemory { .. }
             | Operation::Reflink(_) => return None,
@@ -85,8 +85,7 @@ impl<'b, F> KillPoints<'b, F> {
             Operation::Write(request) => torn_size(thread, request),
             _ => None,
         };
-        let truncates = matches!(operation, Operation::Open { truncates: true, .. });
-        Some(SystemCall { name, file, thread: thread.0, is_standard_output, truncates, torn_size })
+        Some(SystemCall { name, file, is_standard_output, torn_size })
     }
 }
 
@@ -100,22 +99,22 @@ impl<F: FnMut(CallEvent) -> Reply> Observer for KillPoints<'_, F> {
     fn on_entry(&mut self, call: &RawCall) -> Action {
         let thread = call.thread;
         let Some((name, operation)) = call.decode() else { return Action::Run };
-        let touches = touches(thread, name, operation).unwrap_or_default();
+        let touches = touches(thread, operation).unwrap_or_default();
         let area = |touch: &Touch| self.boundary.area(&touch.path);
         if !touches.is_empty() && touches.iter().all(|touch| area(touch) == Area::Exempt) {
             return Action::Run;
         }
 
-        // A rename touches its destination last.
-        if let Some(touch) = touches.iter().rfind(|touch| area(touch) == Area::Inside)
-            && let Some(change) = file_change(operation, touch)
-        {
-            self.changes.insert(thread, change);
-        }
-
         let Some(mut traced) = self.describe(thread, name, operation, &touches) else {
             return Action::Run;
         };
+        if touches.iter().any(|touch| area(touch) == Area::Inside && is_change(operation, touch)) {
+            self.changes.insert(thread, traced.clone());
+        }
+        if let Operation::MapShared(_) = operation {
+            return Action::Run;
+        }
+
         // The arguments of a foreign call cannot be changed.
         if call.is_foreign() {
             traced.torn_size = None;
@@ -133,23 +132,19 @@ impl<F: FnMut(CallEvent) -> Reply> Observer for KillPoints<'_, F> {
     fn on_exit(&mut self, thread: Tracee, result: i64) -> bool {
         let attempted = self.changes.remove(&thread);
         let change = if result >= 0 { attempted } else { None };
-        let reply = (self.on_event)(CallEvent::Exit(change));
+        let reply = (self.on_event)(CallEvent::Exit { change });
         matches!(reply, Reply::Continue) && self.tearing != Some(thread)
     }
 }
 
-/// Returns the effect that a call has on an entry of the test's directory if it succeeds.
-fn file_change(operation: Operation, touch: &Touch) -> Option<FileChange> {
-    let is_changed = match operation {
-        Operation::MapShared(_) => return Some(FileChange::Mapped),
-        _ if touch.kind == TouchKind::Remove => return Some(FileChange::Removed),
-        Operation::Write(_) => touch.path.metadata().map_or(true, |file| file.is_file()),
-        // A program that waits for a lock may open or touch the lock file again and again.
-        Operation::Open { .. } => !touch.path.exists(),
-        Operation::SetAttributes { verb, .. } => verb != "utime",
+/// Whether a call changes an entry if it succeeds. A mapped file may change without any further call.
+fn is_change(operation: Operation, touch: &Touch) -> bool {
+    let Ok(entry) = touch.path.metadata() else { return true };
+    match operation {
+        Operation::Write(_) => entry.is_file(),
+        Operation::Open { truncates, .. } => truncates && entry.is_file() && entry.len() > 0,
         _ => true,
-    };
-    is_changed.then_some(FileChange::Changed)
+    }
 }
 
 /// Computes [`SystemCall::torn_size`].

@@ -4,12 +4,17 @@
 //! has been killed, and the tracer's next wait reports that.
 #![expect(unsafe_code, reason = "ptrace has no safe wrapper in the crates that we use")]
 
-use std::ffi::{c_int, c_long, c_ulong};
+use std::collections::BTreeMap;
+use std::ffi::{CString, OsString, c_int, c_long, c_ulong};
 use std::io;
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use rustix::thread::{CapabilitySet, capabilities};
+
 use super::calls::RawCall;
+use super::seccomp;
 use super::tracee::Tracee;
 
 /// `PTRACE_GET_SYSCALL_INFO`, since Linux 5.3.
@@ -25,12 +30,87 @@ pub(super) enum CallStop {
     Exit(i64),
 }
 
+/// The system calls at which a traced thread stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stops {
+    All,
+    /// Only those that the `seccomp` filter selects.
+    Filtered,
+}
+
+/// Whether a set-user-ID program gains its privileges while this process traces it.
+pub(super) fn preserves_privileges() -> bool {
+    capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::SYS_PTRACE))
+}
+
 /// Makes the command's process stop before its first instruction, traced by the thread that spawns
-/// it.
-pub(super) fn prepare(command: &mut Command) {
-    // SAFETY: between fork and exec the closure makes one system call, which takes no pointer, and
-    // allocates nothing.
-    unsafe { command.pre_exec(|| request(libc::PTRACE_TRACEME as c_long, Tracee(0), 0, 0)) };
+/// it. If the program cannot be run, the process exits with the error number instead.
+///
+/// The process calls `exec` here, and not in the standard library. That would report a failed `exec`
+/// with a write, which the filter cannot let through before the tracer has attached.
+pub(super) fn prepare(command: &mut Command, stops: Stops) -> io::Result<()> {
+    let filter = match stops {
+        Stops::All => None,
+        Stops::Filtered => Some(seccomp::filter().ok_or(io::ErrorKind::Unsupported)?),
+    };
+    // Without `CAP_SYS_ADMIN`, a process must give up gaining privileges before it can install a filter.
+    // That is acceptable only if tracing prevents the gain anyway.
+    let gives_up_privileges = filter.is_some() && !preserves_privileges();
+
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let words = StringArray::of(words.map(OsString::from))?;
+    let mut variables: BTreeMap<_, _> = std::env::vars_os().collect();
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => variables.insert(name.to_owned(), value.to_owned()),
+            None => variables.remove(name),
+        };
+    }
+    let variables = variables.into_iter().map(|(name, value)| [name, value].join("=".as_ref()));
+    let variables = StringArray::of(variables)?;
+
+    let start = move || {
+        if gives_up_privileges {
+            rustix::thread::set_no_new_privs(true)?;
+        }
+        // SAFETY: `PTRACE_TRACEME` takes no pointer. The kernel only reads the filter, whose length is
+        // right. Both arrays end with a null pointer, and own their strings.
+        unsafe {
+            request(libc::PTRACE_TRACEME as c_long, Tracee(0), 0, 0)?;
+            let is_ready = filter.as_ref().is_none_or(|filter| {
+                let len = filter.len() as u16;
+                let program = libc::sock_fprog { len, filter: filter.as_ptr().cast_mut() };
+                let mode = c_ulong::from(libc::SECCOMP_MODE_FILTER);
+                libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program) == 0
+            });
+            if is_ready {
+                libc::execvpe(words.strings[0].as_ptr(), words.as_ptr(), variables.as_ptr());
+            }
+            libc::_exit(*libc::__errno_location())
+        }
+    };
+    // SAFETY: between fork and exec, the closure allocates nothing and takes no lock.
+    unsafe { command.pre_exec(start) };
+    Ok(())
+}
+
+/// An array of C strings that ends with a null pointer.
+struct StringArray {
+    strings: Vec<CString>,
+    addresses: Vec<usize>,
+}
+
+impl StringArray {
+    fn of(texts: impl Iterator<Item = OsString>) -> io::Result<StringArray> {
+        let strings = texts.map(|text| CString::new(text.into_vec()));
+        let strings = strings.collect::<Result<Vec<CString>, _>>()?;
+        let addresses = strings.iter().map(|it| it.as_ptr().expose_provenance()).chain([0]);
+        Ok(StringArray { addresses: addresses.collect(), strings })
+    }
+
+    fn as_ptr(&self) -> *const *const libc::c_char {
+        self.addresses.as_ptr().cast()
+    }
 }
 
 /// Stops tracing a thread, and replaces the signal that it is about to receive with SIGSTOP.
@@ -45,13 +125,23 @@ pub(super) fn seize(thread: Tracee) -> io::Result<()> {
         | libc::PTRACE_O_TRACEVFORK
         | libc::PTRACE_O_TRACECLONE
         | libc::PTRACE_O_TRACEEXEC
+        | libc::PTRACE_O_TRACESECCOMP
         | libc::PTRACE_O_EXITKILL;
     request_with_int(libc::PTRACE_SEIZE as c_long, thread, OPTIONS)
 }
 
 /// Lets a thread run until its next stop, and delivers `signal` unless it is 0.
-pub(super) fn resume(thread: Tracee, signal: c_int) {
-    let _ = request_with_int(libc::PTRACE_SYSCALL as c_long, thread, signal);
+pub(super) fn resume(thread: Tracee, signal: c_int, stops: Stops) {
+    let what = match stops {
+        Stops::All => libc::PTRACE_SYSCALL,
+        Stops::Filtered => libc::PTRACE_CONT,
+    };
+    let _ = request_with_int(what as c_long, thread, signal);
+}
+
+/// Lets a thread that has stopped at the entry to a call run until the exit from that call.
+pub(super) fn run_call(thread: Tracee) {
+    resume(thread, 0, Stops::All);
 }
 
 /// Leaves a thread in its group-stop. The thread reports another stop when a SIGCONT arrives.
@@ -90,7 +180,8 @@ pub(super) fn call_stop(thread: Tracee) -> Option<CallStop> {
 
     let Info { architecture, number_or_result: number, arguments, .. } = info;
     match info.stage {
-        1 => Some(CallStop::Entry(RawCall { thread, architecture, number, arguments })),
+        // The stage is 3 if a seccomp filter has stopped the thread.
+        1 | 3 => Some(CallStop::Entry(RawCall { thread, architecture, number, arguments })),
         2 => Some(CallStop::Exit(info.number_or_result.cast_signed())),
         _ => None,
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::calls::{Operation, PathArgument, WriteRequest};
-use super::tracee::Tracee;
+use super::tracee::{ResolvedPath, Tracee};
 
 /// The intention of a call towards one entry, which need not exist.
 pub(super) struct Touch {
@@ -17,11 +17,16 @@ pub(super) struct Touch {
 pub(super) enum TouchKind {
     /// Creates the entry, and leaves an existing one unchanged.
     Create,
+    /// Creates the entry, and fails if it exists.
+    CreateNew,
     /// Creates a file, or empties the existing one.
     Truncate,
     /// Changes the contents or the attributes.
     Change,
-    Remove,
+    Unlink,
+    RemoveDirectory,
+    /// Renames the entry.
+    Move,
     /// Renames another entry to this name.
     Replace,
     /// Gives the entry a further name.
@@ -30,12 +35,27 @@ pub(super) enum TouchKind {
 
 impl TouchKind {
     pub(super) fn may_create(self) -> bool {
-        matches!(self, TouchKind::Create | TouchKind::Truncate | TouchKind::Replace)
+        matches!(self, Self::Create | Self::CreateNew | Self::Truncate | Self::Replace)
+    }
+}
+
+impl Touch {
+    /// Whether the existing entry makes the call fail, so that the call changes nothing.
+    pub(super) fn is_bound_to_fail(&self) -> bool {
+        let entry = || fs::symlink_metadata(&self.path);
+        let has_children = || fs::read_dir(&self.path).is_ok_and(|mut it| it.next().is_some());
+        match self.kind {
+            TouchKind::CreateNew => entry().is_ok(),
+            TouchKind::Unlink => entry().is_ok_and(|it| it.is_dir()),
+            TouchKind::RemoveDirectory => entry().is_ok_and(|it| !it.is_dir() || has_children()),
+            TouchKind::Replace => entry().is_ok_and(|it| it.is_dir() && has_children()),
+            _ => false,
+        }
     }
 }
 
 /// Returns the entries that a call touches, or `None` if its arguments cannot be examined.
-pub(super) fn touches(thread: Tracee, name: &str, operation: Operation) -> Option<Vec<Touch>> {
+pub(super) fn touches(thread: Tracee, operation: Operation) -> Option<Vec<Touch>> {
     let entry = |path: PathArgument, kind| {
         Some(Touch { path: canonical_name(&thread.resolve(path)?)?, kind })
     };
@@ -69,17 +89,28 @@ pub(super) fn touches(thread: Tracee, name: &str, operation: Operation) -> Optio
         Operation::Open { path, truncates: true } => target(path, TouchKind::Truncate)?,
         Operation::Open { path, .. } => target(path, TouchKind::Create)?,
         Operation::TruncatePath(path) => target(path, TouchKind::Change)?,
-        Operation::ChangeName(path) if matches!(name, "unlink" | "unlinkat" | "rmdir") => {
-            entry(path, TouchKind::Remove)?
+        Operation::CreateName(path) => entry(path, TouchKind::CreateNew)?,
+        Operation::RemoveName { path, is_directory: true } => {
+            entry(path, TouchKind::RemoveDirectory)?
         }
-        Operation::ChangeName(path) => entry(path, TouchKind::Create)?,
-        Operation::Rename { from, to } => {
-            return Some(vec![entry(from, TouchKind::Remove)?, entry(to, TouchKind::Replace)?]);
+        Operation::RemoveName { path, .. } => entry(path, TouchKind::Unlink)?,
+        Operation::Rename { from, to, flags } => {
+            let kind = if flags & libc::RENAME_EXCHANGE != 0 {
+                TouchKind::Move
+            } else if flags & libc::RENAME_NOREPLACE != 0 {
+                TouchKind::CreateNew
+            } else {
+                TouchKind::Replace
+            };
+            return Some(vec![entry(from, TouchKind::Move)?, entry(to, kind)?]);
         }
-        Operation::Link { from, to } => {
-            let mut touches = vec![entry(to, TouchKind::Create)?];
-            touches.extend(target(from, TouchKind::LinkTo));
-            return Some(touches);
+        Operation::Link { from, to, follows_link } => {
+            let ResolvedPath { mut path, is_descriptor } = thread.resolve_or_descriptor(from)?;
+            if follows_link || is_descriptor {
+                path = thread.follow_links(path)?;
+            }
+            let source = Touch { path: canonical_name(&path)?, kind: TouchKind::LinkTo };
+            return Some(vec![source, entry(to, TouchKind::CreateNew)?]);
         }
         Operation::SetAttributes { path, follows_link, .. } => {
             let resolved = thread.resolve_or_descriptor(path)?;

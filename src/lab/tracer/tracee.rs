@@ -7,7 +7,10 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
+use rustix::process::{getegid, geteuid};
+
 use super::calls::{PathArgument, VECTOR_SIZE};
+use super::ptrace;
 
 /// Paths whose meaning depends on the process that uses them, each with its place in `/proc/ID`.
 const OWN_PATHS: [(&str, &str); 7] = [
@@ -66,6 +69,18 @@ impl Tracee {
         fs::read_link(self.proc_path("exe"))
     }
 
+    /// Returns the thread's program if that is set-user-ID or set-group-ID, and runs without those
+    /// privileges because it is traced.
+    pub(super) fn program_without_its_privileges(self) -> Option<PathBuf> {
+        let file = fs::metadata(self.proc_path("exe")).ok()?;
+        let changes_user = file.mode() & libc::S_ISUID != 0 && file.uid() != geteuid().as_raw();
+        let changes_group = file.mode() & libc::S_ISGID != 0 && file.gid() != getegid().as_raw();
+        if (changes_user || changes_group) && !ptrace::preserves_privileges() {
+            return self.program().ok();
+        }
+        None
+    }
+
     /// Whether the system hides the thread's files from this process, as it does after
     /// `PR_SET_DUMPABLE` with 0.
     pub(crate) fn is_hidden(self) -> bool {
@@ -87,13 +102,8 @@ impl Tracee {
         self.proc_path(&format!("fd/{descriptor}"))
     }
 
-    /// Returns the text in which Linux describes an open file.
-    pub(super) fn descriptor_info(self, descriptor: i32) -> Option<String> {
-        fs::read_to_string(self.proc_path(&format!("fdinfo/{descriptor}"))).ok()
-    }
-
     pub(crate) fn descriptor_state(self, descriptor: i32) -> Option<DescriptorState> {
-        let text = self.descriptor_info(descriptor)?;
+        let text = fs::read_to_string(self.proc_path(&format!("fdinfo/{descriptor}"))).ok()?;
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
         Some(DescriptorState {
             position: field("pos:")?.trim().parse().ok()?,

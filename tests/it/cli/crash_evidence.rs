@@ -38,15 +38,20 @@ fn the_row_of_a_programs_fatal_kill_names_its_call() {
 }
 
 #[test]
-fn the_passing_kills_of_a_first_start_share_a_line_and_a_long_name_keeps_its_end() {
+fn the_states_before_the_cycles_share_a_line_and_a_long_name_keeps_its_end() {
     let name = format!("{}.wal", "0".repeat(60));
     let job = format!("sh -c 'echo 1 > a; echo 1 > {name}'");
     let test = r"beach-crash run --seed 1 --pretty --dir d --check '! find . -name \*.wal -empty | grep .'";
     let shown = printed(&TestDir::new(), &format!("{test} -- {job}"), 7);
 
     let lines: Vec<&str> = shown.lines().collect();
-    assert_eq!(lines[0], "The first start survived 3 kills.", "{shown}");
-    assert!(lines[2].contains("000.wal ") && lines[2].ends_with("FAILED"), "{shown}");
+    assert!(lines[1].contains("000.wal ") && lines[1].ends_with("FAILED"), "{shown}");
+
+    let test = "beach-crash run --pretty --cycles 1 --setup ': > a' --check '! grep garbled a'";
+    let shown = printed(&TestDir::new(), &format!("{test} -- sh -c 'echo 1 >> a; echo 2 >> a'"), 0);
+    let lines: Vec<&str> = shown.lines().collect();
+    assert_eq!(lines[0], "Before the cycles, the test judged 2 states, and made 2 restarts.");
+    assert!(lines[2].ends_with("ok") && shown.contains("all 2 states passed; "), "{shown}");
 }
 
 #[test]

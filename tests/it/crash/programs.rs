@@ -17,6 +17,10 @@ mod replay;
 #[cfg(target_os = "linux")]
 mod reports;
 #[cfg(target_os = "linux")]
+mod services;
+#[cfg(target_os = "linux")]
+mod states;
+#[cfg(target_os = "linux")]
 mod variants;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -162,11 +166,10 @@ fn the_examples_for_testing_your_program_work() {
         panic!("{blocks:?}")
     };
     let (out, _) = yard.run(honest, 0);
-    assert!(out.starts_with("12 cycles, ") && out.contains("power loss was not tested"), "{out}");
+    assert!(out.contains(" states passed; ") && out.contains("power loss was not tested"), "{out}");
 
-    // Some kills are timed, so the order that is lost depends on the machine's load.
     let (out, err) = yard.run(hasty, 7);
-    assert!(out.starts_with("lost \"order:") && out.contains("acknowledged), found "), "{out}");
+    assert!(out.starts_with("lost \"order:1\"") && out.contains("acknowledged), found "), "{out}");
     let (repeated, _) = yard.run(repeat_command(&err), 7);
     assert_eq!(repeated.lines().next(), out.lines().next());
 
@@ -240,7 +243,7 @@ fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
 fn without_ptrace_only_an_explicit_option_allows_timed_kills() {
     let yard = Trial::empty();
     yard.script(&endless(":", ":"));
-    let inner = format!("beach-crash run --seed 1 {FILE} --cycles 6");
+    let inner = format!("beach-crash run --seed 1 {FILE} --cycles 6 --service");
     yard.write("inner.sh", &format!("cd $BEACH_START_DIR; {inner} -- sh w.sh 2> refusal; {inner} --no-trace -- sh w.sh > out"));
     if cfg!(target_os = "linux") {
         yard.run("beach-crash run --dump true --ignore $PWD --kill-at 1:0us --cycles 1 --wait 60 -- sh inner.sh", 4);
@@ -254,8 +257,8 @@ fn without_ptrace_only_an_explicit_option_allows_timed_kills() {
     let (out, _) = yard.run("cat out", 0);
     let limits =
         "the kills were only timed, and files outside the test's directory were not guarded\n";
-    assert!(out.ends_with(limits) && out.contains("6 kills (0 at system calls)"), "{out}");
-    yard.test(&format!("{FILE} --no-trace"), "say a 1; echo ok; sleep 60", 7);
+    assert!(out.ends_with(limits) && out.contains("6 real kills"), "{out}");
+    yard.test(&format!("{FILE} --no-trace"), "say a 1; echo ok", 7);
 }
 
 #[test]
@@ -274,9 +277,14 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
 
     for (options, script, code, why) in [
         ("--cycles 3", "echo hello", 4, "no operation was acknowledged"),
-        ("--cycles 0", FINITE, 4, "no operation was acknowledged"),
+        ("--cycles 0 --no-trace", FINITE, 4, "was never killed"),
         ("--kill-at 2:0us", once, 4, "no cycle reached --kill-at 2:0us"),
-        ("--cycles 1", r"say a 0; printf 'a\t0\n' >> db; echo ok", 4, "changed no value"),
+        (
+            "--cycles 1",
+            r"say a 0; printf 'a\t0\n' >> db; echo ok",
+            4,
+            "already have every acknowledged write",
+        ),
         (
             "",
             "echo no such thing >&2; exit 3",
@@ -288,9 +296,12 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
     ] {
         check(options, script, code, why);
     }
-    for (script, why) in [("sleep 60", "no `ok` within"), (buffered, "flush each line")] {
+    for (script, why) in
+        [("sleep 60", "no operation was acknowledged"), (buffered, "flush each line")]
+    {
         let out = with_growing_wait(0.3, 4, why, |wait| {
-            Trial::empty().attempt(&format!("--json {setup} {FILE} --wait {wait}"), script)
+            Trial::empty()
+                .attempt(&format!("--json {setup} {FILE} --service --wait {wait}"), script)
         });
         assert!(out.lines().all(|line| line.starts_with(r#"{"t":"cycle""#)), "{out}");
     }
@@ -362,10 +373,9 @@ fn the_recovery_of_the_program_is_killed_too() {
     assert!(objects[0]["checked"] == false && objects[2]["kind"] == "torn", "{objects:?}");
     assert!(err.contains("openat (db), before its first ok"), "{err}");
     yard.run(repeat_command(&err), 7);
-    if cfg!(feature = "full-tests") {
-        let (_, err) = Trial::empty().test(&format!("{dump} --cycles 600"), script, 7);
-        assert!(err.contains("then cycle"), "{err}");
-    }
+
+    let (_, err) = Trial::empty().test(&format!("{dump} --cycles 0"), script, 7);
+    assert!(err.contains("then the next start, killed at"), "{err}");
 }
 
 /// The second execution prints nothing, and restores a value that the first had replaced.
@@ -390,23 +400,6 @@ fn a_rare_step_is_killed() {
         let (objects, _) = Trial::empty().test(FILE, &script, 7);
         assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
     }
-}
-
-/// Half of the script's system calls write to standard output.
-#[cfg(target_os = "linux")]
-#[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn few_kills_are_spent_on_standard_output_and_the_coverage_is_reported() {
-    let (objects, _) = Trial::empty().test(&format!("{FILE} --cycles 30"), &job(400, ":", ":"), 0);
-    let is_at_call = |it: &&Value| it["kill_at"].as_str().is_some_and(|at| !at.ends_with("us"));
-    let (at_output, at_files): (Vec<&Value>, Vec<&Value>) =
-        objects.iter().filter(is_at_call).partition(|it| it["file"] == "standard output");
-    assert!(at_output.len() < at_files.len(), "{objects:?}");
-    let summary = objects.last().expect("a summary");
-    assert!(
-        summary["step_kinds"] == 5 && summary["step_kinds_killed"].as_u64() >= Some(4),
-        "{summary}"
-    );
 }
 
 #[test]
@@ -459,8 +452,7 @@ fn the_summary_counts_the_operations_of_the_first_start() {
     yard.script("say tide low; echo ok; echo low > elsewhere");
     let (out, _) =
         yard.run("beach -q --db db put crab 1; beach-crash run --seed 1 --db db -- sh w.sh", 7);
-    assert!(out.contains("\n0 cycles, ") && out.contains(" acknowledged operation"), "{out}");
-    assert!(!out.contains(" 0 acknowledged"), "{out}");
+    assert!(out.contains("0 real kills; 1 acknowledged operation"), "{out}");
 }
 
 /// The scripts replace a file, by a rename or in place. One prints nothing, and exits by itself.
@@ -540,7 +532,7 @@ fn a_program_that_hangs_after_a_kill_is_a_violation() {
             format!("until mkdir lock; do sleep 0.1; done; echo 1 > total; rmdir lock; {report}");
         let yard = Trial::empty();
         let script = format!("{start}; while :; do {update}; done");
-        let (_, err) = yard.test("--dir scratch --check true --wait 2", &script, 7);
+        let (_, err) = yard.test("--dir scratch --check true --service --wait 2", &script, 7);
         assert!(err.contains("the program hangs"), "{script}: {err}");
         let (_, err) = yard.run(repeat_command(&err), 7);
         assert!(err.contains("the program hangs"), "{script}: {err}");
@@ -561,14 +553,14 @@ fn a_slow_start_gets_the_whole_wait() {
 fn a_program_that_changes_no_file_gets_no_verdict() {
     let script = "echo starting >&2; sleep 60";
     with_growing_wait(0.3, 4, "the program changed no file", |wait| {
-        Trial::empty().attempt(&format!("--check true --cycles 2 --wait {wait}"), script)
+        Trial::empty().attempt(&format!("--check true --cycles 2 --service --wait {wait}"), script)
     });
 }
 
 /// A kill between the creation of the file and its header leaves a file that no later start repairs.
 #[cfg(target_os = "linux")]
 #[test]
-fn the_first_start_is_killed_at_each_step() {
+fn the_creation_of_a_file_is_tested() {
     let script = "[ -e db ] || echo header > db; echo row >> db; echo saved";
     let check = "--check '[ ! -e db ] || head -n 1 db | grep -q header'";
     let (_, err) = Trial::empty().test(check, script, 7);
@@ -578,21 +570,21 @@ fn the_first_start_is_killed_at_each_step() {
 /// The checks together outlast the delay of a progress bar.
 #[cfg(target_os = "linux")]
 #[test]
-fn the_terminal_shows_the_wait_for_an_exit_and_the_progress_of_the_first_start() {
+fn the_terminal_shows_the_wait_for_an_exit_and_the_progress_of_the_states() {
     use crate::cli::terminal;
 
     if !terminal::is_available() {
         return;
     }
     let yard = Trial::empty();
-    yard.script("echo row >> db; echo saved");
-    let check = "sleep 0.3";
+    yard.script("for n in 1 2 3; do echo row >> db; echo saved; done");
+    let check = "sleep 0.3; ! grep -s garbled db";
     let mut command =
-        yard.shell(&format!("beach-crash run --cycles 1 --check '{check}' -- sh w.sh > out"));
+        yard.shell(&format!("beach-crash run --cycles 0 --check '{check}' -- sh w.sh > out"));
     command.env("TERM", "xterm");
 
     let (_, shown) = terminal::run(command);
-    assert!(shown.contains("steps of the first start "), "{shown}");
+    assert!(shown.contains("states "), "{shown}");
     assert!(shown.contains("waiting up to 30 s for the program to exit"), "{shown}");
 }
 

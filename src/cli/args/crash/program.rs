@@ -31,7 +31,7 @@ const PROGRAM_OPTIONS: [&str; 13] = [
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Your own program")]
 pub(crate) struct ProgramArgs {
-    /// A shell command that creates the starting contents, before the first cycle
+    /// A shell command that creates the starting contents, before the program's first run
     #[arg(long, value_name = "COMMAND", requires = "program")]
     pub setup: Option<String>,
     /// The store to test. The test works on a copy, whose path a program gets in BEACH_DB [default:
@@ -43,8 +43,8 @@ pub(crate) struct ProgramArgs {
     #[arg(long, value_name = "COMMAND", requires = "program")]
     pub dump: Option<String>,
     /// To test any other program: a shell command that exits with 0 if the program's files are
-    /// acceptable. BEACH_PRINTED names a file with the lines that the program has printed in all
-    /// cycles so far
+    /// acceptable. BEACH_PRINTED names a file with the lines that the program has printed on the way
+    /// to those files
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["db", "dump"], requires = "program")]
     pub check: Option<String>,
     #[command(flatten)]
@@ -59,9 +59,12 @@ pub(crate) struct ProgramArgs {
     /// outside the test's directory
     #[arg(long, requires = "program")]
     pub no_trace: bool,
-    /// How long to wait for the next `ok`, and for a command to finish. A
-    /// program is tested as a job if it exits within this time. A program hangs if it does
-    /// nothing for this time after a kill. Give a number of seconds, or a duration such as 2m
+    /// The program never exits. Its first run is stopped after --wait, and a restart once it has shown that
+    /// it works
+    #[arg(long, requires = "program")]
+    pub service: bool,
+    /// How long the program and each command may run. A program hangs if it changes no file for this time
+    /// after a kill. Give a number of seconds, or a duration such as 2m
     #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, requires = "program")]
     pub wait: Duration,
     /// Let the program change the files that match GLOB, and make no kill at its calls on them. GLOB is a

@@ -11,9 +11,10 @@ use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::Effect;
 use crate::lab::program::disk_full::{self, FullDisk, FullDiskFailure, Mistake, PlannedFault};
 use crate::lab::program::kept_states::KeptState;
-use crate::lab::program::recorder::{Allocation, CallId, Disk, Recorded, RunLimits};
+use crate::lab::program::recorder::{Allocation, CallId, Disk, Recorded};
 use crate::lab::program::rerun::{Outcome, Reruns};
-use crate::lab::program::saved_test::Origin;
+use crate::lab::program::saved_test::Invocation;
+use crate::lab::program::trial::RunLimits;
 
 /// The most calls that are shown after the first one that the full disk affected.
 const LATER_CALLS_MAX: usize = 4;
@@ -22,12 +23,12 @@ const LATER_CALLS_MAX: usize = 4;
 pub(super) fn run(
     args: &TrialArgs,
     duration: Option<u64>,
-    origin: Origin<'_>,
+    invocation: &Invocation<'_>,
     out: &mut Output,
 ) -> CliResult {
     // The guard is declared first, so that it still defers a signal while the directory is emptied.
     let _shutdown = ShutdownGuard::begin();
-    let trial = args.begin(origin)?;
+    let trial = args.begin(invocation)?;
     let started = waiting::now();
     let first =
         trial.record(Disk::Watched, RunLimits::NONE, &mut explain_long_run(duration, out))?;

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::remarks;
 use super::replay::where_kept;
 use super::shared::{IGNORES_LINES, MORE_CAUSES, MORE_TIME, end_violated, save};
 use super::time_limit::TimeLimit;
@@ -187,13 +188,14 @@ impl<'a> FaultSearch<'a> {
         let mut again = None;
         let mut ignores_lines = false;
         if counts.violations > 0 {
-            again = Some(save(&mut judge.trial)?);
+            again = Some(save(judge.trial())?);
         } else if let Some(why) = T::omission(first) {
             return Err(TestError::NoVerdict(why).into());
         } else if is_complete {
             ignores_lines = judge.prove(first, Some(0), None)?;
         }
 
+        let remarks = judge.trial().options.invocation.guard_log.remarks();
         out.summary(fields!(
             calls,
             ..counts: counts,
@@ -201,15 +203,19 @@ impl<'a> FaultSearch<'a> {
             search_complete: is_complete,
             elapsed_ms: self.time_limit.elapsed().as_millis() as u64,
             again: &again,
+            ..remarks: &remarks,
         ))?;
         out.line(format_args!(
             "{} {} in {}; ran the program {} {condition}",
             counted(calls as u64, "call"),
             T::AFFECTED,
-            judge.trial.shown_dir.display(),
+            judge.trial().shown_dir.display(),
             plural(counts.runs, "time")
         ))?;
         print_untried(counts, out)?;
+        if is_complete || again.is_some() {
+            remarks::print(&remarks, out)?;
+        }
 
         if let Some(again) = again {
             if !is_complete {
@@ -254,7 +260,7 @@ pub(super) fn print_ending<C>(
     kept: &KeptState,
     out: &mut Output,
 ) -> CliResult<Option<i32>> {
-    let status = (!failure.run.has_hung).then(|| exit_code(failure.run.status));
+    let status = (!failure.run.has_hung).then(|| exit_code(failure.run.ended.status));
     match (status, &failure.rejection) {
         (Some(status), Some(rejection)) => {
             args.print_rejection(&format!("Your program exited with {status}. "), rejection, out)?;

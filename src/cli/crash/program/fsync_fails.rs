@@ -9,20 +9,21 @@ use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Effect, FailedSync};
 use crate::lab::program::fsync_fails::{self, FileSyncs};
 use crate::lab::program::kept_states::KeptState;
-use crate::lab::program::recorder::{CallId, Disk, RunLimits};
+use crate::lab::program::recorder::{CallId, Disk};
 use crate::lab::program::rerun::{Failure, Outcome, Reruns};
-use crate::lab::program::saved_test::Origin;
+use crate::lab::program::saved_test::Invocation;
+use crate::lab::program::trial::RunLimits;
 
 /// Runs the test. No run of the program begins after `duration` seconds.
 pub(super) fn run(
     args: &TrialArgs,
     duration: Option<u64>,
-    origin: Origin<'_>,
+    invocation: &Invocation<'_>,
     out: &mut Output,
 ) -> CliResult {
     // The guard is declared first, so that it still defers a signal while the directory is emptied.
     let _shutdown = ShutdownGuard::begin();
-    let trial = args.begin(origin)?;
+    let trial = args.begin(invocation)?;
     let started = waiting::now();
     let first =
         trial.record(Disk::Watched, RunLimits::NONE, &mut explain_long_run(duration, out))?;
@@ -131,7 +132,7 @@ impl Reaction {
         }
 
         let has_gone_on =
-            self.print.is_some() || self.change.is_some() || failure.run.status.success();
+            self.print.is_some() || self.change.is_some() || failure.run.ended.status.success();
         if failure.cause.last_lost.is_none() || !has_gone_on {
             let fix = format!(
                 "the check rejects what the program left after call {failed}; undo the incomplete change after the error, or let recovery handle it"

@@ -9,21 +9,22 @@ use crate::cli::args::crash::PowerLossArgs;
 use crate::cli::{CliResult, CommandError, Output, ProgressBar, ShutdownGuard};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Cause, Checker, DiskModel, DiskState, NoVerdict, search};
-use crate::lab::program::judge::{ACCEPT_RESULT, ACCEPT_START, BE_STABLE, Judge};
+use crate::lab::program::judge::{ACCEPT_RESULT, ACCEPT_START, BE_STABLE, StateJudge};
 use crate::lab::program::output_pattern::BUFFERED;
-use crate::lab::program::recorder::{Disk, Recorded, RunLimits};
-use crate::lab::program::saved_test::Origin;
+use crate::lab::program::recorder::{Disk, Recorded, skipped_stores};
+use crate::lab::program::saved_test::Invocation;
+use crate::lab::program::trial::RunLimits;
 
 /// Runs the test. `duration` limits the time for checking states, in seconds.
 pub(super) fn run(
     args: &PowerLossArgs,
     duration: Option<u64>,
-    origin: Origin<'_>,
+    invocation: &Invocation<'_>,
     out: &mut Output,
 ) -> CliResult {
     // The guard is declared first, so that it still defers a signal while the directory is emptied.
     let shutdown = ShutdownGuard::begin();
-    let trial = args.trial.begin(origin)?;
+    let trial = args.trial.begin(invocation)?;
     let run =
         trial.record(Disk::Unlimited, RunLimits::NONE, &mut explain_long_run(duration, out))?;
     args.trial.accept(&trial, &run, out)?;
@@ -42,7 +43,7 @@ pub(super) fn run(
     let dir = trial.shown_dir.clone();
     let report = Report { record, model, dir: &dir, args: &args.trial };
     let time_limit = TimeLimit::begin(duration);
-    let judge = Judge::new(trial, record)?;
+    let judge = StateJudge::new(trial, record)?;
     let mut checking = Checking {
         judge,
         report: &report,
@@ -58,7 +59,7 @@ pub(super) fn run(
     shutdown.check()?;
     let searched = searched?;
     if checking.violation_count == 0 {
-        checking.judge.trial.expect_change(record)?;
+        checking.judge.trial().expect_change(record)?;
     }
     let found = searched.map_err(|reason| {
         let (what, advice, rejection) = match reason {
@@ -77,7 +78,7 @@ pub(super) fn run(
                 ("rejected a state, and then accepted the same state", BE_STABLE, rejection)
             }
         };
-        checking.judge.trial.faulty_check(what, advice, &rejection)
+        checking.judge.trial().faulty_check(what, advice, &rejection)
     })?;
     if !found.has_begun {
         let why = "time ran out before any selected state was checked; raise --duration";
@@ -86,28 +87,28 @@ pub(super) fn run(
     let elapsed = checking.time_limit.elapsed();
     let judge = &mut checking.judge;
     let ending = if checking.violation_count > 0 {
-        Ending::Violated { again: save(&mut judge.trial)? }
+        Ending::Violated { again: save(judge.trial())? }
     } else if report.unchecked(&found) > 0 {
         Ending::Incomplete
     } else {
         Ending::Passed { ignores_lines: prove(judge, &run)? }
     };
-    report.conclude(&found, &ending, judge.unjudged_count, elapsed, checking.out)
+    let remarks = invocation.guard_log.remarks();
+    report.conclude(&found, &ending, judge.unjudged_count, &remarks, elapsed, checking.out)
 }
 
 /// Fails with no verdict if a record without a failing state may still hide one.
-fn prove(judge: &mut Judge<'_>, run: &Recorded) -> TestResult<bool> {
+fn prove(judge: &mut StateJudge<'_>, run: &Recorded) -> TestResult<bool> {
     let observed = &run.observed;
     if observed.has_skipped_stores {
-        let why = "the mapped files are too large to be compared before each call, so some of their states were not tested; test with smaller files, or with fewer calls";
-        return Err(TestError::NoVerdict(why.to_owned()));
+        return Err(skipped_stores());
     }
     let buffered = observed.seems_buffered.then_some(BUFFERED);
     judge.prove(run, None, buffered.or(observed.early_reply.as_deref()))
 }
 
 struct Checking<'a> {
-    judge: Judge<'a>,
+    judge: StateJudge<'a>,
     report: &'a Report<'a>,
     out: &'a mut Output,
     /// The bar is removed while a cause is printed.

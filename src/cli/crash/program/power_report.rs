@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::remarks;
 use super::replay::where_kept;
 use super::shared::{IGNORES_LINES, MORE_CAUSES, MORE_TIME, call_line, describe, end_violated};
 use crate::cli::args::crash::TrialArgs;
@@ -10,6 +11,7 @@ use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
 use crate::lab::error::TestError;
 use crate::lab::power_loss::{Cause, CauseKind, DiskModel, Effect, NodeKind, Record, SearchReport};
 use crate::lab::program::kept_states::KeptState;
+use crate::lab::tracer::guard::Remarks;
 
 const POWER_CUT: &str = "         -- power loss --";
 
@@ -128,6 +130,7 @@ impl Report<'_> {
         search: &SearchReport,
         ending: &Ending,
         unjudged_count: u64,
+        remarks: &Remarks,
         elapsed: Duration,
         out: &mut Output,
     ) -> CliResult {
@@ -171,6 +174,7 @@ impl Report<'_> {
             other_causes: others.len(),
             violations: violations.len(),
             again,
+            ..remarks,
         ))?;
 
         let seconds = elapsed.as_secs_f64();
@@ -188,6 +192,9 @@ impl Report<'_> {
         print_limits(unchecked, unchecked_other, out)?;
         if ignores_lines {
             out.line(IGNORES_LINES)?;
+        }
+        if !matches!(ending, Ending::Incomplete) {
+            remarks::print(remarks, out)?;
         }
 
         // Without this qualification, the sentences would be false for the other causes.

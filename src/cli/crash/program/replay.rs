@@ -1,12 +1,11 @@
 //! `beach-crash replay` for the saved test of a program, and the command that a failure prints for it.
 
-use std::ffi::OsString;
 use std::path::Path;
 
 use crate::cli::args::{self, crash::CrashArgs};
 use crate::cli::{CliResult, CommandError, Output};
-use crate::lab::program::kept_states::{KeptState, START_STATE};
-use crate::lab::program::saved_test::{Origin, Replayed, SavedTest, Word};
+use crate::lab::program::kept_states::KeptState;
+use crate::lab::program::saved_test::{Origin, Replayed, SavedTest};
 use crate::shell_command::{ShellCommand, quote};
 
 /// The words that end an error, and introduce the command of [`replay_command`].
@@ -15,13 +14,21 @@ pub(super) const TO_REPEAT: &str = "to repeat the test, run:";
 /// Repeats the test that is saved in `file`, and prints its result as the test itself does.
 pub(in crate::cli::crash) fn replay(test: &SavedTest, file: &Path, out: &mut Output) -> CliResult {
     let invalid = || CommandError::Usage(format!("{} holds no test of a program", file.display()));
-    let words: Vec<OsString> = test.words.iter().map(Word::get).collect();
-    let parsed = args::parse::<CrashArgs>(words).map_err(|_| invalid())?;
-
-    // The results of the replay are kept beside the file, and their fingerprints need the real path.
+    // The results of the replay are kept beside the file, so the test needs its real path.
     let file = if cfg!(windows) { std::path::absolute(file) } else { file.canonicalize() }
         .map_err(CommandError::file("find", file))?;
-    let origin = Origin::Replayed(Replayed { test, file: &file, state: START_STATE });
+    let current_dir =
+        std::env::current_dir().map_err(CommandError::trying("find the current directory"))?;
+    let start_dir = test.find_start_dir(&file, &current_dir);
+    let parsed = args::parse::<CrashArgs>(test.words_for(&start_dir)).map_err(|_| invalid())?;
+
+    if start_dir != current_dir {
+        out.hint(format_args!("the replay uses the scripts in {}", start_dir.display()));
+    }
+    if let Some(names) = test.unset_variables() {
+        out.hint(format_args!("these variables of the original test are not set: {names}"));
+    }
+    let origin = Origin::Replayed(Replayed { test, file: &file, start_dir: &start_dir });
     super::test(&parsed.args.verb, origin, out).ok_or_else(invalid)?
 }
 

@@ -3,39 +3,38 @@
 
 mod progress;
 mod report;
-mod wording;
 
 use std::path::Path;
 use std::time::Duration;
 
-use crate::cli::args::crash::{ProgramArgs, RunArgs};
+use crate::cli::args::crash::{Profile, ProgramArgs, RunArgs};
 use crate::cli::crash::user_commands::parse_dump;
 use crate::cli::crash::{INTERRUPT, campaign};
 use crate::cli::{CliResult, Output, ShutdownGuard};
 use crate::lab::program::criterion::Criterion;
-use crate::lab::program::kill::{self, KillOptions, STATE_BEFORE_KILLS};
-use crate::lab::program::saved_test::{Origin, Replayed};
+use crate::lab::program::kill::{KillOptions, KillTest};
+use crate::lab::program::saved_test::{Invocation, Origin};
 use crate::lab::program::trial::{DEFAULT_STORE, TrialOptions};
-use progress::Progress;
 
 /// The least time that `--dump` and `--check` get, so that a short `--wait` gives no false alarm.
 const COMMAND_WAIT_MIN: Duration = Duration::from_secs(2);
 
+/// The number of cycles of `--profile full`.
+const FULL_CYCLES: u64 = 2000;
+
 /// Runs the test and prints the result.
-pub(super) fn run(args: &RunArgs, origin: Origin<'_>, out: &mut Output) -> CliResult {
+pub(super) fn run(args: &RunArgs, invocation: &Invocation<'_>, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
     let RunArgs { own, kills, .. } = args;
-    let usual_cycles = match own.kill_at.len() as u64 {
-        0 => kills.profile.pick(100, 2000),
-        points => 10 * points,
-    };
-    let seed = match origin {
+    let seed = match invocation.origin {
         Origin::Typed(_) => kills.seed,
         Origin::Replayed(replayed) => replayed.test.seed,
     };
+    let is_full =
+        kills.profile == Profile::Full && kills.duration.is_none() && own.kill_at.is_empty();
     let options = KillOptions {
         trial: TrialOptions {
-            origin,
+            invocation: invocation.clone(),
             dir: args.dir.as_deref(),
             setup: own.setup.as_deref(),
             criterion: own.criterion(),
@@ -46,28 +45,28 @@ pub(super) fn run(args: &RunArgs, origin: Origin<'_>, out: &mut Output) -> CliRe
             program: &own.program,
             interrupt: INTERRUPT,
         },
+        is_service: own.service,
         kill_at: &own.kill_at,
         wait: own.wait,
-        cycles: kills.cycles.or(kills.duration.is_none().then_some(usual_cycles)),
+        cycles: kills.cycles.or(is_full.then_some(FULL_CYCLES)),
         duration: kills.duration.map(Duration::from_secs),
         seed: campaign::seed_or_random(seed),
     };
 
-    // The saved kills usually show the failure at once. Only the whole test can show that it is gone.
-    if let Origin::Replayed(replayed) = origin {
-        let mut options = options.clone();
-        options.trial.origin = Origin::Replayed(Replayed { state: STATE_BEFORE_KILLS, ..replayed });
-        let progress = &mut Progress::new(&options, kills, out);
-        if let Some(report) = kill::repeat(&options, &replayed.test.kills, progress)? {
-            return report::print(&options, &report, out);
+    let mut test = KillTest::begin(&options)?;
+    progress::run_once(&mut test, &options, out)?;
+
+    // The saved starts usually show the failure at once. Only the whole test can show that it is gone.
+    if let Origin::Replayed(replayed) = invocation.origin {
+        test.repeat(&replayed.test.starts)?;
+        if test.violation().is_none() {
+            let text = "the saved kills showed no failure this time, so the whole test is repeated";
+            out.sentence("", text)?;
         }
-        out.sentence(
-            "",
-            "the saved kills showed no failure this time, so the whole test is repeated",
-        )?;
     }
 
-    let report = kill::run(&options, &mut Progress::new(&options, kills, out))?;
+    progress::search(&mut test, out)?;
+    let report = progress::run_cycles(test, &options, kills, out)?;
     report::print(&options, &report, out)
 }
 

@@ -8,14 +8,14 @@ use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields, pl
 use crate::lab::power_loss::{Effect, Record};
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::recorder::Recorded;
-use crate::lab::program::saved_test::Origin;
+use crate::lab::program::saved_test::Invocation;
 use crate::lab::program::server::SERVER_DOWN;
 use crate::lab::program::trial::{Trial, TrialOptions};
 use crate::text::excerpt;
 
 impl TrialArgs {
     /// Claims the directory, and runs the setup.
-    pub(super) fn begin<'a>(&'a self, origin: Origin<'a>) -> CliResult<Trial<'a>> {
+    pub(super) fn begin<'a>(&'a self, invocation: &Invocation<'a>) -> CliResult<Trial<'a>> {
         let usage = |message: &str| CommandError::Usage(message.to_owned());
         let criterion = match (&self.check, &self.dump, &self.db) {
             (Some(check), ..) => Criterion::Check(check),
@@ -29,7 +29,7 @@ impl TrialArgs {
         };
 
         Ok(Trial::begin(TrialOptions {
-            origin,
+            invocation: invocation.clone(),
             dir: self.dir.as_deref(),
             setup: self.setup.as_deref(),
             wants_tracing: true,

@@ -46,7 +46,7 @@ impl FullDiskFailure {
         let is_same_file = |index: &usize| calls[*index].path == calls[first].path;
         let failed =
             (first..calls.len()).filter(is_same_file).find(|index| is_failed(&calls[*index]));
-        let went_on = self.run.status.success() || self.is_renamed(first);
+        let went_on = self.run.ended.status.success() || self.is_renamed(first);
         if went_on {
             return match failed {
                 Some(failed) => Mistake::IgnoredError(failed),

@@ -1,180 +1,194 @@
-//! One execution of the user's program: starts the process, connects it to a `monitor`, and holds the result.
+//! Starts the user's program on a state, connects it to a `monitor`, and returns the state that it leaves.
 
-use std::process::{Command, ExitStatus};
+use std::process::Command;
+use std::rc::Rc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::history::Round;
-use super::kill_point::KillSite;
-use super::monitor::{Monitor, Phase};
+use super::KillTest;
+use super::kill_point::ShownCall;
+use super::monitor::Monitor;
 use super::output::ProgramOutput;
-use super::plan::{Expectation, KillPlan, KillReason};
-use super::steps::{StepCoverage, StepId};
-use super::trace::Trace;
+use super::plan::Plan;
+use super::state::{Ending, Start, State};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::commands::CommandRunner;
+use crate::lab::program::judge::Contents;
 use crate::lab::program::pipes::CommandPipes;
+use crate::lab::program::snapshot::{Snapshot, copy_contents};
+use crate::lab::program::trial::{Trial, have_same_contents};
+use crate::lab::tracer::guard::Runs;
 use crate::lab::tracer::{CallEvent, Ended, Reply};
 use crate::runtime::waiting;
 
-#[derive(Debug)]
-pub(crate) struct ProgramExecution {
-    pub(super) round: Round,
-    pub(super) plan: KillPlan,
+/// The facts about a process that its monitor lacks.
+pub(super) struct Process {
     pub(super) pid: u32,
-    pub(super) trace: Trace,
-    /// The time from the start to the end.
-    pub(super) length: Duration,
-    pub(super) end: End,
-    /// Whether the program itself had succeeded, and the kill has hit only its descendants.
-    pub(super) has_left_process: bool,
-    /// The end of the program's standard error: see [`CommandPipes::errors`].
+    pub(super) ended: Ended,
+    pub(super) duration: Duration,
     pub(super) errors: String,
 }
 
-/// Why an execution has ended.
-#[derive(Debug)]
-pub(super) enum End {
-    Exited(ExitStatus),
-    Killed(Kill),
-}
+impl KillTest<'_> {
+    /// Starts the program without a record.
+    pub(super) fn watch(&mut self, before: &State, seed: u64, plan: Plan) -> TestResult<Rc<State>> {
+        let (command, monitor) = self.prepare(before, seed, plan)?;
+        let monitor = Mutex::new(monitor);
+        let process = follow(&self.judge.trial.runner, command, &monitor)?;
+        let mut monitor = monitor.into_inner();
+        let mut start = self.describe(seed, process, &mut monitor)?;
+        self.real_kills.call_names.extend(monitor.calls.0.keys());
 
-#[derive(Debug)]
-pub(super) struct Kill {
-    pub(super) reason: KillReason,
-    pub(super) site: KillSite,
-    /// The kind of the step that the kill has interrupted.
-    pub(super) step: Option<StepId>,
-}
+        let Trial { workspace, runner, .. } = &self.judge.trial;
+        let files = Rc::new(Snapshot::of(workspace.path())?);
+        if !runner.supervisor.is_tracing
+            && let Some(earlier_files) = before.contents.snapshot()
+        {
+            start.has_changed_file = !have_same_contents(earlier_files, &files)?;
+        }
+        let mut after =
+            before.followed_by(start, Contents::Copied(files), monitor.output.whole_lines());
+        after.temporary_files = Some(Snapshot::of(&runner.guard.boundary.temporary_dir)?);
+        Ok(Rc::new(after))
+    }
 
-/// The settings of an execution.
-pub(super) struct Launch<'a> {
-    pub(super) round: Round,
-    pub(super) plan: KillPlan,
-    pub(super) expected: Expectation<'a>,
-    pub(super) output: ProgramOutput,
-    pub(super) coverage: &'a mut StepCoverage,
-}
+    /// Starts the program, with a record if the test makes records.
+    pub(super) fn start(
+        &mut self,
+        before: &Rc<State>,
+        seed: u64,
+        plan: Plan,
+    ) -> TestResult<Rc<State>> {
+        #[cfg(target_os = "linux")]
+        if let Some(recording) = self.record(before, seed, plan)? {
+            return Ok(recording.last_state());
+        }
+        self.watch(before, seed, plan)
+    }
 
-impl Launch<'_> {
-    /// Runs the command until its plan ends it. A control then gets SIGTERM, and the whole wait to exit.
-    pub(super) fn run(
-        self,
-        runner: &CommandRunner,
-        mut command: Command,
-    ) -> TestResult<ProgramExecution> {
-        let Launch { round, plan, expected, output, coverage } = self;
-        let failed = TestError::trying(format!("start {}", command.get_program().display()));
-        let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
-        let dir = &runner.guard.boundary.dir;
-        let mut trace = Trace::new(output);
-        trace.arm_after(plan.after_oks);
-        let phase = Phase::Running;
-        let monitor = Mutex::new(Monitor { plan: &plan, expected, dir, coverage, trace, phase });
-
-        // The output is read before each event, while the traced thread is stopped. The same system
-        // calls therefore follow the same `ok` in each execution.
-        let began = waiting::now();
-        let read_output = || {
-            let mut monitor = monitor.lock();
-            pipes.take(|bytes| monitor.on_output(bytes, began.elapsed()));
-            monitor
-        };
-        let ends_gently = round == Round::Control && cfg!(unix);
-        let at_call = |event: CallEvent| {
-            let reply = match event {
-                CallEvent::Entry(call) => read_output().on_call(&call, began.elapsed()),
-                CallEvent::Exit(change) => read_output().on_return(change, began.elapsed()),
-            };
-            if ends_gently { Reply::Continue } else { reply }
-        };
-
-        let pid = Mutex::new(0);
-        let mut terminated_at = None;
-        let meanwhile = || {
-            let time_left = monitor.lock().time_left(began.elapsed());
-            pipes.wait(time_left.unwrap_or(Duration::from_millis(1)));
-            let mut may_continue = read_output().may_continue(began.elapsed());
-            if !may_continue && ends_gently {
-                let since = terminated_at.get_or_insert_with(|| {
-                    #[cfg(unix)]
-                    crate::runtime::processes::terminate_group(*pid.lock());
-                    waiting::now()
-                });
-                may_continue = since.elapsed() < expected.wait;
-            }
-            may_continue && runner.interrupt.check().is_ok()
-        };
-
-        let on_start = |id| *pid.lock() = id;
-        let ended = runner.supervisor.run(command, &runner.guard, on_start, at_call, meanwhile);
-        let ended: Ended = ended.map_err(&failed)?;
-        runner.interrupt.check()?;
-        runner.guard.expect_no_refusal()?;
-
-        let length = began.elapsed();
-        drop(read_output());
-        let Monitor { mut trace, phase, .. } = monitor.into_inner();
-        let end = match phase {
-            Phase::Failed(error) => return Err(error),
-            Phase::Killed(kill) | Phase::Tearing(kill, _)
-                if ended.was_killed() || terminated_at.is_some() =>
-            {
-                End::Killed(kill)
-            }
-            // The program may have exited just before the kill.
-            _ => End::Exited(ended.status),
-        };
-        // For a program that prints nothing, the first gap is the whole execution.
-        if matches!(end, End::Exited(_)) || (trace.oks() == 0 && plan.after_oks > 0) {
-            trace.end_gap(length);
+    /// Puts a state into the directory, and returns the program's command and its monitor.
+    pub(super) fn prepare(
+        &mut self,
+        state: &State,
+        seed: u64,
+        plan: Plan,
+    ) -> TestResult<(Command, Monitor)> {
+        self.counts.starts += 1;
+        self.judge.build(&state.contents)?;
+        let Trial { runner, words, .. } = &self.judge.trial;
+        let temporary_dir = runner.empty_temporary_dir()?;
+        if let Some(files) = &state.temporary_files {
+            copy_contents(&files.path(), temporary_dir)?;
         }
 
-        Ok(ProgramExecution {
-            round,
-            plan,
-            pid: pid.into_inner(),
-            trace,
-            length,
-            end,
-            has_left_process: ended.has_killed_children,
-            errors: pipes.errors(),
-        })
+        let output = ProgramOutput::new(self.judge.compares_keys());
+        Ok((runner.program(words, seed)?, Monitor::new(plan, runner.supervisor.is_tracing, output)))
+    }
+
+    /// Describes a start that has ended, and adds it to the test's counts.
+    pub(super) fn describe(
+        &mut self,
+        seed: u64,
+        process: Process,
+        monitor: &mut Monitor,
+    ) -> TestResult<Start> {
+        if let Some(error) = monitor.error.take() {
+            return Err(error);
+        }
+        let Process { pid, ended, duration, errors } = process;
+        let runner = &self.judge.trial.runner;
+        let ending = match monitor.ending.take() {
+            Some(Ending::Idle | Ending::Late) if ended.has_killed_children => Ending::LeftProcess,
+            // The program may have exited just before the kill.
+            Some(ending) if ended.was_killed() => ending,
+            _ if ended.status.success() && runner.server.is_some() => Ending::ServerKilled,
+            _ => Ending::Exited(ended.status),
+        };
+
+        let output = &monitor.output;
+        let mut start = Start {
+            seed,
+            pid,
+            ending,
+            lines: output.counts,
+            has_changed_file: monitor.last_change.is_some(),
+            step_count: monitor.step_count,
+            duration,
+            errors,
+            server_failure: runner.server_failure(),
+            unfinished_line: Vec::new(),
+            // Without tracing, one read can return the bytes of several writes.
+            seems_buffered: runner.supervisor.is_tracing && output.pattern.seems_buffered(),
+        };
+        // A killed program may have had no time to finish a line, or to remove its temporary files.
+        if start.has_succeeded() {
+            start.unfinished_line = output.text[output.whole_lines().len()..].to_vec();
+            runner.guard.expect_no_data_outside(Runs::Latest)?;
+        }
+
+        self.has_announced |= output.transcript.as_ref().is_some_and(|it| it.has_announced);
+        self.counts.operations += start.lines.acknowledged;
+        self.counts.exited |= start.has_exited();
+        Ok(start)
     }
 }
 
-impl ProgramExecution {
-    /// Returns `None` if the program exited by itself.
-    pub(super) fn kill(&self) -> Option<&Kill> {
-        let End::Killed(kill) = &self.end else { return None };
-        Some(kill)
+/// Starts the user's server once under the guard, because the judge starts it without.
+pub(super) fn try_server(trial: &Trial<'_>, wait: Duration) -> TestResult {
+    let runner = &trial.runner;
+    if runner.server.is_some() && runner.supervisor.is_tracing {
+        let plan = Plan { is_strict: true, ..Plan::undisturbed(wait) };
+        let monitor = Monitor::new(plan, /* is_tracing */ true, ProgramOutput::default());
+        follow(runner, runner.program(&["true".into()], 0)?, &Mutex::new(monitor))?;
     }
+    Ok(())
+}
 
-    pub(super) fn reason(&self) -> Option<KillReason> {
-        self.kill().map(|kill| kill.reason)
-    }
+/// Runs a command until it exits, or until its monitor ends it.
+fn follow(
+    runner: &CommandRunner,
+    mut command: Command,
+    monitor: &Mutex<Monitor>,
+) -> TestResult<Process> {
+    let failed = TestError::trying(format!("start {}", command.get_program().display()));
+    let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
+    let dir = &runner.guard.boundary.dir;
 
-    pub(super) fn killed_step(&self) -> Option<StepId> {
-        self.kill()?.step
-    }
+    // The output is read before each event, while the traced thread is stopped. The same system calls
+    // therefore follow the same `ok` in each start.
+    let began = waiting::now();
+    let read_output = || {
+        let mut monitor = monitor.lock();
+        pipes.take(|bytes| monitor.on_output(bytes, began.elapsed()));
+        monitor
+    };
+    let at_call = |event: CallEvent| {
+        let mut monitor = read_output();
+        match event {
+            CallEvent::Entry(call) => {
+                return monitor.on_call(ShownCall::of(&call, dir), call.torn_size, began.elapsed());
+            }
+            CallEvent::Exit { change: Some(call) } => {
+                monitor.on_change(&ShownCall::of(&call, dir), began.elapsed());
+            }
+            CallEvent::Exit { change: None } => {}
+        }
+        if monitor.may_continue(began.elapsed()) { Reply::Continue } else { Reply::Kill }
+    };
+    let meanwhile = || {
+        let kill_time = monitor.lock().kill_time().unwrap_or(Duration::MAX);
+        pipes.wait(kill_time.saturating_sub(began.elapsed()));
+        read_output().may_continue(began.elapsed()) && runner.interrupt.check().is_ok()
+    };
 
-    /// Whether the program was killed because a wait ran out.
-    pub(super) fn is_overdue(&self) -> bool {
-        matches!(self.reason(), Some(KillReason::TimedOut | KillReason::Stalled))
-    }
+    let mut pid = 0;
+    let ended = runner.supervisor.run(command, &runner.guard, |id| pid = id, at_call, meanwhile);
+    let ended = ended.map_err(&failed)?;
+    runner.interrupt.check()?;
+    runner.guard.expect_no_refusal()?;
 
-    pub(super) fn has_succeeded(&self) -> bool {
-        matches!(self.end, End::Exited(status) if status.success())
-    }
-
-    /// Whether the program exited by itself with an error.
-    pub(super) fn has_failed(&self) -> bool {
-        matches!(self.end, End::Exited(status) if !status.success())
-    }
-
-    /// Whether the tracer saw the program change or map a file.
-    pub(super) fn has_changed_file(&self) -> bool {
-        self.trace.last_change.is_some()
-    }
+    let duration = began.elapsed();
+    drop(read_output());
+    Ok(Process { pid, ended, duration, errors: pipes.errors() })
 }

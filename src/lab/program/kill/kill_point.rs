@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::output::LineCounts;
+use crate::lab::name_mask::mask_name;
 use crate::lab::tracer::SystemCall;
 
 /// When to kill the program: at the `trigger`, after the program has printed `ok` a total of `oks`
@@ -104,7 +106,6 @@ pub(crate) enum CallFile {
     StandardOutput,
     Pipe,
     Socket,
-    Semaphore,
 }
 
 impl ShownCall {
@@ -115,12 +116,17 @@ impl ShownCall {
                 _ if call.is_standard_output => CallFile::StandardOutput,
                 name if name.starts_with("pipe:[") => CallFile::Pipe,
                 name if name.starts_with("socket:[") => CallFile::Socket,
-                name if name.starts_with("/dev/shm/sem.") => CallFile::Semaphore,
                 "" => CallFile::Path(".".to_owned()),
                 path => CallFile::Path(path.to_owned()),
             }
         });
         ShownCall { name: call.name, file }
+    }
+
+    /// Returns a text that is equal for calls with the same name on files with similar names.
+    pub(super) fn kind(&self) -> String {
+        let file = self.file.as_ref().map_or_else(String::new, CallFile::to_string);
+        format!("{} {}", self.name, mask_name(&file))
     }
 }
 
@@ -131,7 +137,6 @@ impl fmt::Display for CallFile {
             CallFile::StandardOutput => "standard output",
             CallFile::Pipe => "a pipe",
             CallFile::Socket => "a socket",
-            CallFile::Semaphore => "a semaphore",
         })
     }
 }
@@ -146,28 +151,40 @@ impl fmt::Display for ShownCall {
     }
 }
 
-/// Where a kill actually happened.
+/// Where a kill has happened, or could have happened.
 #[derive(Clone, Debug)]
 pub(crate) struct KillSite {
-    pub(crate) point: KillPoint,
-    /// For a timed kill of a traced program, the position of the next system call.
-    pub(super) next_call: Option<KillPoint>,
-    /// The system call that the kill prevented. For a timed kill, the last call that had started.
+    pub(crate) place: SitePlace,
+    /// The call that the kill has prevented. For a timed kill, the last call that had started.
     pub(crate) call: Option<ShownCall>,
-    /// Whether several threads or processes had made calls, whose order may differ next time.
-    pub(crate) has_several_threads: bool,
-    /// The word for the lines that [`KillPoint::oks`] counts.
-    pub(crate) unit: &'static str,
+    pub(super) lines: LineCounts,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SitePlace {
+    /// For a timed kill of a traced program, `next_call` is the position of the next system call.
+    Real { point: KillPoint, next_call: Option<KillPoint> },
+    /// The state with this index in the record of its start.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux records"))]
+    Recorded { index: usize, is_halfway: bool },
 }
 
 impl KillSite {
+    /// Returns the points that repeat a real kill.
+    pub(crate) fn points(&self) -> Vec<KillPoint> {
+        match self.place {
+            SitePlace::Real { point, next_call } => [point].into_iter().chain(next_call).collect(),
+            SitePlace::Recorded { .. } => Vec::new(),
+        }
+    }
+
     /// Describes the kill in a few words, as in `at write total`.
     pub(crate) fn brief(&self) -> String {
         let Some(call) = &self.call else { return "by the clock".to_owned() };
-        let place = match self.point.trigger {
-            KillTrigger::Call(..) => "at",
-            KillTrigger::Halfway(..) => "in",
-            KillTrigger::Delay(_) => "after",
+        let place = match self.delay() {
+            Some(_) => "after",
+            None if self.is_halfway() => "in",
+            None => "at",
         };
         let name = match &call.file {
             Some(CallFile::StandardOutput) => "stdout".to_owned(),
@@ -177,29 +194,47 @@ impl KillSite {
         };
         format!("{place} {} {name}", call.name)
     }
+
+    fn delay(&self) -> Option<Duration> {
+        let KillTrigger::Delay(delay) = self.points().first()?.trigger else { return None };
+        Some(delay)
+    }
+
+    fn is_halfway(&self) -> bool {
+        match self.place {
+            SitePlace::Real { point, .. } => matches!(point.trigger, KillTrigger::Halfway(..)),
+            SitePlace::Recorded { is_halfway, .. } => is_halfway,
+        }
+    }
 }
 
 impl fmt::Display for KillSite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let KillPoint { oks, trigger } = self.point;
-        let unit = self.unit;
-        let call = self.call.as_ref().map(ShownCall::to_string);
+        let oks = self.lines.oks;
+        let unit = if self.lines.in_flight.is_some() { "ok" } else { "line" };
         let position = match oks {
             0 => format!("before its first {unit}"),
             _ => format!("after {unit} number {oks}"),
         };
-        let KillTrigger::Delay(delay) = trigger else {
-            let place =
-                if matches!(trigger, KillTrigger::Halfway(..)) { "halfway through" } else { "at" };
-            return write!(f, "{place} the system call {}, {position}", call.unwrap_or_default());
-        };
 
-        let origin = if oks == 0 { "after it started, " } else { "" };
-        write!(f, "{} {origin}{position}", format_delay(delay))?;
-        if let Some(call) = call {
-            write!(f, ", when its last system call was {call}")?;
+        if let Some(delay) = self.delay() {
+            let origin = if oks == 0 { "after it started, " } else { "" };
+            write!(f, "{} {origin}{position}", format_delay(delay))?;
+            if let Some(call) = &self.call {
+                write!(f, ", when its last system call was {call}")?;
+            }
+            return Ok(());
         }
-        Ok(())
+        match &self.call {
+            Some(ShownCall { name: "store", file: Some(file) }) => {
+                write!(f, "at a store to the mapped file {file}, {position}")
+            }
+            Some(call) if self.is_halfway() => {
+                write!(f, "halfway through the system call {call}, {position}")
+            }
+            Some(call) => write!(f, "at the system call {call}, {position}"),
+            None => f.write_str(&position),
+        }
     }
 }
 
@@ -223,13 +258,9 @@ mod tests {
             ("0:2000017us", "2.0 s after it started, before its first ok"),
         ] {
             let point: KillPoint = point.parse().unwrap();
-            let site = KillSite {
-                point,
-                next_call: None,
-                call: None,
-                has_several_threads: false,
-                unit: "ok",
-            };
+            let place = SitePlace::Real { point, next_call: None };
+            let lines = LineCounts { oks: point.oks, acknowledged: 0, in_flight: Some(0) };
+            let site = KillSite { place, call: None, lines };
             assert_eq!(site.to_string(), expected);
         }
     }

@@ -1,155 +1,247 @@
-//! Follows a running execution. For each event, it updates the `trace`, and asks the `plan` whether to kill.
+//! Follows a running start, and decides when its plan ends it.
+//!
+//! The monitor reads no clock. Each moment is the time since the program's start.
 
-use std::path::Path;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use super::execution::Kill;
-use super::kill_point::{KillPoint, KillSite, KillTrigger, ShownCall};
-use super::plan::{Expectation, KillPlan, KillReason, Place, Target, Until};
-use super::steps::{Step, StepCoverage, StepEvent, StepId};
-use super::trace::Trace;
+use super::kill_point::{KillPoint, KillSite, KillTrigger, ShownCall, SitePlace};
+use super::output::ProgramOutput;
+use super::plan::{Goal, Plan, Target};
+use super::state::Ending;
 use crate::lab::error::TestError;
-use crate::lab::tracer::{FileChange, Reply, SystemCall};
+use crate::lab::tracer::Reply;
 
-/// How long a kill halfway through a write waits for the first half.
-const HALF_WRITE_WAIT: Duration = Duration::from_secs(2);
+/// The number of times that one kind of change occurs in [`Goal::Repetition`].
+const REPETITION_COUNT: u64 = 3;
 
-pub(super) struct Monitor<'m> {
-    pub(super) plan: &'m KillPlan,
-    pub(super) expected: Expectation<'m>,
-    /// The test's directory.
-    pub(super) dir: &'m Path,
-    pub(super) coverage: &'m mut StepCoverage,
-    pub(super) trace: Trace,
-    pub(super) phase: Phase,
+pub(super) struct Monitor {
+    plan: Plan,
+    is_tracing: bool,
+    pub(super) output: ProgramOutput,
+    /// Why the program must be killed, once it must.
+    pub(super) ending: Option<Ending>,
+    /// The error with which the program's output ends the test.
+    pub(super) error: Option<TestError>,
+    /// Whether the first half of a write is running. The tracer kills the program when it returns.
+    is_tearing: bool,
+
+    pub(super) step_count: u64,
+    pub(super) last_change: Option<Duration>,
+    oks_before_first_change: u64,
+    last_ok: Duration,
+    /// When the program printed the last `ok` that its kill point waits for.
+    armed_at: Duration,
+    calls_since_armed: CallCounts,
+    calls_since_ok: CallCounts,
+    pub(super) calls: CallCounts,
+    pub(super) last_call: Option<ShownCall>,
+
+    last_kind: String,
+    /// How often each kind of change has followed each other kind.
+    repetitions: HashMap<(String, String), u64>,
+    has_repeated: bool,
 }
 
-pub(super) enum Phase {
-    Running,
-    /// The first half of a write has been running since this moment.
-    Tearing(Kill, Duration),
-    Killed(Kill),
-    /// The program has printed something that ends the test.
-    Failed(TestError),
+/// The number of system calls with each name.
+#[derive(Default)]
+pub(super) struct CallCounts(pub(super) BTreeMap<&'static str, u64>);
+
+impl CallCounts {
+    /// Returns the number of calls with this name, or with any name.
+    fn of(&self, name: Option<&str>) -> u64 {
+        match name {
+            Some(name) => self.0.get(name).copied().unwrap_or(0),
+            None => self.0.values().sum(),
+        }
+    }
 }
 
-impl Monitor<'_> {
+impl Monitor {
+    pub(super) fn new(plan: Plan, is_tracing: bool, output: ProgramOutput) -> Monitor {
+        Monitor {
+            plan,
+            is_tracing,
+            output,
+            ending: None,
+            error: None,
+            is_tearing: false,
+            step_count: 0,
+            last_change: None,
+            oks_before_first_change: 0,
+            last_ok: Duration::ZERO,
+            armed_at: Duration::ZERO,
+            calls_since_armed: CallCounts::default(),
+            calls_since_ok: CallCounts::default(),
+            calls: CallCounts::default(),
+            last_call: None,
+            last_kind: String::new(),
+            repetitions: HashMap::new(),
+            has_repeated: false,
+        }
+    }
+
     pub(super) fn on_output(&mut self, bytes: &[u8], now: Duration) {
-        if let Err(error) = self.trace.on_output(bytes, now)
-            && !matches!(self.phase, Phase::Failed(_))
-        {
-            self.phase = Phase::Failed(error);
+        if bytes.is_empty() || self.error.is_some() {
+            return;
         }
-        self.trace.arm_after(self.plan.after_oks);
-    }
+        let earlier_oks = self.oks();
+        self.error = self.output.feed(bytes).err();
+        self.step_count += 1;
+        if self.oks() == earlier_oks {
+            return;
+        }
 
-    /// Returns whether the program may keep running.
-    pub(super) fn may_continue(&mut self, now: Duration) -> bool {
-        if let Phase::Running = self.phase
-            && let Some(reason) = self.plan.until.check(&self.trace, &self.expected, now)
-        {
-            self.phase = Phase::Killed(self.timed_kill(reason, now));
-        }
-        match self.phase {
-            Phase::Running => true,
-            Phase::Tearing(_, since) => now < since + HALF_WRITE_WAIT,
-            Phase::Killed(_) | Phase::Failed(_) => false,
+        self.last_ok = now;
+        self.calls_since_ok = CallCounts::default();
+        if self.point().is_some_and(|point| earlier_oks < point.oks) {
+            self.armed_at = now;
+            self.calls_since_armed = CallCounts::default();
         }
     }
 
-    /// The time until the plan's limit, if that lies ahead.
-    pub(super) fn time_left(&self, now: Duration) -> Option<Duration> {
-        self.plan.until.limit(&self.trace, self.expected.wait).checked_sub(now)
+    /// Notes that a call has changed a file in the test's directory.
+    pub(super) fn on_change(&mut self, call: &ShownCall, now: Duration) {
+        if self.last_change.is_none() {
+            self.oks_before_first_change = self.oks();
+        }
+        self.last_change = Some(now);
+        self.step_count += 1;
+        self.output.pattern.add_change();
+
+        if let Some(Goal::Repetition) = self.plan.goal {
+            let previous = std::mem::replace(&mut self.last_kind, call.kind());
+            let count = self.repetitions.entry((previous, call.kind())).or_default();
+            *count += 1;
+            self.has_repeated |= *count == REPETITION_COUNT;
+        }
     }
 
-    /// Decides about a call that has not run yet.
-    pub(super) fn on_call(&mut self, call: &SystemCall, now: Duration) -> Reply {
-        self.trace.is_in_call = false;
+    /// Decides about a call that has not run yet. A write can be ended after `torn_size` bytes.
+    pub(super) fn on_call(
+        &mut self,
+        call: ShownCall,
+        torn_size: Option<u64>,
+        now: Duration,
+    ) -> Reply {
         if !self.may_continue(now) {
             return Reply::Kill;
         }
-        if !matches!(self.phase, Phase::Running) {
+        if self.is_tearing {
             return Reply::Continue;
         }
 
-        let shown = ShownCall::of(call, self.dir);
-        let event = StepEvent::of(&shown, call.truncates);
-        self.trace.on_call(shown, call.thread);
-
-        let step = event.is_step().then(|| self.trace.step_to(&event));
-        if let Some(kill) = self.kill_at(call.name, step, now) {
-            self.phase = Phase::Killed(kill);
-            return Reply::Kill;
+        let name = call.name;
+        for counts in [&mut self.calls, &mut self.calls_since_armed, &mut self.calls_since_ok] {
+            *counts.0.entry(name).or_default() += 1;
         }
-        if let Some(torn_size) = call.torn_size {
-            let rest = self.trace.step_to(&StepEvent::RestOfWrite);
-            let step = Step { previous: event.clone(), ..rest };
-            if let Some(kill) = self.kill_at(call.name, Some(step), now) {
-                self.phase = Phase::Tearing(kill, now);
-                return Reply::KillAfter(torn_size);
-            }
-        }
+        self.last_call = Some(call);
 
-        self.trace.on_run(event, now);
-        Reply::Continue
+        let is_call = |wanted: Option<&str>, number| {
+            wanted.is_none_or(|it| it == name) && self.calls_since_armed.of(wanted) == number
+        };
+        let tears = match self.plan.target {
+            Some(Target::AfterSteps { count, tears }) if self.step_count >= count => tears,
+            Some(Target::Point(point)) if self.oks() >= point.oks => match point.trigger {
+                KillTrigger::Call(wanted, number) if is_call(wanted, number) => false,
+                KillTrigger::Halfway(wanted, number)
+                    if is_call(Some(wanted), number) && torn_size.is_some() =>
+                {
+                    true
+                }
+                _ => return Reply::Continue,
+            },
+            _ => return Reply::Continue,
+        };
+
+        let number = self.calls_since_ok.of(Some(name));
+        if tears && let Some(size) = torn_size {
+            self.is_tearing = true;
+            self.ending = Some(self.killed(KillTrigger::Halfway(name, number)));
+            return Reply::KillAfter(size);
+        }
+        self.ending = Some(self.killed(KillTrigger::Call(Some(name), number)));
+        Reply::Kill
     }
 
-    pub(super) fn on_return(&mut self, change: Option<FileChange>, now: Duration) -> Reply {
-        self.trace.on_return(change, now);
-        if self.may_continue(now) { Reply::Continue } else { Reply::Kill }
+    pub(super) fn may_continue(&mut self, now: Duration) -> bool {
+        if self.is_tearing {
+            return self.limit_reached(now).is_none();
+        }
+        if self.ending.is_none() {
+            self.ending = self.goal_reached(now).or_else(|| self.limit_reached(now));
+        }
+        self.ending.is_none() && self.error.is_none()
     }
 
-    /// Counts a place in the call with this name, and returns the kill if the plan aims at that place.
-    fn kill_at(&mut self, name: &'static str, step: Option<Step>, now: Duration) -> Option<Kill> {
-        let is_halfway = step.as_ref().is_some_and(|step| step.call == StepEvent::RestOfWrite);
-        let is_step = step.is_some();
-        let step = step.and_then(|step| self.count(step, now));
-        let place = Place { name, is_halfway, is_step, step };
-        if !self.plan.matches(&self.trace, place, self.coverage) {
+    /// Returns the moment of a timed kill, once it is known.
+    pub(super) fn kill_time(&self) -> Option<Duration> {
+        let point = self.point().filter(|point| self.oks() >= point.oks)?;
+        let KillTrigger::Delay(delay) = point.trigger else { return None };
+        Some(self.armed_at.saturating_add(delay))
+    }
+
+    fn goal_reached(&self, now: Duration) -> Option<Ending> {
+        if let Some(moment) = self.kill_time().filter(|moment| now >= *moment) {
+            return Some(self.killed(KillTrigger::Delay(moment.saturating_sub(self.last_ok))));
+        }
+
+        // A program that waits for a stale lock may print too, so a plain line counts only after a change.
+        let mut oks = self.oks();
+        if self.is_tracing && self.output.transcript.is_none() {
+            oks = self.last_change.map_or(0, |_| oks - self.oks_before_first_change);
+        }
+        let works = match self.plan.goal? {
+            Goal::Oks(count) => oks >= count,
+            Goal::Repetition => self.has_repeated,
+        };
+        works.then_some(Ending::Stopped)
+    }
+
+    fn limit_reached(&self, now: Duration) -> Option<Ending> {
+        let Plan { wait, time_limit, is_strict, step_count_max, .. } = self.plan;
+        if self.kill_time().is_some() {
             return None;
         }
-
-        let number = self.trace.since_ok.of_call(Some(name));
-        let trigger = if is_halfway {
-            KillTrigger::Halfway(name, number)
-        } else {
-            KillTrigger::Call(Some(name), number)
-        };
-        Some(Kill { reason: KillReason::AtTarget, site: self.site(trigger, None), step })
-    }
-
-    fn count(&mut self, step: Step, now: Duration) -> Option<StepId> {
-        let trace = &mut self.trace;
-        let id = self.coverage.record(step, trace.position(now));
-        trace.on_step(id, now);
-        if let Some(id) = id {
-            let since_ok = now.saturating_sub(trace.last_ok);
-            self.coverage.kinds[id].note_repeats(trace.since_ok.of_step(id), since_ok);
+        if self.step_count.max(self.oks()) >= step_count_max {
+            return Some(Ending::Late);
         }
-        id
-    }
 
-    fn timed_kill(&self, reason: KillReason, now: Duration) -> Kill {
-        let KillPlan { after_oks, target, until, .. } = self.plan;
-        let delay = match (target, until) {
-            (Target::Nothing, Until::Elapsed(planned)) if self.trace.oks() == *after_oks => {
-                *planned
-            }
-            _ => now.saturating_sub(self.trace.last_ok),
-        };
-        let next_call = KillTrigger::Call(None, self.trace.since_ok.of_call(None) + 1);
-        let next_call = self.expected.is_tracing.then_some(next_call);
-        Kill { reason, site: self.site(KillTrigger::Delay(delay), next_call), step: None }
-    }
-
-    fn site(&self, trigger: KillTrigger, next_call: Option<KillTrigger>) -> KillSite {
-        let point = |trigger| KillPoint { oks: self.trace.oks(), trigger };
-        KillSite {
-            point: point(trigger),
-            next_call: next_call.map(point),
-            call: self.trace.last_call.clone(),
-            has_several_threads: self.trace.calling_threads.len() > 1,
-            unit: if self.trace.output.transcript.is_some() { "ok" } else { "line" },
+        // Each `ok` that a kill point waits for begins the wait again.
+        let deadline = self.armed_at.saturating_add(time_limit);
+        if is_strict || !self.is_tracing {
+            return (now >= deadline).then_some(Ending::Late);
         }
+        let last_change = self.last_change.unwrap_or_default().max(self.armed_at);
+        if last_change >= deadline {
+            return Some(Ending::Late);
+        }
+        (now >= last_change.saturating_add(wait)).then_some(Ending::Idle)
+    }
+
+    fn killed(&self, trigger: KillTrigger) -> Ending {
+        let oks = self.oks();
+        let mut next_call = None;
+        if self.is_tracing && matches!(trigger, KillTrigger::Delay(_)) {
+            let trigger = KillTrigger::Call(None, self.calls_since_ok.of(None) + 1);
+            next_call = Some(KillPoint { oks, trigger });
+        }
+        Ending::Killed(KillSite {
+            place: SitePlace::Real { point: KillPoint { oks, trigger }, next_call },
+            call: self.last_call.clone(),
+            lines: self.output.counts,
+        })
+    }
+
+    fn point(&self) -> Option<KillPoint> {
+        let Some(Target::Point(point)) = self.plan.target else { return None };
+        Some(point)
+    }
+
+    fn oks(&self) -> u64 {
+        self.output.counts.oks
     }
 }
+
+#[cfg(test)]
+mod tests;

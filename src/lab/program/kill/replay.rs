@@ -1,90 +1,113 @@
 //! Saves the starts that have led to a violation, and makes them again.
+//!
+//! A replay does not judge the kept state itself, because a repaired program may no longer leave it.
 
-use std::time::Duration;
+use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
-use super::facts::RoundFacts;
-use super::history::{Ending, PastExecution, Round};
-use super::kill_point::KillPoint;
-use super::plan::{KillPlan, KillReason, Target, Until};
-use super::rounds::Failure;
-use super::verdict::Outcome;
-use super::{KillObserver, KillTest};
+use super::kill_point::{KillPoint, SitePlace};
+use super::plan::{Extent, Target};
+use super::report::Counts;
+use super::state::{Start, State};
+use super::{KillTest, Step, Stop};
+use crate::lab::error::{TestError, TestResult};
 
-/// The number of attempts at kills whose place depends on timing.
+/// The number of attempts at real kills, whose place can depend on timing and on the order of threads.
 const ATTEMPTS: usize = 10;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct SavedKill {
+pub(crate) struct SavedStart {
     seed: u64,
-    /// The points that repeat the kill. A timed kill has two: its delay, and the next call, which does not
-    /// depend on the machine's speed. There is none if the program exited or stalled.
+    /// The index of the recorded state at which the start has ended.
+    state: Option<usize>,
+    /// The points that repeat a real kill. A timed kill has two: its delay, and the next call, which does
+    /// not depend on the machine's speed.
     points: Vec<KillPoint>,
-    has_several_threads: bool,
 }
 
-impl SavedKill {
-    pub(super) fn of(execution: &PastExecution) -> SavedKill {
-        let seed = execution.seed;
-        match &execution.ending {
-            Ending::Killed(site) if !execution.has_stalled => SavedKill {
-                seed,
-                points: [site.point].into_iter().chain(site.next_call).collect(),
-                has_several_threads: site.has_several_threads,
-            },
-            _ => SavedKill { seed, points: Vec::new(), has_several_threads: false },
+impl SavedStart {
+    pub(super) fn of(start: &Start) -> SavedStart {
+        let mut saved = SavedStart { seed: start.seed, state: None, points: Vec::new() };
+        if let Some(site) = start.site() {
+            saved.points = site.points();
+            if let SitePlace::Recorded { index, .. } = site.place {
+                saved.state = Some(index);
+            }
         }
-    }
-
-    fn is_exact(&self) -> bool {
-        !self.has_several_threads && self.points.iter().all(KillPoint::is_at_call)
-    }
-
-    fn plan(&self, attempt: usize, wait: Duration) -> KillPlan {
-        match self.points.iter().cycle().nth(attempt) {
-            Some(point) => KillPlan::at(*point, wait),
-            None => KillPlan::until(Until::Exit(wait)),
-        }
+        saved
     }
 }
 
 impl KillTest<'_> {
-    /// Makes the saved kills on the starting contents, and returns the first violation.
-    pub(super) fn repeat_kills<O: KillObserver>(
-        &mut self,
-        kills: &[SavedKill],
-        observer: &mut O,
-    ) -> Result<Option<Failure>, O::Error> {
-        let attempts = if kills.iter().all(SavedKill::is_exact) { 1 } else { ATTEMPTS };
-        for attempt in 0..attempts {
-            self.restore_start()?;
-            let mut has_waited = false;
-            for (index, kill) in kills.iter().enumerate() {
-                let plan = kill.plan(attempt, self.options.wait);
-                let round = Round::Cycle(self.counts.cycles + 1);
-                let execution = self.execute(round, kill.seed, plan)?;
-                let has_target = !matches!(execution.plan.target, Target::Nothing);
-                has_waited |= execution.is_overdue()
-                    || (has_target && execution.reason() == Some(KillReason::Elapsed));
-
-                let is_check_planned = index + 1 == kills.len();
-                let failure = self
-                    .end_round(execution, RoundFacts { is_check_planned, ..RoundFacts::default() });
-                observer.round_ends(self.history.last())?;
-                match failure? {
-                    Some(failure @ Failure { outcome: Outcome::Violated(_), .. }) => {
-                        return Ok(Some(failure));
-                    }
-                    Some(_) => break,
-                    None => {}
+    /// Makes the saved starts again, after the first run. Only a violation among them counts.
+    pub(crate) fn repeat(&mut self, starts: &[SavedStart]) -> TestResult {
+        let counts = self.counts;
+        let has_real_kill = starts.iter().any(|start| !start.points.is_empty());
+        self.unless_violated(|test| {
+            for attempt in 0..if has_real_kill { ATTEMPTS } else { 1 } {
+                match test.repeat_once(starts, attempt) {
+                    Ok(true) => {}
+                    Ok(false) | Err(Stop::Error(TestError::NoVerdict(_))) => break,
+                    Err(stop) => return Err(stop),
                 }
             }
-            // Each further attempt would take the whole wait too.
-            if has_waited {
-                break;
+            test.counts = Counts { starts: test.counts.starts, ..counts };
+            Ok(())
+        })
+    }
+
+    /// Returns false if a start has waited for its point in vain, as each further attempt would.
+    fn repeat_once(&mut self, starts: &[SavedStart], attempt: usize) -> Step<bool> {
+        let mut state = Rc::clone(&self.starting);
+        for (number, saved) in starts.iter().enumerate() {
+            let before = Rc::clone(&state);
+            if let Some(index) = saved.state {
+                let Some(repeated) = self.repeat_recorded(&before, saved.seed, index)? else {
+                    return Ok(false);
+                };
+                state = repeated;
+            } else if let Some(point) = saved.points.iter().cycle().nth(attempt) {
+                state = self.kill_at(&before, saved.seed, Target::Point(*point))?;
+                let start = state.last_start();
+                // The test has judged no state between the points of one `--kill-at`.
+                let is_judged = self.options.kill_at.len() < 2 || number + 1 == starts.len();
+                if is_judged || start.site().is_none() {
+                    self.judge_start(&before, &state)?;
+                }
+                if start.site().is_none() && !start.has_exited() {
+                    return Ok(false);
+                }
+            } else {
+                state = self.restart(&before, saved.seed, Extent::Thorough)?;
             }
         }
+        Ok(true)
+    }
+
+    /// Records a start again, and judges its state with this index, if it still has one.
+    #[cfg(target_os = "linux")]
+    fn repeat_recorded(
+        &mut self,
+        before: &Rc<State>,
+        seed: u64,
+        index: usize,
+    ) -> Step<Option<Rc<State>>> {
+        let mut recording = self.search.first.clone();
+        if !before.starts.is_empty() {
+            let plan = self.restart_plan(before, Extent::Thorough);
+            recording = self.record(before, seed, plan)?.map(Rc::new);
+        }
+        let Some(recording) = recording.filter(|it| index < it.last_index()) else {
+            return Ok(None);
+        };
+        let state = recording.state(index);
+        self.judge_recorded(&recording, index, &state)?;
+        Ok(Some(state))
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn repeat_recorded(&mut self, _: &Rc<State>, _: u64, _: usize) -> Step<Option<Rc<State>>> {
         Ok(None)
     }
 }

@@ -1,366 +1,321 @@
-//! Decides every verdict of the kill test.
-//!
-//! The functions are pure. They read the `facts` and the `history`, and run nothing. If a decision
-//! needs a further observation, [`after_round`] asks for it, and is then called again.
+//! Decides whether a start of the program, or the state that it has left, is a violation.
 //!
 //! Invariant: a failure is a violation only if a kill explains it. The exception is a wrong key or a
 //! corrupt store, which no mistake in the use of the test can cause.
 
-use super::facts::{
-    ControlResult, DataFinding, JudgedBy, ProgramKind, RoundFacts, TestFacts, UnfinishedWork,
-};
-use super::history::{Ending, History, PastExecution, Round};
-use super::kill_point::KillPoint;
+use std::rc::Rc;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    Passed,
-    Violated(Violation),
-    NoVerdict(Reason),
+use super::plan::Extent;
+use super::report::Violation;
+use super::state::{Ending, State, describe};
+use super::{KillTest, Step, Stop};
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::program::commands::LEFT_PROCESS;
+use crate::lab::program::judge::{BE_STABLE, Finding, WrongKeys};
+use crate::text::units::plural;
+
+pub(super) const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
+const ACCEPT_NORMAL_RUNS: &str =
+    "correct the check or the program, so that runs without a kill pass";
+
+pub(super) fn no_verdict(reason: String) -> Stop {
+    Stop::Error(TestError::NoVerdict(reason))
 }
 
-/// The harm that a kill has done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Violation {
-    WrongKeys,
-    CorruptStore,
-    CorruptStoreAfterKill,
-    /// The check or the dump fails directly after a kill.
-    RejectedAfterKill,
-    /// The check or the dump fails after a later exit, but passes in the control.
-    RejectedAfterRestart,
-    /// The check has failed ever since the kill, also after the restart.
-    NeverCreated,
-    ServerDown,
-    Hang,
-    /// The program fails after a kill, although it can start twice without one.
-    FailedStart,
-    /// The program exits without its work after a kill, although a second start does that work otherwise.
-    GaveUp,
+/// Like [`no_verdict`], for a reason that concerns the last start before a state.
+fn no_verdict_on(state: &State, reason: &str) -> Stop {
+    no_verdict(format!("{}: {reason}", describe(&state.starts)))
 }
 
-/// Why the test has no verdict, in the order of "Reasons for no verdict" in the reference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reason {
-    // The program or a command fails, and no kill explains that.
-    ProgramFailed,
-    ServerDown,
-    CommandNeverPassed,
-    RejectedWithoutKill,
-    NoFileChanged,
-
-    // The test has left out a part of the program's work.
-    NoKill,
-    FirstRunCutShort,
-    OutOfTime,
-    TooManySteps,
-    /// A first start ran out of time before its step.
-    StepNotReached,
-    /// Several first starts ended before the position of a step.
-    StepNotRepeated,
-    PointsNotReached,
-    LeftProcess,
-    DataOutside,
-
-    // A lost write could not have been detected.
-    BufferedOutput,
-    MissingOk,
-    NothingAcknowledged,
-    KilledBeforeFirstOk,
-    SilentCycles,
-    NoValueChanged,
-
-    // The check or the dump fails after an exit, and the control does not blame a kill.
-    ControlFailedToo,
-    ControlDidNotFinish,
-
-    // The program does not work after a kill, but that may be normal.
-    JobDidNotFinish,
-    OneTimeJobFailed,
-    MayHang,
-    MayHaveGivenUp,
+fn violation(before: &Rc<State>, after: &Rc<State>, what: String) -> Stop {
+    Stop::Violation(Box::new(Violation::new(before, after, what)))
 }
 
-/// The next step of a round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    Observe(Observation),
-    Continue,
-    Stop(Outcome, Suspects),
+fn indented(text: &str) -> String {
+    text.replace('\n', "\n  ")
 }
 
-/// Each observation fills the field of [`RoundFacts`] with the same name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Observation {
-    Data,
-    IsIdleAsUsual,
-    WorksTwice,
-    WithoutKills,
-}
-
-/// The executions that would explain a failure, from the fewest to the most.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Suspects {
-    /// Those since the last check that passed.
-    Recent,
-    /// Those since the last kill of a program that still worked.
-    SinceWorking,
-    /// All of them since the starting contents.
-    All,
-}
-
-impl Next {
-    fn violated(violation: Violation, suspects: Suspects) -> Next {
-        Next::Stop(Outcome::Violated(violation), suspects)
+impl KillTest<'_> {
+    /// Restarts the program on a state, and judges that.
+    pub(super) fn restart(
+        &mut self,
+        before: &Rc<State>,
+        seed: u64,
+        extent: Extent,
+    ) -> Step<Rc<State>> {
+        let after = self.watch(before, seed, self.restart_plan(before, extent))?;
+        self.judge_restart(before, &after, seed)
     }
 
-    fn no_verdict(reason: Reason, suspects: Suspects) -> Next {
-        Next::Stop(Outcome::NoVerdict(reason), suspects)
-    }
-}
-
-/// Whether the data is checked after the last execution. Only a planned kill may go without a check.
-pub(super) fn needs_check(history: &History, round: &RoundFacts) -> bool {
-    round.is_check_planned || round.has_timed_out || !history.last().was_killed()
-}
-
-/// Decides what follows the last execution of the history.
-pub(super) fn after_round(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
-    let next = judge_round(test, history, round);
-    if matches!(next, Next::Observe(_) | Next::Stop(Outcome::Violated(_), _)) {
-        return next;
-    }
-
-    // Rule 6: the first run must have shown all of the program's work. That explains any lesser failure.
-    if round.was_cut_short {
-        return Next::no_verdict(Reason::FirstRunCutShort, Suspects::Recent);
-    }
-    if round.has_left_process {
-        return Next::no_verdict(Reason::LeftProcess, Suspects::Recent);
-    }
-
-    // Rule 7: a restart must do the work that the kill has prevented.
-    match round.unfinished {
-        Some(UnfinishedWork::OfEveryStart) => Next::violated(Violation::GaveUp, Suspects::All),
-        Some(UnfinishedWork::OfFirstStart) => {
-            Next::no_verdict(Reason::MayHaveGivenUp, Suspects::All)
+    /// Like [`KillTest::judge_start`]. A restart that was stopped before the check had passed may not have
+    /// created its files yet, so it is made again, and gets as much time as the first run.
+    pub(super) fn judge_restart(
+        &mut self,
+        before: &Rc<State>,
+        after: &Rc<State>,
+        seed: u64,
+    ) -> Step<Rc<State>> {
+        self.judge_start(before, after)?;
+        if matches!(after.last_start().ending, Ending::Stopped) && !after.was_accepted.get() {
+            return self.restart(before, seed, Extent::Whole);
         }
-        None => next,
-    }
-}
-
-/// Looks for a failure of the last execution. The first rule that applies wins.
-fn judge_round(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
-    let last = history.last();
-
-    // Rule 1: the server must come up, unless a planned kill came first.
-    if round.server_failure.is_some() && (round.has_timed_out || !last.was_killed()) {
-        let executions = history.since_start();
-        return server_down(test, &executions[..executions.len() - 1]);
+        Ok(Rc::clone(after))
     }
 
-    // Rule 2: a program that worked before a kill must not hang.
-    if round.has_stalled && history.last_working.is_some() && !may_buffer(test, history) {
-        match round.is_idle_as_usual {
-            None => return Next::Observe(Observation::IsIdleAsUsual),
-            Some(true) => {}
-            Some(false) if test.is_tracing => {
-                return Next::violated(Violation::Hang, Suspects::SinceWorking);
+    /// Judges the start that has led from one state to the next.
+    pub(super) fn judge_start(&mut self, before: &Rc<State>, after: &Rc<State>) -> Step {
+        self.judge_ending(before, after)?;
+        if self.runs_once && !after.last_start().has_succeeded() && before.is_finished {
+            return Ok(());
+        }
+        self.judge_data(before, after)?;
+
+        // Rule 5: a restart must not leave out all work.
+        let start = after.last_start();
+        let had_time = !matches!(start.ending, Ending::Killed(_) | Ending::Stopped);
+        let is_unfinished = before.follows_kill() && !before.is_finished;
+        if had_time && is_unfinished && !start.has_changed_file {
+            let control = self.control(after.starts.len())?;
+            let control = control.last_start();
+            let has_failed = control.has_exited() && !control.has_succeeded();
+            if control.has_changed_file && !has_failed {
+                let does = if start.has_exited() { "exits with 0" } else { "runs" };
+                return Err(violation(
+                    before,
+                    after,
+                    format!(
+                        "after the kill, the program {does} without doing its work: it changes no file, although a second start does otherwise"
+                    ),
+                ));
             }
-            // Without tracing, the test cannot tell whether a silent program still changes its files.
-            Some(false) => return Next::no_verdict(Reason::MayHang, Suspects::SinceWorking),
         }
+        Ok(())
     }
 
-    // Rule 3: a restarted job must finish.
-    if round.must_finish && last.was_killed() {
-        return Next::no_verdict(Reason::JobDidNotFinish, Suspects::SinceWorking);
-    }
-
-    // Rule 4: the data must be acceptable.
-    let next =
-        if needs_check(history, round) { judge_data(test, history, round) } else { Next::Continue };
-
-    // Rule 5: the program must not fail. Only a violation in the data says more than that failure.
-    if !matches!(last.ending, Ending::Failed(_)) {
-        return next;
-    }
-    match next {
-        Next::Continue => judge_failed_start(test, history, round, Suspects::Recent),
-        Next::Stop(Outcome::NoVerdict(_), suspects) => {
-            judge_failed_start(test, history, round, suspects)
+    /// Judges how the last start has ended. The first rule that applies wins.
+    pub(super) fn judge_ending(&mut self, before: &Rc<State>, after: &Rc<State>) -> Step {
+        let start = after.last_start();
+        let errors = &start.errors;
+        if let Ending::Killed(_) | Ending::Stopped = start.ending {
+            return Ok(());
         }
-        Next::Stop(..) | Next::Observe(_) => next,
-    }
-}
 
-/// Whether a silent program has more likely forgotten to flush its output: it writes, but has never
-/// printed an `ok`.
-fn may_buffer(test: &TestFacts, history: &History) -> bool {
-    test.compares_keys() && history.last().has_changed_file && history.most_oks() == 0
-}
+        // Rule 1: the server must come up.
+        if let Some(why) = &start.server_failure {
+            return Err(server_down(before, after, before.follows_kill(), why));
+        }
 
-/// Judges a server that did not come up on the data of these executions.
-fn server_down(test: &TestFacts, earlier: &[PastExecution]) -> Next {
-    if test.has_server_run && earlier.iter().any(PastExecution::ends_with_kill) {
-        return Next::violated(Violation::ServerDown, Suspects::Recent);
-    }
-    Next::no_verdict(Reason::ServerDown, Suspects::Recent)
-}
+        // Rule 2: the program must not fail, and a service must not exit at all.
+        if let Ending::Exited(status) = start.ending
+            && !status.success()
+        {
+            return self.judge_failure(before, after, &format!("({status}){errors}"));
+        }
 
-fn judge_data(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
-    let violated = |violation| Next::violated(violation, Suspects::Recent);
-    let no_verdict = |reason| Next::no_verdict(reason, Suspects::Recent);
-    let Some(finding) = &round.data else { return Next::Observe(Observation::Data) };
+        if start.has_exited()
+            && self.options.is_service
+            && before.follows_kill()
+            && !self.is_job()?
+        {
+            let what = format!(
+                "the service exits with 0 after the kill, and keeps running without one{errors}"
+            );
+            return Err(violation(before, after, what));
+        }
 
-    match finding {
-        DataFinding::Acceptable | DataFinding::NotCreatedYet => {
-            if test.compares_keys() && round.has_timed_out {
-                return no_verdict(Reason::MissingOk);
+        // Rule 3: the program must not hang. A service may be idle, if it falls idle without a kill too.
+        if matches!(start.ending, Ending::Idle) && before.follows_kill() {
+            let hangs = if self.is_job()? {
+                !matches!(self.control(after.starts.len())?.last_start().ending, Ending::Idle)
+            } else {
+                !self.falls_idle(after)?
+            };
+            if hangs {
+                let seconds = self.options.wait.as_secs_f64();
+                return Err(violation(
+                    before,
+                    after,
+                    format!(
+                        "the program hangs: it has changed no file for {seconds} s (see --wait), which does not happen without a kill{errors}"
+                    ),
+                ));
             }
-            Next::Continue
         }
-        DataFinding::WrongKeys(wrong) if wrong.seems_buffered => no_verdict(Reason::BufferedOutput),
-        DataFinding::WrongKeys(_) => violated(Violation::WrongKeys),
-        DataFinding::Unreadable(_) if history.has_unchecked_kill() => {
-            violated(Violation::CorruptStoreAfterKill)
+
+        // Rule 4: a job must finish. A point of `--kill-at` that it has not reached is reported later.
+        if !start.has_exited() && self.options.kill_at.is_empty() && self.is_job()? {
+            let why = format!(
+                "the job did not finish within --wait; if it needs longer, raise --wait{errors}"
+            );
+            let has_left_process = matches!(start.ending, Ending::LeftProcess);
+            return Err(no_verdict_on(after, if has_left_process { LEFT_PROCESS } else { &why }));
         }
-        DataFinding::Unreadable(_) => violated(Violation::CorruptStore),
-        DataFinding::ServerDown(_) => server_down(test, history.since_start()),
-        DataFinding::Rejected(_) => judge_rejection(test, history, round),
+        Ok(())
     }
-}
 
-/// Judges a failure of the check or the dump. Directly after a kill, it is a violation. After an exit,
-/// the earlier kills are to blame only if as many runs without a kill leave acceptable data.
-fn judge_rejection(test: &TestFacts, history: &History, round: &RoundFacts) -> Next {
-    let is_directly_after_kill = history.last().ends_with_kill();
-    let needs_control = !is_directly_after_kill && history.has_kill();
-
-    // A check that needs the program's files may pass for the first time in the control.
-    let may_pass_in_control = test.has_command_passed || test.judged_by == JudgedBy::Check;
-    if needs_control && may_pass_in_control && round.without_kills.is_none() {
-        return Next::Observe(Observation::WithoutKills);
-    }
-    if !test.has_command_passed {
-        return Next::no_verdict(Reason::CommandNeverPassed, Suspects::Recent);
-    }
-    if is_directly_after_kill {
-        return Next::violated(Violation::RejectedAfterKill, Suspects::Recent);
-    }
-    let Some(control) = round.without_kills else {
-        return Next::no_verdict(Reason::RejectedWithoutKill, Suspects::Recent);
-    };
-
-    // A check of the final result cannot tell which kill did the harm.
-    match control {
-        ControlResult::Passed => Next::violated(Violation::RejectedAfterRestart, Suspects::All),
-        ControlResult::Failed => Next::no_verdict(Reason::ControlFailedToo, Suspects::All),
-        ControlResult::DidNotFinish if test.check_lacks_files => {
-            Next::violated(Violation::NeverCreated, Suspects::All)
+    /// Judges a start that has exited with an error. A service can end only by a kill, so it needs no control.
+    fn judge_failure(&mut self, before: &Rc<State>, after: &Rc<State>, how: &str) -> Step {
+        if before.starts.is_empty() {
+            let trial = &self.judge.trial;
+            let advice = trial.scripts().program_advice(how, trial.options.program);
+            return Err(no_verdict(format!("the program failed {how}{advice}")));
         }
-        ControlResult::DidNotFinish => Next::no_verdict(Reason::ControlDidNotFinish, Suspects::All),
+
+        let count = after.starts.len();
+        if self.is_job()? && !self.control(count)?.last_start().has_succeeded() {
+            if before.is_finished {
+                self.runs_once = true;
+                return Ok(());
+            }
+            return Err(no_verdict_on(
+                after,
+                &format!(
+                    "the job runs only once, and failed to finish the killed run {how}\n  let the job exit with 0 once its work is done, and finish a killed run"
+                ),
+            ));
+        }
+        if !before.follows_kill() {
+            let advice = "correct the program or --setup, so that each run exits with 0";
+            return Err(no_verdict_on(after, &format!("the program failed {how}\n  {advice}")));
+        }
+        Err(violation(
+            before,
+            after,
+            format!("the program fails after the kill, and not without one {how}"),
+        ))
     }
-}
 
-/// Judges an execution that exited with an error. A kill is to blame only if the program can start a
-/// second time without one.
-fn judge_failed_start(
-    test: &TestFacts,
-    history: &History,
-    round: &RoundFacts,
-    suspects: Suspects,
-) -> Next {
-    let is_one_time_job = test.kind == ProgramKind::OneTimeJob;
-    let reason = if is_one_time_job { Reason::OneTimeJobFailed } else { Reason::ProgramFailed };
-    if !history.was_previous_killed() {
-        return Next::no_verdict(reason, suspects);
+    /// Judges the data of a state.
+    pub(super) fn judge_data(&mut self, before: &Rc<State>, after: &Rc<State>) -> Step {
+        let ending = &after.last_start().ending;
+        let is_cut_short = matches!(ending, Ending::Killed(_) | Ending::Stopped)
+            || (before.starts.is_empty() && !after.last_start().has_exited());
+        let may_be_early = is_cut_short && !after.was_accepted.get();
+
+        let finding = self.examine(after)?;
+        let stop = match &finding {
+            Finding::Acceptable(observed) => {
+                after.was_accepted.set(true);
+                after.observed.set(Some(*observed));
+                return Ok(());
+            }
+            Finding::NotCreated(_) if may_be_early => return Ok(()),
+            Finding::Rejected(_) if may_be_early && !self.judge.compares_keys() => return Ok(()),
+            Finding::Rejected(why) | Finding::NotCreated(why) => {
+                self.judge_rejection(before, after, why)?
+            }
+            Finding::ServerDown(why) => server_down(before, after, after.follows_kill(), why),
+            Finding::Corrupt(why) => {
+                violation(before, after, format!("the database cannot be read: {why}"))
+            }
+            Finding::WrongKeys(wrong) => self.judge_keys(before, after, wrong),
+        };
+        let Stop::Violation(mut violation) = stop else { return Err(stop) };
+
+        // The repetition also leaves the check's output and the server's log for the report.
+        self.judge.forget(&after.contents, &after.printed);
+        if let Finding::Acceptable(_) = self.examine(after)? {
+            let rejection = indented(&finding.rejection().unwrap_or_default());
+            return Err(no_verdict(format!(
+                "the check rejected a state, and then accepted the same state: {rejection}\n  {BE_STABLE}"
+            )));
+        }
+        violation.check_output = self.judge.trial.runner.failure_output.take();
+        Err(Stop::Violation(violation))
     }
 
-    let suspects = suspects.max(Suspects::SinceWorking);
-    let works_twice = if history.has_started_twice() { Some(true) } else { round.works_twice };
-    match works_twice {
-        None => Next::Observe(Observation::WorksTwice),
-        Some(true) => Next::violated(Violation::FailedStart, suspects),
-        Some(false) => Next::no_verdict(reason, suspects),
+    /// Judges a failure of the check or the dump. Directly after a kill, it is a violation. After an exit,
+    /// the earlier kills are to blame only if as many runs without a kill leave acceptable data.
+    fn judge_rejection(
+        &mut self,
+        before: &Rc<State>,
+        after: &Rc<State>,
+        why: &str,
+    ) -> TestResult<Stop> {
+        let compares_keys = self.judge.compares_keys();
+        let rejection = |when: &str| {
+            if compares_keys {
+                return format!("the database cannot be read {when}: {why}");
+            }
+            format!("the check fails {when}:\n  {}", indented(why))
+        };
+
+        let has_exited = matches!(after.last_start().ending, Ending::Exited(_));
+        if has_exited && after.follows_kill() {
+            let count = after.starts.len();
+            let control = self.control(count)?;
+            let runs = format!("after {} without a kill", plural(count as u64, "run"));
+            if !control.last_start().has_exited() {
+                let when =
+                    "after the restart, and a run without a kill did not finish within --wait";
+                return Ok(no_verdict_on(after, &(rejection(when) + "\n  raise --wait")));
+            }
+            if let Finding::Acceptable(_) = self.examine(&control)? {
+                let when = format!("after the restart, but not {runs}");
+                return Ok(violation(before, after, rejection(&when)));
+            }
+            let reason = rejection(&format!("also {runs}"));
+            return Ok(no_verdict_on(after, &format!("{reason}\n  {ACCEPT_NORMAL_RUNS}")));
+        }
+
+        if !self.judge.has_command_passed() {
+            return Ok(self.never_passed(why));
+        }
+        if has_exited {
+            let reason = rejection("without a kill");
+            return Ok(no_verdict_on(after, &format!("{reason}\n  {ACCEPT_NORMAL_RUNS}")));
+        }
+        let is_after_restart = !after.was_accepted.get() && !before.starts.is_empty();
+        let when = if is_after_restart { "even after the restart" } else { "after this kill" };
+        Ok(violation(before, after, rejection(when)))
     }
-}
 
-/// Whether the program may hang without the cycles having shown it. They wait only for lines.
-pub(super) fn needs_last_start(test: &TestFacts, history: &History) -> bool {
-    let was_cut_short =
-        history.all.last().is_some_and(|it| it.was_killed() && !it.has_made_progress());
-    let is_unproven = was_cut_short || history.most_oks() == 0;
-    test.chooses_steps() && is_unproven && history.last_working.is_some()
-}
+    fn judge_keys(&self, before: &Rc<State>, after: &Rc<State>, wrong: &WrongKeys) -> Stop {
+        let mut notes = wrong.notes.clone();
+        if let Some(key) = wrong.keys.iter().find(|key| key.kind == "unprinted") {
+            if !self.has_announced {
+                notes.insert(
+                    0,
+                    format!("{key}; {HOW_TO_PRINT}; for any other program, give --check COMMAND"),
+                );
+                return no_verdict_on(after, &notes.join("\n  "));
+            }
+            notes.push(format!("lines may be missing from the output: {HOW_TO_PRINT}"));
+        }
+        if wrong.may_mix_writers {
+            let note = r#"if threads write concurrently, each needs a "writer":"NAME" and its own `ok NAME`"#;
+            notes.push(note.to_owned());
+        }
 
-/// Whether the program has done no work since a kill. The restarts of a job have been examined for that.
-pub(super) fn may_have_given_up(test: &TestFacts, history: &History) -> bool {
-    !test.kind.is_job() && history.has_stopped_working(test.is_tracing)
-}
+        let what = format!("{} wrong", plural(wrong.keys.len() as u64, "key"));
+        let keys = wrong.keys.clone();
+        Stop::Violation(Box::new(Violation { keys, notes, ..Violation::new(before, after, what) }))
+    }
 
-/// Decides on a test in which no round has failed.
-pub(super) fn at_end(test: &TestFacts, history: &History) -> Outcome {
-    why_nothing_is_proven(test, history).map_or(Outcome::Passed, Outcome::NoVerdict)
-}
-
-/// Returns the reason why the test could not have detected a lost write. The first rule that applies wins.
-fn why_nothing_is_proven(test: &TestFacts, history: &History) -> Option<Reason> {
-    let counts = &test.counts;
-    let changes = &test.key_changes;
-    // The kills of the first start test a job, so its cycles may have nothing left to do.
-    let is_tested_job = test.kind.is_job() && changes.has_any;
-
-    // Rule 8: a comparison of keys needs an acknowledged operation.
-    if test.compares_keys()
-        && counts.operations == 0
-        && !is_tested_job
-        && !changes.is_first_repeating
-    {
-        let is_early = |point: &KillPoint| point.oks == 0;
-        let are_kills_too_early =
-            !test.kill_at.is_empty() && counts.kills > 0 && test.kill_at.iter().all(is_early);
-        return Some(if are_kills_too_early {
-            Reason::KilledBeforeFirstOk
+    /// Returns the reason for no verdict if the check or the dump has always failed.
+    pub(super) fn never_passed(&self, why: &str) -> Stop {
+        let advice = self.judge.trial.scripts().advice(why);
+        no_verdict(if self.judge.compares_keys() {
+            format!(
+                "the dump has not worked in this run: {why}\n  correct --dump, so that it succeeds after a normal run{advice}"
+            )
         } else {
-            Reason::NothingAcknowledged
-        });
+            let why = indented(why);
+            format!(
+                "the check has not passed in this run, so it may reject correct data too:\n  {why}\n  {ACCEPT_NORMAL_RUNS}{advice}"
+            )
+        })
     }
 
-    // Rule 9: each wanted kill must have been made.
-    if !test.unreached_points.is_empty() {
-        return Some(Reason::PointsNotReached);
+    pub(super) fn examine(&mut self, state: &State) -> TestResult<Finding> {
+        self.judge.examine_once(&state.contents, &state.printed, state.follows_kill())
     }
-    if counts.kills + counts.first_start_kills == 0 {
-        return Some(Reason::NoKill);
-    }
-
-    // Rule 10: the program must have written something that it could lose.
-    let is_repeating = match test.kind {
-        ProgramKind::Unknown => changes.unchanged > changes.changed,
-        _ => changes.is_first_repeating,
-    };
-    if test.compares_keys() && (is_repeating || (changes.changed == 0 && !is_tested_job)) {
-        return Some(Reason::NoValueChanged);
-    }
-    if test.is_tracing && !history.any(|it| it.has_changed_file) {
-        return Some(Reason::NoFileChanged);
-    }
-
-    // Rule 11: a program that acknowledges its writes must do so in the cycles, unless it has finished.
-    let are_cycles_silent =
-        test.prints_lines && counts.oks == 0 && counts.kills > 0 && !test.becomes_idle;
-    let has_finished = history.any(|it| it.round != Round::FirstStart && !it.was_killed());
-    if are_cycles_silent && !has_finished {
-        return Some(Reason::SilentCycles);
-    }
-
-    // Rule 12: a program that has work at each start must not have stopped for good after a kill.
-    if may_have_given_up(test, history) && test.has_second_start_worked {
-        return Some(Reason::MayHaveGivenUp);
-    }
-    None
 }
 
-#[cfg(test)]
-mod tests;
+/// Judges a server that has not come up.
+fn server_down(before: &Rc<State>, after: &Rc<State>, follows_kill: bool, why: &str) -> Stop {
+    if follows_kill {
+        return violation(before, after, indented(why));
+    }
+    no_verdict(indented(why) + "\n  correct --server and --ready, or raise --wait")
+}

@@ -25,11 +25,11 @@ pub(super) struct RecordBuilder<'a> {
     pub(super) synced_outside: SyncedOutside,
     dir: &'a Path,
     /// The record so far. Its output may end with an unfinished line.
-    record: Record,
+    pub(super) record: Record,
     /// The number of printed bytes that belong to whole lines.
     lines_size: usize,
     /// The bytes that have been counted towards [`RECORD_SIZE_MAX`].
-    size: u64,
+    pub(super) size: u64,
     /// The largest size that each file has had.
     peak_sizes: HashMap<NodeId, u64>,
     pub(super) output_pattern: OutputPattern,
@@ -193,9 +193,12 @@ impl<'a> RecordBuilder<'a> {
             return Ok(());
         }
         if self.record.calls.len() == CALL_COUNT_MAX {
-            let why = "the program made more than 1,000,000 calls, which is the limit of a record; \
-                       test a shorter run";
-            return Err(TestError::NoVerdict(why.to_owned()));
+            let reason =
+                "the program made more than 1,000,000 calls, which is the limit of a record";
+            return Err(TestError::Unrecordable {
+                reason: reason.to_owned(),
+                advice: "test a shorter run",
+            });
         }
 
         if let Effect::Write { node, .. } = call.effect {
@@ -246,11 +249,13 @@ impl<'a> RecordBuilder<'a> {
         if self.size <= RECORD_SIZE_MAX {
             return Ok(());
         }
-        Err(TestError::NoVerdict(format!(
+        let reason = format!(
             "the starting contents, the written bytes and the output exceed {} GiB, which is the \
-             limit of a record; test with less data, or leave files out with --ignore",
+             limit of a record",
             RECORD_SIZE_MAX >> 30
-        )))
+        );
+        let advice = "test with less data, or leave files out with --ignore";
+        Err(TestError::Unrecordable { reason, advice })
     }
 }
 

@@ -1,4 +1,4 @@
-//! An open file, directory or symbolic link, which the recorder can read whatever its permissions.
+//! An open file, directory, symbolic link or FIFO, which the recorder can read whatever its permissions.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -6,7 +6,7 @@ use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::lab::power_loss::{Node, NodeKind};
@@ -41,7 +41,7 @@ pub(super) struct Handle {
 
 impl Handle {
     /// Opens a path without following a final symbolic link. Returns `None` if the path does not
-    /// exist, or is a socket, a FIFO or a device.
+    /// exist, or is a socket or a device.
     pub(super) fn open(path: &Path) -> io::Result<Option<Handle>> {
         Handle::of(open_inode(path).map(File::from), path)
     }
@@ -61,6 +61,7 @@ impl Handle {
             kind if kind.is_file() => NodeKind::File(FileContent::default()),
             kind if kind.is_dir() => NodeKind::Directory(BTreeMap::new()),
             kind if kind.is_symlink() => NodeKind::Symlink(fs::read_link(path)?),
+            kind if kind.is_fifo() => NodeKind::Fifo,
             _ => return Ok(None),
         };
         let is_allocated = metadata.blocks() * 512 >= metadata.len();

@@ -88,7 +88,7 @@ impl RecordBuilder<'_> {
                 self.update_size("truncate", node)?;
             }
             NodeKind::Directory(_) => unlisted.push(node),
-            NodeKind::Symlink(_) => {}
+            NodeKind::Symlink(_) | NodeKind::Fifo => {}
         }
         Ok(node)
     }
@@ -114,6 +114,7 @@ impl RecordBuilder<'_> {
             (Some(NodeKind::File(_)), _) => "create",
             (Some(NodeKind::Directory(_)), _) => "mkdir",
             (Some(NodeKind::Symlink(_)), _) => "symlink",
+            (Some(NodeKind::Fifo), _) => "mkfifo",
             (None, Some(NodeKind::Directory(_))) => "rmdir",
             (None, _) => "unlink",
         };

@@ -7,9 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::Disk;
 use super::builder::{RecordBuilder, shown};
 use super::call_id::{CallCounter, ChosenCall};
 use super::handle::Handle;
@@ -17,6 +15,7 @@ use super::mappings::Mappings;
 use super::plan::{Decision, Plan, Planner, Target};
 use super::replies::Replies;
 use super::space::{Allocation, Space};
+use super::{Disk, OnEvent, RecordEvent, unrecordable};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Call, Effect, NodeKind, Record, SyncScope};
 use crate::lab::tracer::boundary::Boundary;
@@ -27,6 +26,7 @@ use crate::runtime::limits;
 
 /// A system call whose effect is recorded when it returns.
 struct RunningCall {
+    name: &'static str,
     plan: Plan,
     operation: Operation,
     /// The number of calls that were recorded before it began.
@@ -45,6 +45,8 @@ pub(crate) struct Observations {
     pub(crate) early_reply: Option<String>,
     /// Whether mapped files were too large to be compared with the record before each call.
     pub(crate) has_skipped_stores: bool,
+    /// The number of bytes in the record.
+    pub(crate) size: u64,
 }
 
 pub(super) struct Recorder<'a> {
@@ -54,8 +56,10 @@ pub(super) struct Recorder<'a> {
     mappings: Mappings,
     replies: Replies,
     output: Handle,
-    /// The number of recorded calls, for the thread that watches for a hang.
-    call_count: &'a AtomicUsize,
+    on_event: OnEvent<'a>,
+    /// The numbers of calls and of printed bytes that `on_event` has received.
+    reported_count: usize,
+    reported_size: usize,
     running: BTreeMap<Tracee, RunningCall>,
     /// The simulated disk space, in the test of a full disk.
     space: Option<Space>,
@@ -74,7 +78,7 @@ impl<'a> Recorder<'a> {
         builder: RecordBuilder<'a>,
         boundary: &'a Boundary,
         output: Handle,
-        call_count: &'a AtomicUsize,
+        on_event: OnEvent<'a>,
         disk: Disk,
     ) -> Recorder<'a> {
         let has_faults = !matches!(disk, Disk::Unlimited);
@@ -90,7 +94,9 @@ impl<'a> Recorder<'a> {
             mappings: Mappings::default(),
             replies: Replies::default(),
             output,
-            call_count,
+            on_event,
+            reported_count: 0,
+            reported_size: 0,
             running: BTreeMap::new(),
             space,
             failing_sync,
@@ -103,11 +109,13 @@ impl<'a> Recorder<'a> {
 
     /// Returns the results, after all processes have ended.
     pub(super) fn finish(mut self) -> TestResult<(Record, Observations)> {
-        if let Some(failure) = self.failure {
+        if let Some(failure) = self.failure.take() {
             return Err(failure);
         }
         self.mappings.compare(&mut self.builder, /* is_required */ true)?;
+        self.report();
 
+        let size = self.builder.size;
         let unfinished_line = self.builder.unfinished_line().to_vec();
         let seems_buffered = self.builder.output_pattern.seems_buffered();
         let record = self.builder.finish();
@@ -117,17 +125,35 @@ impl<'a> Recorder<'a> {
             seems_buffered,
             early_reply: self.replies.describe_early_reply(&record),
             has_skipped_stores: self.mappings.has_skipped,
+            size,
         };
         Ok((record, observations))
+    }
+
+    /// Passes the new calls and output on, and returns whether the program may keep running.
+    fn report(&mut self) -> bool {
+        let Record { calls, printed, .. } = &self.builder.record;
+        let mut may_continue = true;
+        for call in &calls[self.reported_count..] {
+            may_continue &= (self.on_event)(RecordEvent::Call(call));
+        }
+        if printed.len() > self.reported_size {
+            may_continue &= (self.on_event)(RecordEvent::Output(&printed[self.reported_size..]));
+        }
+        self.reported_count = calls.len();
+        self.reported_size = printed.len();
+        may_continue
     }
 
     fn begin_call(&mut self, call: &RawCall) -> TestResult<Action> {
         let thread = call.thread;
         if call.is_foreign() {
-            return Err(TestError::NoVerdict(format!(
-                "{} makes the system calls of a 32-bit architecture, which cannot be recorded; use a 64-bit build of it",
-                thread.program().unwrap_or_else(|_| "the program".into()).display()
-            )));
+            let program = thread.program().unwrap_or_else(|_| "the program".into());
+            let reason = format!(
+                "{} makes the system calls of a 32-bit architecture, which cannot be recorded",
+                program.display()
+            );
+            return Err(TestError::Unrecordable { reason, advice: "use a 64-bit build of it" });
         }
 
         let Some((name, operation)) = call.decode() else { return Ok(Action::Run) };
@@ -149,7 +175,7 @@ impl<'a> Recorder<'a> {
             None => self.pass_over(thread, operation),
             Some(Decision::Record(plan)) => self.start(thread, name, operation, plan),
             Some(Decision::Fail(error_number)) => Ok(Action::Fail(error_number)),
-            Some(Decision::Refuse(why)) => Err(TestError::NoVerdict(why)),
+            Some(Decision::Refuse(error)) => Err(error),
         }
     }
 
@@ -170,7 +196,7 @@ impl<'a> Recorder<'a> {
     fn start(
         &mut self,
         thread: Tracee,
-        name: &str,
+        name: &'static str,
         operation: Operation,
         plan: Plan,
     ) -> TestResult<Action> {
@@ -203,7 +229,6 @@ impl<'a> Recorder<'a> {
             if decided.fitted == Some(0) {
                 space.allocations.push(decided);
                 self.builder.push(Call::new(demand.verb, demand.path, Effect::NoSpace))?;
-                self.call_count.store(began + 1, Ordering::Relaxed);
                 return Ok(Action::Fail(libc::ENOSPC));
             }
             allocation = Some(decided);
@@ -224,7 +249,7 @@ impl<'a> Recorder<'a> {
             Some(Allocation { fitted: Some(size), .. }) => Action::Shorten(size),
             _ => Action::Run,
         };
-        self.running.insert(thread, RunningCall { plan, operation, began, allocation });
+        self.running.insert(thread, RunningCall { name, plan, operation, began, allocation });
         Ok(action)
     }
 
@@ -263,7 +288,6 @@ impl<'a> Recorder<'a> {
             let is_file = matches!(self.builder.tree.contents(node), NodeKind::File(_));
             if is_file && chosen.matches(&self.syncs.next(verb, &path)) {
                 self.builder.push_for(verb, node, Effect::FailedSync { node, range })?;
-                self.call_count.store(self.builder.call_count(), Ordering::Relaxed);
                 self.failing_sync = None;
                 return Ok(true);
             }
@@ -281,8 +305,9 @@ impl<'a> Recorder<'a> {
             return;
         }
 
-        let RunningCall { plan, operation, began, allocation } = running;
+        let RunningCall { name, plan, operation, began, allocation } = running;
         let index = self.builder.call_count();
+        let is_direct = matches!(plan, Plan::Write { is_direct: true, .. });
         let has_succeeded = matches!(result, Some(0..));
         if has_succeeded
             && let Some(space) = &mut self.space
@@ -303,7 +328,11 @@ impl<'a> Recorder<'a> {
             space.allocations.push(Allocation { index, ..allocation });
         }
         self.failure = recorded.err();
-        self.call_count.store(self.builder.call_count(), Ordering::Relaxed);
+
+        if let Some(call) = self.builder.record.calls.get_mut(index) {
+            call.system_call = Some(name);
+            call.is_direct = is_direct;
+        }
     }
 
     fn record_success(
@@ -346,8 +375,8 @@ impl<'a> Recorder<'a> {
             }
             Plan::SetAttributes { verb: SET_EXTENDED_ATTRIBUTE, node } => {
                 let path = shown(&builder.tree.path(node));
-                return Err(TestError::NoVerdict(format!(
-                    "the program changes an extended attribute of {path}, which cannot be recorded; test it with `beach-crash run`"
+                return Err(unrecordable(&format!(
+                    "the program changes an extended attribute of {path}"
                 )));
             }
             Plan::SetAttributes { verb, node } => builder.update_attributes(verb, node)?,
@@ -414,7 +443,7 @@ impl Observer for Recorder<'_> {
 
     fn on_exit(&mut self, thread: Tracee, result: i64) -> bool {
         self.end_call(thread, Some(result));
-        self.failure.is_none()
+        self.failure.is_none() && self.report()
     }
 
     fn on_end(&mut self, thread: Tracee) {

@@ -1,5 +1,5 @@
-//! Tracks which files outside the record are synced. If such a file is moved or linked into the
-//! directory, its contents are already durable.
+//! Tracks which files outside the record are synced. If a file of `--ignore` is renamed or linked to a
+//! recorded name, its contents may already be durable.
 
 use std::collections::HashMap;
 use std::fs::Metadata;

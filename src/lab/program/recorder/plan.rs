@@ -8,13 +8,13 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::TEMPORARY;
 use super::builder::{RecordBuilder, shown};
 use super::handle::{Handle, Identity, PAGE_SIZE, identity};
 use super::mappings::Mappings;
 use super::names::NameCall;
 use super::tree::Place;
-use crate::lab::error::TestResult;
+use super::{TEMPORARY, unrecordable};
+use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{NodeId, ROOT, SyncScope};
 use crate::lab::tracer::boundary::{Area, Boundary};
 use crate::lab::tracer::calls::{Operation, PathArgument, WriteRequest, WriteSource};
@@ -29,8 +29,8 @@ pub(super) enum Decision {
     Record(Plan),
     /// The call fails with this error number.
     Fail(i32),
-    /// The record cannot describe the call. Holds a sentence that says why.
-    Refuse(String),
+    /// The record cannot describe the call.
+    Refuse(TestError),
 }
 
 /// The effect to record when a system call returns.
@@ -40,6 +40,7 @@ pub(super) enum Plan {
         target: Target,
         offset: u64,
         is_durable: bool,
+        is_direct: bool,
         may_block: bool,
     },
     /// The call may change the size of a file, and fills the ranges in `zeroed` with zeros.
@@ -85,7 +86,7 @@ impl Planner<'_, '_> {
     /// Adds the file of this call to the record, if the program has opened it with `O_TMPFILE` in a
     /// recorded directory. Its writes and syncs can then fail like those of any other file.
     ///
-    /// With a `boundary`, the same holds for a new file outside, which the program may move in later.
+    /// With a `boundary`, the same holds for a new file outside, which the program may copy in later.
     pub(super) fn import_unnamed_file(
         &mut self,
         operation: Operation,
@@ -124,13 +125,15 @@ impl Planner<'_, '_> {
         let plan = match operation {
             Operation::Write(request) => self.write(request)?,
             Operation::Open { path, .. } => self.open(path)?,
-            Operation::ChangeName(path) => Plan::Names(NameCall::Single(self.place(path)?)),
-            Operation::Link { from, to } => {
+            Operation::CreateName(path) | Operation::RemoveName { path, .. } => {
+                Plan::Names(NameCall::Single(self.place(path)?))
+            }
+            Operation::Link { from, to, .. } => {
                 let to = self.place(to)?;
                 let source = self.source_path(from)?;
                 Plan::Names(NameCall::Pair { verb: "link", source, from: None, to: Some(to) })
             }
-            Operation::Rename { from: path, to } => {
+            Operation::Rename { from: path, to, .. } => {
                 let from = self.place(path);
                 let to = self.place(to);
                 if from.is_none() && to.is_none() {
@@ -195,8 +198,7 @@ impl Planner<'_, '_> {
             Operation::Send(_)
             | Operation::SyncMemory { waits: false, .. }
             | Operation::StartWriteback { waits: false, .. }
-            | Operation::SetUpIoUring { .. }
-            | Operation::EnterIoUring { .. } => return None,
+            | Operation::SetUpIoUring => return None,
         };
         Some(Decision::Record(plan))
     }
@@ -230,7 +232,8 @@ impl Planner<'_, '_> {
             }
             WriteSource::Buffer(_) | WriteSource::Vectors { .. } => false,
         };
-        Some(Plan::Write { target, offset, is_durable, may_block })
+        let is_direct = state.flags & libc::O_DIRECT != 0;
+        Some(Plan::Write { target, offset, is_durable, is_direct, may_block })
     }
 
     fn set_attributes(
@@ -254,7 +257,7 @@ impl Planner<'_, '_> {
     }
 
     /// Plans an open that truncates an existing file or creates a new one. An open of a FIFO can
-    /// block, but gets no plan, because a FIFO is never recorded.
+    /// block, but gets no plan, because it changes nothing.
     fn open(&self, path: PathArgument) -> Option<Plan> {
         let path = self.thread.resolve(path)?;
         if let Ok(file) = fs::metadata(&path) {
@@ -266,6 +269,9 @@ impl Planner<'_, '_> {
     }
 
     fn truncate(&self, file: &Metadata) -> Option<Plan> {
+        if !file.is_file() {
+            return None;
+        }
         Some(Plan::Resize { verb: "truncate", target: self.target(file)?, zeroed: Vec::new() })
     }
 
@@ -273,10 +279,10 @@ impl Planner<'_, '_> {
         let node = self.node(descriptor)?;
         let tree = &self.builder.tree;
         if mode & (libc::FALLOC_FL_COLLAPSE_RANGE | libc::FALLOC_FL_INSERT_RANGE) != 0 {
-            return Some(Decision::Refuse(format!(
-                "the program shifts the bytes of {} with fallocate, which cannot be recorded; test it with `beach-crash run`",
+            return Some(Decision::Refuse(unrecordable(&format!(
+                "the program shifts the bytes of {} with fallocate",
                 shown(&tree.path(node))
-            )));
+            ))));
         }
 
         // Only the parts that hold data change. The holes read as zeros already.
@@ -298,9 +304,8 @@ impl Planner<'_, '_> {
                 Some(Decision::Record(Plan::Resize { verb: "madvise", target, zeroed }))
             }
             _ => {
-                let why = "the program punches holes into several mappings with one madvise, which \
-                           cannot be recorded; test it with `beach-crash run`";
-                Some(Decision::Refuse(why.to_owned()))
+                let what = "the program punches holes into several mappings with one madvise";
+                Some(Decision::Refuse(unrecordable(what)))
             }
         }
     }
@@ -323,10 +328,12 @@ impl Planner<'_, '_> {
                 Some(Target::Output) => "its standard output".to_owned(),
                 None => continue,
             };
-            return Some(Decision::Refuse(format!(
-                "the program writes {path} with Linux AIO (io_submit), which cannot be recorded; \
-                 configure it to use ordinary writes, as --innodb-use-native-aio=0 does for MariaDB"
-            )));
+            return Some(Decision::Refuse(TestError::Unrecordable {
+                reason: format!(
+                    "the program writes {path} with Linux AIO (io_submit), which cannot be recorded"
+                ),
+                advice: "configure it to use ordinary writes, as --innodb-use-native-aio=0 does for MariaDB",
+            }));
         }
         None
     }

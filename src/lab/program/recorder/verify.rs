@@ -12,7 +12,7 @@ use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{EntryKind, NodeKind, Record};
 use crate::vfs::sim::FileContent;
 
-/// Fails with [`TestError::NoVerdict`] if the record does not lead to the contents of `dir`.
+/// Fails with [`TestError::Unrecordable`] if the record does not lead to the contents of `dir`.
 pub(super) fn compare(record: &Record, dir: &Path, is_ignored: IgnoreRule<'_>) -> TestResult {
     let entries = record.final_state().entries.into_iter();
     let mut expected: BTreeMap<PathBuf, EntryKind> =
@@ -33,6 +33,7 @@ pub(super) fn compare(record: &Record, dir: &Path, is_ignored: IgnoreRule<'_>) -
                 has_content(&handle, &content).map_err(failed)?
             }
             (Some(EntryKind::Symlink(target)), NodeKind::Symlink(real)) => target == *real,
+            (Some(EntryKind::Fifo), NodeKind::Fifo) => true,
             (Some(EntryKind::Directory), NodeKind::Directory(_)) => {
                 for name in handle.names().map_err(failed)? {
                     let child_path = path.join(&name);
@@ -74,9 +75,11 @@ fn has_content(handle: &Handle, expected: &FileContent) -> io::Result<bool> {
 }
 
 fn incomplete(path: &Path, change: &str) -> TestError {
-    TestError::NoVerdict(format!(
+    let reason = format!(
         "the record is incomplete: {} {change} by a process that the program did not start, or by \
-         a call that cannot be recorded; if the file does not matter, leave it out with --ignore",
+         a call that cannot be recorded",
         shown(path)
-    ))
+    );
+    let advice = "if the file does not matter, leave it out with --ignore";
+    TestError::Unrecordable { reason, advice }
 }

@@ -40,11 +40,10 @@ fn holdings(pairs: &str) -> StoreContents {
 fn wrong(before: &StoreContents, text: &str, after: &StoreContents) -> String {
     let mut transcript = Transcript::default();
     for output in text.split(KILL) {
-        let mut execution = Transcript::default();
+        transcript.begin_execution();
         for part in output.as_bytes().chunks(7) {
-            execution.feed(part).unwrap();
+            transcript.feed(part).unwrap();
         }
-        transcript.append(execution);
     }
 
     let wrong = transcript.check(before, after).wrong;

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use super::{Stamp, attributes, children, grant_access, inspect, remove};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Attributes, DiskEntry, DiskState, EntryKind, NodeId};
+use crate::runtime::inodes::create_fifo;
 use crate::vfs::sim::FileContent;
 
 /// A write changes a file's modification time unless that time is this close to the present.
@@ -61,6 +62,7 @@ impl TreeWriter {
                 (_, Some(first_name)) => fs::hard_link(first_name, path),
                 (EntryKind::File(content), None) => write_file(path, content, entry.is_allocated),
                 (EntryKind::Symlink(target), None) => symlink(target, path),
+                (EntryKind::Fifo, None) => create_fifo(path),
             };
             created.map_err(TestError::file("create", path))?;
             first_names.entry(entry.node).or_insert(path.as_path());
@@ -98,7 +100,7 @@ impl TreeWriter {
     }
 }
 
-/// Returns `None` for a symbolic link, which is never reused.
+/// Returns `None` for a symbolic link or a FIFO, which is never reused.
 fn version(entry: &DiskEntry) -> Option<Version> {
     let DiskEntry { node, attributes, is_allocated, .. } = *entry;
     match &entry.kind {
@@ -106,7 +108,7 @@ fn version(entry: &DiskEntry) -> Option<Version> {
             Some(Version::File { node, hash: content.hash(), attributes, is_allocated })
         }
         EntryKind::Directory => Some(Version::Directory(node)),
-        EntryKind::Symlink(_) => None,
+        EntryKind::Symlink(_) | EntryKind::Fifo => None,
     }
 }
 

@@ -172,6 +172,15 @@ fn replace(path: &Path, old: &Metadata, text: &str, size: u64) -> TestResult {
     finished.map_err(TestError::file("write", path))
 }
 
+/// Whether two copies have the same entries, with the same bytes, permissions and modification times.
+pub(in crate::lab::program) fn have_same_contents(
+    one: &Snapshot,
+    other: &Snapshot,
+) -> TestResult<bool> {
+    Ok(differing_entries(&one.path(), &other.path())?.is_empty()
+        && differing_entries(&other.path(), &one.path())?.is_empty())
+}
+
 /// Returns the relative paths of the entries in `dir` that `other` lacks, or has in another form.
 fn differing_entries(dir: &Path, other: &Path) -> TestResult<Vec<PathBuf>> {
     let mut entries = Vec::new();

@@ -1,29 +1,70 @@
-//! The steps of the three tests that record the program.
+//! The steps with which `power`, `disk-full` and `fsync-fails` record the program.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use super::{Trial, indented};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::Record;
 use crate::lab::program::commands::LEFT_PROCESS;
-use crate::lab::program::recorder::{self, Disk, Recorded, RunLimits};
+use crate::lab::program::recorder::{self, Disk, RecordEvent, RecordOptions, Recorded};
 use crate::lab::tracer::guard::Runs;
+use crate::runtime::waiting;
+
+/// A run counts as a hang beyond these limits, because the program may be retrying for ever.
+#[derive(Clone, Copy)]
+pub(crate) struct RunLimits {
+    pub(crate) time: Duration,
+    pub(crate) calls: usize,
+}
+
+impl RunLimits {
+    pub(crate) const NONE: RunLimits = RunLimits { time: Duration::MAX, calls: usize::MAX };
+}
 
 impl Trial<'_> {
-    /// Runs the program on the present contents of the directory, and records it.
+    /// Runs the program on the present contents of the directory, and records it. The program hangs if it
+    /// makes no recorded call for `--wait`. `while_running` is called every few milliseconds.
     pub(crate) fn record(
         &self,
         disk: Disk,
         limits: RunLimits,
         while_running: &mut dyn FnMut(),
     ) -> TestResult<Recorded> {
-        self.runner.forget_program()?;
+        self.runner.empty_temporary_dir()?;
         let command = self.runner.program(&self.words, 1)?;
-        recorder::record(&self.runner, command, disk, limits, while_running)
+
+        let call_count = AtomicUsize::new(0);
+        let on_event = &mut |event: RecordEvent<'_>| {
+            if let RecordEvent::Call(_) = event {
+                call_count.fetch_add(1, Ordering::Relaxed);
+            }
+            true
+        };
+
+        let began = waiting::now();
+        let mut last_count = 0;
+        let mut last_call_at = began;
+        let may_continue = &mut || {
+            while_running();
+            let count = call_count.load(Ordering::Relaxed);
+            if count != last_count {
+                last_count = count;
+                last_call_at = waiting::now();
+            }
+            last_call_at.elapsed() <= self.runner.wait
+                && began.elapsed() <= limits.time
+                && count <= limits.calls
+        };
+        let options = RecordOptions { disk, is_for_restarts: false, on_event, may_continue };
+        recorder::record(&self.runner, command, options)
     }
 
     /// Fails with [`TestError::NoVerdict`] unless the last run, which met no fault, has succeeded, and has
     /// kept its data in the directory.
     pub(crate) fn expect_success(&self, run: &Recorded) -> TestResult {
-        let Recorded { status, errors, .. } = run;
+        let status = run.ended.status;
+        let errors = &run.errors;
         let reason = if let Some(why) = self.runner.server_failure() {
             indented(&why)
         } else if run.has_hung && status.success() {

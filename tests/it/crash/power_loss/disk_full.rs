@@ -138,7 +138,7 @@ fn a_write_to_a_temporary_file_outside_fails_too() {
     if !can_trace() {
         return;
     }
-    let program = "new=$(mktemp); seq 2000 > $new; mv $new settings";
+    let program = "new=$(mktemp); seq 2000 > $new; cp $new new || exit 1; mv new settings";
     Trial::new(SETUP, program, CHECK).on_full_disk("", 0);
     let report = Trial::new(SETUP, &format!("set +e; {program}"), CHECK).on_full_disk("", 7);
     assert_eq!(report[0]["path"], "(temporary)", "{report:?}");

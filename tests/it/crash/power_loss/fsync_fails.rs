@@ -88,7 +88,7 @@ fn every_sync_that_has_a_result_can_fail() {
     for (steps, rest) in [
         ("echo 'record 1' | dd of=log oflag=dsync", ":"),
         (&format!("{WRITE}; sync -f log"), ":"),
-        ("echo 'record 1' > $TMPDIR/new; sync $TMPDIR/new", "mv $TMPDIR/new log"),
+        ("echo 'record 1' > new; sync new", "mv new log"),
     ] {
         Trial::new("", &format!("{steps}; {rest}; echo saved"), CHECK).with_failing_fsync("", 0);
         Trial::new("", &format!("{steps} || true; {rest}; echo saved"), CHECK)

@@ -143,43 +143,34 @@ fn only_an_extended_attribute_with_data_gives_no_verdict() {
     }
     Trial::new("echo a > data", "sed -i s/a/b/ data", NOT_GARBLED).text("", 0);
     let program = python("import os; os.setxattr('data', 'user.sum', b'1')");
-    let (_, err) = Trial::new("echo a > data", &program, NOT_GARBLED).text("", 4);
+    let trial = Trial::new("echo a > data", &program, NOT_GARBLED);
+    let (_, err) = trial.text("", 4);
     assert!(err.contains("extended attribute of data"), "{err}");
+
+    // The kill test does without a record.
+    trial.write("run.sh", &format!("echo b >> data; {program}"));
+    let (out, _) = trial.run(&format!("beach-crash run --seed 1 --cycles 6 {SCRIPTS}"), 0);
+    assert!(out.contains("not on a record, because the program changes an extended"), "{out}");
 }
 
-/// The program sets up a ring, and submits one request with the operation code `OPERATION`.
-const WITH_IO_URING: &str = "import ctypes, mmap, os, struct
-libc = ctypes.CDLL(None)
-log = os.open('log', os.O_WRONLY | os.O_CREAT)
-os.write(log, b'record')
-settings = ctypes.create_string_buffer(120)
-ring = libc.syscall(425, 1, settings)
-assert ring >= 0
-tail, = struct.unpack_from('I', settings, 44)
-mmap.mmap(ring, 64, offset=0x10000000)[:8] = struct.pack('BBHi', OPERATION, 0, 0, log)
-struct.pack_into('I', mmap.mmap(ring, 4096), tail, 1)
-assert libc.syscall(426, ring, 1, 1, 1, None, ctypes.c_long(0)) == 1";
-
 #[test]
-fn io_uring_gives_no_verdict_only_with_a_file_operation() {
-    let (nothing, fsync) = ("0", "3");
-    let probe = format!(
-        "cd $(mktemp -d) && ({}\n); status=$?; rm -r $PWD; exit $status",
-        python(&WITH_IO_URING.replace("OPERATION", nothing))
-    );
-    if !can_trace_python() || !has(Need::IoUring, &probe) {
+fn the_setup_of_an_io_uring_fails_and_the_summary_says_so() {
+    if !can_trace_python() {
         return;
     }
-    for test in ["run --cycles 1", "power"] {
-        for (operation, status) in [(nothing, 0), (fsync, 4)] {
-            let trial = Trial::new(
-                "",
-                &python(&WITH_IO_URING.replace("OPERATION", operation)),
-                NOT_GARBLED,
-            );
-            let (_, err) = trial.run(&format!("beach-crash {test} {SCRIPTS}"), status);
-            assert_eq!(err.contains("io_uring"), status == 4, "{err}");
-        }
+    let program = python(
+        "import ctypes, errno, os
+libc = ctypes.CDLL(None, use_errno=True)
+assert libc.syscall(425, 1, ctypes.create_string_buffer(120)) == -1
+assert ctypes.get_errno() == errno.ENOSYS
+log = os.open('log', os.O_WRONLY | os.O_CREAT)
+os.write(log, b'record')
+os.fsync(log)",
+    );
+    for test in ["run --cycles 1", "power", "disk-full", "fsync-fails"] {
+        let (out, _) =
+            Trial::new("", &program, NOT_GARBLED).run(&format!("beach-crash {test} {SCRIPTS}"), 0);
+        assert!(out.contains("tested without io_uring"), "{test}: {out}");
     }
 }
 
@@ -220,7 +211,7 @@ fn syncfs_of_a_file_on_an_overlay_is_recorded() {
     trial.run("unshare --mount --propagation private sh inside.sh", 0);
 }
 
-/// `run` has no kill step at a store to mapped memory, so it cannot show this gap.
+/// A real kill falls before a store to mapped memory only by chance.
 #[test]
 fn a_gap_before_a_store_is_not_said_to_be_visible_to_kills() {
     if !can_trace_python() {

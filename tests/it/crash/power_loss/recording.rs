@@ -136,17 +136,24 @@ print("saved 1")"#,
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_file_that_was_synced_elsewhere_enters_the_directory_durably() {
+fn an_ignored_file_that_was_synced_gets_its_new_name_durably() {
     if !can_trace() {
         return;
     }
-    let write = "echo 'record 1;' | dd of=../log";
+    let write = "echo 'record 1;' | dd of=part";
     for (sync, weaker) in [
         (" oflag=sync", ""),
         ("; sync -f .", ""),
-        ("; sync ../log; touch -d 2020-01-01 ../log", "; touch ../log"),
+        ("; sync part; touch -d 2020-01-01 part", "; touch part"),
     ] {
-        let program = format!("{write}{sync}\nmv ../log log\nsync .\necho saved 1");
-        assert_sync_is_needed(&Trial::new("", &program, CHECK_RECORDS), sync, weaker, "log");
+        let trial = |sync| {
+            Trial::new(
+                "",
+                &format!("{write}{sync}\nmv part log\nsync .\necho saved 1"),
+                CHECK_RECORDS,
+            )
+        };
+        trial(sync).json("--ignore part", 0).assert_passes();
+        assert_eq!(trial(weaker).json("--ignore part", 7).causes(), ["ext4 missing_sync log"]);
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of programs and checks with which a pass, or a failure, could mean nothing.
 
-use super::{Trial, with_growing_wait};
+use super::Trial;
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
@@ -30,17 +30,8 @@ fn a_failed_start_is_a_violation_only_if_a_second_start_works_without_a_kill() {
     let options = "--dir scratch --check true --cycles 4";
     let work = "mkdir lock || exit 1; echo row >> log; echo saved";
     let (_, err) = Trial::empty().test(options, &format!("{work}; rmdir lock"), 7);
-    assert!(err.contains("a second start works otherwise"), "{err}");
+    assert!(err.contains("fails after the kill, and not without one"), "{err}");
     Trial::empty().test(options, work, 4);
-}
-
-#[test]
-fn a_program_that_confirms_nothing_after_its_first_start_gets_no_verdict() {
-    let script = "if [ -s log ]; then while sleep 0.02; do echo row >> log; done; fi
-        echo row >> log; echo saved; sleep 60";
-    with_growing_wait(1.0, 4, "acknowledged nothing in any cycle", |wait| {
-        Trial::empty().attempt(&format!("--dir d --wait {wait} --cycles 3 --check true"), script)
-    });
 }
 
 #[test]
@@ -54,15 +45,11 @@ fn a_job_that_runs_once_passes_only_if_every_killed_run_can_be_finished() {
     assert!(err.contains("failed to finish the killed run"), "{err}");
 }
 
-/// No system call of these jobs names a file in `--dir` as its first path.
 #[test]
-fn data_that_enters_the_directory_from_outside_is_restored() {
+fn data_that_is_moved_in_from_outside_is_restored() {
     let options = "--dir d --cycles 2 --check '[ -e a -a -e b ] || [ ! -e a -a ! -e b ]'";
-    for publish in ["mv ../new $name", "ln ../new $name; rm ../new"] {
-        let script =
-            format!("for name in a b; do [ -e $name ] || {{ echo 1 > ../new; {publish}; }}; done");
-        Trial::empty().test(options, &script, 7);
-    }
+    let script = "for name in a b; do [ -e $name ] || { echo 1 > ../new; mv ../new $name; }; done";
+    Trial::empty().test(options, script, 7);
 }
 
 /// The client always finishes, so the only kill is that of its server. The faulty servers lose
@@ -80,7 +67,7 @@ fn the_kill_of_a_server_counts_after_its_client_has_exited() {
             let trial = Trial::empty();
             let (_, err) = trial.test(&options, client, 7);
             trial.run("test -e d.failed/2.log", 0);
-            assert!(err.contains("server was killed"), "{fault}, {criterion}: {err}");
+            assert!(err.contains("the first start"), "{fault}, {criterion}: {err}");
         }
     }
 }
@@ -91,8 +78,8 @@ fn the_stale_lock_of_a_service_is_a_violation_even_behind_a_wrapper() {
     let service = "mkdir lock || exit 1; trap 'rmdir lock; exit 0' TERM
         while :; do echo row >> log; echo saved; sleep 0.05; done";
     for script in [service, &format!("({service}); exit $?")] {
-        let (_, err) = Trial::empty().test("--dir d --wait 2 --check true", script, 7);
-        assert!(err.contains("a second start works otherwise"), "{err}");
+        let (_, err) = Trial::empty().test("--dir d --service --wait 2 --check true", script, 7);
+        assert!(err.contains("fails after the kill, and not without one"), "{err}");
     }
 }
 

@@ -1,8 +1,8 @@
 //! The kill test gives the right verdict on generated jobs that resume after a crash.
 //!
 //! The right verdict is computed without `beach-crash`: the job stops itself before each of its
-//! changes in turn, runs again to its end, and is checked. `BEACH_JOBS=100..200` selects other seeds,
-//! and `BEACH_JOB_PAUSE=3` lets each job pause once for that many seconds.
+//! changes in turn, does the same in its restart, runs again to its end, and is checked.
+//! `BEACH_JOBS=100..200` selects other seeds.
 
 use beachdb::lab::SeededRng;
 
@@ -61,100 +61,179 @@ const ENDINGS: [[&str; 2]; 2] = [
     ["@ echo finished", "grep -q finished $BEACH_PRINTED"],
 ];
 
+/// Removes the surplus of [`APPENDED`] by rewriting the file in place, which only a restart does.
+const REWRITING_CUT: &str = r#"if [ $(wc -c < out) -gt $((n * 3)) ]; then
+    old=$(head -c $((n * 3)) out); @ { @ printf "$old"; } > out
+fi"#;
+
 struct Job {
     script: String,
     check: String,
+    /// The number of stops that the job's bug needs, if the job was built to have one, or 0 for its twin.
+    intended_stops: Option<u64>,
+}
+
+/// The parts of a job that stores numbered rows.
+struct RowJob {
+    row_count: u64,
+    position: &'static str,
+    cut: &'static str,
+    /// The commands for one row.
+    body: String,
 }
 
 fn generate(seed: u64) -> Job {
     let mut rng = SeededRng::new(seed, 0);
-    let row_count = rng.one_of(&[2, 3, 6, 12]);
-    let Storage { write, count, cut } = rng.one_of(&STORAGES);
-    let save = rng.one_of(&SAVES);
-    let [position, save_before, save_after] = rng.one_of(&[
-        ["cat position", save, ""],
-        ["cat position", "", save],
-        ["cat position", "", save],
-        [count, "", ""],
-    ]);
-    let cut = rng.one_of(&["", cut]);
-    let [lock, unlock] = rng.one_of(&LOCKS);
+    let is_faulty = (seed / 4).is_multiple_of(2);
+    let intended = |stop_count| Some(if is_faulty { stop_count } else { 0 });
+    let atomic_save = SAVES[1];
+    let safe = RowJob {
+        row_count: rng.one_of(&[3, 4, 5]),
+        position: "cat position",
+        cut: APPENDED.cut,
+        body: format!("{}; {atomic_save}", APPENDED.write),
+    };
+
+    match seed % 4 {
+        0 => Job { intended_stops: intended(1), ..pipeline(&mut rng, is_faulty) },
+        // One late row saves its position first. All rows make the same calls.
+        1 => {
+            let late_row = if is_faulty { safe.row_count - rng.below(2) } else { 0 };
+            let body = format!(
+                "saved=$((n - (n != {late_row}))); @ {{ @ echo $saved; }} > next; @ mv next position; {}",
+                safe.body
+            );
+            Job {
+                intended_stops: intended(1),
+                ..assemble(&mut rng, &RowJob { body, ..safe }, LOCKS[0])
+            }
+        }
+        2 => {
+            let cut = if is_faulty { REWRITING_CUT } else { APPENDED.cut };
+            Job {
+                intended_stops: intended(2),
+                ..assemble(&mut rng, &RowJob { cut, ..safe }, LOCKS[0])
+            }
+        }
+        _ => {
+            let Storage { write, count, cut } = rng.one_of(&STORAGES);
+            let save = rng.one_of(&SAVES);
+            let [position, before, after] = rng.one_of(&[
+                ["cat position", save, ""],
+                ["cat position", "", save],
+                ["cat position", "", save],
+                [count, "", ""],
+            ]);
+            let parts = RowJob {
+                row_count: rng.one_of(&[2, 3, 4]),
+                position,
+                cut: rng.one_of(&["", cut]),
+                body: format!("{before}\n{write}\n{after}"),
+            };
+            let lock = rng.one_of(&LOCKS);
+            assemble(&mut rng, &parts, lock)
+        }
+    }
+}
+
+fn assemble(rng: &mut SeededRng, parts: &RowJob, [lock, unlock]: [&str; 2]) -> Job {
+    let RowJob { row_count, position, cut, body } = parts;
     let greeting = rng.one_of(&["", "echo starting", "echo starting >&2"]);
     let report = rng.one_of(&["", "echo saved $n"]);
-    let pause = rng.one_of(&["", "[ $STOP -gt -1000 ] || sleep 0.02"]);
     let [finish, is_finished] = rng.one_of(&ENDINGS);
-    let long_pause = "[ $STOP -gt -1000 ] || sleep ${BEACH_JOB_PAUSE:-0}";
-    let pause_after_row = format!("[ $n != 1 ] || {long_pause}");
-    let [pause_at_start, pause_after_row, pause_at_end] =
-        rng.one_of(&[[long_pause, "", ""], ["", &pause_after_row, ""], ["", "", long_pause]]);
-
-    // Only the kill test leaves `STOP` unset, so the job pauses only there.
     let script = format!(
-        "set -e
-        : ${{STOP=-1000}}
-        {greeting}
+        "{greeting}
         {lock}
-        {pause_at_start}
         n=$(($({position}) + 0))
         {cut}
         while [ $n -lt {row_count} ]; do
             n=$((n + 1))
             row=$((n + 100))
-            {save_before}
-            {write}
-            {save_after}
+            {body}
             {report}
-            {pause}
-            {pause_after_row}
         done
-        {pause_at_end}
         {unlock}
         {finish}"
     );
-    let expected: String = (1..=row_count).map(|n| (n + 100).to_string()).collect();
+    let expected: String = (1..=*row_count).map(|n| (n + 100).to_string()).collect();
     let check = format!(
         r#"! {is_finished} || [ "$(cat out rows/* 2> /dev/null | tr '\0' _)" = {expected} ]"#
     );
-    Job { script: script.replace('@', STOP), check }
+    Job { script, check, intended_stops: None }
 }
 
-/// Whether the job fails or leaves a wrong result, after a stop before any of its changes.
-fn is_faulty(trial: &Trial) -> bool {
-    let search = format!(
-        "export BEACH_PRINTED=printed
-        for stop in $(seq 1000); do
-            mkdir $stop; cd $stop; {SETUP}
-            STOP=$stop sh ../run.sh > printed
-            status=$?
-            if STOP=0 sh ../run.sh >> printed && sh ../check.sh; then verdict=safe; else verdict=faulty; fi
-            case $status.$verdict in
-                9.safe) cd .. ;;
-                9.faulty | 0.safe) echo $verdict; exit 0 ;;
-                *) echo 'the job is wrong without a stop'; exit 1 ;;
-            esac
-        done
-        exit 1"
+/// Returns a loop of identical commands, which all append to one file. The faulty form adds 1 to a total,
+/// and so repeats that after a stop. Its twin sets the total.
+fn pipeline(rng: &mut SeededRng, is_faulty: bool) -> Job {
+    let order_count = rng.one_of(&[2, 3, 4]);
+    let mut steps = vec!["put order $n"; rng.one_of(&[2, 3, 4])];
+    let count = if is_faulty { "put total $(($(get total) + 1))" } else { "put total $n" };
+    steps.insert(rng.below(steps.len() as u64 + 1) as usize, count);
+
+    let get = r#"get() { sed -n "s/^$1 //p" out | tail -n 1; }"#;
+    let script = format!(
+        r#"{get}; put() {{ @ echo "$1 $2" >> out; }}
+        n=$(($(get done) + 0))
+        while [ $n -lt {order_count} ]; do n=$((n + 1)); {}; put done $n; done
+        @ echo finished"#,
+        steps.join("; ")
     );
-    trial.run(&search, 0).0 == "faulty\n"
+    let check = format!(
+        r#"{get}; ! grep -q finished $BEACH_PRINTED || [ "$(get total)" = {order_count} ]"#
+    );
+    Job { script, check, intended_stops: None }
+}
+
+/// Returns the fewest stops after which the job fails or leaves a wrong result, or 0 if two do no harm.
+fn harmful_stop_count(trial: &Trial) -> u64 {
+    // `stop FROM TO N` copies a directory, and lets the job stop there before its N-th change. It fails if
+    // the job has no such change. The lines that the job has printed are among the files.
+    let search = format!(
+        r#"export BEACH_PRINTED=printed
+        stop() {{ cp -R $1 $2; (cd $2; STOP=$3 sh ../run.sh >> printed; [ $? = 9 ]); }}
+        is_new() {{ sum=$(cd $1; {{ grep -c finished printed; find . | sort; grep -ra --exclude=printed '' | sort; }} | cksum)
+            ! grep -qx "$sum" seen && echo "$sum" >> seen; }}
+        recovers() {{ rm -rf last; cp -R $1 last; (cd last; STOP=0 sh ../run.sh >> printed && sh ../check.sh); }}
+
+        : > seen; mkdir 0; (cd 0; {SETUP}; : > printed)
+        recovers 0 || {{ echo 'the job is wrong without a stop'; exit 1; }}
+        i=1; while stop 0 $i $i; do
+            if is_new $i; then firsts="$firsts $i"; recovers $i || {{ echo 1; exit; }}; fi
+            i=$((i + 1))
+        done
+        for i in $firsts; do
+            j=1; while stop $i $i.$j $j; do
+                ! is_new $i.$j || recovers $i.$j || {{ echo 2; exit; }}
+                j=$((j + 1))
+            done
+        done
+        echo 0"#
+    );
+    trial.run(&search, 0).0.trim().parse().expect("a number")
 }
 
 /// Asserts the verdict on one job, and returns whether the job is faulty.
 fn check_job(seed: u64) -> bool {
     let job = generate(seed);
     let trial = Trial::empty();
-    trial.write("run.sh", &job.script);
+    trial.write("run.sh", &format!("set -e; : ${{STOP=0}}\n{}", job.script.replace('@', STOP)));
     trial.write("check.sh", &job.check);
-    let test = format!(
-        "beach-crash run --dir d --seed {seed} --cycles 12 --setup '{SETUP}' --check 'sh check.sh' -- sh run.sh"
+    let stop_count = harmful_stop_count(&trial);
+    assert!(
+        job.intended_stops.is_none_or(|it| it == stop_count),
+        "seed {seed}: {stop_count} stops"
     );
 
-    if !is_faulty(&trial) {
+    // These are the default cycles, but without their time limit.
+    let test = format!(
+        "beach-crash run --dir d --seed {seed} --cycles 60 --setup '{SETUP}' --check 'sh check.sh' -- sh run.sh"
+    );
+    if stop_count == 0 {
         assert_eq!(trial.run(&test, 0).1, "", "seed {seed}");
         return false;
     }
 
     let (_, err) = trial.run(&test, 7);
-    assert!(err.contains("the first start, killed at"), "seed {seed}: {err}");
     trial.run(repeat_command(&err), 7);
     true
 }
@@ -162,12 +241,9 @@ fn check_job(seed: u64) -> bool {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn every_generated_job_gets_its_computed_verdict() {
-    let seeds = chosen_seeds("BEACH_JOBS", 0..by_tier(12, 60));
-
-    // Jobs with a long pause mostly sleep, so many of them run at once.
-    let group_size = if std::env::var_os("BEACH_JOB_PAUSE").is_some() { 25 } else { 3 };
+    let seeds = chosen_seeds("BEACH_JOBS", 0..by_tier(8, 48));
     let mut faulty_count = 0;
-    for group in seeds.chunks(group_size) {
+    for group in seeds.chunks(4) {
         std::thread::scope(|scope| {
             let tests: Vec<_> = group.iter().map(|seed| scope.spawn(|| check_job(*seed))).collect();
             for test in tests {
@@ -178,5 +254,5 @@ fn every_generated_job_gets_its_computed_verdict() {
 
     println!("{} jobs, of which {faulty_count} are faulty", seeds.len());
     let has_both_kinds = faulty_count > 0 && faulty_count < seeds.len();
-    assert!(has_both_kinds || seeds.len() < 12);
+    assert!(has_both_kinds || seeds.len() < 8);
 }

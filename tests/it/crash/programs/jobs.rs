@@ -1,6 +1,6 @@
 //! What the kill test claims about a job.
 
-use super::{HAS_ROW, Trial, repeat_command, with_growing_wait};
+use super::{Trial, repeat_command, with_growing_wait};
 
 const NO_DUPLICATES: &str =
     "--setup 'echo 0 > done; : > out' --check '! sort out | uniq -d | grep .'";
@@ -22,7 +22,7 @@ fn damage_after_the_restart_names_the_kill_and_keeps_the_data() {
     let (_, err) = trial.test(&format!("--dir d {NO_DUPLICATES}"), &import("", 3, "echo saved"), 7);
 
     assert!(err.contains("the first start, killed at the system call openat (new)"), "{err}");
-    assert_eq!(trial.run("cat d.failed/1/out d.failed/2/out", 0).0, "101\n101\n102\n103\n");
+    assert_eq!(trial.run("cat d.failed/1/out d.failed/2/out", 0).0, "101\n101\n101\n102\n103\n");
     trial.run(repeat_command(&err), 7);
 }
 
@@ -56,57 +56,40 @@ fn a_finished_job_passes_and_a_stale_lock_is_a_violation() {
     assert!(err.contains("without doing its work"), "{err}");
 }
 
+/// The job would rewrite `total` in place at its end.
 #[test]
-fn the_summary_says_that_a_program_never_exited() {
-    let trial = Trial::empty();
-    trial.script("while echo row >> log; do echo saved; done");
-    let (out, _) = trial
-        .run(&format!("beach-crash run --no-trace --seed 1 --cycles 2 {HAS_ROW} -- sh w.sh"), 0);
-    assert!(out.contains("the program never exited"), "{out}");
-}
+fn a_job_that_outlasts_the_wait_gets_no_verdict_and_both_remedies() {
+    let options = "--setup 'echo 0 > total' --check 'test -s total'";
+    for tracing in ["", "--no-trace"] {
+        let script = "echo 1 > new; mv new total; sleep 600; echo 2 > total";
+        let (_, err) = Trial::empty().test(&format!("{options} {tracing} --wait 0.3"), script, 4);
+        assert!(err.contains("raise --wait") && err.contains("add --service"), "{err}");
+    }
 
-/// The cycles finish this job piece by piece, so the program does exit during the test.
-#[test]
-fn the_summary_says_that_a_program_was_tested_as_a_service() {
-    let mut limit = String::new();
-    let out = with_growing_wait(1.0, 0, "tested as a service", |wait| {
-        limit = format!("--wait ({wait} s)");
-        let options = format!("--dir d --wait {wait} --cycles 2 --check '! grep -s . begun'");
-        Trial::empty().attempt(&options, "[ ! -e begun ] || exit 0; : > begun; sleep 600")
+    // The states so far are judged first.
+    with_growing_wait(0.5, 7, "the check fails after this kill", |wait| {
+        Trial::empty().attempt(&format!("{options} --wait {wait}"), "echo 1 > total; sleep 600")
     });
-    assert!(out.contains(&limit), "{out}");
-
-    let trial = Trial::empty();
-    trial.script(": > begun");
-    let (out, _) =
-        trial.run("beach-crash run --seed 1 --cycles 2 --check '! grep -s . begun' -- sh w.sh", 0);
-    assert!(!out.contains("service") && out.contains("at each kind of step"), "{out}");
-}
-
-/// Returns a job that runs `action` in the first start after the kill at its write.
-fn with_odd_start(action: &str) -> String {
-    format!("[ -e new -o -e total -o ! -e ../odd ] || {action}; echo 1 > new; mv new total")
-}
-
-/// The check marks the odd start, so that the job itself makes no call for that.
-const MARKS_ODD_START: &str = "--dir d --check '[ ! -e new ] || : > ../odd; [ -e new -o -e total ] || rm -f ../odd; ! grep -s garbled total'";
-
-#[test]
-fn one_start_that_does_no_work_hides_no_step() {
-    let (objects, _) =
-        Trial::empty().test(&format!("--cycles 2 {MARKS_ODD_START}"), &with_odd_start("exit 0"), 0);
-    assert_eq!(objects.last().expect("a summary")["first_start_kills"], 3);
 }
 
 #[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn a_start_that_outlasts_the_wait_gives_no_verdict() {
-    let options = format!("--wait 8 {MARKS_ODD_START}");
-    let (_, err) = Trial::empty().test(&options, &with_odd_start("sleep 600"), 4);
-    assert!(err.contains("too slow to reach a step"), "{err}");
+fn a_restart_that_keeps_working_beyond_the_wait_gives_no_verdict() {
+    let script = "[ ! -e new ] || while :; do echo waiting >> log; sleep 0.05; done
+        echo 1 > new; mv new total";
+    with_growing_wait(1.0, 4, "the job did not finish", |wait| {
+        Trial::empty().attempt(&format!("--wait {wait} --check '! grep -sv 1 total'"), script)
+    });
 }
 
-/// The fault comes after a pause that is longer than the start of a service may have.
+/// Each start does half of the work, so a third start rightly does nothing.
+#[test]
+fn a_job_that_works_in_batches_is_not_accused_of_giving_up() {
+    let script = "for name in $(ls in | head -n 2); do mv in/$name out; done";
+    let options =
+        "--setup 'mkdir in out; cd in; touch a b c d' --check '[ $(find . -type f | wc -l) = 4 ]'";
+    Trial::empty().test(options, script, 0);
+}
+
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_pause_hides_no_later_step_of_a_job() {
@@ -116,13 +99,16 @@ fn a_pause_hides_no_later_step_of_a_job() {
 }
 
 #[test]
-fn pipes_between_a_jobs_processes_add_no_kills() {
-    let kill_count = |prologue: &str| {
+fn pipes_and_temporary_files_add_no_states() {
+    let state_count = |prologue: &str| {
         let job = format!("{prologue}; echo 1 > new; {prologue}; mv new total");
         let (objects, _) = Trial::empty().test("--cycles 1 --check '! grep -sv 1 total'", &job, 0);
-        objects.last().expect("a summary")["first_start_kills"].as_u64()
+        objects.last().expect("a summary")["first_start_states"].as_u64()
     };
-    assert_eq!(kill_count("x=$(echo a | cat | cat)"), kill_count(":"));
+    assert_eq!(
+        state_count("x=$(echo a | cat | cat); echo 1 > $TMPDIR/a; sync ."),
+        state_count(":")
+    );
 }
 
 /// The job's check looks only at the final result, which the planned kills reach piece by piece.
@@ -135,7 +121,7 @@ fn a_job_that_finishes_in_a_late_cycle_gets_its_verdict() {
 
     let trial = Trial::empty();
     let (_, err) = trial.test(&options, &script, 7);
-    assert!(err.contains("then cycle") && err.contains("earlier starts"), "{err}");
+    assert!(err.contains("then the next start") && err.contains("earlier starts"), "{err}");
     trial.run(repeat_command(&err), 7);
 }
 

@@ -128,19 +128,17 @@ fn a_call_on_a_file_with_a_random_name_is_found_by_its_position() {
 /// The check leaves a mark outside, after which the program does less than in its first run.
 #[test]
 fn a_call_that_does_not_occur_again_gives_no_verdict() {
-    for test in [TESTS[0], "disk-full"] {
-        let trial = Trial::empty();
-        trial.script("echo 1 > new && mv new total && { [ -e ../mark ] || { mkdir a b; }; }");
-        let options =
-            "--dir d --setup 'echo 0 > total' --check '[ ! -e b ] || : > ../mark; test -s total'";
-        let (_, err) = trial.run(&format!("beach-crash {test} {options} -- sh w.sh"), 4);
-        assert!(err.contains("files that vary"), "{err}");
-    }
+    let trial = Trial::empty();
+    trial.script("echo 1 > new && mv new total && { [ -e ../mark ] || { mkdir a b; }; }");
+    let options =
+        "--dir d --setup 'echo 0 > total' --check '[ ! -e b ] || : > ../mark; test -s total'";
+    let (_, err) = trial.run(&format!("beach-crash disk-full {options} -- sh w.sh"), 4);
+    assert!(err.contains("files that vary"), "{err}");
 }
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn the_last_of_many_kinds_of_step_gets_its_kill() {
+fn the_last_of_many_kinds_of_state_is_judged() {
     let script = "for a in g h i j k l m n o p q; do for b in g h i j k l m n o p; do echo 1 > $a$b; done; done";
     let (objects, _) = Trial::empty().test(KEEPS_TOTAL, &format!("{script}; echo 1 > total"), 7);
     assert!(objects.last().expect("a summary")["first_start_kills"].as_u64() > Some(220));
@@ -191,17 +189,15 @@ fn a_restart_that_leaves_the_work_undone_does_not_pass() {
     let options = format!("--cycles 2 {HAS_ROW}");
     let (_, err) = Trial::empty().test(
         &options,
-        &format!("echo up >> notes; mkdir lock || exit 0; {SAFE_APPEND}; rmdir lock"),
+        &format!("mkdir lock || exit 0; {SAFE_APPEND}; rmdir lock"),
         7,
     );
     assert!(err.contains("exits with 0 without doing its work"), "{err}");
 
-    let (_, err) = Trial::empty().test(
-        &options,
-        &format!("[ ! -e begun ] || exit 0; : > begun; {SAFE_APPEND}"),
-        4,
-    );
-    assert!(err.contains("without doing the rest of its work"), "{err}");
+    // Only the check can say that a job must finish work which a second start does not repeat.
+    let once = format!("[ -e begun ] || {{ : > begun; {SAFE_APPEND}; }}; echo finished");
+    Trial::empty().test(&options, &once, 0);
+    Trial::empty().test("--check '! grep -q finished $BEACH_PRINTED || test -s log'", &once, 7);
 
     // The first restart only cleans up, and a finished job may leave its temporary file.
     Trial::empty().test(

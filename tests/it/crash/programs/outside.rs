@@ -21,7 +21,7 @@ fn each_way_to_change_an_outside_file_is_stopped_before_it_happens() {
         "touch $m/file",
         "ln -s $m/file link; echo x > link",
         "ln -s $m link; echo x >> link/file",
-        "ln $m/file link; echo x >> link",
+        "mv $m/sub $TMPDIR",
     ];
     let trial = Trial::empty();
     trial.run("mkdir -p mine/sub; echo precious > mine/file; touch -d 2020-01-01 mine/file", 0);
@@ -84,15 +84,96 @@ fn data_in_a_new_outside_file_gives_no_verdict_but_a_temporary_file_does_not() {
     for test in TESTS {
         let trial = Trial::empty();
         let line = format!("beach-crash {test} --dir d {HAS_ROW} -- sh w.sh");
-        trial.script(&format!("echo record > ../records; {SAFE_APPEND}"));
-        let (_, err) = trial.run(&line, 4);
-        assert!(err.contains("keeps data in") && err.contains("/records"), "{err}");
+        for publish in [
+            "echo record > ../records",
+            "mkdir $TMPDIR/new; echo record > $TMPDIR/new/part; mv $TMPDIR/new ../records",
+        ] {
+            trial.script(&format!("{publish}; {SAFE_APPEND}"));
+            let (_, err) = trial.run(&line, 4);
+            assert!(err.contains("keeps data in") && err.contains("has left these"), "{err}");
+            trial.run("grep -rq record records && rm -r records", 0);
+        }
 
         let temporary = "echo 1 > ../t && rm ../t && : > ../lock && echo 1 > $TMPDIR/t";
         trial.script(&format!("{temporary} || exit 1; {SAFE_APPEND}"));
-        trial.run(&line, 0);
-        assert_eq!(trial.run("ls -A . $TMPDIR | grep -v :", 0).0, "d\nw.sh\n\n");
+        let (out, _) = trial.run(&line, 0);
+        assert!(out.contains("has left these files") && out.contains("/lock"), "{out}");
+        assert_eq!(trial.run("rm -f t; ls -A . $TMPDIR | grep -v :", 0).0, "d\nlock\nw.sh\n\n");
     }
+}
+
+/// The check stands for another program, which writes to a file that the tested program has created.
+#[test]
+fn a_new_outside_file_is_never_removed() {
+    for test in TESTS {
+        let trial = Trial::empty();
+        trial.script(&format!("[ -e ../shared ] || : > ../shared; {SAFE_APPEND}"));
+        let check = "--check '[ ! -e ../shared ] || echo paid > ../shared; ! grep -s garbled log'";
+        let line = format!("beach-crash {test} --json --dir d {check} -- sh w.sh");
+        assert!(trial.run(&line, 0).0.contains(r#"/shared"]"#), "{test}");
+        assert_eq!(trial.run("cat shared", 0).0, "paid\n");
+    }
+}
+
+#[test]
+fn a_move_into_the_directory_is_a_copy_on_every_machine() {
+    let options = "--setup 'echo 0 > total' --check 'test -s total'";
+    let save = "echo 1 > $new && sync $new && mv $new total && sync .";
+    let trial = Trial::empty();
+    for test in &TESTS[..3] {
+        trial.script(&format!("new=$(mktemp) && {save}"));
+        let (out, _) = trial.run(&format!("beach-crash {test} {options} -- sh w.sh"), 7);
+        assert!(out.contains("failed with EXDEV"), "{test}: {out}");
+
+        for (name, ignored) in [("$(mktemp -p .)", ""), ("a.part", "--ignore '*.part'")] {
+            trial.script(&format!("new={name} && {save} && echo 1 >> log"));
+            let (out, _) =
+                trial.run(&format!("beach-crash {test} {ignored} {options} -- sh w.sh"), 0);
+            assert!(!out.contains("EXDEV"), "{test}: {out}");
+        }
+    }
+}
+
+/// A write through the new name would change the user's file.
+#[test]
+fn a_link_to_an_outside_file_fails_and_a_link_to_a_symbolic_link_works() {
+    let trial = Trial::empty();
+    trial.write("mine", "precious\n");
+    let test = format!("beach-crash run --cycles 0 --dir d {HAS_ROW} -- sh w.sh");
+    for link in ["link", "$TMPDIR/link"] {
+        trial.script(&format!("ln ../mine {link} && echo x >> {link}"));
+        let (_, err) = trial.run(&test, 4);
+        assert!(err.contains("/mine failed with EXDEV"), "{err}");
+        assert_eq!(trial.run("cat mine", 0).0, "precious\n");
+    }
+
+    trial.script(&format!("rm -f a b; ln -s ../mine a && ln -P a b || exit 1; {SAFE_APPEND}"));
+    trial.run(&test, 0);
+}
+
+#[test]
+fn caches_shared_memory_and_calls_that_must_fail_need_no_option() {
+    let trial = Trial::empty();
+    trial.run("mkdir -p home/.cache home/.cargo work/logs; cd home; echo 0 | tee .cache/a .cargo/.global-cache ../work/logs/old", 0);
+    let test = format!(
+        "unset XDG_CACHE_HOME CARGO_HOME; export HOME=$PWD/home SHARED=/dev/shm/beach-${{PWD##*/}}
+        trap 'rm -f $SHARED' EXIT; echo 0 > $SHARED
+        cd work; beach-crash run --cycles 0 --dir d --ignore '*.log' {HAS_ROW} -- sh ../w.sh"
+    );
+    for (change, status) in [
+        ("echo 1 > ~/.cache/a; echo 1 > ~/.cargo/.global-cache", 0),
+        ("rm $SHARED; echo 1 > $SHARED", 0),
+        ("echo 1 > run.log; mv run.log ../logs/", 0),
+        ("! rmdir ../logs && ! unlink ../logs && ! rmdir ../logs/old", 0),
+        ("echo 1 > ~/.cargo/config.toml", 4),
+    ] {
+        trial.script(&format!("{{ {change}; }} || exit 1; {SAFE_APPEND}"));
+        trial.run(&test, status);
+    }
+
+    // The files of a project that lies in the cache directory stay guarded.
+    trial.script(&format!("echo 1 > ../logs/old; {SAFE_APPEND}"));
+    trial.run(&test.replace("cd work;", "export XDG_CACHE_HOME=$PWD; cd work;"), 4);
 }
 
 #[test]

@@ -6,25 +6,21 @@ use super::{TESTS, Trial, repeat_command};
 const CHECK: &str =
     "tail -n 1 total | grep -qx -e 10 -e 3000 && exit 0; seq 50; echo reason >&2; seq 50; exit 1";
 
-/// The fault needs a variable of the test, a FIFO of the setup, and the path that the setup has written down.
+/// The fault needs a variable, a FIFO of the setup, and the path that the setup has written down.
 const PROGRAM: &str = r#"test -p control || exit 1
     if [ "$MODE" = fast ]; then seq 3000 > "$(cat place)"; sync total
     else seq 3000 > new && sync new && mv new total; fi"#;
 
 #[test]
-fn a_replay_has_the_tests_environment_and_path_in_any_directory() {
+fn a_replay_has_the_tests_path_in_any_directory_and_needs_its_variables() {
     for test in TESTS {
         let trial = Trial::empty();
         trial.run("mkdir 'my work' bin; ln -s \"$(command -v beach-crash)\" bin", 0);
         trial.write("my work/check.sh", CHECK);
         trial.write("my work/app.sh", PROGRAM);
-        // A state of a simulated test has no FIFO.
         let setup = r#"seq 10 > total; echo "$PWD/total" > place; mkfifo control"#;
-        if !test.starts_with("run") {
-            trial.write("my work/app.sh", &PROGRAM.replace("test -p control", "true"));
-        }
         let line = format!(
-            "cd 'my work'; MODE=fast ../bin/beach-crash {test} --json --dir d --setup '{setup}' --check 'sh check.sh' -- sh app.sh"
+            "cd 'my work'; MODE=fast TOKEN=secret-5831 ../bin/beach-crash {test} --json --dir d --setup '{setup}' --check 'sh check.sh' -- sh app.sh"
         );
         let (out, _) = trial.run(&line, 7);
         let objects =
@@ -35,11 +31,43 @@ fn a_replay_has_the_tests_environment_and_path_in_any_directory() {
             .expect("a command");
 
         trial.run("grep -qx reason 'my work'/d.failed/*.output", 0);
+        trial.run("! grep -r secret-5831 'my work'/d.failed", 0);
         for _ in 0..2 {
-            trial.run(&format!("cd /; PATH=/absent; {again}"), 7);
+            let (_, err) = trial.run(&format!("cd /; MODE=fast {again}"), 7);
+            assert!(err.contains("are not set: TOKEN\n"), "{err}");
         }
+
+        // Without its variable, the faulty program passes.
+        let (_, err) = trial.run(&again, 4);
+        assert!(err.contains("no verdict") && err.contains("MODE, TOKEN"), "{err}");
         trial.run("sed -i s/fast/never/ 'my work/app.sh'", 0);
-        trial.run(&again, 0);
+        trial.run(&format!("MODE=fast TOKEN=other {again}"), 0);
+    }
+}
+
+/// The first checkout is repaired and then removed, while its copies keep the bug.
+#[test]
+fn a_replay_runs_the_scripts_of_the_checkout_that_it_is_in() {
+    for (options, script) in [("--dir d", "w.sh"), ("--dir d", "$PWD/w.sh"), ("", "w.sh")] {
+        let trial = Trial::empty();
+        trial.run("mkdir first; echo 'echo 1 > a' > first/w.sh", 0);
+        let test = format!(
+            "beach-crash run {options} --setup 'echo 0 > a' --check 'test -s a' -- sh {script}"
+        );
+        let (_, err) = trial.run(&format!("cd first; {test}"), 7);
+        let printed = repeat_command(&err);
+        trial.run(printed, 7);
+        trial.run("cp -R first second; echo 'echo 1 > new; mv new a' > first/w.sh", 0);
+
+        let copied =
+            if options.is_empty() { printed } else { "beach-crash replay d.failed/*.json" };
+        trial.run(&format!("cd second; {copied}"), 7);
+        trial.run(printed, 0);
+        trial.run(&format!("rm -r first; cd second; {copied}"), 7);
+        if !options.is_empty() {
+            trial.run("beach-crash replay second/d.failed/*.json", 7);
+            trial.run(&format!("cd second; {test}"), 7);
+        }
     }
 }
 
@@ -87,5 +115,5 @@ fn words_that_are_not_unicode_survive_a_replay() {
     let line = r#"export NAME="$(printf '\377')"
         beach-crash run --setup 'echo 0 > a' --check 'test -s a' -- sh w.sh "$NAME""#;
     let (_, err) = trial.run(line, 7);
-    trial.run(repeat_command(&err), 7);
+    trial.run(&format!(r#"NAME="$(printf '\377')" {}"#, repeat_command(&err)), 7);
 }

@@ -56,7 +56,6 @@ fn the_kept_states_and_the_printed_command_have_the_lines_of_the_earlier_cycles(
     for (index, save) in LOSERS.iter().enumerate() {
         let trial = Trial::empty();
         trial.script(&format!("old=$(cat todo); item=$BEACH_SEED; {save}; echo $item"));
-        // A timed kill can make the first start a suspect too. State 1 then has only the setup's line.
         let options =
             HAS_EVERY_LINE.replace("touch todo", r#"echo 0 | tee todo > "$BEACH_PRINTED""#);
         let test =
@@ -100,9 +99,9 @@ fn the_advice_about_a_path_works_as_it_is_printed() {
         let trial = Trial::empty();
         trial.write("app", SAFE);
         let test = format!("chmod +x app; beach-crash {test} --dir d {HAS_DATA} --");
-        trial.run(&format!("{test} stdbuf -oL ./app"), 0);
+        trial.run(&format!("{test} timeout -s KILL 60 stdbuf -oL ./app"), 0);
 
-        for (before, after) in [("timeout 60 ", ""), ("sh -c 'timeout 60 ", "'")] {
+        for (before, after) in [("nice ", ""), ("sh -c 'timeout 60 ", "'")] {
             let (_, err) = trial.run(&format!("{test} {before}./app{after}"), 4);
             let (_, path) =
                 err.trim().split_once("from the current directory, write ").expect("advice");

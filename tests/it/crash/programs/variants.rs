@@ -86,7 +86,9 @@ fn check_variant(seed: u64) {
         yard.script(&script);
         yard.run(r"printf 'all:\n\tsh $(BEACH_START_DIR)/w.sh\n' > Makefile", 0);
 
-        let test = format!("beach-crash run --dir d --seed {seed} --cycles 3 --wait 3 --pretty");
+        let service = if ending == "exit 0" { "" } else { "--service" };
+        let test =
+            format!("beach-crash run --dir d --seed {seed} --cycles 3 --wait 3 --pretty {service}");
         yard.run(&format!("{test} {} -- {wrapper} # {script}", job.options), status);
     }
 }

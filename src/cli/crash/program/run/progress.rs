@@ -1,92 +1,100 @@
-//! Prints the rows and the progress of a kill test while it runs.
+//! Takes the steps of a kill test, and prints their progress and their rows.
 
 use super::report::site_fields;
 use crate::cli::args::crash::KillArgs;
 use crate::cli::crash::evidence::EvidenceView;
-use crate::cli::{CliResult, CommandError, Output, ProgressBar, fields};
-use crate::lab::evidence::Evidence;
-use crate::lab::program::kill::facts::TestFacts;
-use crate::lab::program::kill::history::{PastExecution, Round};
-use crate::lab::program::kill::{KillObserver, KillOptions};
+use crate::cli::{CliResult, Output, ProgressBar, fields, plural};
+use crate::lab::evidence::Verdict;
+use crate::lab::program::kill::report::{Cycle, KillReport, Violation};
+use crate::lab::program::kill::{KillOptions, KillTest};
 
-pub(super) struct Progress<'a> {
-    options: &'a KillOptions<'a>,
-    view: EvidenceView,
-    out: &'a mut Output,
-    /// Says what the first run waits for.
-    notice: Option<ProgressBar>,
-    /// Counts the steps of the first start, and later the cycles.
-    bar: Option<ProgressBar>,
+/// The most rows for the starts of a violation.
+const ROWS_MAX: usize = 3;
+
+pub(super) fn run_once(
+    test: &mut KillTest<'_>,
+    options: &KillOptions<'_>,
+    out: &Output,
+) -> CliResult<()> {
+    let seconds = options.wait.as_secs_f64();
+    let _notice = out.waiting_notice(if options.is_service {
+        format!("first run: letting the service work for up to {seconds} s (--wait)")
+    } else {
+        format!("first run: waiting up to {seconds} s for the program to exit (--wait)")
+    });
+    Ok(test.run_once()?)
 }
 
-impl<'a> Progress<'a> {
-    pub(super) fn new(
-        options: &'a KillOptions<'a>,
-        args: &KillArgs,
-        out: &'a mut Output,
-    ) -> Progress<'a> {
-        let view = EvidenceView::new(args, Some(options.trial.criterion), out);
-        Progress { options, view, out, notice: None, bar: None }
-    }
+pub(super) fn search(test: &mut KillTest<'_>, out: &Output) -> CliResult<()> {
+    let mut shown: Option<(&str, ProgressBar)> = None;
+    test.search(&mut |items, done, total| {
+        shown.take_if(|(label, _)| *label != items);
+        let (_, bar) = shown.get_or_insert_with(|| (items, out.count_bar(items, None)));
+        bar.reach(done, Some(total));
+    })?;
+    Ok(())
 }
 
-impl KillObserver for Progress<'_> {
-    type Error = CommandError;
-
-    fn first_run_begins(&mut self) {
-        let seconds = self.options.wait.as_secs_f64();
-        let text = format!("first run: waiting up to {seconds} s for the program to exit (--wait)");
-        self.notice = Some(self.out.waiting_notice(text));
+/// Runs the cycles, and finishes the test.
+pub(super) fn run_cycles(
+    mut test: KillTest<'_>,
+    options: &KillOptions<'_>,
+    args: &KillArgs,
+    out: &mut Output,
+) -> CliResult<KillReport> {
+    let mut view = EvidenceView::new(args, Some(options.trial.criterion), out);
+    let counts = test.counts();
+    if view.is_shown() && counts.first_start_kills > 0 && test.violation().is_none() {
+        let states = plural(counts.first_start_kills, "state");
+        let restarts = plural(counts.restarts, "restart");
+        out.line(format_args!(
+            "Before the cycles, the test judged {states}, and made {restarts}."
+        ))?;
+        out.flush_stdout()?;
     }
 
-    fn first_start_was_killed(&mut self, kill_count: u64, expected_count: u64) {
-        self.notice = None;
-        let bar =
-            self.bar.get_or_insert_with(|| self.out.count_bar("steps of the first start", None));
-        bar.reach(kill_count, Some(expected_count));
+    let mut bar = view.bar("cycles", test.cycle_count(), out);
+    let mut has_failed_row = false;
+    while let Some(cycle) = test.next_cycle()? {
+        bar.set(cycle.number);
+        print_cycle(&cycle, &mut view, out)?;
+        has_failed_row = cycle.verdict == Verdict::Failed;
     }
+    drop(bar);
 
-    fn first_start_ends(&mut self, test: &TestFacts, suspects: &[PastExecution]) -> CliResult<()> {
-        self.notice = None;
-        self.bar = None;
-
-        let suspected_kills = suspects.iter().filter(|it| it.was_killed()).count() as u64;
-        self.view.print_first_start(test.counts.first_start_kills - suspected_kills, self.out)?;
-        for suspect in suspects {
-            self.view.print(&suspect.evidence, self.out)?;
-        }
-        Ok(())
+    let report = test.finish()?;
+    if !has_failed_row && let Some((violation, _)) = &report.failure {
+        print_starts(violation, &mut view, out)?;
     }
+    view.end(out)?;
+    Ok(report)
+}
 
-    fn cycles_begin(&mut self) {
-        self.bar = Some(self.view.bar("cycles", self.options.cycles, self.out));
-    }
+fn print_cycle(cycle: &Cycle, view: &mut EvidenceView, out: &mut Output) -> CliResult<()> {
+    let Cycle { number, start, replay, verdict } = cycle;
+    out.report(fields!(
+        "cycle",
+        cycle: number,
+        killed: !start.has_exited(),
+        acknowledged: start.lines.acknowledged,
+        checked: *verdict != Verdict::Open,
+        ..site: start.site().map(site_fields),
+        pid: start.pid,
+        in_flight: start.lines.in_flight,
+        ..replay,
+        verdict,
+    ))?;
+    out.flush_stdout()?;
+    view.print(&start.evidence(number.to_string(), *replay, *verdict), out)
+}
 
-    fn round_ends(&mut self, execution: &PastExecution) -> CliResult<()> {
-        if let Round::Cycle(cycle) = execution.round {
-            if let Some(bar) = &mut self.bar {
-                bar.set(cycle);
-            }
-            let Evidence { pid, in_flight, replay, verdict, .. } = &execution.evidence;
-            self.out.report(fields!(
-                "cycle",
-                cycle,
-                killed: execution.was_killed(),
-                acknowledged: execution.confirmed,
-                checked: execution.is_checked,
-                ..site: execution.site().map(site_fields),
-                pid,
-                in_flight,
-                ..replay,
-                verdict,
-            ))?;
-            self.out.flush_stdout()?;
-        }
-        self.view.print(&execution.evidence, self.out)
+/// Prints the last starts of a violation that no cycle has found.
+fn print_starts(violation: &Violation, view: &mut EvidenceView, out: &mut Output) -> CliResult<()> {
+    let starts = violation.starts();
+    for (index, start) in starts.iter().enumerate().skip(starts.len().saturating_sub(ROWS_MAX)) {
+        let label = if index == 0 { "first" } else { "again" };
+        let verdict = if index + 1 == starts.len() { Verdict::Failed } else { Verdict::Open };
+        view.print(&start.evidence(label.to_owned(), None, verdict), out)?;
     }
-
-    fn rounds_end(&mut self) -> CliResult<()> {
-        self.bar = None;
-        self.view.end(self.out)
-    }
+    Ok(())
 }

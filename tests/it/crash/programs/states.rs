@@ -1,0 +1,153 @@
+//! The kill test judges the states of a recorded run, and restarts the program on them.
+
+use super::{FILE, HAS_ROW, SAFE_APPEND, Trial, repeat_command};
+use crate::support::skips::{Need, has};
+
+/// The check notes each state that it gets, until the first restart has begun.
+#[test]
+fn the_states_are_the_distinct_prefixes_of_the_run() {
+    let trial = Trial::empty();
+    trial.write("seen", "");
+    trial.write("check.sh", r#"echo $(ls | xargs -r wc -c | head -n 1) / $(cat $BEACH_PRINTED) >> ../seen; ! grep -sq garbled log"#);
+    let script =
+        r"mkdir -p $TMPDIR/a; dd if=/dev/zero of=log bs=10000 count=1; sync log; printf 'a\nb\n'";
+    let (objects, _) = trial.test("--dir d --cycles 0 --check 'sh check.sh'", script, 0);
+
+    // The starting state and the last one come first, and the starting state is then judged again.
+    let expected = "/\n10000 log / a b\n/\n0 log /\n4096 log /\n10000 log /\n";
+    assert_eq!(trial.run("head -n 6 seen", 0).0, expected);
+    assert_eq!(objects.last().expect("a summary")["first_start_states"], 4);
+}
+
+/// All commands make the same calls on the same files, and only a restart shows the harm.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_script_of_beach_commands_that_counts_an_order_twice_is_found() {
+    let script = "for n in 1 2; do
+            beach -q get done:$n > /dev/null && continue
+            beach put order:$n open; beach put label:$n printed; beach incr orders >&2; beach put done:$n yes
+        done; echo finished";
+    let options = "--cycles 60 --setup 'beach -q put orders 0' --check '! grep -q finished $BEACH_PRINTED || [ $(beach get orders) = 2 ]'";
+    let (_, err) = Trial::empty().test(options, script, 7);
+    assert!(err.contains("the check fails after the restart"), "{err}");
+}
+
+/// The first recovery rewrites a file that has nothing to keep, so only a later one does harm.
+#[test]
+fn a_bug_in_a_later_recovery_is_found() {
+    let script = r#"n=$(cat position)
+        if [ $(wc -l < rows) -gt $n ]; then kept=$(head -n $n rows); : > rows; [ $n = 0 ] || echo "$kept" >> rows; fi
+        while [ $n -lt 3 ]; do n=$((n + 1)); echo $n >> rows; echo $n > new; mv new position; done
+        echo finished"#;
+    let options = "--setup 'echo 0 > position; : > rows' --check '! grep -q finished $BEACH_PRINTED || seq 3 | diff - rows'";
+    let trial = Trial::empty();
+    let (_, err) = trial.test(&format!("--cycles 30 {options}"), script, 7);
+    assert!(err.contains("then the next start, killed at"), "{err}");
+
+    let (out, _) = trial.run(repeat_command(&err), 7);
+    assert!(!out.contains("the whole test"), "{out}");
+}
+
+/// The job's last step trusts the file that a kill of that step has left. Two `ok` lines would not reach it.
+#[test]
+fn a_restart_with_keys_gets_as_far_as_the_killed_start() {
+    let script = r"for n in 1 2 3 4 5; do say k $n.$BEACH_SEED; printf 'k\t%s\n' $n.$BEACH_SEED >> db; echo ok; done
+        [ -s new ] || tail -n 1 db > new; mv new db";
+    let (objects, _) = Trial::empty().test(&format!("--cycles 0 {FILE}"), script, 7);
+    assert_eq!(objects[0]["kind"], "lost", "{objects:?}");
+}
+
+#[test]
+fn a_restart_finds_the_ignored_files_and_the_fifos_of_its_state() {
+    let script = format!(
+        "[ -e ready ] || {{ mkdir -p logs; [ -p pipe ] || mkfifo pipe; : > ready; }}
+        echo started >> logs/today && test -p pipe || exit 1; {SAFE_APPEND}"
+    );
+    let (objects, _) =
+        Trial::empty().test(&format!("--cycles 6 --ignore logs {HAS_ROW}"), &script, 0);
+    assert_eq!(objects.last().expect("a summary")["first_start_states"], 5);
+}
+
+/// A record has neither sockets nor the files in `TMPDIR`.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn real_kills_find_a_stale_socket_and_a_stale_temporary_file() {
+    let mut locks = vec![("mkdir $TMPDIR/lock", "rmdir $TMPDIR/lock")];
+    if has(Need::Python, "python3 -S -c 'import socket'") {
+        let bind = r#"python3 -S -c 'import socket; socket.socket(socket.AF_UNIX).bind("socket")'"#;
+        locks.push((bind, "rm socket"));
+    }
+    for (lock, unlock) in locks {
+        let script = format!("{lock} || exit 1; {SAFE_APPEND}; echo row >> log; {unlock}");
+        Trial::empty().test(&format!("--cycles 0 {HAS_ROW}"), &script, 0);
+        let (_, err) = Trial::empty().test(&format!("--cycles 60 {HAS_ROW}"), &script, 7);
+        assert!(err.contains("the program fails after the kill"), "{lock}: {err}");
+    }
+}
+
+#[test]
+fn every_third_cycle_is_a_real_kill_and_a_finished_job_begins_again() {
+    let script = "n=$(wc -l < log); while [ $n -lt 20 ]; do n=$((n + 1)); echo row >> log; done";
+    let options = "--cycles 60 --setup ': > log' --check '! grep -v row log'";
+    let (objects, _) = Trial::empty().test(options, script, 0);
+
+    let recorded: Vec<bool> = objects[..9].iter().map(|it| it["recorded"] == true).collect();
+    assert_eq!(recorded, [true, true, false].repeat(3), "{objects:?}");
+    let exit = objects.iter().position(|it| it["killed"] == false).expect("an exit");
+    assert!(objects[exit..].iter().any(|it| it["kill_at"].is_string()), "{objects:?}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
+fn a_long_run_is_sampled_only_if_each_state_needs_a_command() {
+    let trial = Trial::empty();
+    trial.script("n=0; while [ $((n += 1)) -le 1500 ]; do echo row >> log; done");
+    let (out, _) = trial.run(
+        "beach-crash run --cycles 0 --setup ': > log' --check '! grep -qv row log' -- sh w.sh",
+        0,
+    );
+    assert!(
+        out.starts_with("1,00") && out.contains(" of 1,500 states passed, and the others"),
+        "{out}"
+    );
+
+    trial.script(
+        "say a 1; beach put a 1; echo ok; n=0; while [ $((n += 1)) -le 1500 ]; do echo note; done",
+    );
+    let (out, _) = trial.run("beach-crash run --cycles 0 --db db -- sh w.sh", 0);
+    assert!(out.starts_with("all 1,5"), "{out}");
+}
+
+#[test]
+fn a_check_that_rejects_nothing_ends_the_test_before_its_cycles() {
+    let (objects, err) = Trial::empty().test("--check true", SAFE_APPEND, 4);
+    assert!(objects.is_empty() && err.contains("the check accepts everything"), "{err}");
+}
+
+#[test]
+fn a_check_that_changes_its_answer_gives_no_verdict() {
+    let check = "--dir d --check '[ ! -e log ] || [ -s log ] || ! mkdir ../once'";
+    let (_, err) = Trial::empty().test(check, SAFE_APPEND, 4);
+    assert!(err.contains("and then accepted the same state"), "{err}");
+}
+
+/// The copy of `id` is set-user-ID, and belongs to another user.
+#[test]
+fn a_program_gains_its_privileges_or_the_report_says_why_not() {
+    let trial = Trial::empty();
+    let create =
+        "cp $(command -v id) id && chown 65534 id && chmod 4755 id && [ $(./id -u) = 65534 ]";
+    let has_capability = "setpriv --bounding-set -sys_ptrace true && [ $((0x$(sed -n 's/^CapEff:\t//p' /proc/self/status) >> 19 & 1)) = 1 ]";
+    let probe = format!("cd '{}' && {create} && {has_capability}", trial.path("").display());
+    if !has(Need::Root, "[ $(id -u) = 0 ]") || !has(Need::FileSystem, &probe) {
+        return;
+    }
+
+    trial.script(&format!("[ $($BEACH_START_DIR/id -u) = 65534 ] || exit 1; {SAFE_APPEND}"));
+    let test = format!("beach-crash run --cycles 0 {HAS_ROW} -- sh w.sh");
+    trial.run(&test, 0);
+    // Without this capability, the test cannot install its filter, and stops at every call.
+    trial.run(&format!("setpriv --bounding-set -sys_admin {test}"), 0);
+    let (_, err) = trial.run(&format!("setpriv --bounding-set -sys_ptrace {test}"), 4);
+    assert!(err.contains("/id could not gain its privileges"), "{err}");
+}
