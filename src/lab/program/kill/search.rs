@@ -3,7 +3,7 @@
 //! Kinds only decide the order of the work. Each state that gets no restart as the first of its kind is a
 //! candidate for the sample.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::rc::Rc;
 
 use super::plan::Extent;
@@ -146,9 +146,19 @@ impl KillTest<'_> {
             return Ok(Some(state));
         };
         self.judge_restart(&state, &recording.last_state(), seed)?;
-        if !(self.runs_once && state.is_finished) {
-            self.examine_recovery(&Rc::new(recording))?;
+        if self.runs_once && state.is_finished {
+            return Ok(Some(state));
         }
+
+        // Only a second run has the acknowledged data of a whole run to destroy.
+        if state.starts.len() == 1 && candidate.index == candidate.recording.last_index() {
+            let sample = evenly(recording.last_index()).filter(|index| *index > 0);
+            for index in sample.take(JUDGED_STATES_MAX).collect::<BTreeSet<_>>() {
+                self.expect_time("every state of the second run had been judged")?;
+                self.judge_recorded(&recording, index, &recording.state(index))?;
+            }
+        }
+        self.examine_recovery(&Rc::new(recording))?;
         Ok(Some(state))
     }
 

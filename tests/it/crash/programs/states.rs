@@ -48,6 +48,16 @@ fn a_bug_in_a_later_recovery_is_found() {
     assert!(!out.contains("the whole test"), "{out}");
 }
 
+/// Each run counts from 1, so a kill of the second run takes back a number that the first has confirmed.
+#[test]
+fn the_states_of_a_second_run_are_judged_too() {
+    let script = "for n in 1 2 3; do echo $n > new; mv new total; echo $n; done";
+    let check = "[ $(cat total) -ge $(cat start $BEACH_PRINTED | tail -n 1) ]";
+    let options = format!("--cycles 0 --setup 'echo 0 | tee start > total' --check '{check}'");
+    let (_, err) = Trial::empty().test(&options, script, 7);
+    assert!(err.contains("exited by itself;\n  then the next start, killed at"), "{err}");
+}
+
 /// The job's last step trusts the file that a kill of that step has left. Two `ok` lines would not reach it.
 #[test]
 fn a_restart_with_keys_gets_as_far_as_the_killed_start() {
