@@ -1,7 +1,8 @@
 //! Code shared by the binaries: arguments, exit statuses, encodings, output.
 //!
-//! [`run`] is the entry point of `beach`. The other binaries use `args::Common`, `Output` and
-//! `run_program`, so that options, output and exit statuses are the same everywhere.
+//! [`run`] is the entry point of `beach`, and `run_with_server` that of `beach-server`. The other
+//! binaries use `args::Common`, `Output` and `run_program`, so that options, output and exit statuses
+//! are the same everywhere.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 pub(crate) mod args;
@@ -29,6 +30,8 @@ pub(crate) mod raft_log;
 mod range;
 mod records;
 pub(crate) mod scratch;
+#[cfg(all(feature = "server", unix))]
+mod server_program;
 pub(crate) mod signals;
 mod store;
 mod text_table;
@@ -56,15 +59,43 @@ pub(crate) use output::Output;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::ShutdownGuard;
+pub(crate) use store::Session;
 pub(crate) use text_table::TextTable;
 
 /// Runs `beach` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let words: Vec<OsString> = words.into_iter().collect();
+    #[cfg(all(feature = "server", unix))]
+    if args::needs_server_program(&words) {
+        let failure = server_program::replace_this_process(&words);
+        return finish_command(failure, &mut Output::standard(&Common::default())).into();
+    }
+    run_command(args::parse_beach(words), commands::dispatch)
+}
+
+/// Runs `beach-server` with these arguments, the program's name first. It accepts every command line
+/// of `beach`.
+#[cfg(feature = "server")]
+pub fn run_with_server(words: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let words: Vec<OsString> = words.into_iter().collect();
+    #[cfg(unix)]
+    if words.get(1).is_some_and(|word| word == args::crash::MEMBER_COMMAND) {
+        return crash::cluster::run_member(words);
+    }
+    #[cfg(unix)]
+    if args::needs_server_program(&words) {
+        let parsed = args::config::with_config_file(words).and_then(args::parse_beach);
+        return run_command(parsed, commands::dispatch_to_server);
+    }
+    run(words)
+}
+
+fn run_command(parsed: Result<Args, clap::Error>, dispatch: commands::Dispatch) -> ExitCode {
     let work = |args: &Args, out: &mut Output| {
         out.set_if_closed(IfClosed::of(args));
-        commands::run(args, out)
+        commands::run(args, &Session::default(), dispatch, out)
     };
-    run_parsed(args::parse_beach(words), |args| &args.common, work)
+    run_parsed(parsed, |args| &args.common, work)
 }
 
 /// Runs a program other than `beach` with these arguments, the program's name first.

@@ -308,8 +308,6 @@ fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResul
 /// Parses the command line of `beach`, where keys and values may look like options.
 pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResult<Args> {
     let words: Vec<OsString> = words.into_iter().collect();
-    #[cfg(all(feature = "server", unix))]
-    let words = config::with_config_file(words)?;
     hyphens::check_option_values(definition::<Args>, &words)?;
 
     // The browser build lacks the commands that write, which only the complete definition reflects.
@@ -323,6 +321,21 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     args.ignored = ignored::of_command(&args);
     dump_programs::parse_forwarded(&mut args)?;
     Ok(args)
+}
+
+/// Whether a command line names a command that only `beach-server` contains. The rest of the line is
+/// not checked, because it may depend on a configuration file, which can be a pipe that is read once.
+#[cfg(all(feature = "server", unix))]
+pub(crate) fn needs_server_program(words: &[OsString]) -> bool {
+    const COMMANDS: [&str; 5] = ["serve", "cluster", "play", "user", "cert"];
+
+    // A key may have such a name too. The complete definition would make its command much slower.
+    let has_name = words.iter().any(|word| COMMANDS.iter().any(|name| word == name));
+    if !has_name || short_commands::parse(words).is_some() {
+        return false;
+    }
+    let matches = definition::<Args>().ignore_errors(true).try_get_matches_from(words);
+    matches.is_ok_and(|it| it.subcommand_name().is_some_and(|name| COMMANDS.contains(&name)))
 }
 
 /// Parses with the complete definition. If that fails, tries the spellings that clap cannot express.

@@ -40,11 +40,18 @@ mod user;
 use crate::cli::args::Verb;
 use crate::cli::args::ignored::{self, IgnoredOption};
 use crate::cli::command_table::{Command, GlobalOption, Route, Row};
-use crate::cli::store::kind::StoreKind;
-use crate::cli::{Args, CliResult, CommandError, Output, dump, store};
+use crate::cli::{Args, CliResult, CommandError, Output, Session, dump, store};
+
+/// Calls the function of a command: [`dispatch`] in `beach`, and `dispatch_to_server` in `beach-server`.
+pub(super) type Dispatch = fn(&Args, &Verb, &Session, &mut Output) -> CliResult;
 
 /// Runs one command.
-pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
+pub(super) fn run(
+    args: &Args,
+    session: &Session,
+    dispatch: Dispatch,
+    out: &mut Output,
+) -> CliResult {
     let Some(verb) = &args.verb else {
         #[cfg(not(target_family = "wasm"))]
         return prompt::prompt(args, out);
@@ -68,32 +75,32 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
     }
 
     if !row.shares_store() {
-        store::release()?;
+        session.release()?;
     }
     if let Some(program) = &args.dump_program {
         return dump::run(&program.args, out);
     }
 
-    let kind = StoreKind::of(args, &row)?;
-    out.source.engine = kind.engine();
-    warn_of_options_for_other_stores(args, &row, kind, out);
+    let session = &session.for_command(args, &row)?;
+    out.source.engine = session.foreign_engine();
+    warn_of_options_for_other_stores(args, &row, session, out);
     if row.route == Route::Snapshot
         && let Some(dir) = args.store.dir_if_given()
     {
         store::catch_up(args, dir, out)?;
     }
-    dispatch(args, verb, kind, out)
+    dispatch(args, verb, session, out)
 }
 
 /// Warns about the options that the command would use on another kind of store.
-fn warn_of_options_for_other_stores(args: &Args, row: &Row, kind: StoreKind, out: &mut Output) {
+fn warn_of_options_for_other_stores(args: &Args, row: &Row, session: &Session, out: &mut Output) {
     if row.route == Route::NoStore {
         return;
     }
     let Some(dir) = args.store.dir_if_given() else { return };
 
     let is_given = |option| row.uses(option) && args.gives(option);
-    if !kind.is_foreign() {
+    if !session.is_foreign() {
         for ignored in ignored::of_native_store(args).filter(|it| row.uses(it.option)) {
             out.warn(ignored);
         }
@@ -104,60 +111,58 @@ fn warn_of_options_for_other_stores(args: &Args, row: &Row, kind: StoreKind, out
     }
 }
 
-fn dispatch(args: &Args, verb: &Verb, kind: StoreKind, out: &mut Output) -> CliResult {
+pub(super) fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> CliResult {
     match verb {
-        Verb::Get(options) => kv::get(args, options, kind, out),
-        Verb::Exists(options) => kv::exists(args, &options.keys, kind, out),
-        Verb::Ttl(options) => kv::ttl(args, &options.key, out),
-        Verb::Scan(options) => scan::scan(args, options, kind, out),
-        Verb::Dump(options) => export::dump(args, options, kind, out),
-        Verb::Keyspaces { drop: None, set_name: None } => keyspaces::list(args, kind, out),
-        Verb::Lsm(options) => admin::lsm(args, options, kind, out),
-        Verb::Stats(options) => admin::stats(args, options, kind, out),
-        Verb::Check { coverage } => check::check(args, *coverage, kind, out),
-        Verb::Find(options) => find::find(args, options, kind, out),
-        Verb::Explain(options) => explain::explain(args, options, out),
-        Verb::Du(options) => du::du(args, options, kind, out),
+        Verb::Get(options) => kv::get(args, options, session, out),
+        Verb::Exists(options) => kv::exists(args, &options.keys, session, out),
+        Verb::Ttl(options) => kv::ttl(args, &options.key, session, out),
+        Verb::Scan(options) => scan::scan(args, options, session, out),
+        Verb::Dump(options) => export::dump(args, options, session, out),
+        Verb::Keyspaces { drop: None, set_name: None } => keyspaces::list(args, session, out),
+        Verb::Lsm(options) => admin::lsm(args, options, session, out),
+        Verb::Stats(options) => admin::stats(args, options, session, out),
+        Verb::Check { coverage } => check::check(args, *coverage, session, out),
+        Verb::Find(options) => find::find(args, options, session, out),
+        Verb::Explain(options) => explain::explain(args, options, session, out),
+        Verb::Du(options) => du::du(args, options, session, out),
         Verb::Diff(options) => diff::diff(args, options, out),
         Verb::Keys(_) => unreachable!("the parser converts `keys` to `scan`"),
         Verb::Wal(_) | Verb::Sst(_) | Verb::Manifest(_) => {
             unreachable!("`run` handles the dump programs")
         }
         _ if cfg!(target_family = "wasm") => Err(CommandError::needs_the_program()),
-        Verb::Put(options) => kv::put(args, options, out),
-        Verb::Incr(options) => kv::incr(args, options, out),
-        Verb::Expire(options) => kv::expire(args, options, out),
-        Verb::Rename(options) => kv::rename(args, options, out),
-        Verb::Del(options) => delete::del(args, options, out),
-        Verb::Apply(options) => apply::apply(args, options, out),
-        Verb::Load(options) => load::load(args, options, out),
-        Verb::Keyspaces { drop: Some(name), .. } => keyspaces::drop(args, name, out),
-        Verb::Keyspaces { set_name: Some(words), .. } => keyspaces::set_name(args, words, out),
-        Verb::Changes { since, follow } => changes::changes(args, since.as_deref(), *follow, out),
-        Verb::Config { changes } => config::config(args, changes, out),
-        Verb::Flush => admin::flush(args, out),
-        Verb::Checkpoint(destination) => admin::checkpoint(args, destination.path(), out),
-        Verb::Backup(options) => backup::back_up(args, options, out),
+        Verb::Put(options) => kv::put(args, options, session, out),
+        Verb::Incr(options) => kv::incr(args, options, session, out),
+        Verb::Expire(options) => kv::expire(args, options, session, out),
+        Verb::Rename(options) => kv::rename(args, options, session, out),
+        Verb::Del(options) => delete::del(args, options, session, out),
+        Verb::Apply(options) => apply::apply(args, options, session, out),
+        Verb::Load(options) => load::load(args, options, session, out),
+        Verb::Keyspaces { drop: Some(name), .. } => keyspaces::drop(args, name, session, out),
+        Verb::Keyspaces { set_name: Some(words), .. } => {
+            keyspaces::set_name(args, words, session, out)
+        }
+        Verb::Changes { since, follow } => {
+            changes::changes(args, since.as_deref(), *follow, session, out)
+        }
+        Verb::Config { changes } => config::config(args, changes, session, out),
+        Verb::Flush => admin::flush(args, session, out),
+        Verb::Checkpoint(destination) => admin::checkpoint(args, destination.path(), session, out),
+        Verb::Backup(options) => backup::back_up(args, options, session, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
         Verb::Compact { range, compression, erase_history, .. } => {
-            admin::compact(args, range, *compression, *erase_history, out)
+            admin::compact(args, range, *compression, *erase_history, session, out)
         }
-        Verb::Rewind(options) => rewind::rewind(args, options, out),
+        Verb::Rewind(options) => rewind::rewind(args, options, session, out),
         Verb::Repair(options) => repair::repair(args, options, out),
         #[cfg(not(target_family = "wasm"))]
-        Verb::Bench(options) => bench::bench(args, options, out),
+        Verb::Bench(options) => bench::bench(args, options, session, out),
         #[cfg(all(feature = "server", unix))]
-        Verb::Serve(options) => serve::serve(args, options, out),
-        #[cfg(all(feature = "server", unix))]
-        Verb::Cluster(options) => cluster::cluster(args, options, out),
-        #[cfg(all(feature = "server", unix))]
-        Verb::Play(options) => play::play(options, out),
-        #[cfg(all(feature = "server", unix))]
-        Verb::User(options) => user::user(args, options, out),
-        #[cfg(all(feature = "server", unix))]
-        Verb::Cert(options) => cert::cert(options, out),
+        Verb::Serve(_) | Verb::Cluster(_) | Verb::Play(_) | Verb::User(_) | Verb::Cert(_) => {
+            unreachable!("`beach-server` runs these commands")
+        }
         #[cfg(not(target_family = "wasm"))]
-        Verb::Tour { dir, pause } => tour::tour(dir.as_deref(), *pause, out),
+        Verb::Tour { dir, pause } => tour::tour(dir.as_deref(), *pause, session, out),
         #[cfg(not(target_family = "wasm"))]
         Verb::Completions { shell } => meta::completions(*shell, out),
         #[cfg(not(target_family = "wasm"))]
@@ -166,5 +171,23 @@ fn dispatch(args: &Args, verb: &Verb, kind: StoreKind, out: &mut Output) -> CliR
         Verb::Man { command, .. } => meta::man(command.as_deref(), out),
         #[cfg(target_family = "wasm")]
         Verb::Tour { .. } | Verb::Man { .. } => Err(CommandError::needs_the_program()),
+    }
+}
+
+/// Calls the commands that only `beach-server` contains.
+#[cfg(all(feature = "server", unix))]
+pub(super) fn dispatch_to_server(
+    args: &Args,
+    verb: &Verb,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    match verb {
+        Verb::Serve(options) => serve::serve(args, options, session, out),
+        Verb::Cluster(options) => cluster::cluster(args, options, out),
+        Verb::Play(options) => play::play(options, out),
+        Verb::User(options) => user::user(args, options, session, out),
+        Verb::Cert(options) => cert::cert(options, out),
+        _ => dispatch(args, verb, session, out),
     }
 }

@@ -4,7 +4,7 @@
 mod artifacts;
 mod campaign;
 #[cfg(all(feature = "server", unix))]
-mod cluster;
+pub(super) mod cluster;
 mod damage;
 mod evidence;
 #[cfg(unix)]
@@ -12,8 +12,6 @@ mod mutants;
 mod power;
 mod program;
 mod run;
-#[cfg(all(feature = "server", unix))]
-mod server;
 mod user_commands;
 
 use std::ffi::OsString;
@@ -79,13 +77,9 @@ fn run_verb(verb: &CrashVerb, words: &[OsString], out: &mut Output) -> CliResult
         CrashVerb::Run(options) => run::run(options, has_separator, out),
         CrashVerb::Bank(options) => run::bank(options, out),
         #[cfg(all(feature = "server", unix))]
-        CrashVerb::Server(options) => server::kill_servers(options, out),
+        CrashVerb::Server(options) => cluster::kill_one_server(options, out),
         #[cfg(all(feature = "server", unix))]
         CrashVerb::Cluster(options) => cluster::run(options, out),
-        #[cfg(all(feature = "server", unix))]
-        CrashVerb::Member(options) => cluster::run_member(options),
-        #[cfg(all(feature = "server", unix))]
-        CrashVerb::Serve { dir } => server::serve(dir),
         CrashVerb::Worker { dir, bank } => run::work(dir, *bank),
     }
 }

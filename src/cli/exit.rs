@@ -86,6 +86,12 @@ impl Status {
         self as u8
     }
 
+    /// Returns the status that has this number.
+    #[cfg(all(feature = "server", unix))]
+    pub(crate) fn from_code(code: i32) -> Option<Status> {
+        Status::PRECEDENCE.into_iter().find(|status| i32::from(status.code()) == code)
+    }
+
     /// Returns the status with the higher precedence.
     pub(crate) fn combine(self, other: Status) -> Status {
         let winner = Status::PRECEDENCE.into_iter().find(|one| *one == self || *one == other);
@@ -121,6 +127,9 @@ pub(crate) enum CommandError {
         allow(dead_code, reason = "this build cannot reach a server")
     )]
     ServedAt(Error, String),
+    /// `beach-server` has run the command, and has reported why it failed.
+    #[cfg(all(feature = "server", unix))]
+    Passed(Status),
     /// An invalid command line or input. The message describes the mistake and may suggest a fix.
     Usage(String),
     /// An I/O error on a file or stream outside the store. Holds the failed action and the system's
@@ -197,6 +206,8 @@ impl CommandError {
             CommandError::Engine(error)
             | CommandError::Served(error)
             | CommandError::ServedAt(error, _) => Status::of(error),
+            #[cfg(all(feature = "server", unix))]
+            CommandError::Passed(status) => *status,
             CommandError::Usage(_) => Status::Usage,
             CommandError::Stream(..) => Status::Failure,
             CommandError::Damaged(_) => Status::Damage,
@@ -253,6 +264,8 @@ impl fmt::Display for CommandError {
                 f.write_str(text)?;
             }
             CommandError::Stream(text, error) => write!(f, "{text}: {}", os_error_text(error))?,
+            #[cfg(all(feature = "server", unix))]
+            CommandError::Passed(_) => f.write_str("the command failed")?,
             CommandError::ClosedPipe => f.write_str("the output was closed")?,
             CommandError::Signal(signal) => write!(f, "stopped by signal {signal}")?,
             CommandError::During(wrapped) => write!(f, "{wrapped:#}")?,

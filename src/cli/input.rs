@@ -4,39 +4,41 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use super::store;
 use crate::Error;
 use crate::cli::bulk::InputError;
-use crate::cli::{CliResult, CommandError};
+use crate::cli::{CliResult, CommandError, Session};
 
 /// The number of bytes that are read at once.
 const BUFFER_SIZE: usize = 256 << 10;
 
 /// Opens an input file, or standard input for `-`; also returns the size if it is known.
 #[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
-pub(crate) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
+pub(crate) fn open(path: &Path, session: &Session) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
     if path == Path::new("-") {
-        if store::STDIN_IS_SCRIPT.get() {
+        if session.is_script() {
             let what = "standard input is the script itself; name a file instead of -";
             return Err(CommandError::Usage(what.to_owned()));
         }
-        return Ok((standard_input(), None));
+        return Ok((standard_input(session), None));
     }
     let file = File::open(path).map_err(CommandError::file("open", path))?;
     let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
-    Ok((Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(file))), size))
+    Ok((
+        Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(file, session))),
+        size,
+    ))
 }
 
 /// Standard input.
-pub(crate) fn standard_input() -> Box<dyn BufRead> {
+pub(crate) fn standard_input(session: &Session) -> Box<dyn BufRead> {
     // Reads of `BUFFER_SIZE` bypass the internal buffer of `Stdin`. That matters because `poll`
     // cannot see input that is waiting in that buffer.
-    Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(io::stdin())))
+    Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(io::stdin(), session)))
 }
 
 /// Reads an input file whole, up to `size_max` + 1 bytes, so that the caller can detect too large a file.
-pub(crate) fn read(path: &Path, size_max: usize) -> CliResult<Vec<u8>> {
-    let (input, _) = open(path)?;
+pub(crate) fn read(path: &Path, size_max: usize, session: &Session) -> CliResult<Vec<u8>> {
+    let (input, _) = open(path, session)?;
     let mut bytes = Vec::new();
     let read = input.take(size_max as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| to_command_error(path, InputError::Io(error)))?;
@@ -63,20 +65,21 @@ pub(crate) fn to_command_error(file: &Path, problem: InputError) -> CommandError
     }
 }
 
-/// A reader that releases the store's lock when it has to wait; see [`store::pause`]. Its errors may
+/// A reader that releases the store's lock when it has to wait; see [`super::store::pause`]. Its errors may
 /// wrap a [`CommandError`].
 struct LockReleasingReader<R> {
     input: R,
     #[cfg(not(target_family = "wasm"))]
-    pauses: store::pause::Pauses,
+    pauses: super::store::pause::Pauses,
 }
 
 impl<R> LockReleasingReader<R> {
-    fn new(input: R) -> LockReleasingReader<R> {
+    #[cfg_attr(target_family = "wasm", allow(unused_variables))]
+    fn new(input: R, session: &Session) -> LockReleasingReader<R> {
         LockReleasingReader {
             input,
             #[cfg(not(target_family = "wasm"))]
-            pauses: store::pause::Pauses::new(),
+            pauses: super::store::pause::Pauses::new(session),
         }
     }
 }

@@ -14,10 +14,9 @@ use crate::cli::commands::find::{long_place, short_place};
 use crate::cli::output::{BOLD, DIM, PLAIN};
 use crate::cli::store::foreign;
 use crate::cli::store::foreign::PairReader;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural,
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Session, Status, fields, plural,
 };
 use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_first};
 use crate::inspect::foreign::browser_storage;
@@ -39,7 +38,7 @@ impl RecordView {
     /// `--decode chromium` on a terminal, unless another option refers to the stored rows.
     pub(crate) fn open(
         args: &Args,
-        kind: StoreKind,
+        session: &Session,
         is_requested: bool,
         needs_rows: bool,
         out: &mut Output,
@@ -51,7 +50,7 @@ impl RecordView {
             && !out.is_json()
             && !needs_rows;
 
-        if kind.is_foreign() && (is_requested || is_default) {
+        if session.is_foreign() && (is_requested || is_default) {
             let store = foreign::open_store(args)?;
             if let Some(db) = foreign::read_indexeddb(args, &store)? {
                 let object_store = args.store.keyspace.clone();
@@ -64,7 +63,7 @@ impl RecordView {
 
         if is_requested {
             // The error for a path that is no store at all is more helpful.
-            PairSource::open(args, kind, out)?;
+            PairSource::open(args, session, out)?;
             return Err(CommandError::Usage(format!(
                 "--records needs a browser's IndexedDB, but {} is not one; for local storage and session storage, use --decode chromium",
                 args.store.dir()?.display()

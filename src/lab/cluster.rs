@@ -1,5 +1,6 @@
 //! Kills, pauses, stops and isolates the servers of a cluster, and breaks their disks and clocks,
-//! while clients send requests to any of them.
+//! while clients send requests to any of them. A single server without Raft gets the same clients, and
+//! only kills.
 //!
 //! The test checks that:
 //! - the clients' history of each key is linearizable, with the change feed as one more reader;
@@ -40,7 +41,7 @@ use crate::shell_command::{BEFORE_COMMAND, ShellCommand};
 use clients::{ClientWorkload, RoundKey};
 use local::LocalCluster;
 use network::ServerNetworks;
-use servers::{MachineFault, compare, set_fault, start_cluster};
+use servers::{MachineFault, compare, set_fault, start_servers};
 
 /// Once all servers are back, the cluster must have a leader within this time.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -90,14 +91,26 @@ pub(crate) struct InjectedFaults {
     pub(crate) unserved_ms: u64,
 }
 
+/// The servers that a run tests.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scope {
+    /// One server without Raft, which is killed this many times.
+    OneServer { kills: u64 },
+    Cluster {
+        server_count: u64,
+        /// Whether each server gets its own network namespace, for real partitions.
+        has_networks: bool,
+    },
+}
+
 /// The settings of one run.
 pub(crate) struct ClusterTest<'a> {
     /// The directory for the stores.
     pub(crate) dir: &'a Path,
+    /// The path of `beach-server`.
+    pub(crate) program: &'a Path,
     pub(crate) duration_secs: u64,
-    pub(crate) server_count: u64,
-    /// Whether each server gets its own network namespace, for real partitions.
-    pub(crate) has_networks: bool,
+    pub(crate) scope: Scope,
     pub(crate) seed: u64,
     pub(crate) interrupt: Interrupt,
 }
@@ -107,6 +120,7 @@ pub(crate) struct ClusterReport {
     pub(crate) faults: InjectedFaults,
     /// The number of requests that the clients made.
     pub(crate) actions: u64,
+    pub(crate) answered: u64,
     /// The number of requests with an unknown outcome.
     pub(crate) unknown: u64,
     /// How often a client found that its key had expired.
@@ -114,20 +128,21 @@ pub(crate) struct ClusterReport {
     pub(crate) violation: Option<String>,
 }
 
-/// Runs clients while injecting faults into the servers. `progress` receives the elapsed seconds.
+/// Runs clients while injecting faults into the servers. `progress` receives the elapsed seconds,
+/// or the number of kills of a single server.
 pub(crate) fn run(
     test: &ClusterTest<'_>,
     mut progress: impl FnMut(u64),
 ) -> TestResult<ClusterReport> {
-    let ClusterTest { dir, duration_secs, server_count, seed, interrupt, .. } = *test;
+    let ClusterTest { dir, duration_secs, scope, seed, interrupt, .. } = *test;
     let failed = TestError::trying("run the servers");
     let mut networks = None;
-    if test.has_networks {
+    if let Scope::Cluster { server_count, has_networks: true } = scope {
         let created = ServerNetworks::create(server_count);
         networks =
             Some(created.map_err(TestError::trying("create network namespaces for the servers"))?);
     }
-    let cluster = start_cluster(dir, server_count, networks.as_ref()).map_err(&failed)?;
+    let cluster = start_servers(test, networks.as_ref()).map_err(&failed)?;
     let workload = ClientWorkload::new(cluster.addresses());
     let mut faults = InjectedFaults::default();
     let opened = workload.open_accounts();
@@ -136,21 +151,28 @@ pub(crate) fn run(
     let mut inject_and_check = || -> Result<(), ClusterTestError> {
         let mut rng = SeededRng::new(seed, 0);
         for index in 0..u64::MAX {
-            let is_required = duration_secs >= COMPLETE_RUN_SECS && index <= OUTAGE_POSITION;
-            let is_over = began.elapsed().as_secs() >= duration_secs && !is_required;
+            let elapsed_secs = began.elapsed().as_secs();
+            let is_over = match scope {
+                Scope::OneServer { kills } => index == kills || elapsed_secs >= duration_secs,
+                Scope::Cluster { .. } => {
+                    let is_required =
+                        duration_secs >= COMPLETE_RUN_SECS && index <= OUTAGE_POSITION;
+                    elapsed_secs >= duration_secs && !is_required
+                }
+            };
             if is_over || interrupt.check().is_err() {
                 break;
             }
-            progress(began.elapsed().as_secs().min(duration_secs));
-            inject_fault(
-                seed,
-                index,
-                &cluster,
-                networks.as_mut(),
-                &mut rng,
-                &mut faults,
-                &workload,
-            )?;
+
+            if let Scope::OneServer { .. } = scope {
+                kill_only_server(&cluster, &mut rng, &workload)?;
+                faults.kills += 1;
+                progress(faults.kills);
+            } else {
+                progress(elapsed_secs.min(duration_secs));
+                let networks = networks.as_mut();
+                inject_fault(seed, index, &cluster, networks, &mut rng, &mut faults, &workload)?;
+            }
             workload.check_no_violation()?;
             check(dir, workload.round().saturating_sub(OPEN_ROUNDS), &workload)?;
         }
@@ -176,16 +198,31 @@ pub(crate) fn run(
     let wrong = played
         .and_then(|()| workload.check_no_violation())
         .and_then(|()| check(dir, u64::MAX, &workload))
-        .and_then(|()| compare(&cluster))
+        .and_then(|()| if cluster.has_raft() { compare(&cluster) } else { Ok(()) })
         .err();
     let (actions, unknown) = workload.counts();
     Ok(ClusterReport {
         faults,
         actions,
+        answered: workload.answered(),
         unknown,
         expiries,
         violation: wrong.map(|it| it.to_string()),
     })
+}
+
+/// Kills a server without Raft, and restarts it. The latest keys are read before any client can
+/// overwrite them, so that a lost write is certain to show in their histories.
+fn kill_only_server(
+    server: &LocalCluster,
+    rng: &mut SeededRng,
+    workload: &ClientWorkload,
+) -> Result<(), ClusterTestError> {
+    sleep_random_ms(60, rng);
+    server.kill(0);
+    let _paused = workload.pause();
+    server.restart(0)?;
+    workload.end_round()
 }
 
 /// Injects the fault with this index, heals it, and lets the cluster run undisturbed for a while.

@@ -24,6 +24,7 @@ mod many_clients;
 #[cfg(target_os = "linux")]
 mod memory_limit;
 mod metrics;
+mod own_program;
 mod permissions;
 mod privacy;
 mod ranges;
@@ -119,12 +120,12 @@ fn start_listener(need: Need, command: &mut Command, port: u16) -> Option<Child>
 /// The user and group id of the unprivileged user `nobody`.
 const NOBODY: u32 = 65534;
 
-/// Gives a directory and its content to `nobody`, with a copy of `beach`, because the build may be
+/// Gives a directory and its content to `nobody`, with copies of `beach` and its server, because the build may be
 /// in a private directory. Records a skip and returns false unless that user can run the copy.
 fn chown_to_nobody(dir: &Path) -> bool {
     // Another process makes the copy. A child of another test could otherwise inherit the open
     // file, and the system refuses to run a file that is open for writing.
-    let script = format!(r#"cp "$0" beach && chown -R {NOBODY}:{NOBODY} ."#);
+    let script = format!(r#"cp "$0" "$0-server" . && chown -R {NOBODY}:{NOBODY} ."#);
     let mut shell = Command::new("sh");
     shell.args(["-c", &script, env!("CARGO_BIN_EXE_beach")]).current_dir(dir);
     require(Need::Root, rustix::process::geteuid().is_root())

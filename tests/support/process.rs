@@ -57,7 +57,7 @@ const TOOLCHAIN: &[&str] = &[
     "VIRTUAL_ENV",
 ];
 
-/// Returns the directory of the five programs. Cargo does not build them for the unit tests.
+/// Returns the directory of the programs. Cargo does not build them for the unit tests.
 pub(crate) fn programs_dir() -> Option<&'static Path> {
     Path::new(option_env!("CARGO_BIN_EXE_beach")?).parent()
 }

@@ -1,5 +1,5 @@
-//! Lets one executable serve as all five programs, under five hard links. The programs share most
-//! of their code, so one file saves more than half of a release's size.
+//! Lets one executable serve as all programs but `beach-server`, under five hard links. The programs
+//! share most of their code, so one file makes a release much smaller.
 
 use std::env::{self, ArgsOs};
 use std::path::Path;

@@ -20,7 +20,7 @@ use crate::text::{self, charset};
 
 /// Appends the options from the configuration file, except those that are already set on the
 /// command line or in the environment.
-pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
+pub(crate) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
     let Some(matches) = serve_matches(&words) else { return Ok(words) };
     let Ok(Some(path)) = matches.try_get_one::<PathBuf>("config") else { return Ok(words) };
     let invalid = |why: String| {
@@ -93,9 +93,6 @@ fn id_in<'o>(matches: &ArgMatches, option: &'o Arg) -> &'o str {
 /// Returns the parsed arguments if the command is `serve`. Ignores errors, which the real parse
 /// reports later.
 fn serve_matches(words: &[OsString]) -> Option<ArgMatches> {
-    if !words.iter().any(|word| word == "serve") {
-        return None;
-    }
     let lenient = definition::<Args>().ignore_errors(true);
     let (verb, matches) = lenient.try_get_matches_from(words).ok()?.remove_subcommand()?;
     (verb == "serve").then_some(matches)

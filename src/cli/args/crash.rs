@@ -164,18 +164,6 @@ pub(crate) enum CrashVerb {
     /// history is not linearizable
     #[cfg(all(feature = "server", unix))]
     Cluster(ClusterKillArgs),
-    /// Run one server for the `cluster` test
-    #[cfg(all(feature = "server", unix))]
-    #[command(hide = true)]
-    Member(MemberArgs),
-    /// Run the server that the `server` test kills
-    #[cfg(all(feature = "server", unix))]
-    #[command(hide = true)]
-    Serve {
-        /// The directory of the server's store
-        #[arg(long)]
-        dir: PathBuf,
-    },
     /// Start the server of --server, and then run the program or a check
     #[command(hide = true)]
     WithServer(WithServerArgs),

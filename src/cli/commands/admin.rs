@@ -12,9 +12,9 @@ use serde_json::json;
 use crate::cli::args::StatsArgs;
 use crate::cli::store;
 use crate::cli::store::foreign;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::{
-    Args, CliResult, CommandError, Nullable, Output, Status, TextTable, fields, plural, size,
+    Args, CliResult, CommandError, Nullable, Output, Session, Status, TextTable, fields, plural,
+    size,
 };
 use crate::inspect::foreign::ForeignStore;
 use crate::vfs::os::OsVfs;
@@ -24,23 +24,28 @@ pub(super) use compact::compact;
 pub(super) use lsm::{lsm, report_tables};
 
 /// Flushes the data that is only in the WAL to an SSTable.
-pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
+pub(super) fn flush(args: &Args, session: &Session, out: &mut Output) -> CliResult {
     #[cfg(all(feature = "server", unix))]
     if let Some(counts) = crate::cli::store::remote::RemoteStore::compact(args, &[b"LOG"])? {
         return out.end(Status::Done, fields!(tables: counts.first()));
     }
-    let db = store::open_writer(args, /* create */ false, out)?;
+    let db = session.open(args, /* create */ false, out)?;
     db.flush()?;
     let tables = db.tables().len();
-    store::close(db, /* no_sync */ false)?;
+    session.close(db, /* no_sync */ false, out)?;
     out.end(Status::Done, fields!(tables))
 }
 
 /// Writes a checkpoint of the store to a new directory. Uses a read-only handle, so it works while
 /// another process is writing.
-pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
+pub(super) fn checkpoint(
+    args: &Args,
+    target: &Path,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     crate::backup::expect_parent(target)?;
-    let checkpoint = store::read(args, out, |db| db.checkpoint(target))?;
+    let checkpoint = store::read(args, session, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
 
     let tables = checkpoint.tables;
@@ -66,7 +71,7 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliRes
 pub(super) fn stats(
     args: &Args,
     options: &StatsArgs,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     match options.watch {
@@ -76,12 +81,12 @@ pub(super) fn stats(
         Some(_) => return Err(CommandError::needs_the_program()),
         None => {}
     }
-    if let Some(opened) = foreign::open(args, kind, out)? {
+    if let Some(opened) = foreign::open(args, session, out)? {
         return foreign_stats(&opened.store, out);
     }
 
     // The compaction debt depends on the memtable size, so the store needs a writer's default options.
-    let db = store::read(args, out, Ok)?;
+    let db = store::read(args, session, out, Ok)?;
     let figures = stats_fields(&db);
     let stats = db.stats();
     let mut table = table_of(&figures);

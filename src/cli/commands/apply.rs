@@ -9,13 +9,20 @@ use crate::cli::input;
 use crate::cli::input::to_command_error;
 use crate::cli::store;
 use crate::cli::store::executor::Executor;
-use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, plural};
+use crate::cli::{
+    Args, ByteString, CliResult, CommandError, Output, Session, Status, fields, plural,
+};
 use crate::inspect::versions::KeyRange;
 use crate::operation::{BatchEnd, Conditions, PendingBatch};
 
 /// Runs operations in atomic batches.
-pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
-    let totals = apply_file(args, options, /* needs_undo_point */ false, out)?;
+pub(super) fn apply(
+    args: &Args,
+    options: &ApplyArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    let totals = apply_file(args, options, /* needs_undo_point */ false, session, out)?;
     let status = if totals.unmet > 0 { Status::Negative } else { Status::Done };
     out.end(status, totals)
 }
@@ -35,10 +42,11 @@ pub(super) fn apply_file(
     args: &Args,
     options: &ApplyArgs,
     needs_undo_point: bool,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult<ApplyTotals> {
-    let (input, _) = input::open(&options.file)?;
-    let writer = Executor::new(args, store::durability(options.no_sync))?;
+    let (input, _) = input::open(&options.file, session)?;
+    let writer = Executor::new(args, session, store::durability(options.no_sync))?;
     let batch = writer.new_batch();
     let conditions = Conditions::default();
     let mut applier = Applier {

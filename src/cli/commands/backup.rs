@@ -8,19 +8,25 @@ use crate::backup::{self, BackupDir, Doubt};
 use crate::cli::args::BackupArgs;
 use crate::cli::store;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
+    Args, ByteString, CliResult, CommandError, Output, Session, Status, fields, plural, size,
+    waiting,
 };
 use crate::inspect::utc;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
-pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
+pub(super) fn back_up(
+    args: &Args,
+    backup_args: &BackupArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let store = args.store.dir()?;
     let dir = backup_args.destination.path();
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {
-        store::read(args, out, |db| {
+        store::read(args, session, out, |db| {
             let open = |vfs| BackupDir::open_with(&vfs, dir, store);
             let backups = waiting::retry_while_locked(args.store.wait, open)?;
             let new_backup = backups.make(&db, (!backup_args.no_verify).then_some(options))?;

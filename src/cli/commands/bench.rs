@@ -13,7 +13,8 @@ use crate::bench::{Bench, CompressionName, Settings, Verification, Workload, Wor
 use crate::cli::args::BenchArgs;
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{
-    Args, CliResult, CommandError, Nullable, Output, ShutdownGuard, Status, fields, waiting,
+    Args, CliResult, CommandError, Nullable, Output, Session, ShutdownGuard, Status, fields,
+    waiting,
 };
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -30,7 +31,12 @@ struct WorkloadRun {
 }
 
 /// Runs the workloads.
-pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliResult {
+pub(super) fn bench(
+    args: &Args,
+    options: &BenchArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     options.settings.check()?;
     #[cfg(all(feature = "server", unix))]
     if let Some(address) = options.load.server {
@@ -38,7 +44,8 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
     }
 
     let options = &options.settings;
-    let earlier = options.compare.as_deref().map(EarlierRun::read).transpose()?;
+    let earlier =
+        options.compare.as_deref().map(|path| EarlierRun::read(path, session)).transpose()?;
     let (dir, scratch) = choose_dir(args, options)?;
     check_saved_settings(options, &dir)?;
     if let Some(path) = &options.trace {
@@ -62,24 +69,25 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
     }
     let trace = options.trace.as_deref().map(TraceFile::create).transpose()?;
 
-    let mut session = Session { bench, shutdown: ShutdownGuard::begin(), trace, rows: Vec::new() };
+    let mut bench_run =
+        BenchRun { bench, shutdown: ShutdownGuard::begin(), trace, rows: Vec::new() };
     for workload in &options.workloads {
-        session.run(*workload, out)?;
+        bench_run.run(*workload, out)?;
     }
 
-    let verdict = if options.no_verify { None } else { Some(session.bench.verify()?) };
-    session.bench.close()?;
+    let verdict = if options.no_verify { None } else { Some(bench_run.bench.verify()?) };
+    bench_run.bench.close()?;
     if let Some(Verification::Mismatch(what)) = verdict {
         return Err(CommandError::Damaged(format!(
             "the store's content differs from the data written: {what}"
         )));
     }
 
-    print::tables(&session.rows, out)?;
+    print::tables(&bench_run.rows, out)?;
     if let Some(earlier) = &earlier {
-        earlier.print(&session.rows, out)?;
+        earlier.print(&bench_run.rows, out)?;
     }
-    print::summary(&session.rows, verdict.as_ref(), out)?;
+    print::summary(&bench_run.rows, verdict.as_ref(), out)?;
     Ok(Status::Done)
 }
 
@@ -141,14 +149,14 @@ fn open(args: &Args, settings: &Settings, dir: &Path) -> CliResult<Bench> {
     Ok(Bench::new(settings.clone(), runtime, Box::new(opener))?)
 }
 
-struct Session {
+struct BenchRun {
     bench: Bench,
     shutdown: ShutdownGuard,
     trace: Option<TraceFile>,
     rows: Vec<WorkloadRun>,
 }
 
-impl Session {
+impl BenchRun {
     /// Runs a workload, after loading the data that it needs.
     fn run(&mut self, workload: Workload, out: &mut Output) -> CliResult<()> {
         if let Some(load) = self.bench.prepare(workload)? {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cli::store;
-use crate::cli::{Args, CliResult, Output, Status, fields};
+use crate::cli::{Args, CliResult, Output, Session, Status, fields};
 use crate::text::changes::ChangeLines;
 
 /// The interval between polls of the WAL.
@@ -13,6 +13,7 @@ pub(super) fn changes(
     args: &Args,
     since: Option<&str>,
     follow: bool,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     // The feed's present is its last durable write, which must include all acknowledged ones.
@@ -22,7 +23,7 @@ pub(super) fn changes(
 
     // Drop the store handle immediately. Otherwise its open SSTables would keep using disk space
     // after they are deleted.
-    let mut feed = store::read(args, out, |db| ChangeLines::since(&db, since))?;
+    let mut feed = store::read(args, session, out, |db| ChangeLines::since(&db, since))?;
     feed.kind = out.is_json().then_some("op");
     let mut has_synced = false;
     #[cfg(all(feature = "server", unix))]

@@ -5,11 +5,10 @@ use std::path::Path;
 
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::store::foreign;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::view::{print_wrapped, unclosed_notice};
 use crate::cli::{
-    Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, counted, fields, finding,
-    plural, size,
+    Args, ByteString, CliResult, Output, ProgressBar, Session, Status, TextTable, counted, fields,
+    finding, plural, size,
 };
 use crate::inspect::Code;
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
@@ -25,10 +24,10 @@ const THREADS_MAX: usize = 2;
 pub(super) fn check(
     args: &Args,
     with_coverage: bool,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    if let Some(opened) = foreign::open(args, kind, out)? {
+    if let Some(opened) = foreign::open(args, session, out)? {
         let survey = foreign::survey(&opened.store, out)?;
         for found in &survey.findings {
             finding::print(out, found)?;

@@ -192,12 +192,12 @@ fn change(args: &Args, what: &str, node: u64, out: &mut Output) -> CliResult {
 
 fn recover(args: &Args, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
-    let db = store::open_writer_with(
+    let db = store::lock_and_open(
         args,
         /* create */ false,
-        out,
         |it: Options| it.clock(Clock::Written),
     )?;
+    store::report_recovery(db.recovery(), dir, out);
     let entries = leave(Arc::new(db), dir)?;
     out.hint(format_args!(
         "applied {} that had not been applied yet; the store now belongs to no cluster: start a new cluster from it with: {} serve --node 1 --peer-listen ADDRESS --bootstrap",

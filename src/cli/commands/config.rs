@@ -7,14 +7,19 @@ use serde_json::Value;
 use strum::VariantArray as _;
 
 use crate::cli::args::compression::zstd_warning;
-use crate::cli::{Args, CliResult, CommandError, Output, Status, fields, size, store};
+use crate::cli::{Args, CliResult, CommandError, Output, Session, Status, fields, size, store};
 use crate::inspect::CLUSTER_LOG;
 use crate::{Clock, Db, Options, Setting, Settings};
 
 /// Saves the changes, which have the form `NAME=VALUE`. Without changes, it shows the settings.
-pub(super) fn config(args: &Args, changes: &[String], out: &mut Output) -> CliResult {
+pub(super) fn config(
+    args: &Args,
+    changes: &[String],
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     if changes.is_empty() {
-        return show(args, out);
+        return show(args, session, out);
     }
 
     // Check the changes first, so that a mistake creates no store.
@@ -50,10 +55,12 @@ fn confirm(changes: &[String], changed: Settings, out: &mut Output) {
 
 fn save(args: &Args, changes: &[String], out: &mut Output) -> CliResult<()> {
     // Saving settings writes no key, so it is safe in the store of a stopped cluster member.
-    let is_member = args.store.dir()?.join(CLUSTER_LOG).exists();
+    let dir = args.store.dir()?;
+    let is_member = dir.join(CLUSTER_LOG).exists();
     let set =
         |options: Options| options.clock(if is_member { Clock::Written } else { Clock::System });
-    let db = store::open_writer_with(args, /* create */ true, out, set)?;
+    let db = store::lock_and_open(args, /* create */ true, set)?;
+    store::report_recovery(db.recovery(), dir, out);
     db.save_settings(|settings| settings.apply_all(changes))?;
 
     let compression = db.settings()?.bottom_compression.unwrap_or_default();
@@ -62,13 +69,13 @@ fn save(args: &Args, changes: &[String], out: &mut Output) -> CliResult<()> {
 
     if changes_format {
         // Opening the store moves the new compression to the manifest, where older programs see it.
-        store::open_writer_with(args, /* create */ false, out, set)?.close()?;
+        store::lock_and_open(args, /* create */ false, set)?.close()?;
     }
     Ok(())
 }
 
-fn show(args: &Args, out: &mut Output) -> CliResult {
-    let saved = store::read(args, out, |db: Rc<Db>| db.settings())?;
+fn show(args: &Args, session: &Session, out: &mut Output) -> CliResult {
+    let saved = store::read(args, session, out, |db: Rc<Db>| db.settings())?;
     let effective = saved.or(Options::default_settings());
 
     let mut saved_count = 0;

@@ -8,11 +8,10 @@ use super::kv::{self, end_conditional, key_to_write};
 use crate::cli::args::{DelArgs, RangeArgs};
 use crate::cli::store::Catalog;
 use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
-use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural, range,
-    size, store, waiting,
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Session, Status, fields, plural,
+    range, size, store, waiting,
 };
 use crate::inspect::is_one_key;
 use crate::inspect::log_history::LogHistory;
@@ -49,17 +48,22 @@ struct RewindOption<'a> {
 }
 
 /// Runs `del`.
-pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult {
+pub(super) fn del(
+    args: &Args,
+    options: &DelArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let selection = Selection::of(args, options, out)?;
     if options.dry_run {
-        return list(args, &selection, out);
+        return list(args, &selection, session, out);
     }
     if let Selection::Keys { keys, old: Some(old) } = &selection
         && let [key] = &keys[..]
     {
         let expect = Operation::Expect(None, key.clone(), Some(old.clone()));
         let operations = vec![expect, Operation::Delete(None, key.clone())];
-        let (outcome, seq) = kv::write(args, operations, IfMissing::Fail, false, out)?;
+        let (outcome, seq) = kv::write(args, operations, IfMissing::Fail, false, session, out)?;
         return end_conditional(
             key,
             /* had_value */ true,
@@ -73,18 +77,19 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
     let mut before = None;
     let mut after = None;
     let mut seq = None;
-    let outcome = with_executor(args, IfMissing::Fail, options.no_sync, out, |executor, out| {
-        if has_hint {
-            before = executor.local_seqno(out)?;
-        }
-        let outcome = executor.transact(selection.operations(has_hint), out)?;
-        executor.check_keyspace(out)?;
-        if before.is_some() {
-            after = executor.local_seqno(out)?;
-        }
-        seq = executor.seqno_for_summary(out)?;
-        Ok(outcome)
-    })?;
+    let outcome =
+        with_executor(args, session, IfMissing::Fail, options.no_sync, out, |executor, out| {
+            if has_hint {
+                before = executor.local_seqno(out)?;
+            }
+            let outcome = executor.transact(selection.operations(has_hint), out)?;
+            executor.check_keyspace(out)?;
+            if before.is_some() {
+                after = executor.local_seqno(out)?;
+            }
+            seq = executor.seqno_for_summary(out)?;
+            Ok(outcome)
+        })?;
 
     let count = match outcome {
         Outcome::Written(count) => count.map(i64::unsigned_abs),
@@ -187,8 +192,8 @@ fn safe_pattern(args: &Args, pattern: &OsStr, out: &Output) -> CliResult<Vec<u8>
 }
 
 /// Lists the keys that `del` would delete now.
-fn list(args: &Args, selection: &Selection, out: &mut Output) -> CliResult {
-    let mut source = PairSource::open(args, StoreKind::Native, out)?;
+fn list(args: &Args, selection: &Selection, session: &Session, out: &mut Output) -> CliResult {
+    let mut source = PairSource::open(args, session, out)?;
     let keyspace = source.selected_keyspace(args)?;
     let mut old = None;
     let mut pattern = None;

@@ -9,9 +9,8 @@ use crate::cli::args::DuArgs;
 use crate::cli::inspection::Inspection;
 use crate::cli::store;
 use crate::cli::store::foreign;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::{
-    Args, CliResult, CommandError, KeyFields, Output, TextTable, fields, plural, size,
+    Args, CliResult, CommandError, KeyFields, Output, Session, TextTable, fields, plural, size,
 };
 use crate::inspect::CLUSTER_LOG;
 use crate::inspect::bytes::ByteUse;
@@ -33,7 +32,7 @@ enum CountedStore {
     Foreign(Box<ForeignStore>),
 }
 
-pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Output) -> CliResult {
+pub(super) fn du(args: &Args, options: &DuArgs, session: &Session, out: &mut Output) -> CliResult {
     let cut = prefix_cut(args, options)?;
     let by_separator = matches!(cut, Some(PrefixCut::Separator(..)));
     let limit = options.limit.or(by_separator.then_some(PREFIXES_SHOWN));
@@ -42,7 +41,7 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Outpu
     let dir = args.store.dir()?;
 
     // Open the store before anything is printed.
-    let (store, now_ms) = match foreign::open(args, kind, out)? {
+    let (store, now_ms) = match foreign::open(args, session, out)? {
         Some(opened) => (CountedStore::Foreign(Box::new(opened.store)), opened.now_ms),
         None => {
             let (_, now_ms) = store::catalog(args, dir, out)?;
@@ -92,7 +91,7 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Outpu
     // Omit the overview after a list of prefixes, whose lines are meant for `sort` and similar
     // tools.
     if !streams && limit.is_none() {
-        print_uses(&total, raft_log_bytes, kind, out)?;
+        print_uses(&total, raft_log_bytes, session, out)?;
     }
     Ok(status)
 }
@@ -153,7 +152,7 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
 fn print_uses(
     total: &Du,
     raft_log_bytes: Option<u64>,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult<()> {
     let mut table = TextTable::new("what\tsize\tcount\tpercent");
@@ -176,7 +175,7 @@ fn print_uses(
         out.lines(format_args!("\nthe Raft log in {CLUSTER_LOG}/ takes another {}", size(bytes)))?;
     }
     let frees = total.sums.compaction_frees();
-    if frees < all / 10 || kind.is_foreign() {
+    if frees < all / 10 || session.is_foreign() {
         return Ok(());
     }
     let percent = (frees * 100).div_ceil(all.max(1));

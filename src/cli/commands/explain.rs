@@ -9,15 +9,20 @@ use crate::cli::args::{ExplainArgs, ExplainVerb};
 use crate::cli::output::BOLD;
 use crate::cli::store;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural,
+    Args, ByteString, CliResult, CommandError, Output, Session, Status, TextTable, fields, plural,
 };
 use crate::inspect::Code;
 use crate::shell_command::ShellCommand;
 use crate::{Level, Trace, TraceOutcome, TracePlace, TraceStep, ValueKind};
 
-pub(super) fn explain(args: &Args, options: &ExplainArgs, out: &mut Output) -> CliResult {
+pub(super) fn explain(
+    args: &Args,
+    options: &ExplainArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     match (&options.verb, &options.code) {
-        (Some(ExplainVerb::Get { key }), _) => get(args, key, out),
+        (Some(ExplainVerb::Get { key }), _) => get(args, key, session, out),
         (None, Some(code)) => page(code.parse().map_err(unknown)?, out),
         (None, None) => codes(out),
     }
@@ -48,7 +53,7 @@ fn codes(out: &mut Output) -> CliResult {
     out.end(Status::Done, fields!(codes: Code::ALL.len()))
 }
 
-fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
+fn get(args: &Args, key: &OsStr, session: &Session, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
     #[cfg(all(feature = "server", unix))]
     let served = served::trace(args, &key, out)?;
@@ -57,7 +62,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     let is_served = served.is_some();
     let (trace, value) = match served {
         Some((trace, value)) => (trace, Ok(value)),
-        None => store::read(args, out, |db| {
+        None => store::read(args, session, out, |db| {
             match db.get_traced(store::keyspace(args, &db)?.key(&key)) {
                 (_, Err(error @ crate::Error::Moved { .. })) => Err(error),
                 (trace, value) => Ok((trace, value.map(|value| value.map(|value| value.len())))),

@@ -10,10 +10,9 @@ use crate::cli::args::{DumpArgs, Format};
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::bulk::{DumpStyle, DumpWriter, Record};
 use crate::cli::range::{self, KeyFilter};
-use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
 use crate::cli::{
-    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields,
+    Args, CliResult, CommandError, Output, ProgressBar, Session, ShutdownGuard, Status, fields,
 };
 
 /// The progress bar moves after this many records.
@@ -23,7 +22,7 @@ const PROGRESS_STEP: u64 = 1000;
 pub(super) fn dump(
     args: &Args,
     options: &DumpArgs,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     let path = options.out.as_deref().filter(|path| *path != Path::new("-"));
@@ -40,7 +39,7 @@ pub(super) fn dump(
     let filter = KeyFilter::new(&args.common, &options.keys)?;
     range::hint_if_empty(&filter.range, out);
 
-    let mut source = PairSource::open(args, kind, out)?;
+    let mut source = PairSource::open(args, session, out)?;
     let keyspaces = match args.store.keyspace {
         // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
         Some(_) => vec![(None, source.selected_keyspace(args)?)],

@@ -10,9 +10,8 @@ use crate::cli::args::FindArgs;
 use crate::cli::inspection::Inspection;
 use crate::cli::records::RecordView;
 use crate::cli::store;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::store::{foreign, listed_keys};
-use crate::cli::{Args, ByteString, CliResult, Output, Status, fields};
+use crate::cli::{Args, ByteString, CliResult, Output, Session, Status, fields};
 use crate::inspect::find::{
     FindItem, KeyQuery, Removal, TableProducer, VersionFate, find_first, past_versions,
 };
@@ -38,7 +37,7 @@ struct PrintContext<'a> {
 pub(super) fn find(
     args: &Args,
     options: &FindArgs,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     let mut given = if options.is_pattern {
@@ -46,12 +45,14 @@ pub(super) fn find(
     } else {
         args.common.decode("KEY", &options.key)?
     };
-    if let Some(view) = RecordView::open(args, kind, options.records, options.view.physical, out)? {
+    if let Some(view) =
+        RecordView::open(args, session, options.records, options.view.physical, out)?
+    {
         return view.find(&given, options, out);
     }
 
     let dir = args.store.dir()?;
-    let (foreign, keyspace, now_ms) = match foreign::open(args, kind, out)? {
+    let (foreign, keyspace, now_ms) = match foreign::open(args, session, out)? {
         Some(opened) => (Some(opened.store), opened.keyspace, opened.now_ms),
         None => {
             let (keyspace, now_ms) = store::catalog(args, dir, out)?;

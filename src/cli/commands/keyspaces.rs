@@ -6,21 +6,20 @@ use crate::Keyspace;
 use crate::cli::store;
 use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
 use crate::cli::store::foreign::{self, OpenedStore};
-use crate::cli::store::kind::StoreKind;
-use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
+use crate::cli::{Args, CliResult, CommandError, Output, Session, Status, fields};
 use crate::inspect::versions::KeyRange;
 use crate::operation::Operation;
 use crate::shell_command::ShellCommand;
 
 /// Lists the keyspaces that have keys, or all column families of another engine.
-pub(super) fn list(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult {
-    let foreign = foreign::open(args, kind, out)?;
+pub(super) fn list(args: &Args, session: &Session, out: &mut Output) -> CliResult {
+    let foreign = foreign::open(args, session, out)?;
     let is_foreign = foreign.is_some();
     let (found, status) = match foreign {
         Some(OpenedStore { store, .. }) => {
             (store.keyspaces(), foreign::report_damage(store.findings(), out)?)
         }
-        None => (store::read(args, out, |db| db.keyspaces())?, Status::Done),
+        None => (store::read(args, session, out, |db| db.keyspaces())?, Status::Done),
     };
     for (name, keyspace) in &found {
         out.report(fields!("keyspace", name, number: keyspace.0))?;
@@ -51,11 +50,12 @@ pub(super) fn hint_nameless(dir: &Path, found: &[(String, Keyspace)], out: &mut 
 
 /// Deletes everything in a keyspace. An empty keyspace is reported as not found, because the name
 /// may be misspelt.
-pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
+pub(super) fn drop(args: &Args, name: &str, session: &Session, out: &mut Output) -> CliResult {
     let mut selected = args.clone();
     selected.store.keyspace = Some(name.to_owned());
     let dropped = with_executor(
         &selected,
+        session,
         IfMissing::Fail,
         /* no_sync */ false,
         out,
@@ -70,7 +70,8 @@ pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
     )?;
 
     let Some(seq) = dropped else {
-        let names = store::read(args, out, |db| db.keyspaces())?.into_iter().map(|(name, _)| name);
+        let names =
+            store::read(args, session, out, |db| db.keyspaces())?.into_iter().map(|(name, _)| name);
         let nearest = store::nearest(name, names);
         let nearest = nearest.map_or(String::new(), |it| format!("; the nearest name is {it}"));
         out.hint(format_args!("not found: {name}{nearest}"));
@@ -80,14 +81,19 @@ pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
 }
 
 /// Gives a name to a keyspace that has none. `words` holds its number and the name.
-pub(super) fn set_name(args: &Args, words: &[String], out: &mut Output) -> CliResult {
+pub(super) fn set_name(
+    args: &Args,
+    words: &[String],
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let [number, name] = words else {
         return Err(CommandError::Usage("--set-name can be given only once".to_owned()));
     };
     let keyspace: Keyspace =
         format!("#{}", number.trim_start_matches('#')).parse().map_err(CommandError::Usage)?;
-    let db = store::open_writer(args, /* create */ false, out)?;
+    let db = session.open(args, /* create */ false, out)?;
     let seq = db.name_keyspace(keyspace, name)?;
-    store::close_after_writes(db, /* no_sync */ false)?;
+    session.close_after_writes(db, /* no_sync */ false, out)?;
     out.end(Status::Done, fields!(seq))
 }

@@ -4,21 +4,21 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use crate::cli::args::{ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs};
+use crate::cli::store::Reader;
 use crate::cli::store::executor::{self, IfMissing, Outcome, with_executor};
 use crate::cli::store::foreign::PairReader;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, bulk, encode, fields,
-    input, store,
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Session, Status, bulk, encode,
+    fields, input, store,
 };
 use crate::inspect::utc;
 use crate::operation::{Operation, Record};
 use crate::{Attributes, Error, SeqNo, VALUE_SIZE_MAX};
 
 /// Returns the value for `put`, from the command line or a file.
-fn read_value(args: &Args, options: &PutArgs) -> CliResult<Vec<u8>> {
+fn read_value(args: &Args, options: &PutArgs, session: &Session) -> CliResult<Vec<u8>> {
     match (&options.value, &options.value_file) {
-        (_, Some(file)) => read_value_file(file),
+        (_, Some(file)) => read_value_file(file, session),
         (Some(dash), _) if dash == "-" && !args.words.iter().rev().skip(1).any(|it| it == "--") => {
             let what = "the value - is ambiguous; to read standard input, write --value-file -, and to store a dash, write: put -- KEY -";
             Err(CommandError::Usage(what.to_owned()))
@@ -29,8 +29,8 @@ fn read_value(args: &Args, options: &PutArgs) -> CliResult<Vec<u8>> {
 }
 
 /// Reads a value. The reading stops at the limit, so the size of a larger value is unknown.
-fn read_value_file(path: &Path) -> CliResult<Vec<u8>> {
-    let value = input::read(path, VALUE_SIZE_MAX)?;
+fn read_value_file(path: &Path, session: &Session) -> CliResult<Vec<u8>> {
+    let value = input::read(path, VALUE_SIZE_MAX, session)?;
     if value.len() > VALUE_SIZE_MAX {
         let why = format!("the value is larger than the limit of {VALUE_SIZE_MAX} bytes");
         return Err(Error::InvalidArgument(why).into());
@@ -44,9 +44,10 @@ pub(super) fn write(
     operations: Vec<Operation>,
     if_missing: IfMissing,
     no_sync: bool,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult<(Outcome, Option<SeqNo>)> {
-    with_executor(args, if_missing, no_sync, out, |executor, out| {
+    with_executor(args, session, if_missing, no_sync, out, |executor, out| {
         let outcome = executor.transact(operations, out)?;
         if matches!(outcome, Outcome::Unmet | Outcome::Written(Some(0))) {
             executor.check_keyspace(out)?;
@@ -56,8 +57,13 @@ pub(super) fn write(
 }
 
 /// Stores a value.
-pub(super) fn put(args: &Args, options: &PutArgs, out: &mut Output) -> CliResult {
-    let value = read_value(args, options)?;
+pub(super) fn put(
+    args: &Args,
+    options: &PutArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    let value = read_value(args, options, session)?;
     let key = args.common.decode("KEY", &options.key)?;
     bulk::check_sizes(&key, &value).map_err(CommandError::Usage)?;
 
@@ -71,7 +77,7 @@ pub(super) fn put(args: &Args, options: &PutArgs, out: &mut Output) -> CliResult
     let record = Record { key: key.clone(), value, ..Record::default() };
     operations.push(Operation::Put(record, options.ttl));
 
-    let (outcome, seq) = write(args, operations, IfMissing::Create, options.no_sync, out)?;
+    let (outcome, seq) = write(args, operations, IfMissing::Create, options.no_sync, session, out)?;
     if is_conditional {
         return end_conditional(&key, had_value, matches!(outcome, Outcome::Written(_)), seq, out);
     }
@@ -94,7 +100,12 @@ pub(super) fn end_conditional(
 }
 
 /// Adds to a number.
-pub(super) fn incr(args: &Args, options: &IncrArgs, out: &mut Output) -> CliResult {
+pub(super) fn incr(
+    args: &Args,
+    options: &IncrArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let key = key_to_write(args, "KEY", &options.key)?;
     let increment = Operation::Increment {
         keyspace: None,
@@ -104,7 +115,7 @@ pub(super) fn incr(args: &Args, options: &IncrArgs, out: &mut Output) -> CliResu
         expires_ms: None,
     };
     let operations = vec![increment];
-    let (outcome, seq) = write(args, operations, IfMissing::Create, options.no_sync, out)?;
+    let (outcome, seq) = write(args, operations, IfMissing::Create, options.no_sync, session, out)?;
     let Outcome::Written(Some(value)) = outcome else {
         let why = std::io::Error::other("the reply has no sum");
         return Err(CommandError::trying("increment the key")(why));
@@ -114,9 +125,10 @@ pub(super) fn incr(args: &Args, options: &IncrArgs, out: &mut Output) -> CliResu
 }
 
 /// Prints how long until a key expires, in the form that `expire` takes.
-pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
+pub(super) fn ttl(args: &Args, key: &OsStr, session: &Session, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
-    let found = executor::look_up(args, std::slice::from_ref(&key), out)?;
+    let reader = session.reader(args, out)?;
+    let found = executor::look_up(args, session, reader, std::slice::from_ref(&key), out)?;
     let Some((_, attributes)) = found.values.into_iter().next().flatten() else {
         print_absent(&key, out)?;
         return out.end(Status::Negative, fields!(found: false));
@@ -127,22 +139,32 @@ pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
 }
 
 /// Sets or removes the TTL of a key.
-pub(super) fn expire(args: &Args, options: &ExpireArgs, out: &mut Output) -> CliResult {
+pub(super) fn expire(
+    args: &Args,
+    options: &ExpireArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let key = key_to_write(args, "KEY", &options.key)?;
     let operations = vec![Operation::Expire { key: key.clone(), ttl: options.ttl.0 }];
-    match write(args, operations, IfMissing::Fail, /* no_sync */ false, out)? {
+    match write(args, operations, IfMissing::Fail, /* no_sync */ false, session, out)? {
         (Outcome::Written(Some(1)), seq) => out.end(Status::Done, fields!(seq, written: true)),
         (_, seq) => end_absent(&key, seq, out),
     }
 }
 
 /// Moves a value and its attributes to another key.
-pub(super) fn rename(args: &Args, options: &RenameArgs, out: &mut Output) -> CliResult {
+pub(super) fn rename(
+    args: &Args,
+    options: &RenameArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let old = key_to_write(args, "OLD", &options.old)?;
     let new = key_to_write(args, "NEW", &options.new)?;
     let rename =
         Operation::Rename { old: old.clone(), new: new.clone(), if_absent: options.if_absent };
-    match write(args, vec![rename], IfMissing::Fail, /* no_sync */ false, out)? {
+    match write(args, vec![rename], IfMissing::Fail, /* no_sync */ false, session, out)? {
         (Outcome::Unmet, seq) => end_absent(&old, seq, out),
         (Outcome::Written(moved), seq) => {
             end_conditional(&new, /* had_value */ false, moved != Some(0), seq, out)
@@ -164,21 +186,26 @@ fn end_absent(key: &[u8], seq: Option<SeqNo>, out: &mut Output) -> CliResult {
 }
 
 /// Prints values. Without `--default`, an absent key leads to [`Status::Negative`].
-pub(super) fn get(args: &Args, options: &GetArgs, kind: StoreKind, out: &mut Output) -> CliResult {
+pub(super) fn get(
+    args: &Args,
+    options: &GetArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     if options.raw && args.common.json {
         return Err(CommandError::Usage("--raw cannot be used with --json".to_owned()));
     }
-    look_up(args, &options.keys, Some(options), kind, out)
+    look_up(args, &options.keys, Some(options), session, out)
 }
 
 /// Checks whether keys exist.
 pub(super) fn exists(
     args: &Args,
     keys: &[OsString],
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    look_up(args, keys, None, kind, out)
+    look_up(args, keys, None, session, out)
 }
 
 /// Looks up keys for the `get` and `exists` commands. Prints the values if the options of `get` are
@@ -187,7 +214,7 @@ fn look_up(
     args: &Args,
     keys: &[OsString],
     get: Option<&GetArgs>,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     let decode = |key: &OsString| args.common.decode("KEY", key);
@@ -196,60 +223,74 @@ fn look_up(
     let default = default.map(|value| args.common.decode("--default", value)).transpose()?;
     let default = default.map(|value| (value, Attributes::default()));
 
-    let mut reader = PairReader::open(args, kind, out)?;
-    if let Some(reader) = &mut reader {
-        reader.prepare_lookups(&mut keys, out)?;
-    }
-    let values = match &reader {
-        Some(_) => Vec::new(),
-        None if default.is_some() && !args.store.no_create => read_if_created(args, &keys, out)?,
-        None => executor::look_up(args, &keys, out)?.values,
-    };
-    let mut values = values.into_iter();
-
     let mut absent = 0;
-    for key in &keys {
-        let value = match &mut reader {
-            Some(reader) => {
-                let (value, has_operands) = reader.get(key, out)?;
-                if has_operands {
-                    if let Some(get) = get {
-                        reader.print_operands(key, get.raw, out)?;
-                    }
-                    continue;
-                }
-                if get.is_some()
-                    && out.is_terminal()
-                    && let Some((_, attributes)) = &value
-                    && let Some(at) = attributes.expires_ms
-                {
-                    out.hint(format_args!("the expiry of {} is {}", out.data.encode(key), utc(at)));
-                }
-                value
-            }
-            None => values.next().flatten(),
-        };
-
+    let mut print = |key: &[u8], value: FoundValue, out: &mut Output| {
         absent += u64::from(value.is_none());
         match (value.as_ref().or(default.as_ref()), get) {
             (Some((shown, attributes)), Some(get)) => {
-                print_value(args, get, key, shown, *attributes, value.is_none(), out)?;
+                print_value(args, get, key, shown, *attributes, value.is_none(), out)
             }
-            (Some(_), None) => {}
-            (None, _) => print_absent(key, out)?,
+            (Some(_), None) => Ok(()),
+            (None, _) => print_absent(key, out),
         }
-    }
-
-    if absent > 0 && reader.is_some() {
-        hint_at_other_families(args, out);
-    }
-    let status = match reader {
-        Some(reader) => reader.end(out)?,
-        None => Status::Done,
     };
+
+    let status = match session.reader(args, out)? {
+        Reader::Foreign(mut reader) => {
+            reader.prepare_lookups(&mut keys, out)?;
+            for key in &keys {
+                look_up_foreign(&mut reader, key, get, &mut print, out)?;
+            }
+            if absent > 0 {
+                hint_at_other_families(args, out);
+            }
+            reader.end(out)?
+        }
+        reader => {
+            let values = match executor::look_up(args, session, reader, &keys, out) {
+                Err(CommandError::Engine(Error::NoStore { .. }))
+                    if default.is_some() && !args.store.no_create =>
+                {
+                    read_if_created(args, session, &keys, out)?
+                }
+                found => found?.values,
+            };
+            for (key, value) in keys.iter().zip(values) {
+                print(key, value, out)?;
+            }
+            Status::Done
+        }
+    };
+
     let found = keys.len() as u64 - absent;
     let answer = if absent == 0 || default.is_some() { Status::Done } else { Status::Negative };
     out.end(status.combine(answer), fields!(found, absent))
+}
+
+/// Passes a key of another engine's store to `print`, unless it has merge operands instead of a value.
+fn look_up_foreign(
+    reader: &mut PairReader,
+    key: &[u8],
+    get: Option<&GetArgs>,
+    print: &mut impl FnMut(&[u8], FoundValue, &mut Output) -> CliResult<()>,
+    out: &mut Output,
+) -> CliResult<()> {
+    let (value, has_operands) = reader.get(key, out)?;
+    if has_operands {
+        if let Some(get) = get {
+            reader.print_operands(key, get.raw, out)?;
+        }
+        return Ok(());
+    }
+
+    if get.is_some()
+        && out.is_terminal()
+        && let Some((_, attributes)) = &value
+        && let Some(at) = attributes.expires_ms
+    {
+        out.hint(format_args!("the expiry of {} is {}", out.data.encode(key), utc(at)));
+    }
+    print(key, value, out)
 }
 
 /// Prints a hint if another engine's store has several column families and none was selected.
@@ -262,17 +303,18 @@ pub(super) fn hint_at_other_families(args: &Args, out: &mut Output) {
 /// A value and its attributes, or `None` if the key is absent.
 type FoundValue = Option<(Vec<u8>, Attributes)>;
 
-/// Reads keys. All of them are absent if the store has not been created yet.
-fn read_if_created(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<Vec<FoundValue>> {
-    match executor::look_up(args, keys, out) {
-        Err(CommandError::Engine(Error::NoStore { .. })) => {}
-        other => return Ok(other?.values),
-    }
+/// Reads keys from a directory that had no store. All of them are absent if it awaits its first write.
+fn read_if_created(
+    args: &Args,
+    session: &Session,
+    keys: &[Vec<u8>],
+    out: &mut Output,
+) -> CliResult<Vec<FoundValue>> {
     if store::awaits_creation(args.store.dir()?) {
         return Ok(vec![None; keys.len()]);
     }
     // Another process may have just finished creating the store. Otherwise this fails again.
-    Ok(executor::look_up(args, keys, out)?.values)
+    Ok(executor::look_up(args, session, Reader::Local, keys, out)?.values)
 }
 
 fn print_value(

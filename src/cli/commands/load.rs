@@ -11,7 +11,8 @@ use crate::cli::input::to_command_error;
 use crate::cli::store;
 use crate::cli::store::executor::Executor;
 use crate::cli::{
-    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
+    Args, CliResult, CommandError, Output, ProgressBar, Session, ShutdownGuard, Status, fields,
+    plural,
 };
 use crate::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::text::changes::SERVER_KEYSPACE;
@@ -31,8 +32,13 @@ const SAFE_KEY_SIZE: usize = KEY_SIZE_MAX - 16;
 const REPORTED_MAX: u64 = 10;
 
 /// Reads a dump, or another program's file, into the store.
-pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResult {
-    let (input, size) = input::open(&options.file)?;
+pub(super) fn load(
+    args: &Args,
+    options: &LoadArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    let (input, size) = input::open(&options.file, session)?;
     let reader = DumpReader::open(input, options.format, options.table.clone())
         .map_err(|why| to_command_error(&options.file, why))?;
     let mut loader = Loader {
@@ -48,17 +54,17 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
 
     let (ended, closed) = if options.sorted {
         let had_directory = args.store.dir()?.exists();
-        let db = store::open_writer(args, /* create */ true, out)?;
+        let db = session.open(args, /* create */ true, out)?;
         let ended = loader.ingest(&db);
         let closed = if ended.is_err() && db.recovery().created {
-            store::remove_new_store(args, db, had_directory, out)
+            store::remove_new_store(args, session, db, had_directory, out)
         } else {
-            store::close_after_writes(db, /* no_sync */ false)
+            session.close_after_writes(db, /* no_sync */ false, out)
         };
         (ended, closed)
     } else {
         // Write without fsync: closing the store syncs all batches at once, even after an error.
-        let mut writer = Executor::new(args, Durability::Buffered)?;
+        let mut writer = Executor::new(args, session, Durability::Buffered)?;
         let ended = loader.write_batches(&mut writer, out);
         let closed = writer.close(ended.is_err(), options.no_sync, out);
         (ended, closed)

@@ -110,7 +110,10 @@ pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
         left.extend(page.get_subcommands().filter(has_page).cloned());
 
         let own = page.get_name().to_owned();
-        let aliases: Vec<String> = page.get_visible_aliases().map(str::to_owned).collect();
+        let mut aliases: Vec<String> = page.get_visible_aliases().map(str::to_owned).collect();
+        if own == "beach" && cfg!(all(feature = "server", unix)) {
+            aliases.push("beach-server".to_owned());
+        }
         let (name, text) = manual(page)?;
         let aliases = aliases.iter().map(|alias| {
             let link = format!(".so man1/{name}\n").into_bytes();

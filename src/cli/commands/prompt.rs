@@ -5,7 +5,7 @@
 //! session. A script runs in this process and stops at the first error. It keeps the store open as
 //! long as more input is ready.
 
-mod session;
+mod defaults;
 mod syntax;
 
 use std::collections::VecDeque;
@@ -26,12 +26,12 @@ use signal_hook::consts::SIGINT;
 
 use crate::Db;
 use crate::cli::args::{definition, help};
-use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
+use crate::cli::{Args, CliResult, CommandError, Output, Session, ShutdownGuard, Status, encode};
 use crate::cli::{input, range, store};
 use crate::inspect::versions::KeyRange;
 use crate::runtime::processes::own_executable;
 use crate::text::charset;
-use session::Session;
+use defaults::LineDefaults;
 use syntax::{CommandReader, ScriptCommand, commands_of, script_read_error, split};
 
 /// The most keys that completion offers.
@@ -48,25 +48,25 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
         return run_interactive(args, out);
     }
 
-    store::STDIN_IS_SCRIPT.set(true);
-    let ran = match charset::utf8(input::standard_input(), None) {
-        Ok(input) => run_script(args, input, out),
+    let session = Session::for_script();
+    let ran = match charset::utf8(input::standard_input(&session), None) {
+        Ok(input) => run_script(args, &session, input, out),
         Err(error) => Err(script_read_error(error)),
     };
-    let released = store::release();
+    let released = session.release();
     let status = ran?;
     released?;
     Ok(status)
 }
 
-fn run_script(args: &Args, input: impl BufRead, out: &mut Output) -> CliResult {
-    let mut session = Session::new(args);
+fn run_script(args: &Args, session: &Session, input: impl BufRead, out: &mut Output) -> CliResult {
+    let mut defaults = LineDefaults::new(args);
     let mut status = Status::Done;
     let mut has_run = false;
     let mut commands = CommandReader::new(input);
     while let Some(ScriptCommand { line, words }) = commands.next()? {
         has_run = true;
-        let ended = run_line(&mut session, words, out)
+        let ended = run_line(args, &mut defaults, session, words, out)
             .map_err(CommandError::during(format!("line {line}")))?;
         status = status.combine(ended);
     }
@@ -79,9 +79,22 @@ fn run_script(args: &Args, input: impl BufRead, out: &mut Output) -> CliResult {
     Ok(status)
 }
 
-fn run_line(session: &mut Session, words: Vec<OsString>, out: &mut Output) -> CliResult {
-    let Some(words) = session.interpret(words, out)? else { return Ok(Status::Done) };
-    let args = match session.parse(words) {
+#[cfg_attr(not(all(feature = "server", unix)), allow(unused_variables))]
+fn run_line(
+    script: &Args,
+    defaults: &mut LineDefaults,
+    session: &Session,
+    words: Vec<OsString>,
+    out: &mut Output,
+) -> CliResult {
+    let Some(words) = defaults.interpret(words, out)? else { return Ok(Status::Done) };
+    #[cfg(all(feature = "server", unix))]
+    if crate::cli::args::needs_server_program(&words) {
+        session.release()?;
+        return crate::cli::server_program::run_for_script(&words, script.store.dir()?);
+    }
+
+    let args = match defaults.parse(words) {
         Ok(args) => args,
         Err(error) if error.exit_code() == 0 => {
             error.print().map_err(CommandError::output)?;
@@ -96,7 +109,8 @@ fn run_line(session: &mut Session, words: Vec<OsString>, out: &mut Output) -> Cl
     };
 
     let mut out = Output::standard(&args.common);
-    let status = super::run(&args, &mut out).and_then(|status| out.end_decoding(status))?;
+    let status = super::run(&args, session, super::dispatch, &mut out)?;
+    let status = out.end_decoding(status)?;
     out.flush_stdout()?;
     Ok(status)
 }
@@ -117,16 +131,16 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
     out.hint("`help` lists the commands, Tab completes commands and keys, Ctrl-D exits");
     let program = own_executable().map_err(CommandError::trying("find this program"))?;
     let name = dir.file_name().unwrap_or(dir.as_os_str()).to_string_lossy();
-    let mut session = Session::new(args);
+    let mut defaults = LineDefaults::new(args);
     // A paste can hold several commands.
     let mut pending = VecDeque::new();
     loop {
         let Some(ScriptCommand { words, .. }) = pending.pop_front() else {
             let keyspace =
-                session.keyspace.as_ref().map(|it| format!("[{it}]")).unwrap_or_default();
+                defaults.keyspace.as_ref().map(|it| format!("[{it}]")).unwrap_or_default();
             let prompt = format!("{}> ", encode::printable(&format!("{name}{keyspace}")));
             if let Some(helper) = editor.helper_mut() {
-                helper.args.store.keyspace.clone_from(&session.keyspace);
+                helper.args.store.keyspace.clone_from(&defaults.keyspace);
             }
             match editor.readline(&prompt).map(|text| commands_of(&text)) {
                 Ok(Ok(commands)) => pending.extend(commands),
@@ -143,7 +157,7 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
         if matches!(&words[..], [word] if is_exit(word)) {
             break;
         }
-        let words = match session.interpret(words, out) {
+        let words = match defaults.interpret(words, out) {
             Ok(Some(words)) => words,
             Ok(None) => continue,
             Err(failure) => {
@@ -154,7 +168,7 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
             }
         };
         // If the line is invalid, the command's own process reports the error.
-        let words = session.parse(words.clone()).map_or(words, |parsed| parsed.words);
+        let words = defaults.parse(words.clone()).map_or(words, |parsed| parsed.words);
 
         let signals = ShutdownGuard::begin();
         let mut command = Command::new(&program);

@@ -14,8 +14,8 @@ use crate::cli::store;
 use crate::cli::store::Catalog;
 use crate::cli::undo_file::{self, UndoFile, UndoId, UndoWriter};
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural,
-    signals, waiting,
+    Args, ByteString, CliResult, CommandError, Output, Session, ShutdownGuard, Status, fields,
+    plural, signals, waiting,
 };
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
@@ -46,7 +46,12 @@ struct Comparison {
     replaces_values: bool,
 }
 
-pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
+pub(super) fn rewind(
+    args: &Args,
+    options: &RewindArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let pattern = range::pattern(&args.common, options.pattern.as_ref())?;
     let selection = Selection { keys: keys(args, options, pattern.as_deref())?, pattern };
     if let Some(time) = options.to {
@@ -61,7 +66,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     }
 
     let Comparison { totals, status, .. } = if options.apply {
-        save_and_apply(args, options, &selection, out)?
+        save_and_apply(args, options, &selection, session, out)?
     } else {
         compare(args, options, &selection, None, out)?
     };
@@ -80,6 +85,7 @@ fn save_and_apply(
     args: &Args,
     options: &RewindArgs,
     selection: &Selection,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult<Comparison> {
     let dir = args.store.dir()?;
@@ -131,7 +137,7 @@ fn save_and_apply(
     // The operations name their keyspace, which `--in` may have selected by its number.
     let mut any_keyspace = args.clone();
     any_keyspace.store.keyspace = None;
-    if let Err(error) = apply_file(&any_keyspace, &apply, needs_undo_point, out) {
+    if let Err(error) = apply_file(&any_keyspace, &apply, needs_undo_point, session, out) {
         let path = apply.file.display();
         let moment = options.to.map(|time| format!(" with --to-time {}", utc(time.ms)));
         out.warn(format_args!(

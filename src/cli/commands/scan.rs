@@ -6,12 +6,12 @@ use crate::cli::args::ScanArgs;
 use crate::cli::raft_log;
 use crate::cli::range::KeyFilter;
 use crate::cli::records::RecordView;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::store::remote::RemoteStore;
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range, store,
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Session, Status, fields, range,
+    store,
 };
 #[cfg(all(feature = "server", unix))]
 use crate::cluster::record::RaftRecord;
@@ -31,7 +31,7 @@ const RAFT_LOG_KEYS: &[&[u8]] = &[
 pub(super) fn scan(
     args: &Args,
     options: &ScanArgs,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     let filter = KeyFilter::new(&args.common, &options.keys)?;
@@ -39,7 +39,7 @@ pub(super) fn scan(
     range::hint_if_empty(&range, out);
     let needs_rows =
         options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
-    if let Some(view) = RecordView::open(args, kind, options.records, needs_rows, out)? {
+    if let Some(view) = RecordView::open(args, session, options.records, needs_rows, out)? {
         return view.scan(args, options, out);
     }
 
@@ -52,13 +52,13 @@ pub(super) fn scan(
     let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
     let is_export =
         count.is_none() && range == KeyRange::default() && args.store.keyspace.is_none();
-    let is_plannable = !is_export && !kind.is_foreign() && !range::is_empty(&range);
+    let is_plannable = !is_export && !session.is_foreign() && !range::is_empty(&range);
     if is_plannable {
-        return scan_listing(args, listing, printer, out);
+        return scan_listing(args, listing, printer, session, out);
     }
 
-    let mut source = PairSource::open(args, kind, out)?;
-    if kind.is_foreign() {
+    let mut source = PairSource::open(args, session, out)?;
+    if session.is_foreign() {
         hint_at_other_families(args, out);
     }
     #[cfg(all(feature = "server", unix))]
@@ -92,6 +92,7 @@ fn scan_listing(
     args: &Args,
     listing: Listing<'_>,
     mut printer: Printer<'_>,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     #[cfg(all(feature = "server", unix))]
@@ -103,7 +104,7 @@ fn scan_listing(
     }
 
     let plan = ReadPlan { keys: RAFT_LOG_KEYS, listing: Some(listing) };
-    let store = store::read_planned(args, out, &store::single_pass_options(), plan, Ok)?;
+    let store = store::read_planned(args, session, out, &store::single_pass_options(), plan, Ok)?;
     #[cfg(all(feature = "server", unix))]
     if printer.may_show_entries()
         && let Ok(Some(owner)) = store.get(crate::Keyspace::DEFAULT, RAFT_LOG_KEYS[0])

@@ -14,7 +14,7 @@ use crate::cli::args::{LogFormat, ServeArgs, ServeDurability, ServePage, config}
 use crate::cli::exit::is_vacant;
 use crate::cli::store;
 use crate::cli::{
-    Args, CliResult, CommandError, Common, Output, ShutdownGuard, Status, fields, size,
+    Args, CliResult, CommandError, Common, Output, Session, ShutdownGuard, Status, fields, size,
 };
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{
@@ -56,8 +56,13 @@ fn plaintext_warning(serve_args: &ServeArgs) -> Option<String> {
 }
 
 /// Serves until a signal arrives, then finishes the accepted requests.
-pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> CliResult {
-    let mut options = server_options(serve_args)?;
+pub(super) fn serve(
+    args: &Args,
+    serve_args: &ServeArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    let mut options = server_options(serve_args, session)?;
     let dir = args.store.dir()?;
     if options.cluster.is_none() && cluster::is_of_cluster(dir) {
         let what = format!(
@@ -89,7 +94,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         for what in memory_warning.into_iter().chain(plaintext_warning(serve_args)) {
             out.warn(what);
         }
-        return check(args, &options, out);
+        return check(args, &options, session, out);
     }
 
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -114,7 +119,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         crate::backup::expect_parent(dir)?;
         privacy::prepare_new_store(dir)?;
     }
-    let db = store::open_writer_silently(args, /* create */ true, set)?;
+    let db = store::lock_and_open(args, /* create */ true, set)?;
     match serve_args.log {
         Some(_) => log_recovery(db.recovery(), dir),
         None => store::report_recovery(db.recovery(), dir, out),
@@ -236,12 +241,12 @@ pub(crate) fn address_in_use_error(option: &str, address: SocketAddr) -> Command
 }
 
 /// The server's options, with the password read from its file.
-fn server_options(serve_args: &ServeArgs) -> CliResult<ServerOptions> {
+fn server_options(serve_args: &ServeArgs, session: &Session) -> CliResult<ServerOptions> {
     if let Some(file) = &serve_args.password_file {
         secret_files::check_not_world_writable(file)?;
     }
-    let password =
-        serve_args.password_file.as_deref().map(super::user::read_password).transpose()?;
+    let read_password = |file| super::user::read_password(file, session);
+    let password = serve_args.password_file.as_deref().map(read_password).transpose()?;
     if password.is_none() && serve_args.users.is_none() && serve_args.is_public() {
         let what = "other machines could change the store; give --password-file or --users, or listen on 127.0.0.1";
         return Err(CommandError::Usage(what.to_owned()));
@@ -309,10 +314,10 @@ fn node_options(
 }
 
 /// Checks whether a server could start with these options, even while another one runs. Changes nothing.
-fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
+fn check(args: &Args, options: &ServerOptions, session: &Session, out: &mut Output) -> CliResult {
     options.check()?;
     let dir = args.store.dir()?;
-    let db = match store::read(args, out, Ok) {
+    let db = match store::read(args, session, out, Ok) {
         Err(CommandError::Engine(Error::NoStore { .. })) if is_vacant(dir) => None,
         opened => Some(opened?),
     };

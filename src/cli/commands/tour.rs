@@ -17,8 +17,7 @@ use std::sync::Arc;
 
 use super::admin;
 use crate::cli::scratch::{self, ScratchDir};
-use crate::cli::store;
-use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields};
+use crate::cli::{CliResult, CommandError, Output, Session, ShutdownGuard, Status, fields};
 use crate::runtime::streams::unbuffered_stdin;
 use crate::shell_command::{ShellCommand, quote};
 use crate::vfs::sim::{CrashPlan, SimVfs};
@@ -35,8 +34,13 @@ const ACKED: u64 = 100;
 const STORE_NAME: &str = "shop";
 
 /// Builds a store, uses it, breaks it, and explains what happens.
-pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> CliResult {
-    if pauses && store::STDIN_IS_SCRIPT.get() {
+pub(super) fn tour(
+    dir: Option<&Path>,
+    pauses: bool,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    if pauses && session.is_script() {
         let what = "standard input is the script itself, so --pause cannot wait for Enter";
         return Err(CommandError::Usage(what.to_owned()));
     }

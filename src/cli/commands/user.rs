@@ -8,14 +8,19 @@ use std::path::Path;
 use crate::cli::args::UserArgs;
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::input;
-use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
+use crate::cli::{Args, CliResult, CommandError, Output, Session, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::server::{Role, User, secret_files};
 use crate::text::{self, charset};
 
 /// Adds a user to the file, changes a user, or removes one.
-pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResult {
+pub(super) fn user(
+    args: &Args,
+    options: &UserArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
     let before = match File::open(&options.file).and_then(charset::read) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.map_err(CommandError::file("read", &options.file))?,
@@ -37,7 +42,7 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
         let file = options.file.display();
         CommandError::Usage(format!("{file}: {why}; correct that line, or --remove the user first"))
     })?;
-    let ChangedUser { user, generated_password } = change(args, options, old)?;
+    let ChangedUser { user, generated_password } = change(args, options, old, session)?;
     write_secret(&options.file, &format!("{others}{}\n", user.line()))?;
 
     if let Some(password) = &generated_password {
@@ -52,7 +57,12 @@ struct ChangedUser {
 }
 
 /// Applies the options to a user. An existing user keeps everything that they do not name.
-fn change(args: &Args, options: &UserArgs, old: Option<User>) -> CliResult<ChangedUser> {
+fn change(
+    args: &Args,
+    options: &UserArgs,
+    old: Option<User>,
+    session: &Session,
+) -> CliResult<ChangedUser> {
     let decode = |prefix| args.common.decode("--prefix", prefix);
     let given = options.prefixes.iter().map(|it| decode(it)).collect::<CliResult<Vec<_>>>()?;
     if given.iter().any(Vec::is_empty) {
@@ -74,7 +84,7 @@ fn change(args: &Args, options: &UserArgs, old: Option<User>) -> CliResult<Chang
     }
 
     let password = match &options.password_file {
-        Some(file) => read_password(file)?,
+        Some(file) => read_password(file, session)?,
         None => {
             let runtime = ThreadRuntime::default();
             format!("{:016x}{:016x}", runtime.random_u64(), runtime.random_u64())
@@ -86,8 +96,8 @@ fn change(args: &Args, options: &UserArgs, old: Option<User>) -> CliResult<Chang
 }
 
 /// The password in the first line of a file.
-pub(super) fn read_password(file: &Path) -> CliResult<String> {
-    let bytes = input::read(file, secret_files::PASSWORD_FILE_SIZE_MAX)?;
+pub(super) fn read_password(file: &Path, session: &Session) -> CliResult<String> {
+    let bytes = input::read(file, secret_files::PASSWORD_FILE_SIZE_MAX, session)?;
     Ok(secret_files::parse_password(Cursor::new(bytes), file)?)
 }
 

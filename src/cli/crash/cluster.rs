@@ -1,20 +1,23 @@
-//! The command `beach-crash cluster`, whose test is in `lab::cluster`.
+//! The commands `beach-crash server` and `cluster`, whose test is in `lab::cluster`.
 #![allow(
     clippy::disallowed_methods,
     reason = "reads the clients' history, which is not part of a store"
 )]
 
+use std::ffi::OsString;
 use std::path::Path;
+use std::process::ExitCode;
 
 use indicatif::HumanCount;
 
 use super::{INTERRUPT, campaign};
-use crate::cli::args::crash::{ClusterKillArgs, MemberArgs};
+use crate::cli::args::crash::{ClusterKillArgs, MemberArgs, ServerKillArgs};
 use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, counted, fields};
+use crate::cli::{run_program, server_program};
 use crate::cluster::{NodeOptions, NodeStart};
 use crate::lab::cluster::servers::TestMember;
-use crate::lab::cluster::{self, ClusterReport, ClusterTest, InjectedFaults};
+use crate::lab::cluster::{self, ClusterReport, ClusterTest, InjectedFaults, Scope};
 use crate::lab::model::linearizability::{ClientAction, KeyAction, is_linearizable};
 
 /// Runs clients while injecting faults into the servers.
@@ -29,16 +32,16 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
     let test = ClusterTest {
         dir,
+        program: &server_program::path()?,
         duration_secs: args.duration,
-        server_count: args.servers,
-        has_networks: args.networks,
+        scope: Scope::Cluster { server_count: args.servers, has_networks: args.networks },
         seed,
         interrupt: INTERRUPT,
     };
     let mut progress = out.count_bar("seconds", Some(args.duration));
     let report = cluster::run(&test, move |seconds| progress.set(seconds))?;
 
-    let ClusterReport { faults, actions, unknown, expiries, violation: wrong } = report;
+    let ClusterReport { faults, actions, unknown, expiries, violation: wrong, .. } = report;
     print_faults(&faults, seed, out)?;
     out.line(format_args!(
         "the clients made {}; as faults allow, {} had an unknown outcome",
@@ -53,6 +56,37 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     let violation = wrong.map(|what| format!("{what}; the stores are kept in {dir}"));
     let held = "nothing was lost: the clients' history is linearizable, and all servers hold the same data";
     campaign::finish(violation, actions, held, out)
+}
+
+/// Runs the same clients against one server without Raft, and only kills it.
+pub(super) fn kill_one_server(args: &ServerKillArgs, out: &mut Output) -> CliResult {
+    campaign::expect_empty(&args.dir)?;
+    let seed = campaign::seed_or_random(args.seed);
+    let _shutdown = ShutdownGuard::begin();
+    let test = ClusterTest {
+        dir: &args.dir,
+        program: &server_program::path()?,
+        duration_secs: args.duration.unwrap_or(u64::MAX),
+        scope: Scope::OneServer { kills: args.cycles },
+        seed,
+        interrupt: INTERRUPT,
+    };
+    let mut progress = out.count_bar("servers", Some(args.cycles));
+    let report = cluster::run(&test, move |kills| progress.set(kills))?;
+
+    let kills = report.faults.kills;
+    let answered = report.answered;
+    let killed = counted(kills, "time");
+    let requests = counted(answered, "request");
+    out.line(format_args!(
+        "the server answered {requests} and was killed {killed}, with seed {seed}"
+    ))?;
+    out.summary(fields!(seed, kills, answered, violations: u64::from(report.violation.is_some())))?;
+
+    let dir = args.dir.display();
+    let violation = report.violation.map(|what| format!("{what}; the store is kept in {dir}"));
+    let held = "nothing was lost: after each kill, every acknowledged write was there";
+    campaign::finish(violation, kills, held, out)
 }
 
 fn print_faults(faults: &InjectedFaults, seed: u64, out: &mut Output) -> CliResult<()> {
@@ -110,14 +144,21 @@ fn recheck_history(file: &Path, out: &mut Output) -> CliResult {
     out.end(status, fields!(actions: history.len(), is_sound))
 }
 
-/// Runs one server of the cluster until it receives a signal.
-pub(super) fn run_member(args: &MemberArgs) -> CliResult {
+/// Runs `beach-server member`. Only that program may call this function, because it contains the server.
+pub(crate) fn run_member(mut words: Vec<OsString>) -> ExitCode {
+    words.remove(1);
+    run_program(words, |args: &MemberArgs| &args.common, |args, _| serve(args))
+}
+
+/// Runs one server of the test until it receives a signal.
+fn serve(args: &MemberArgs) -> CliResult {
     let start = match &args.join {
         Some(other) => NodeStart::Join(other.clone()),
         None if args.bootstrap => NodeStart::Bootstrap,
         None => NodeStart::Again,
     };
-    let node = NodeOptions { number: Some(args.node), ..NodeOptions::new(args.peer_listen, start) };
+    let node = args.peer_listen.map(|address| NodeOptions::new(address, start));
+    let node = node.map(|node| NodeOptions { number: args.node, ..node });
     let member = TestMember::bind(&args.dir, args.listen, node)?;
     let server = &member.server;
     let _shutdown = ShutdownGuard::begin();

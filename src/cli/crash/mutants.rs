@@ -33,8 +33,9 @@ const SLOWDOWN_MAX: u32 = 10;
 /// The shortest time limit for a campaign with a mutant.
 const TIME_LIMIT_MIN: Duration = Duration::from_secs(60);
 
-/// The name of the binary with the mutants, which is built next to `beach-crash`.
-const PROGRAM: &str = "beach-crash-mutants";
+/// The programs that a campaign runs. With the mutants, they are built under other names, so that they
+/// do not replace the ordinary programs.
+const PROGRAMS: [&str; 2] = ["beach-crash", "beach-server"];
 
 /// The directory of the crate's source code. `None` in a normal release build.
 const SOURCES: Option<&str> = if cfg!(any(feature = "mutants", debug_assertions)) {
@@ -274,7 +275,15 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> CliResult<(PathBuf, PathBuf)> 
         }
     };
 
-    let program = cargo(&["build", "--bin", PROGRAM])?;
+    // `beach-crash` looks for `beach-server` beside itself.
+    let programs_dir = target.join("mutants-bin");
+    fs::create_dir_all(&programs_dir).map_err(CommandError::file("create", &programs_dir))?;
+    for name in PROGRAMS {
+        let built = cargo(&["build", "--bin", &format!("{name}-mutants")])?;
+        fs::copy(&built, programs_dir.join(name)).map_err(CommandError::file("copy", &built))?;
+    }
+
+    let program = programs_dir.join(PROGRAMS[0]);
     let needs_tests = campaigns.iter().any(|campaign| campaign.name == SIMULATION);
     // Some mutants are detected only by tests that the quick tier leaves out.
     let build_tests = ["test", "--no-run", "--lib", "--features", "full-tests"];
@@ -294,9 +303,11 @@ fn copy_sources(root: &Path, copy: &Path) -> io::Result<()> {
             std::os::unix::fs::symlink(&path, copy.join(name))?;
         }
     }
-    let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
-    let renamed = manifest.replace("name = \"beach-crash\"", &format!("name = \"{PROGRAM}\""));
-    write_changed(&copy.join("Cargo.toml"), renamed.as_bytes())?;
+    let mut manifest = fs::read_to_string(root.join("Cargo.toml"))?;
+    for name in PROGRAMS {
+        manifest = manifest.replace(&format!("\"{name}\""), &format!("\"{name}-mutants\""));
+    }
+    write_changed(&copy.join("Cargo.toml"), manifest.as_bytes())?;
     copy_with_mutants(&root.join("src"), Path::new(""), &copy.join("src"))
 }
 

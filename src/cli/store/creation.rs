@@ -3,9 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use super::script::{KEPT, STDIN_IS_SCRIPT};
-use super::writing::close;
-use crate::cli::{Args, CliResult, Output};
+use crate::cli::{Args, CliResult, Output, Session};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Vfs as _, is_desktop_metadata};
 use crate::{Db, SeqNo};
@@ -39,16 +37,17 @@ fn is_file_of_new_store(name: &str) -> bool {
 #[allow(clippy::disallowed_methods, reason = "nothing is in the store")]
 pub(crate) fn remove_new_store(
     args: &Args,
+    session: &Session,
     db: Rc<Db>,
     dir_existed: bool,
     out: &mut Output,
 ) -> CliResult<()> {
     let dir = args.store.dir()?;
-    if STDIN_IS_SCRIPT.get() && db.stats().last_seqno > SeqNo::ZERO {
-        return close(db, /* no_sync */ false);
+    if session.is_script() && db.stats().last_seqno > SeqNo::ZERO {
+        return session.close(db, /* no_sync */ false, out);
     }
 
-    KEPT.take();
+    session.forget();
     let removed = remove_files_of_new_store(dir);
     let mut db = Some(db);
     if cfg!(windows) {

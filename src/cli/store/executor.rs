@@ -5,24 +5,35 @@
 //! and may be released when the input pauses (see `input`). A server may start during such a pause,
 //! so each batch checks for one.
 
-use std::rc::Rc;
-
 use super::reading::{read_planned, single_pass_options};
 #[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
-use crate::cli::{Args, CliResult, Output, store};
+use super::session::{Reader, Writer};
+use crate::cli::{Args, CliResult, Output, Session, store};
 use crate::operation::{self, BatchEnd, Lookup, Operation, PendingBatch};
-use crate::{Db, Durability, Error, Options, ReadPlan, SeqNo};
+use crate::{Durability, Error, Options, ReadPlan, SeqNo};
 
 /// With at most this many keys, loading the Bloom filters costs more time than it saves.
 const FEW_KEYS: usize = 20;
 
-/// Reads keys from one snapshot of the keyspace of `--in`.
-pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<Lookup> {
+/// Reads keys of a BeachDB store from one snapshot of the keyspace of `--in`.
+pub(crate) fn look_up(
+    args: &Args,
+    session: &Session,
+    reader: Reader,
+    keys: &[Vec<u8>],
+    out: &mut Output,
+) -> CliResult<Lookup> {
     let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-    #[cfg(all(feature = "server", unix))]
-    if let Some(found) = RemoteStore::look_up(args, &keys, out)? {
-        return Ok(found);
+    match reader {
+        #[cfg(all(feature = "server", unix))]
+        Reader::Served(mut server) => {
+            if let Some(found) = server.look_up(args, &keys, out)? {
+                return Ok(found);
+            }
+        }
+        Reader::Local => {}
+        Reader::Foreign(_) => unreachable!("the caller reads another engine's files itself"),
     }
 
     store::catch_up(args, args.store.dir()?, out)?;
@@ -30,7 +41,7 @@ pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliRes
     let mut sorted = keys.clone();
     sorted.sort_unstable();
     let plan = ReadPlan { keys: &sorted, listing: None };
-    read_planned(args, out, &options, plan, |store| {
+    read_planned(args, session, out, &options, plan, |store| {
         operation::look_up(&store, store.keyspace()?, &keys)
     })
 }
@@ -53,12 +64,14 @@ pub(crate) enum Outcome {
 /// Runs `work` with an executor, and closes the store afterwards, even after an error.
 pub(crate) fn with_executor<T>(
     args: &Args,
+    session: &Session,
     if_missing: IfMissing,
     no_sync: bool,
     out: &mut Output,
     work: impl FnOnce(&mut Executor<'_>, &mut Output) -> CliResult<T>,
 ) -> CliResult<T> {
-    let mut executor = Executor { if_missing, ..Executor::new(args, store::durability(no_sync))? };
+    let mut executor =
+        Executor { if_missing, ..Executor::new(args, session, store::durability(no_sync))? };
     let done = work(&mut executor, out);
     let closed = executor.close(done.is_err(), no_sync, out);
     let done = done?;
@@ -70,23 +83,29 @@ pub(crate) fn with_executor<T>(
 pub(crate) struct Executor<'a> {
     if_missing: IfMissing,
     args: &'a Args,
+    session: &'a Session,
     durability: Durability,
-    #[cfg(all(feature = "server", unix))]
-    server: Option<RemoteStore>,
-    /// The store's last sequence number. `None` until this process has opened the store.
+    /// The connection to the server, once there is one. A local store belongs to the session instead,
+    /// which may release it between two batches.
+    served: Option<Writer>,
+    /// The sequence number of the last batch, if this process has written it to the store itself.
     seqno: Option<SeqNo>,
     had_directory: bool,
     has_written: bool,
 }
 
 impl<'a> Executor<'a> {
-    pub(crate) fn new(args: &'a Args, durability: Durability) -> CliResult<Executor<'a>> {
+    pub(crate) fn new(
+        args: &'a Args,
+        session: &'a Session,
+        durability: Durability,
+    ) -> CliResult<Executor<'a>> {
         Ok(Executor {
             if_missing: IfMissing::Create,
             args,
+            session,
             durability,
-            #[cfg(all(feature = "server", unix))]
-            server: None,
+            served: None,
             seqno: None,
             had_directory: args.store.dir()?.exists(),
             has_written: false,
@@ -104,12 +123,15 @@ impl<'a> Executor<'a> {
             return Ok(BatchEnd::Written(Vec::new()));
         }
         let durability = self.durability;
-        #[cfg(all(feature = "server", unix))]
-        if let Some(server) = self.server(out)? {
-            return server.commit(&batch);
-        }
-        let (end, seqno) = operation::commit(&*self.open(out)?, batch, durability)?;
-        self.seqno = Some(seqno);
+        let (end, seqno) = self.with_writer(out, |writer, _| match writer {
+            Writer::Local(db) => {
+                let (end, seqno) = operation::commit(db, batch, durability)?;
+                Ok((end, Some(seqno)))
+            }
+            #[cfg(all(feature = "server", unix))]
+            Writer::Served(server) => Ok((server.commit(&batch)?, None)),
+        })?;
+        self.seqno = seqno;
         self.has_written |= matches!(end, BatchEnd::Written(_));
         Ok(end)
     }
@@ -160,71 +182,61 @@ impl<'a> Executor<'a> {
 
     /// Checks that the keyspace of `--in` exists; see [`store::check_keyspace_among`].
     pub(crate) fn check_keyspace(&mut self, out: &mut Output) -> CliResult<()> {
-        #[cfg(all(feature = "server", unix))]
-        if let Some(server) = &mut self.server {
-            return server.check_keyspace(self.args, out);
-        }
-        store::check_keyspace(self.args, &*self.open(out)?, out)
+        let args = self.args;
+        self.with_writer(out, |writer, out| match writer {
+            Writer::Local(db) => store::check_keyspace(args, db, out),
+            #[cfg(all(feature = "server", unix))]
+            Writer::Served(server) => server.check_keyspace(args, out),
+        })
     }
 
     /// Returns a sequence number that covers all batches written so far. Creates the store if it
     /// does not exist yet.
     pub(crate) fn seqno(&mut self, out: &mut Output) -> CliResult<SeqNo> {
-        #[cfg(all(feature = "server", unix))]
-        if (self.server.is_some() || self.seqno.is_none())
-            && let Some(server) = self.server(out)?
-        {
-            return server.last_seqno().map(SeqNo);
+        if let Some(seqno) = self.seqno {
+            return Ok(seqno);
         }
-        let seqno = match self.seqno {
-            Some(seqno) => seqno,
-            None => self.open(out)?.snapshot().seqno(),
-        };
-        Ok(*self.seqno.insert(seqno))
+        self.with_writer(out, |writer, _| match writer {
+            Writer::Local(db) => Ok(db.snapshot().seqno()),
+            #[cfg(all(feature = "server", unix))]
+            Writer::Served(server) => server.last_seqno().map(SeqNo),
+        })
     }
 
     /// Whether the next batch goes through a server.
-    pub(crate) fn is_served(&mut self, _out: &mut Output) -> CliResult<bool> {
-        #[cfg(all(feature = "server", unix))]
-        return Ok(self.server(_out)?.is_some());
-        #[cfg(not(all(feature = "server", unix)))]
-        Ok(false)
+    pub(crate) fn is_served(&mut self, out: &mut Output) -> CliResult<bool> {
+        self.with_writer(out, |writer, _| Ok(!matches!(writer, Writer::Local(_))))
     }
 
     /// Closes the store. If the command failed after creating the store and never wrote to it,
     /// removes the store.
     pub(crate) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> CliResult<()> {
-        match store::stop_keeping(self.args)? {
+        let Executor { args, session, .. } = self;
+        match session.open_store(args.store.dir()?) {
             Some(db) if has_failed && !self.has_written && db.recovery().created => {
-                store::remove_new_store(self.args, db, self.had_directory, out)
+                store::remove_new_store(args, session, db, self.had_directory, out)
             }
-            Some(db) if has_failed => store::close(db, no_sync),
-            Some(db) => store::close_after_writes(db, no_sync),
+            Some(db) if has_failed => session.close(db, no_sync, out),
+            Some(db) => session.close_after_writes(db, no_sync, out),
             None => Ok(()),
         }
     }
 
-    fn open(&self, out: &mut Output) -> CliResult<Rc<Db>> {
-        store::keep_open(self.args, self.if_missing == IfMissing::Create, out)
-    }
-
-    /// Returns the server that has the store open. If there is no server, opens the store in this
-    /// process and returns `None`.
-    #[cfg(all(feature = "server", unix))]
-    fn server(&mut self, out: &mut Output) -> CliResult<Option<&mut RemoteStore>> {
-        if self.server.is_none() && store::kept(self.args.store.dir()?).is_none() {
-            self.server = RemoteStore::of(self.args)?;
-            if self.server.is_none() {
-                match self.open(out) {
-                    // A server has started while this process waited for the lock.
-                    Err(error @ crate::cli::CommandError::Served(_)) => {
-                        self.server = Some(RemoteStore::of(self.args)?.ok_or(error)?);
-                    }
-                    Err(error) => return Err(error),
-                    Ok(_) => {}
-                }
-            }
+    /// Calls `work` with the server that has the store open, or with the store in this process.
+    fn with_writer<T>(
+        &mut self,
+        out: &mut Output,
+        work: impl FnOnce(&mut Writer, &mut Output) -> CliResult<T>,
+    ) -> CliResult<T> {
+        let mut writer = match self.served.take() {
+            Some(writer) => writer,
+            None => self.session.writer(self.args, self.if_missing == IfMissing::Create, out)?,
+        };
+        let done = work(&mut writer, out);
+        if !matches!(writer, Writer::Local(_)) {
+            self.served = Some(writer);
+            self.seqno = None;
         }
-        Ok(self.server.as_mut())
+        done
     }
 }

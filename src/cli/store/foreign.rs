@@ -9,10 +9,10 @@ use crate::cli::args::Verb;
 use crate::cli::command_table::{self, Command, Foreign, GlobalOption, Route};
 use crate::cli::range;
 use crate::cli::store::Catalog;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::store::listed_keys::ListedKeys;
 use crate::cli::{
-    Args, ByteString, CliResult, Encoding, Output, Status, fields, finding, plural, waiting,
+    Args, ByteString, CliResult, Encoding, Output, Session, Status, fields, finding, plural,
+    waiting,
 };
 use crate::inspect::diff::{LeftOut, VisiblePairs};
 use crate::inspect::foreign::indexeddb::{self, IndexedDb};
@@ -59,10 +59,10 @@ pub(crate) struct OpenedStore {
 /// Opens the command's store if it is foreign.
 pub(crate) fn open(
     args: &Args,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult<Option<OpenedStore>> {
-    if !kind.is_foreign() {
+    if !session.is_foreign() {
         return Ok(None);
     }
 
@@ -206,10 +206,10 @@ impl PairReader {
     /// A reader for the command's store, if it is a foreign one.
     pub(crate) fn open(
         args: &Args,
-        kind: StoreKind,
+        session: &Session,
         out: &mut Output,
     ) -> CliResult<Option<PairReader>> {
-        let Some(opened) = open(args, kind, out)? else { return Ok(None) };
+        let Some(opened) = open(args, session, out)? else { return Ok(None) };
         Ok(Some(PairReader::new(opened.store, (opened.keyspace, opened.now_ms))))
     }
 

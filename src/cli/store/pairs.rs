@@ -4,8 +4,7 @@ use std::rc::Rc;
 
 use super::foreign::PairReader;
 use super::reading::{read_with, single_pass_options};
-use crate::cli::store::kind::StoreKind;
-use crate::cli::{Args, CliResult, Output, Status, range};
+use crate::cli::{Args, CliResult, Output, Session, Status, range};
 use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
 use crate::{Attributes, Db, Keyspace, Snapshot};
@@ -17,11 +16,11 @@ pub(crate) enum PairSource {
 }
 
 impl PairSource {
-    pub(crate) fn open(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult<PairSource> {
-        if let Some(reader) = PairReader::open(args, kind, out)? {
+    pub(crate) fn open(args: &Args, session: &Session, out: &mut Output) -> CliResult<PairSource> {
+        if let Some(reader) = PairReader::open(args, session, out)? {
             return Ok(PairSource::Foreign(Box::new(reader)));
         }
-        read_with(args, out, &single_pass_options(), |db| {
+        read_with(args, session, out, &single_pass_options(), |db| {
             let snapshot = db.snapshot();
             Ok(PairSource::Native(db, snapshot))
         })

@@ -8,8 +8,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::script::{KEPT, release};
-use crate::cli::{CliResult, waiting};
+use crate::cli::{CliResult, Session, waiting};
 use crate::runtime::streams::{AsStream, is_ready_within};
 #[cfg(target_os = "linux")]
 use crate::vfs::os::read_watch::ReadWatch;
@@ -23,6 +22,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The pauses of one input.
 pub(crate) struct Pauses {
+    session: Session,
     /// The length of the pause after which the store is released next. It doubles with each release.
     patience: Duration,
     /// Created in the first pause that needs it.
@@ -31,8 +31,9 @@ pub(crate) struct Pauses {
 }
 
 impl Pauses {
-    pub(crate) fn new() -> Pauses {
+    pub(crate) fn new(session: &Session) -> Pauses {
         Pauses {
+            session: session.clone(),
             patience: PAUSE_MIN,
             #[cfg(target_os = "linux")]
             watch: None,
@@ -46,21 +47,18 @@ impl Pauses {
         while !is_ready_within(input, PAUSE_MIN) {
             waited += PAUSE_MIN;
             // Locks that are requested from other machines cannot be noticed.
-            let kept_store = KEPT.with_borrow(|kept| {
-                kept.as_ref().map(|(dir, db)| (dir.clone(), db.recovery().network.is_none()))
-            });
-            let Some((dir, is_local)) = kept_store else { return Ok(false) };
+            let Some((dir, is_local)) = self.session.open_dir() else { return Ok(false) };
 
             let may_keep = is_local && waited < self.patience;
             let is_wanted = if may_keep { self.is_lock_wanted(&dir) } else { None };
             match is_wanted {
                 Some(false) => continue,
                 Some(true) => {
-                    release()?;
+                    self.session.release()?;
                     waiting::let_others_retry();
                 }
                 None => {
-                    release()?;
+                    self.session.release()?;
                     self.patience = PAUSE_MAX.min(2 * self.patience);
                 }
             }

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::keyspaces::{check_keyspace, check_keyspace_among};
-use super::script::kept;
-use super::writing::{is_served, report_dropped};
+use super::{Session, is_served, report_dropped};
 use crate::cli::{Args, CliResult, Output, size, waiting};
 use crate::inspect::view::StoreView;
 use crate::shell_command::ShellCommand;
@@ -24,21 +23,23 @@ pub(crate) fn single_pass_options() -> Options {
 /// Opens the store read-only and calls `read`. Retries both if a writer removes files meanwhile.
 pub(crate) fn read<T>(
     args: &Args,
+    session: &Session,
     out: &mut Output,
     read: impl FnMut(Rc<Db>) -> Result<T>,
 ) -> CliResult<T> {
-    read_with(args, out, &Options::new(), read)
+    read_with(args, session, out, &Options::new(), read)
 }
 
 /// Like [`read`], with the given engine options.
 pub(super) fn read_with<T>(
     args: &Args,
+    session: &Session,
     out: &mut Output,
     options: &Options,
     mut read: impl FnMut(Rc<Db>) -> Result<T>,
 ) -> CliResult<T> {
     let dir = args.store.dir()?;
-    if let Some(db) = kept(dir) {
+    if let Some(db) = session.open_store(dir) {
         check_keyspace(args, &db, out)?;
         return Ok(read(db)?);
     }
@@ -56,6 +57,7 @@ pub(super) fn read_with<T>(
 /// That is faster, because it builds only a small memtable.
 pub(crate) fn read_planned<'a, T>(
     args: &'a Args,
+    session: &Session,
     out: &mut Output,
     options: &Options,
     plan: ReadPlan<'a>,
@@ -63,7 +65,7 @@ pub(crate) fn read_planned<'a, T>(
 ) -> CliResult<T> {
     let dir = args.store.dir()?;
     let keyspace_name = args.store.keyspace_name();
-    if let Some(db) = kept(dir) {
+    if let Some(db) = session.open_store(dir) {
         check_keyspace(args, &db, out)?;
         let store = PlannedRead::new(Db::clone(&db), keyspace_name, plan);
         return Ok(read(Rc::new(store))?);

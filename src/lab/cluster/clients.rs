@@ -1,9 +1,9 @@
 //! Clients of a cluster, which record their requests and replies.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
@@ -30,6 +30,9 @@ const KEYS: u64 = 16;
 /// The approximate number of requests per key. It is small, because long histories are slow to
 /// check.
 const ACTIONS: u64 = 100;
+
+/// The most requests that a client sends before it reads the first reply.
+const PIPELINE_MAX: u64 = 8;
 
 /// The number of bank accounts.
 const ACCOUNTS: u64 = 6;
@@ -65,13 +68,24 @@ impl fmt::Display for RoundKey {
     }
 }
 
+/// A request that becomes part of a key's history.
+struct KeyRequest {
+    key: RoundKey,
+    words: Vec<String>,
+    action: KeyAction,
+}
+
 /// The state shared by all clients.
 #[derive(Debug)]
 pub(super) struct ClientWorkload {
     addresses: Vec<SocketAddr>,
     began: Instant,
     actions: AtomicU64,
+    /// Selects the round of the next request. It counts the requests, but may skip the rest of a round.
+    position: AtomicU64,
     unknown: AtomicU64,
+    /// The number of requests for keys that got a reply.
+    answered: AtomicU64,
     is_over: AtomicBool,
     /// Whether a server has corrupt files, so that a request may fail.
     has_corruption: AtomicBool,
@@ -108,7 +122,9 @@ impl ClientWorkload {
             addresses,
             began: waiting::now(),
             actions: AtomicU64::new(0),
+            position: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
+            answered: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
             has_corruption: AtomicBool::new(false),
             running: RwLock::default(),
@@ -141,11 +157,30 @@ impl ClientWorkload {
     }
 
     pub(super) fn round(&self) -> u64 {
-        self.actions.load(Ordering::Acquire) / (KEYS * ACTIONS)
+        self.position.load(Ordering::Acquire) / (KEYS * ACTIONS)
+    }
+
+    /// Adds a read to the history of each recent key, and begins a new round. The clients must be paused.
+    pub(super) fn end_round(&self) -> Result<(), ClusterTestError> {
+        let round = self.round();
+        self.position.store((round + 1) * KEYS * ACTIONS, Ordering::Release);
+
+        // The previous round may have ended only a moment ago.
+        let first = RoundKey { round: round.saturating_sub(1), key: 0 };
+        let keys: Vec<RoundKey> =
+            self.histories.lock().range(first..).map(|(key, _)| *key).collect();
+        for (key, read) in keys.iter().zip(self.read_all(&keys)?) {
+            self.record(*key, read);
+        }
+        Ok(())
     }
 
     pub(super) fn counts(&self) -> (u64, u64) {
         (self.actions.load(Ordering::Acquire), self.unknown.load(Ordering::Acquire))
+    }
+
+    pub(super) fn answered(&self) -> u64 {
+        self.answered.load(Ordering::Acquire)
     }
 
     /// Takes the violation that a client has found, if any, and returns it as an error.
@@ -168,9 +203,9 @@ impl ClientWorkload {
         self.has_corruption.store(is_allowed, Ordering::Release);
     }
 
-    /// Sends a request. One that fails on a corrupt SSTable must have had no effect.
-    fn call<W: AsRef<[u8]>>(&self, connection: &mut RespClient, words: &[W]) -> RequestOutcome {
-        match RequestOutcome::of(connection.call(words)) {
+    /// Interprets a reply. A request that fails on a corrupt SSTable must have had no effect.
+    fn outcome(&self, reply: io::Result<RespValue>) -> RequestOutcome {
+        match RequestOutcome::of(reply) {
             Replied(RespValue::Refusal(why))
                 if why.contains(".sst") && self.has_corruption.load(Ordering::Acquire) =>
             {
@@ -208,7 +243,8 @@ impl ClientWorkload {
                 1 => self.check_total(connected),
                 2 if rng.below(20) == 0 => databases::create(connected),
                 3 => databases::check(self, connected),
-                _ => self.request_key(client, connected, &mut rng),
+                4 => self.request_keys(client, 1 + rng.below(PIPELINE_MAX), connected, &mut rng),
+                _ => self.request_keys(client, 1, connected, &mut rng),
             };
             // Occasionally switch to another server.
             if !is_usable || rng.below(200) == 0 {
@@ -217,10 +253,22 @@ impl ClientWorkload {
         }
     }
 
-    /// Sends a request for a random key, and records it. Returns whether the connection is still
-    /// usable.
-    fn request_key(&self, client: u64, connection: &mut RespClient, rng: &mut SeededRng) -> bool {
-        let count = self.actions.fetch_add(1, Ordering::AcqRel);
+    /// Sends `count` requests for random keys in one pipeline, and records them. Returns whether the
+    /// connection is still usable.
+    fn request_keys(
+        &self,
+        client: u64,
+        count: u64,
+        connection: &mut RespClient,
+        rng: &mut SeededRng,
+    ) -> bool {
+        let requests: Vec<KeyRequest> = (0..count).map(|_| self.random_request(rng)).collect();
+        self.send(client, connection, &requests)
+    }
+
+    fn random_request(&self, rng: &mut SeededRng) -> KeyRequest {
+        self.actions.fetch_add(1, Ordering::AcqRel);
+        let count = self.position.fetch_add(1, Ordering::AcqRel);
         let key = RoundKey { round: count / (KEYS * ACTIONS), key: rng.below(KEYS) };
         let name = key.to_string();
         let value = count as i64;
@@ -233,12 +281,13 @@ impl ClientWorkload {
             9 => (vec!["INCR", &name], KeyAction::Increment(None)),
             _ => (vec!["EVAL", INCREMENT_SCRIPT, "1", &name], KeyAction::Increment(None)),
         };
-        self.request(client, connection, key, &words, action)
+        KeyRequest { key, words: words.into_iter().map(str::to_owned).collect(), action }
     }
 
     /// Reads a key for the change feed's consumer. Returns whether the connection is still usable.
     pub(super) fn read_key(&self, key: RoundKey, connection: &mut RespClient) -> bool {
-        self.request(CONSUMER, connection, key, &["GET", &key.to_string()], KeyAction::Read(None))
+        let words = vec!["GET".to_owned(), key.to_string()];
+        self.send(CONSUMER, connection, &[KeyRequest { key, words, action: KeyAction::Read(None) }])
     }
 
     /// Records that the change feed has just delivered a value. The key had it at some earlier time.
@@ -258,23 +307,34 @@ impl ClientWorkload {
         }
     }
 
-    /// Sends the request for an action, and records it. Returns whether the connection is still usable.
-    fn request(
+    /// Sends requests, and records their outcomes. Returns whether the connection is still usable.
+    fn send(&self, client: u64, connection: &mut RespClient, requests: &[KeyRequest]) -> bool {
+        for request in requests {
+            connection.add(&request.words);
+        }
+        let began = self.now();
+        let mut is_usable = connection.send().is_ok();
+
+        for request in requests {
+            let outcome = if is_usable { self.outcome(connection.answer()) } else { Unknown };
+            is_usable = !matches!(outcome, Unknown);
+            self.record_outcome(client, began, request, &outcome);
+        }
+        is_usable
+    }
+
+    fn record_outcome(
         &self,
         client: u64,
-        connection: &mut RespClient,
-        key: RoundKey,
-        words: &[&str],
-        action: KeyAction,
-    ) -> bool {
-        let began = self.now();
-        let outcome = self.call(connection, words);
+        began: u64,
+        request: &KeyRequest,
+        outcome: &RequestOutcome,
+    ) {
         let ended = self.now();
-
-        let action = match (&outcome, action) {
-            (Refused, _) => return true,
+        let action = match (outcome, request.action) {
+            (Refused, _) => return,
             // A read without a reply does not constrain the history.
-            (Unknown, KeyAction::Read(_)) => return false,
+            (Unknown, KeyAction::Read(_)) => return,
             (Replied(reply), KeyAction::Read(_)) => KeyAction::Read(number(reply)),
             (Replied(reply), KeyAction::Increment(_)) => KeyAction::Increment(number(reply)),
             (Replied(reply), KeyAction::WriteNew(value, _)) => {
@@ -282,10 +342,10 @@ impl ClientWorkload {
             }
             (_, action) => action,
         };
-        if let Replied(reply) = &outcome
+        if let Replied(reply) = outcome
             && !is_possible_reply(action, reply)
         {
-            let request = words.join(" ");
+            let request = request.words.join(" ");
             self.report_violation(format!(
                 "the server answered {request} with {}",
                 reply.describe()
@@ -293,9 +353,9 @@ impl ClientWorkload {
         }
 
         let ended = matches!(outcome, Replied(_)).then_some(ended);
-        self.unknown.fetch_add(ended.is_none().into(), Ordering::AcqRel);
-        self.record(key, ClientAction { client, began, ended, action });
-        ended.is_some()
+        let counter = if ended.is_some() { &self.answered } else { &self.unknown };
+        counter.fetch_add(1, Ordering::AcqRel);
+        self.record(request.key, ClientAction { client, began, ended, action });
     }
 
     /// Transfers money between two accounts, unless another client changes one of them meanwhile.
@@ -341,7 +401,7 @@ impl ClientWorkload {
         let began = waiting::now();
         loop {
             if let Some(mut connection) = self.connect(&mut rng)
-                && let Replied(reply) = self.call(&mut connection, words)
+                && let Replied(reply) = self.outcome(connection.call(words))
             {
                 return Ok(reply);
             }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::cluster::ClusterStatus;
-use crate::runtime::processes::{ChildProcess, ProcessSignal, own_executable};
+use crate::runtime::processes::{ChildProcess, ProcessSignal};
 use crate::runtime::waiting;
 use crate::server::RespClient;
 use crate::server::cluster_client::query_status;
@@ -59,7 +59,10 @@ const PORTS: Range<u16> = 20_000..32_000;
 #[derive(Debug)]
 pub(crate) struct LocalCluster {
     members: Vec<Member>,
+    /// The path of `beach-server`.
+    program: PathBuf,
     command: ServerCommand,
+    has_raft: bool,
 }
 
 /// Free addresses of this machine for `count` servers.
@@ -77,9 +80,37 @@ impl LocalCluster {
     /// Starts a cluster with a server for each of these addresses.
     pub(crate) fn start(
         dir: &Path,
+        program: &Path,
         addresses: Vec<ServerAddresses>,
         command: ServerCommand,
     ) -> io::Result<LocalCluster> {
+        let cluster = LocalCluster::new(dir, program, addresses, command);
+        let first = cluster.members[0].peer_listen.to_string();
+        cluster.run(0, &["--bootstrap"])?;
+        for number in 1..cluster.count() {
+            cluster.run(number, &["--join", &first])?;
+        }
+        Ok(cluster)
+    }
+
+    /// Starts one server that belongs to no cluster.
+    pub(super) fn start_without_raft(
+        dir: &Path,
+        program: &Path,
+        command: ServerCommand,
+    ) -> io::Result<LocalCluster> {
+        let servers = LocalCluster::new(dir, program, free_addresses(1)?, command);
+        let alone = LocalCluster { has_raft: false, ..servers };
+        alone.restart(0)?;
+        Ok(alone)
+    }
+
+    fn new(
+        dir: &Path,
+        program: &Path,
+        addresses: Vec<ServerAddresses>,
+        command: ServerCommand,
+    ) -> LocalCluster {
         let mut members = Vec::new();
         for (number, [listen, peer_listen]) in (1..).zip(addresses) {
             members.push(Member {
@@ -91,14 +122,7 @@ impl LocalCluster {
                 condition: Mutex::new(ServerCondition::Down),
             });
         }
-        let cluster = LocalCluster { members, command };
-
-        let first = cluster.members[0].peer_listen.to_string();
-        cluster.run(0, &["--bootstrap"])?;
-        for number in 1..cluster.count() {
-            cluster.run(number, &["--join", &first])?;
-        }
-        Ok(cluster)
+        LocalCluster { members, program: program.to_owned(), command, has_raft: true }
     }
 
     fn run(&self, number: u64, words: &[&str]) -> io::Result<()> {
@@ -109,15 +133,21 @@ impl LocalCluster {
         }
 
         *member.condition.lock() = ServerCondition::Starting;
-        let mut command = (self.command)(number, &own_executable()?, &member.dir);
-        command.arg("--node").arg(member.node.load(Ordering::Acquire).to_string());
+        let mut command = (self.command)(number, &self.program, &member.dir);
         command.arg("--listen").arg(member.listen.to_string());
-        command.arg("--peer-listen").arg(member.peer_listen.to_string()).args(words);
+        if self.has_raft {
+            command.arg("--node").arg(member.node.load(Ordering::Acquire).to_string());
+            command.arg("--peer-listen").arg(member.peer_listen.to_string()).args(words);
+        }
         // Use a separate process group, so that Ctrl-C does not reach the server. Also, if this
         // process dies while the server is paused, the kernel resumes the server, which then exits.
         process.insert(ChildProcess::start(command.process_group(0))?).line()?;
         *member.condition.lock() = ServerCondition::Up;
         Ok(())
+    }
+
+    pub(super) fn has_raft(&self) -> bool {
+        self.has_raft
     }
 
     pub(crate) fn count(&self) -> u64 {

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::ClusterTestError;
 use super::local::{LocalCluster, free_addresses};
 use super::network::ServerNetworks;
+use super::{ClusterTest, ClusterTestError, Scope};
 use crate::cluster::NodeOptions;
 use crate::format::batch::TIME_KEY;
 use crate::format::filename::CLUSTER_LOG;
@@ -162,7 +162,7 @@ impl TestMember {
     pub(crate) fn bind(
         dir: &Path,
         listen: SocketAddr,
-        node: NodeOptions,
+        node: Option<NodeOptions>,
     ) -> crate::Result<TestMember> {
         let was_full = Arc::new(AtomicBool::new(false));
         let clock = faulty_clock(dir);
@@ -170,11 +170,12 @@ impl TestMember {
             tiny_options().vfs(faulty_disk(dir, Arc::clone(&was_full))).runtime(Arc::new(clock));
 
         // The Raft log is so small that a server that was down for a while needs a snapshot.
-        let cluster =
-            NodeOptions { log_size: 64 << 10, log_options: store_options.clone(), ..node };
+        let log_options = store_options.clone();
+        let cluster = node.map(|node| NodeOptions { log_size: 64 << 10, log_options, ..node });
+        let clock = if cluster.is_some() { Clock::Written } else { Clock::System };
         let http = Some(SocketAddr::new(listen.ip(), 0));
-        let options = ServerOptions { cluster: Some(cluster), http, ..ServerOptions::new(listen) };
-        let server = Server::bind(store_options.clock(Clock::Written).open(dir)?, dir, &options)?;
+        let options = ServerOptions { cluster, http, ..ServerOptions::new(listen) };
+        let server = Server::bind(store_options.clock(clock).open(dir)?, dir, &options)?;
 
         let http = server.http_address().map(|it| it.to_string()).unwrap_or_default();
         let file = http_file(dir);
@@ -194,10 +195,9 @@ impl TestMember {
     }
 }
 
-/// Starts a cluster of `count` servers, each in its own network namespace if `networks` is given.
-pub(super) fn start_cluster(
-    dir: &Path,
-    count: u64,
+/// Starts the servers of a test, each in its own network namespace if `networks` is given.
+pub(super) fn start_servers(
+    test: &ClusterTest<'_>,
     networks: Option<&ServerNetworks>,
 ) -> io::Result<LocalCluster> {
     fn member(mut command: Command, dir: &Path) -> Command {
@@ -205,14 +205,21 @@ pub(super) fn start_cluster(
         command
     }
 
+    let ClusterTest { dir, program, scope, .. } = *test;
+    let command = |_, program: &Path, dir: &Path| member(Command::new(program), dir);
+    let Scope::Cluster { server_count: count, .. } = scope else {
+        return LocalCluster::start_without_raft(dir, program, command);
+    };
     let Some(networks) = networks else {
-        let command = |_, program: &Path, dir: &Path| member(Command::new(program), dir);
-        return LocalCluster::start(dir, free_addresses(count)?, command);
+        return LocalCluster::start(dir, program, free_addresses(count)?, command);
     };
     let addresses = |number| [7379, 7381].map(|it| SocketAddr::new(networks.address(number), it));
-    LocalCluster::start(dir, (0..count).map(addresses).collect(), |number, program, dir| {
-        member(ServerNetworks::command(number, program), dir)
-    })
+    LocalCluster::start(
+        dir,
+        program,
+        (0..count).map(addresses).collect(),
+        |number, program, dir| member(ServerNetworks::command(number, program), dir),
+    )
 }
 
 /// Waits until all servers have caught up, kills them, and checks that they hold the same data.

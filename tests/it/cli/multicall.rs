@@ -1,4 +1,4 @@
-//! One executable acts as all five programs, as it does in the release files.
+//! One executable acts as all programs but `beach-server`, as it does in the release files.
 
 use std::path::{Path, PathBuf};
 

@@ -212,8 +212,10 @@ fn a_put_creates_a_keyspace_in_a_practice_store() {
 #[test]
 fn a_lesson_starts_after_the_executable_was_replaced() {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let executable = home.path().join("beach");
-    let install = || std::fs::hard_link(env!("CARGO_BIN_EXE_beach"), &executable).expect("a link");
+    let programs = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let executable = programs.path().join("beach-server");
+    let built = env!("CARGO_BIN_EXE_beach-server");
+    let install = || std::fs::hard_link(built, &executable).expect("a link");
     install();
     let play = WebUiProcess::start_from(&executable, &["play"], home.path());
     let port = play.port();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// The arguments of `beach-crash server`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ServerKillArgs {
-    /// The directory of the store. It must be absent or empty
+    /// The directory for the store. It must be absent or empty
     #[arg(long)]
     pub dir: PathBuf,
     /// How many times to kill the server
@@ -43,21 +43,27 @@ pub(crate) struct ClusterKillArgs {
     pub history: Option<PathBuf>,
 }
 
-/// The arguments of one server in the cluster test.
-#[derive(Clone, Debug, clap::Args)]
+/// The first argument with which the tests start `beach-server`.
+pub(crate) const MEMBER_COMMAND: &str = "member";
+
+/// Run one server for `beach-crash server` or `beach-crash cluster`
+#[derive(Clone, Debug, clap::Parser)]
+#[command(name = "beach-server")]
 pub(crate) struct MemberArgs {
+    #[command(flatten)]
+    pub common: super::Common,
     /// The directory of the server's store
     #[arg(long)]
     pub dir: PathBuf,
     /// The server's node number
     #[arg(long)]
-    pub node: u64,
+    pub node: Option<u64>,
     /// The address to listen on for clients
     #[arg(long)]
     pub listen: SocketAddr,
-    /// The address to listen on for the other servers
+    /// The address to listen on for the other servers. Without it, the server runs no Raft
     #[arg(long)]
-    pub peer_listen: SocketAddr,
+    pub peer_listen: Option<SocketAddr>,
     /// Join the cluster through the member at this address
     #[arg(long)]
     pub join: Option<String>,

@@ -6,10 +6,10 @@ use super::amplification;
 use crate::Keyspace;
 use crate::cli::args::{RangeArgs, ViewArgs};
 use crate::cli::store::foreign;
-use crate::cli::store::kind::StoreKind;
 use crate::cli::view::{SstableRow, print_sstables};
 use crate::cli::{
-    Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, size,
+    Args, ByteString, CliResult, CommandError, Output, Session, Status, TextTable, fields, plural,
+    size,
 };
 use crate::cli::{range, store};
 use crate::inspect::TableMeta;
@@ -37,15 +37,15 @@ struct RangeTables {
 pub(in crate::cli::commands) fn lsm(
     args: &Args,
     options: &RangeArgs,
-    kind: StoreKind,
+    session: &Session,
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(&args.common, options, None)?;
-    if let Some(opened) = foreign::open(args, kind, out)? {
+    if let Some(opened) = foreign::open(args, session, out)? {
         return foreign_lsm(&opened.store, &range::within(args, opened.keyspace, range), out);
     }
 
-    let (db, within, names) = store::read(args, out, |db| {
+    let (db, within, names) = store::read(args, session, out, |db| {
         let range = range::within(args, store::keyspace(args, &db)?, range.clone());
         // The keyspace names may be unreadable in a corrupt store, but the tree can still be shown.
         let within = tables_in_range(&db, range)?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::print::{cell, rate};
 use super::{WorkloadRun, measured};
 use crate::cli::input;
-use crate::cli::{CliResult, CommandError, Output, TextTable, fields};
+use crate::cli::{CliResult, CommandError, Output, Session, TextTable, fields};
 
 /// The settings that may differ between the two runs without causing a warning.
 const IGNORED_SETTINGS: [&str; 2] = ["dir", "version"];
@@ -22,8 +22,8 @@ pub(super) struct EarlierRun {
 
 impl EarlierRun {
     /// Reads the NDJSON that `--json` printed.
-    pub(super) fn read(path: &Path) -> CliResult<EarlierRun> {
-        let (input, _) = input::open(path)?;
+    pub(super) fn read(path: &Path, session: &Session) -> CliResult<EarlierRun> {
+        let (input, _) = input::open(path, session)?;
         let mut earlier = EarlierRun { setup: None, workloads: Vec::new() };
         let path_text = path.display();
         for (number, line) in (1..).zip(input.lines()) {

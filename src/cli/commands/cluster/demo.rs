@@ -91,8 +91,9 @@ fn parse_action(path: &str) -> Option<(u64, &str)> {
 impl RunningDemo {
     fn begin(listener: TcpListener) -> CliResult<RunningDemo> {
         let home = ScratchDir::create("cluster")?;
-        let cluster =
-            free_addresses(SERVERS).and_then(|it| LocalCluster::start(home.path(), it, serve));
+        let program = crate::cli::server_program::path()?;
+        let cluster = free_addresses(SERVERS)
+            .and_then(|addresses| LocalCluster::start(home.path(), &program, addresses, serve));
         let cluster = cluster.map_err(CommandError::trying("start the servers"))?;
         cluster
             .wait_until_ready(START_TIMEOUT, /* fully_applied */ false)

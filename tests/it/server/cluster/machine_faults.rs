@@ -7,7 +7,7 @@ impl TestCluster {
     fn start_with_fault(&mut self, number: usize, fault: &str) {
         self.kill(number);
         self.set_fault(number, fault);
-        let mut command = Command::new("beach-crash");
+        let mut command = Command::new("beach-server");
         command.args(["member", "--node", &number.to_string(), "--dir"]).arg(self.dir(number));
         command.args(["--listen", "127.0.0.1:0"]).stdin(std::process::Stdio::piped());
         command.args(["--peer-listen", &format!("127.0.0.1:{}", self.peer_ports[number - 1])]);

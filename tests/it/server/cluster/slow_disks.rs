@@ -11,7 +11,7 @@ fn lab_cluster() -> TestCluster {
 
     let peer = |number: usize| format!("127.0.0.1:{}", servers.peer_ports[number - 1]);
     let start = |number: usize| {
-        let mut command = Command::new("beach-crash");
+        let mut command = Command::new("beach-server");
         command.args(["member", "--listen", "127.0.0.1:0", "--node", &number.to_string()]);
         command.args(["--peer-listen", &peer(number), "--dir"]).arg(servers.dir(number));
         match number {

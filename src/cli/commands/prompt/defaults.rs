@@ -1,4 +1,4 @@
-//! The state of a prompt or script, and the commands that exist only there: `use` and `help`.
+//! The options that all lines of a prompt or script share, and the commands that exist only there: `use` and `help`.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -18,7 +18,7 @@ use KEYSPACE        Run the following commands in this keyspace
 exit                Leave the prompt";
 
 /// The options that apply to every line.
-pub(super) struct Session {
+pub(super) struct LineDefaults {
     /// The program's name and its options, except the keyspace.
     words: Vec<OsString>,
     pub(super) keyspace: Option<String>,
@@ -26,8 +26,8 @@ pub(super) struct Session {
     ignored: HashSet<IgnoredOption>,
 }
 
-impl Session {
-    pub(super) fn new(args: &Args) -> Session {
+impl LineDefaults {
+    pub(super) fn new(args: &Args) -> LineDefaults {
         let mut words = Vec::new();
         let mut given = args.words.iter();
         while let Some(word) = given.next() {
@@ -39,11 +39,11 @@ impl Session {
                 given.next();
             }
         }
-        Session { words, keyspace: args.store.keyspace.clone(), ignored: HashSet::new() }
+        LineDefaults { words, keyspace: args.store.keyspace.clone(), ignored: HashSet::new() }
     }
 
     /// Returns the complete command line for a line of input. Returns `None` if the line is empty,
-    /// or if the session has handled it. The case of the command's name is ignored.
+    /// or if it was `use` or `help`. The case of the command's name is ignored.
     pub(super) fn interpret(
         &mut self,
         mut words: Vec<OsString>,
@@ -76,7 +76,7 @@ impl Session {
         Ok(Some(self.words.iter().cloned().chain(words).collect()))
     }
 
-    /// Parses a complete command line. A command that works on keys gets the session's keyspace,
+    /// Parses a complete command line. A command that works on keys gets the keyspace of `use`,
     /// unless the line names another.
     pub(super) fn parse(&mut self, words: Vec<OsString>) -> Result<Args, clap::Error> {
         let mut args = args::parse_beach(words)?;
@@ -90,7 +90,7 @@ impl Session {
             args.words.insert(1, format!("--keyspace={name}").into());
             args.store.keyspace = Some(name.clone());
         }
-        // The session itself needs `--db`, even if this command does not.
+        // The prompt itself needs `--db`, even if this command does not.
         args.ignored.retain(|it| it.option != GlobalOption::Db && self.ignored.insert(it.clone()));
         Ok(args)
     }

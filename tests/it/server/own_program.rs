@@ -1,0 +1,146 @@
+//! `beach` passes the server's commands to `beach-server`, and contains no server itself.
+
+use std::fs;
+use std::path::Path;
+
+use super::ServerProcess;
+use crate::support::process::Command;
+
+const BEACH: &str = env!("CARGO_BIN_EXE_beach");
+const BEACH_SERVER: &str = env!("CARGO_BIN_EXE_beach-server");
+const BEACH_CRASH: &str = env!("CARGO_BIN_EXE_beach-crash");
+
+/// Returns the exit status, the standard output and the standard error of a command.
+fn run(command: &mut Command) -> (i32, String, String) {
+    let output = command.output().expect("the program runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr))
+}
+
+fn script(home: &Path, lines: &str) -> (i32, String, String) {
+    run(Command::new(BEACH).current_dir(home).args(["-q", "--db", "shop"]).write_stdin(lines))
+}
+
+/// One call from `beach` into the server would make every `get` slower, and nothing else would show it.
+#[test]
+fn only_beach_server_contains_lua_tls_and_raft() {
+    let texts = ["attempt to compare two", "CLIENT_HANDSHAKE_TRAFFIC_SECRET", "RaftCore"];
+    for (program, is_expected) in [(BEACH_SERVER, true), (BEACH, false), (BEACH_CRASH, false)] {
+        for text in texts {
+            let (status, ..) = run(Command::new("grep").args(["-qF", text, program]));
+            assert_eq!(status == 0, is_expected, "{text} in {program}");
+        }
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_server_keeps_the_process_and_the_command_line_even_behind_a_link() {
+    let home = tempfile::tempdir().expect("a directory");
+    let link = home.path().join("beach");
+    std::os::unix::fs::symlink(BEACH, &link).expect("a link");
+    let mut command = Command::new(&link);
+    command.current_dir(home.path()).args(["serve", "shop", "--listen", "127.0.0.1:0", "-q"]);
+    let server = ServerProcess::run(command, /* has_http */ false);
+
+    let process = Path::new("/proc").join(server.process.id().to_string());
+    let program = fs::read_link(process.join("exe")).expect("its program");
+    assert_eq!(program, fs::canonicalize(BEACH_SERVER).expect("a path"));
+    let words = fs::read_to_string(process.join("cmdline")).expect("its command line");
+    assert!(words.starts_with(&format!("{}\0serve\0shop\0", link.display())), "{words:?}");
+    assert_eq!(server.connect().call(&["PING"]), "+PONG\r\n");
+}
+
+/// The `beach-server` in `PATH` is no substitute, because it could have another version.
+#[test]
+fn a_missing_server_program_is_named_and_only_its_commands_need_it() {
+    let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let dir = home.path().canonicalize().expect("a path");
+    fs::hard_link(BEACH, dir.join("beach")).expect("a link");
+    fs::hard_link(BEACH_CRASH, dir.join("beach-crash")).expect("a link");
+    let alone = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        run(Command::new(dir.join(words[0])).current_dir(&dir).args(&words[1..]))
+    };
+
+    let expected = format!("could not find {}: ", dir.join("beach-server").display());
+    for line in [
+        "beach serve shop",
+        "beach --db shop cluster status",
+        "beach play",
+        "beach user --users users list",
+        "beach cert --dir certificates",
+        "beach-crash server --dir shop",
+        "beach-crash cluster --dir shop",
+    ] {
+        let (status, _, err) = alone(line);
+        assert!(status == 5 && err.contains(&expected), "{line}: {status} {err}");
+        assert!(!dir.join("shop").exists(), "{line}");
+    }
+
+    for line in [
+        "beach serve --help",
+        "beach cluster status -h",
+        "beach help play",
+        "beach man serve",
+        "beach --db serve --in user put cluster play",
+        "beach --db serve --in user get cluster",
+        "beach --db serve --in user find cluster",
+        "beach --db serve flush",
+    ] {
+        let (status, _, err) = alone(line);
+        assert_eq!(status, 0, "{line}: {err}");
+    }
+
+    // Such a link would start itself for ever.
+    fs::hard_link(BEACH, dir.join("beach-server")).expect("a link");
+    let (status, _, err) = alone("beach serve shop");
+    assert!(status == 5 && err.contains("it is a copy of `beach`"), "{err}");
+}
+
+/// If `beach` read the configuration too, the server would find an empty pipe.
+#[test]
+fn a_configuration_can_come_from_a_pipe() {
+    let home = tempfile::tempdir().expect("a directory");
+    let line = "printf 'db shop\\nmemory 96M\\n' | beach serve --config /dev/stdin --check-config";
+    let (status, out, err) = run(Command::new("sh").current_dir(home.path()).args(["-c", line]));
+    assert!(status == 0 && out.contains("memory 96M"), "{status} {out} {err}");
+}
+
+#[test]
+fn a_script_continues_after_a_command_of_the_server_and_stops_at_its_error() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (status, out, err) = script(home.path(), "put a 1\nserve --check-config\nincr a\n");
+    assert!(status == 0 && out.ends_with("\ndb shop\n2\n"), "{out} {err}");
+
+    let (status, _, err) = script(home.path(), "incr a\nserve --nonsense\nincr a\n");
+    assert!(status == 2 && err.contains("--nonsense") && err.contains("line 2"), "{err}");
+    assert_eq!(script(home.path(), "get a\n").1, "3\n");
+}
+
+#[test]
+fn a_signal_to_a_script_stops_its_server() {
+    let home = tempfile::tempdir().expect("a directory");
+    let file = home.path().join("script");
+    fs::write(&file, "serve --listen 127.0.0.1:0\nput late 1\n").expect("a script");
+    let mut command = Command::new(BEACH);
+    command.current_dir(home.path()).args(["-q", "--db", "shop"]);
+    command.stdin(fs::File::open(file).expect("the script"));
+    let mut server = ServerProcess::run(command, /* has_http */ false);
+
+    server.process.signal(rustix::process::Signal::TERM);
+    server.process.wait().expect("a status");
+    assert!(!home.path().join("shop/SOCKET").exists());
+    assert_eq!(script(home.path(), "get late\n").0, 1);
+}
+
+/// `cargo run` starts this program.
+#[test]
+fn beach_server_accepts_the_commands_of_beach() {
+    let home = tempfile::tempdir().expect("a directory");
+    let mut command = Command::new(BEACH_SERVER);
+    let (status, out, _) =
+        run(command.current_dir(home.path()).args(["--db", "shop", "incr", "a"]));
+    assert_eq!((status, out.as_str()), (0, "1\n"));
+    assert!(include_str!("../../../Cargo.toml").contains("default-run = \"beach-server\""));
+}
