@@ -55,6 +55,9 @@ pub struct Options {
     pub(crate) open_files_max: usize,
     pub(crate) compression: Compression,
     pub(crate) filters: bool,
+    /// Whether a read-only handle opens all its SSTables at once, before a writer can remove them. A
+    /// caller that repeats its reads after [`Error::Moved`](crate::Error::Moved) does not need that.
+    pub(crate) pins_tables: bool,
     pub(crate) manifest_size: u64,
     pub(crate) log_size: u64,
     /// The limit on retained WALs if `old_logs_size` is not set. It follows a chosen memtable size,
@@ -94,6 +97,7 @@ impl Options {
             open_files_max: 1000,
             compression: Compression::Lz4,
             filters: true,
+            pins_tables: true,
             manifest_size: 64 << 10,
             log_size: 64 << 10,
             default_old_logs_size: MEMORY_SIZE / 4,

@@ -13,7 +13,8 @@ use crate::cli::{Args, CliResult, Output, Session, store};
 use crate::operation::{self, BatchEnd, Lookup, Operation, PendingBatch};
 use crate::{Durability, Error, Options, ReadPlan, SeqNo};
 
-/// With at most this many keys, loading the Bloom filters costs more time than it saves.
+/// With at most this many keys, loading the Bloom filters costs more time than it saves. So does
+/// opening every SSTable in advance, because the reads are quickly repeated if a writer removes one.
 const FEW_KEYS: usize = 20;
 
 /// Reads keys of a BeachDB store from one snapshot of the keyspace of `--in`.
@@ -37,7 +38,11 @@ pub(crate) fn look_up(
     }
 
     store::catch_up(args, args.store.dir()?, out)?;
-    let options = if keys.len() > FEW_KEYS { Options::new() } else { single_pass_options() };
+    let mut options = Options::new();
+    if keys.len() <= FEW_KEYS {
+        options = single_pass_options();
+        options.pins_tables = false;
+    }
     let mut sorted = keys.clone();
     sorted.sort_unstable();
     let plan = ReadPlan { keys: &sorted, listing: None };

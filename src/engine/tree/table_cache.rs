@@ -60,7 +60,7 @@ impl TableCache {
             dir: files.dir.clone(),
             budget: MemoryBudget::new(options, read_only, open_files_max),
             read_only,
-            pinned_files_max: open_files_max / 4 * 3,
+            pinned_files_max: if options.pins_tables { open_files_max / 4 * 3 } else { 0 },
             filters: options.filters,
             garbage: Mutex::default(),
             collector: OnceLock::new(),

@@ -66,7 +66,8 @@ impl<'a> TaggedFields<'a> {
 
     pub(super) fn number(&self, tag: u8, name: &str) -> Result<u64, String> {
         self.typed(tag, name, |bytes| {
-            numbers(bytes)?.try_into().ok().map(|[number]: [u64; 1]| number)
+            let mut cursor = ByteReader::new(bytes);
+            cursor.varint().filter(|_| cursor.is_empty())
         })
     }
 

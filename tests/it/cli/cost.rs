@@ -99,6 +99,22 @@ fn a_get_does_not_repeat_its_system_calls() {
     assert_eq!(count("rt_sigaction(", "SIGTERM"), 0, "{trace}");
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn a_get_opens_only_the_sstables_that_may_hold_its_key() {
+    if !has(Need::Strace, "strace -o /dev/null true") {
+        return;
+    }
+    let place = TestDir::new();
+    place.feed(&[], "put a 1\nflush\nput b 2\nflush\nput c 3\nflush\n").expect(0);
+    assert_eq!(tables(&place), 3);
+
+    let mut command = Command::new("strace");
+    command.args(["-e", "trace=openat", BEACH, "--db"]).arg(place.db()).args(["get", "b"]);
+    let trace = RunResult::of(&mut command).expect(0).err;
+    assert_eq!(trace.matches(".sst\"").count(), 1, "{trace}");
+}
+
 fn large_rows(count: usize) -> String {
     (0..count).map(|number| format!("key{number:03}\t{}\n", "v".repeat(50_000))).collect()
 }
