@@ -136,7 +136,10 @@ impl BackupDir {
             ));
         }
 
-        let take = || vfs.lock(&path, format!("{}\n{own}", std::process::id()).as_bytes());
+        // The id has a fixed width. A shorter text would be written and then truncated, and a kill
+        // between the two would leave the path of a store that does not exist.
+        let text = format!("{:010}\n{own}", std::process::id());
+        let take = || vfs.lock(&path, text.as_bytes());
         let lock = match take() {
             // Another user owns the lock file. Removing the file is safe, because the lock itself
             // is taken on the directory.

@@ -162,3 +162,16 @@ macro_rules! cases {
 }
 
 cases!(compact: COMPACT, undo: UNDO, backup: BACKUP, restore: RESTORE, repair: REPAIR);
+
+/// A kill before the file's truncation would leave the end of the old text after the store's path.
+#[test]
+fn a_backup_never_shortens_the_lock_file_of_its_directory() {
+    let place = TestDir::with(&[("tide", "low")]);
+    let store = place.db().canonicalize().expect("a path");
+    fs::create_dir(place.path("b")).expect("a directory");
+    let longest = format!("{}\n{}", u32::MAX, store.display());
+    let lock = place.file("b/LOCK", &longest);
+
+    place.run(["backup".as_ref(), place.path("b").as_os_str()]).expect(0);
+    assert_eq!(fs::read(lock).expect("the file").len(), longest.len());
+}

@@ -24,7 +24,7 @@ fn script(home: &Path, lines: &str) -> (i32, String, String) {
 /// One call from `beach` into the server would make every `get` slower, and nothing else would show it.
 #[test]
 fn only_beach_server_contains_lua_tls_and_raft() {
-    let texts = ["attempt to compare two", "CLIENT_HANDSHAKE_TRAFFIC_SECRET", "RaftCore"];
+    let texts = ["attempt to compare two", "CLIENT_HANDSHAKE_TRAFFIC_SECRET", "core/raft_core.rs"];
     for (program, is_expected) in [(BEACH_SERVER, true), (BEACH, false), (BEACH_CRASH, false)] {
         for text in texts {
             let (status, ..) = run(Command::new("grep").args(["-qF", text, program]));
