@@ -1,11 +1,11 @@
-//! Lets one executable serve as all programs but `beach-server`, under five hard links. The programs
-//! share most of their code, so one file makes a release much smaller.
+//! Lets `beach` serve as the three dump programs, under hard links. It contains them anyway, so this
+//! makes a release much smaller.
 
 use std::env::{self, ArgsOs};
 use std::path::Path;
 use std::process::ExitCode;
 
-use beachdb::cli::{self, crash, dump};
+use beachdb::cli::{self, dump};
 
 type Program = fn(ArgsOs) -> ExitCode;
 
@@ -19,7 +19,6 @@ fn program_at(path: &Path) -> Option<Program> {
     // The file system of macOS finds `beach-walDump` under the name `beach-waldump` too.
     match path.file_name()?.to_str()?.to_ascii_lowercase().as_str() {
         "beach" => Some(cli::run),
-        "beach-crash" => Some(crash::run),
         "beach-manifest" => Some(dump::manifest),
         "beach-sstdump" => Some(dump::table),
         "beach-waldump" => Some(dump::wal),

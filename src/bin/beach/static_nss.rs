@@ -1,4 +1,4 @@
-//! Keeps a statically linked `beach` from loading the system's modules for name lookups (NSS).
+//! Keeps a statically linked program from loading the system's modules for name lookups (NSS).
 //!
 //! `/etc/nsswitch.conf` may name modules such as `mdns4_minimal` or `systemd`. They are built for
 //! the system's glibc, and can crash a program that contains another version of it.

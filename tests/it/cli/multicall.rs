@@ -1,4 +1,4 @@
-//! One executable acts as all programs but `beach-server`, as it does in the release files.
+//! `beach` acts as the dump programs, as it does in the release files.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ fn stated_name(program: &Path) -> String {
 
 #[test]
 fn the_name_of_a_hard_link_selects_the_program() {
-    for name in ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"] {
+    for name in ["beach", "beach-walDump", "beach-sstDump", "beach-manifest"] {
         let (dir, link) = linked_as(name);
         assert_eq!(stated_name(&link), name);
         if cfg!(target_os = "linux") {
@@ -31,12 +31,4 @@ fn the_name_of_a_hard_link_selects_the_program() {
         }
     }
     assert_eq!(stated_name(&linked_as("beach-0.1.0").1), "beach");
-}
-
-#[test]
-fn a_linked_crash_tester_starts_its_own_workers() {
-    let ((_dir, link), place) = (linked_as("beach-crash"), super::TestDir::new());
-    let mut command = Command::new(link);
-    command.args(["run", "--cycles", "3", "--json", "--dir"]).arg(place.0.path().join("store"));
-    assert!(RunResult::of(&mut command).expect(0).text().contains(r#""cycles":3"#));
 }
