@@ -42,7 +42,8 @@ fn command(program: &Path, words: &[OsString]) -> Command {
 /// Replaces this process, which keeps its id, its descriptors and its environment. Returns only on failure.
 pub(super) fn replace_this_process(words: &[OsString]) -> CliResult {
     let program = path()?;
-    if own_executable().is_ok_and(|own| own == program) {
+    let target = program.canonicalize().map_err(CommandError::file("find", &program))?;
+    if own_executable().and_then(|own| own.canonicalize()).is_ok_and(|own| own == target) {
         let why = "it is a copy of `beach`, or a link to it; install the real program";
         return Err(CommandError::file("run", &program)(io::Error::other(why)));
     }

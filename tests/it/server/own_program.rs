@@ -96,6 +96,11 @@ fn a_missing_server_program_is_named_and_only_its_commands_need_it() {
     fs::hard_link(BEACH, dir.join("beach-server")).expect("a link");
     let (status, _, err) = alone("beach serve shop");
     assert!(status == 5 && err.contains("it is a copy of `beach`"), "{err}");
+
+    fs::remove_file(dir.join("beach-server")).expect("the link is removed");
+    std::os::unix::fs::symlink("beach", dir.join("beach-server")).expect("a symbolic link");
+    let (status, _, err) = alone("beach serve shop");
+    assert!(status == 5 && err.contains("it is a copy of `beach`"), "{err}");
 }
 
 /// If `beach` read the configuration too, the server would find an empty pipe.
