@@ -57,10 +57,10 @@ impl Session {
 
     /// Finds out which engine wrote a command's store. Fails if the command does not support that engine.
     pub(crate) fn for_command(&self, args: &Args, row: &Row) -> CliResult<Session> {
-        let dir = args.store.dir_if_given().filter(|_| row.route != Route::NoStore);
-        let Some(dir) = dir.filter(|dir| self.open_store(dir).is_none()) else {
+        let Some(dir) = args.store.dir_if_given() else { return Ok(self.clone()) };
+        if row.route == Route::NoStore || self.open_store(dir).is_some() {
             return Ok(self.clone());
-        };
+        }
         let Some(dialect) = dialect_of(&OsVfs, dir) else { return Ok(self.clone()) };
         if row.foreign != Foreign::AnyEngine {
             return Err(foreign::unsupported_command_error(dir, dialect.name()).into());

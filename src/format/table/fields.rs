@@ -67,7 +67,8 @@ impl<'a> TaggedFields<'a> {
     pub(super) fn number(&self, tag: u8, name: &str) -> Result<u64, String> {
         self.typed(tag, name, |bytes| {
             let mut cursor = ByteReader::new(bytes);
-            cursor.varint().filter(|_| cursor.is_empty())
+            let number = cursor.varint()?;
+            cursor.is_empty().then_some(number)
         })
     }
 

@@ -49,7 +49,9 @@ impl KillStates {
             if !has_state && (is_change || matches!(call.effect, Effect::Print(_))) {
                 has_state = true;
                 places.push(Place { cut: first_of_group, ..place });
-                if let Some(torn_at) = middle(call).filter(|_| index == first_of_group) {
+                if index == first_of_group
+                    && let Some(torn_at) = middle(call)
+                {
                     places.push(Place { cut: index, torn_at: Some(torn_at), ..place });
                 }
                 place.previous = Some(first_of_group);

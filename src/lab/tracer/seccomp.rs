@@ -17,7 +17,7 @@ const ARGUMENTS: u32 = 16;
 const STOP: sock_filter = instruction(BPF_RET | BPF_K, libc::SECCOMP_RET_TRACE, 0);
 const RUN: sock_filter = instruction(BPF_RET | BPF_K, libc::SECCOMP_RET_ALLOW, 0);
 
-/// Returns the filter, or `None` for a processor whose calls cannot be told from foreign ones.
+/// Returns the filter, or `None` if BeachDB does not know this processor's architecture number.
 pub(super) fn filter() -> Option<Vec<sock_filter>> {
     // Every call of another architecture stops, because its numbers have other meanings.
     let is_native = sock_filter { jt: 1, ..only_if(BPF_JEQ, NATIVE_ARCHITECTURE?, 0) };

@@ -50,7 +50,10 @@ impl KillTest<'_> {
 
     /// Returns the state after the first run, if the test has begun with one.
     pub(super) fn first_run(&self) -> Option<Rc<State>> {
-        self.controls.runs.first().filter(|_| self.options.kill_at.is_empty()).cloned()
+        if !self.options.kill_at.is_empty() {
+            return None;
+        }
+        self.controls.runs.first().cloned()
     }
 
     /// Fails unless the first run has ended as it should, and has left acceptable data.
