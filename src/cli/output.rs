@@ -19,10 +19,11 @@ mod layout;
 mod lists;
 mod messages;
 pub(crate) mod terminal;
+mod write_behind;
 
 use std::cell::Cell;
 use std::fmt::{self, Write as _};
-use std::io::{self, BufWriter, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use anstream::ColorChoice;
@@ -37,6 +38,7 @@ use crate::text::encode::printable;
 use crate::text::json;
 use closed_pipe::Stdout;
 use data_format::DataFormat;
+use write_behind::WriteBehind;
 
 pub(super) use messages::print_help;
 
@@ -68,7 +70,7 @@ impl Color {
 
 /// The standard streams, and the options for what is written to them.
 pub(crate) struct Output {
-    stdout: BufWriter<Stdout>,
+    stdout: WriteBehind<Stdout>,
     stderr: Box<dyn Write>,
     options: Common,
     stdout_color: bool,
@@ -113,7 +115,7 @@ impl Output {
     /// Creates an output for tests, which writes to the given streams and is not a terminal.
     #[cfg(test)]
     pub(crate) fn into(
-        stdout: Box<dyn Write>,
+        stdout: Box<dyn Write + Send>,
         stderr: Box<dyn Write>,
         json: bool,
         quiet: bool,
@@ -121,9 +123,9 @@ impl Output {
         Output::new(stdout, stderr, &Common { json, quiet, ..Common::default() })
     }
 
-    fn new(stdout: Box<dyn Write>, stderr: Box<dyn Write>, options: &Common) -> Output {
+    fn new(stdout: Box<dyn Write + Send>, stderr: Box<dyn Write>, options: &Common) -> Output {
         Output {
-            stdout: BufWriter::with_capacity(64 << 10, Stdout::new(stdout)),
+            stdout: WriteBehind::new(Stdout::new(stdout)),
             stderr,
             options: options.clone(),
             stdout_color: false,
@@ -303,6 +305,10 @@ pub(crate) fn push_number(line: &mut Vec<u8>, number: u64) {
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.stdout.write(bytes)
+    }
+
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.stdout.write_all(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -9,12 +9,12 @@ use crate::inspect::Finding;
 
 /// Standard output. For a command that finishes without a reader, a closed pipe discards the rest.
 pub(super) struct Stdout {
-    stream: Box<dyn Write>,
+    stream: Box<dyn Write + Send>,
     if_closed: IfClosed,
 }
 
 impl Stdout {
-    pub(super) fn new(stream: Box<dyn Write>) -> Stdout {
+    pub(super) fn new(stream: Box<dyn Write + Send>) -> Stdout {
         Stdout { stream, if_closed: IfClosed::Stops }
     }
 
@@ -41,11 +41,11 @@ impl Write for Stdout {
 
 impl Output {
     pub(in crate::cli) fn if_closed(&self) -> IfClosed {
-        self.stdout.get_ref().if_closed
+        self.stdout.stream().if_closed
     }
 
     pub(in crate::cli) fn set_if_closed(&mut self, if_closed: IfClosed) {
-        self.stdout.get_mut().if_closed = if_closed;
+        self.stdout.stream().if_closed = if_closed;
     }
 
     /// The status with which a listing ends if its reader leaves now.

@@ -1,7 +1,7 @@
 //! Writes hints, warnings and errors to standard error.
 //!
 //! Invariant: a message never overtakes the output before it, because standard output is flushed first.
-//! If that flush fails, the data stays in the buffer, and the command's next flush reports the failure.
+//! If that flush fails, the command's next flush reports the failure.
 
 use std::fmt;
 use std::io::{self, Write};
