@@ -44,13 +44,6 @@ pub trait Readable: sealed::Sealed {
         Ok(self.get(key)?.is_some())
     }
 
-    /// Every pair in key order.
-    #[must_use]
-    #[doc(hidden)]
-    fn iter(&self) -> Iter {
-        self.iter_bounds(KeyBounds::all())
-    }
-
     /// The pairs with a key in `range`.
     #[must_use]
     #[doc(hidden)]
@@ -63,37 +56,6 @@ pub trait Readable: sealed::Sealed {
     #[doc(hidden)]
     fn prefix(&self, prefix: impl Key) -> Iter {
         self.iter_bounds(KeyBounds::prefix(prefix))
-    }
-
-    /// Every key in order.
-    #[doc(hidden)]
-    fn keys(&self) -> impl DoubleEndedIterator<Item = Result<Vec<u8>>> + Send + 'static {
-        self.iter().keys()
-    }
-
-    /// Returns the pair with the smallest key.
-    #[doc(hidden)]
-    fn first(&self) -> Result<Option<(Vec<u8>, Value)>> {
-        self.iter().next().transpose()
-    }
-
-    /// Returns the pair with the greatest key.
-    #[doc(hidden)]
-    fn last(&self) -> Result<Option<(Vec<u8>, Value)>> {
-        self.iter().next_back().transpose()
-    }
-
-    /// Counts the keys exactly, by reading all of them.
-    #[doc(alias("count"))]
-    #[doc(hidden)]
-    fn len(&self) -> Result<usize> {
-        self.iter().try_count()
-    }
-
-    /// Returns whether there is no key. It reads at most one pair.
-    #[doc(hidden)]
-    fn is_empty(&self) -> Result<bool> {
-        Ok(self.first()?.is_none())
     }
 }
 

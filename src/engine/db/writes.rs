@@ -356,33 +356,6 @@ impl Db {
     /// value matched. `None` as `old` means that the key is absent, and `None` as `new` deletes the
     /// key. As with [`Db::put`], the new value has no expiry time.
     ///
-    /// # Errors
-    /// As [`Db::write`].
-    #[doc(hidden)]
-    pub fn compare_and_set(
-        &self,
-        key: impl Key,
-        old: Option<&[u8]>,
-        new: Option<&[u8]>,
-    ) -> Result<bool> {
-        key.prepare_write();
-        let key = StoredKey::from_stored(self.reader.stored(&key)?);
-        let old = old.map(<[u8]>::to_vec);
-        let new = new.map(<[u8]>::to_vec);
-        self.transact(move |tx| {
-            if tx.get(&key)?.as_deref() != old.as_deref() {
-                return Ok(false);
-            }
-            match &new {
-                Some(new) => tx.put(&key, new),
-                None => tx.delete(&key),
-            };
-            Ok(true)
-        })
-    }
-
-    /// Like [`Db::compare_and_set`], for values of any type that [`Db::put`] accepts.
-    ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
     /// let db = beachdb::Db::in_memory()?;
@@ -401,7 +374,20 @@ impl Db {
         old: Option<V>,
         new: Option<V>,
     ) -> Result<bool> {
-        self.compare_and_set(key, old.as_ref().map(V::as_ref), new.as_ref().map(V::as_ref))
+        key.prepare_write();
+        let key = StoredKey::from_stored(self.reader.stored(&key)?);
+        let old = old.map(|value| value.as_ref().to_vec());
+        let new = new.map(|value| value.as_ref().to_vec());
+        self.transact(move |tx| {
+            if tx.get(&key)?.as_deref() != old.as_deref() {
+                return Ok(false);
+            }
+            match &new {
+                Some(new) => tx.put(&key, new),
+                None => tx.delete(&key),
+            };
+            Ok(true)
+        })
     }
 
     /// Stores a key-value pair if the key is absent, and returns whether the pair was stored.
@@ -410,7 +396,7 @@ impl Db {
     /// As [`Db::write`].
     #[doc(hidden)]
     pub fn put_if_absent(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<bool> {
-        self.compare_and_set(key, None, Some(value.as_ref()))
+        self.compare_and_swap(key, None, Some(value.as_ref()))
     }
 
     /// Adds `by` to the decimal number stored under `key` (0 if absent) and returns the sum. The

@@ -2,7 +2,7 @@
 
 use super::oracle::{Pairs, Violation, ensure, expect_ok};
 use super::write_routes::open_handle;
-use crate::{Db, Keyspace, Readable, Snapshot, Value};
+use crate::{Db, Keyspace, Snapshot, Value};
 
 type Pair = (Vec<u8>, Vec<u8>);
 
@@ -31,10 +31,6 @@ pub(super) fn check(
     same_pair("a handle's `first`", view.first(), due.first())?;
     same_pair("a handle's `last`", view.last(), due.last())?;
     same_pair("`Iter::last`", snapshot.prefix(keyspace).last().transpose(), due.last())?;
-    if keyspace == Keyspace::DEFAULT {
-        same_pair("`Readable::first`", Readable::first(snapshot), due.first())?;
-        same_pair("`Readable::last`", Readable::last(snapshot), due.last())?;
-    }
 
     let Some((middle, value)) = upper.first() else {
         return same("a handle's `is_empty`", view.is_empty(), true);

@@ -6,7 +6,7 @@ use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
-use beachdb::{Db, Durability, Options, Readable, Result, WriteBatch};
+use beachdb::{Db, Durability, Options, Result, WriteBatch};
 
 use super::history::DIR;
 
@@ -102,7 +102,7 @@ fn closing_succeeds_if_its_flush_finds_no_space() -> Result<()> {
     faults.add(Fault { op: OpKind::Write, path_contains, after: 0, times: Times::Always, error });
     db.close()?;
     assert!(faults.injected() > 0);
-    assert_eq!(on(sim.crash(&CrashPlan::LOSE_ALL)).open(DIR)?.len()?, 500);
+    assert_eq!(on(sim.crash(&CrashPlan::LOSE_ALL)).open(DIR)?.iter().try_count()?, 500);
     Ok(())
 }
 

@@ -325,16 +325,16 @@ fn data_read_by_a_transaction_is_durable_when_it_returns() -> Result<()> {
     Ok(())
 }
 
-/// Tries `put_if_absent`, `compare_and_set` and `increment` with each possible result.
+/// Tries `put_if_absent`, `compare_and_swap` and `increment` with each possible result.
 #[test]
 fn the_convenience_methods_return_the_right_results() -> Result<()> {
     let (_, db) = simulated();
     assert!(db.put_if_absent("a", "1")? && !db.put_if_absent("a", "2")?);
-    assert!(!db.compare_and_set("a", Some(b"2"), Some(b"3"))?);
-    assert!(db.compare_and_set("a", Some(b"1"), Some(b"3"))?);
-    assert!(!db.compare_and_set("b", Some(b""), Some(b"3"))?);
+    assert!(!db.compare_and_swap("a", Some(b"2"), Some(b"3"))?);
+    assert!(db.compare_and_swap("a", Some(b"1"), Some(b"3"))?);
+    assert!(!db.compare_and_swap("b", Some(""), Some("3"))?);
     assert_eq!((db.increment("a", 4)?, db.increment("new", -2)?), (7, -2));
-    assert!(db.compare_and_set("a", Some(b"7"), None)? && db.get("a")?.is_none());
+    assert!(db.compare_and_swap("a", Some(b"7"), None)? && db.get("a")?.is_none());
     db.put("a", i64::MAX.to_string())?;
     db.put("b", "many")?;
     for key in ["a", "b"] {

@@ -152,7 +152,7 @@ fn a_key_from_an_iterator_keeps_its_keyspace() -> Result<()> {
 fn the_default_handle_has_the_same_keys_as_the_db() -> Result<()> {
     let keyspaces = filled_keyspaces()?;
     let (default, db) = (&keyspaces[0], keyspaces[0].db());
-    assert_eq!(db.keys().collect::<Result<Vec<_>>>()?, KEYS);
+    assert_eq!(db.iter().keys().collect::<Result<Vec<_>>>()?, KEYS);
     for key in KEYS {
         db.put(key, "from the Db")?;
         assert_eq!(default.get(key)?.expect("a value"), "from the Db");
@@ -175,7 +175,7 @@ fn writes_that_read_first_use_the_keyspace_of_the_handle() -> Result<()> {
     let appended = jobs.append("log:", "dig")?;
     assert_eq!(appended, "log:00000000000000000001");
     assert_eq!(db.get(appended)?.expect("a value"), "dig");
-    assert!(db.is_empty()?);
+    assert_eq!(db.iter().try_count()?, 0);
     assert_eq!(jobs.pop_first()?.expect("a pair").1, "7");
     assert_eq!(jobs.pop_first()?.expect("a pair").1, "dig");
     assert!(jobs.pop_first()?.is_none());

@@ -8,7 +8,7 @@ use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
 use beachdb::vfs::Vfs;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::sim::SimVfs;
-use beachdb::{Db, Readable, Result};
+use beachdb::{Db, Result};
 
 use super::{assert_invalid, options_on};
 use crate::engine::history::DIR;
@@ -41,7 +41,7 @@ fn a_checkpoint_saves_an_in_memory_store_to_disk_and_a_backup_refuses_it() -> Re
 
     db.checkpoint(&saved)?;
     let copy = Db::open(&saved)?;
-    assert_eq!((copy.len()?, copy.open_keyspace("carts")?.len()?), (1, 1));
+    assert_eq!((copy.iter().try_count()?, copy.open_keyspace("carts")?.len()?), (1, 1));
 
     let backups = BackupDir::open(&home.path().join("backups"), &saved)?;
     assert_invalid(backups.make(&db, None), "this is another store");
@@ -53,11 +53,11 @@ fn a_checkpoint_saves_an_in_memory_store_to_disk_and_a_backup_refuses_it() -> Re
 fn two_in_memory_stores_are_independent() -> Result<()> {
     let (first, second) = (Db::in_memory()?, Db::in_memory()?);
     first.put("tide", "low")?;
-    assert!(second.is_empty()?);
+    assert_eq!(second.iter().try_count()?, 0);
     second.put("tide", "high")?;
     assert_eq!(first.get("tide")?.expect("a value"), "low");
     first.close()?;
-    assert!(Db::in_memory()?.is_empty()?);
+    assert_eq!(Db::in_memory()?.iter().try_count()?, 0);
     Ok(())
 }
 

@@ -36,7 +36,7 @@ fn assert_reads_are_rejected(view: &impl Readable, carts: &KeyspaceHandle) {
     assert_rejected(view.range(key()..).try_count());
     assert_rejected(view.range(..=key()).next_back().transpose());
     assert_rejected(view.prefix(key()).try_count());
-    assert_rejected(view.iter().seek(key()));
+    assert_rejected(view.prefix("").seek(key()));
 
     let carts = carts.at(view);
     assert_rejected(carts.get("ada"));
@@ -81,7 +81,7 @@ fn a_store_rejects_a_foreign_key() -> Result<()> {
         assert_rejected(db.delete_buffered(key()));
         assert_rejected(db.delete_range(key()..));
         assert_rejected(db.delete_prefix(key()));
-        assert_rejected(db.compare_and_set(key(), None, None));
+        assert_rejected(db.compare_and_swap(key(), None::<&str>, None));
         assert_rejected(db.compare_and_swap(key(), Some("7"), None));
         assert_rejected(db.put_if_absent(key(), "1"));
         assert_rejected(db.increment(key(), 1));

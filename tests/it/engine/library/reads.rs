@@ -8,10 +8,7 @@ use crate::engine::history::DIR;
 /// Asserts through every method of `Readable` that the default keyspace has exactly these keys.
 fn assert_keys(view: &impl Readable, keys: &[&str]) -> Result<()> {
     let keys: Vec<Vec<u8>> = keys.iter().map(|key| key.as_bytes().to_vec()).collect();
-    assert_eq!(view.keys().collect::<Result<Vec<_>>>()?, keys);
-    assert_eq!((view.len()?, view.is_empty()?), (keys.len(), keys.is_empty()));
-    assert_eq!(view.first()?.map(|pair| pair.0), keys.first().cloned());
-    assert_eq!(view.last()?.map(|pair| pair.0), keys.last().cloned());
+    assert_eq!(view.prefix("").keys().collect::<Result<Vec<_>>>()?, keys);
     for (index, key) in keys.iter().enumerate() {
         assert!(view.contains_key(key)? && view.get(key)?.is_some());
         assert_eq!(view.range(..key.as_slice()).try_count()?, index);
@@ -60,7 +57,7 @@ fn counting_a_corrupt_sstable_is_an_error() -> Result<()> {
             db.prefix(keyspace.id()).try_count(),
         ];
         if name == "default" {
-            counts.extend([db.len(), snapshot.len()]);
+            counts.extend([db.iter().try_count(), snapshot.iter().try_count()]);
         }
 
         for count in counts {
@@ -79,10 +76,9 @@ fn the_last_pair_is_found_by_reading_a_few_blocks() -> Result<()> {
         assert_eq!(read(&db)?.expect("a key"), 1999_u32.to_be_bytes());
         Ok(db.stats().reads.blocks_read)
     };
-    let scan = blocks_read(|db| Ok(db.keys().collect::<Result<Vec<_>>>()?.pop()))?;
+    let scan = blocks_read(|db| Ok(db.iter().keys().collect::<Result<Vec<_>>>()?.pop()))?;
     let seeks = [
         blocks_read(|db| Ok(db.iter().last().transpose()?.map(|pair| pair.0)))?,
-        blocks_read(|db| Ok(db.last()?.map(|pair| pair.0)))?,
         blocks_read(|db| Ok(db.open_keyspace("default")?.last()?.map(|pair| pair.0.to_vec())))?,
         blocks_read(|db| {
             Ok(db.open_keyspace("default")?.keys().last().transpose()?.map(Vec::from))

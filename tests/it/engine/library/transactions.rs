@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use beachdb::runtime::threads::ThreadRuntime;
 use beachdb::vfs::sim::SimVfs;
-use beachdb::{Db, Durability, Error, Readable, Result, Transaction, WriteBatch};
+use beachdb::{Db, Durability, Error, Result, Transaction, WriteBatch};
 
 use super::{after_power_loss, assert_invalid, block_on, disk_with_table, options_on};
 use crate::engine::history::DIR;
@@ -90,7 +90,7 @@ fn transactions_of_many_threads_keep_a_counter_exact() -> Result<()> {
     let mut sums = sums?.concat();
     sums.sort_unstable();
     assert_eq!(sums, (1..=4 * ROUNDS).collect::<Vec<_>>());
-    assert_eq!(db.len()?, 2 * ROUNDS as usize + 1);
+    assert_eq!(db.iter().try_count()?, 2 * ROUNDS as usize + 1);
     Ok(())
 }
 
@@ -178,7 +178,7 @@ fn an_error_or_a_panic_rolls_back_and_leaves_the_store_writable() -> Result<()> 
         })
     }));
     assert_eq!(panicked.expect_err("a panic").downcast_ref::<&str>(), Some(&"on purpose"));
-    assert!(db.is_empty()?);
+    assert_eq!(db.iter().try_count()?, 0);
     assert_eq!(db.transaction(|tx| tx.increment("count", 1))?, 1);
     db.put("tide", "low").map(drop)
 }
@@ -213,7 +213,7 @@ fn a_direct_write_inside_a_transaction_fails() -> Result<()> {
         carts.within(tx).put("bob", "1");
         Ok(())
     })?;
-    assert!(db.is_empty()?);
+    assert_eq!(db.iter().try_count()?, 0);
     assert_eq!(carts.keys().collect::<Result<Vec<_>>>()?, ["bob"]);
     Ok(())
 }
