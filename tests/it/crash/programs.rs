@@ -465,7 +465,9 @@ fn a_check_command_judges_a_program_that_prints_no_operations() {
         "echo a > new; mv new file; echo saved",
         0,
     );
-    assert!(objects.last().expect("a summary")["kills"].as_u64() > Some(0), "{objects:?}");
+    // A real kill may come too late for so short a job, but its recorded states are certain.
+    let summary = objects.last().expect("a summary");
+    assert!(summary["first_start_kills"].as_u64() > Some(0), "{objects:?}");
     for script in ["for n in 1 2 3; do echo a > file; echo saved; done", "echo a > file"] {
         let yard = Trial::empty();
         let (_, err) = yard.test(check, script, 7);
