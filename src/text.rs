@@ -11,6 +11,7 @@ pub(crate) mod glob;
 pub(crate) mod json;
 mod typed_key;
 pub(crate) mod units;
+pub(crate) mod words;
 
 use std::time::Duration;
 

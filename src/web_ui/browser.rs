@@ -36,7 +36,9 @@ fn read_argument(size: usize) -> String {
 /// Runs a command line, split into words as by a shell, and returns its exit status.
 #[unsafe(no_mangle)]
 extern "C" fn command(size: usize) -> u8 {
-    let words = shlex::split(&read_argument(size)).unwrap_or_default();
+    let words = crate::text::words::split(&read_argument(size)).unwrap_or_default();
+    let words: Vec<_> =
+        words.into_iter().map(|word| String::from_utf8_lossy(&word).into_owned()).collect();
     let program = words.first().cloned().unwrap_or_default();
     let words = words.into_iter().map(OsString::from);
     let ended = match program.as_str() {

@@ -108,7 +108,9 @@ fn options() -> Vec<Arg> {
 
 /// Parses a line into the option that it sets and the equivalent command-line argument.
 fn read_line<'o>(line: &str, options: &'o [Arg]) -> Result<(&'o Arg, String), String> {
-    let words = shlex::split(line).ok_or("a quote is not closed")?;
+    let words = text::words::split(line).map_err(|why| why.to_string())?;
+    let words = words.into_iter().map(String::from_utf8).collect::<Result<Vec<_>, _>>();
+    let words = words.map_err(|_| "the value is not UTF-8")?;
     let (name, values) = words.split_first().ok_or("the line has no option")?;
     let names = || options.iter().filter_map(Arg::get_long).collect::<Vec<_>>().join(", ");
     let option = options.iter().find(|it| it.get_long() == Some(name.as_str()));

@@ -31,8 +31,9 @@ use crate::cli::{input, range, store};
 use crate::inspect::versions::KeyRange;
 use crate::runtime::processes::own_executable;
 use crate::text::charset;
+use crate::text::words::{WordError, split};
 use defaults::LineDefaults;
-use syntax::{CommandReader, ScriptCommand, commands_of, script_read_error, split};
+use syntax::{CommandReader, ScriptCommand, commands_of, script_read_error, to_argument};
 
 /// The most keys that completion offers.
 const KEYS_MAX: usize = 200;
@@ -253,7 +254,8 @@ impl Completer for LineHelper {
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<String>)> {
         let begin = line[..end].rfind(char::is_whitespace).map_or(0, |space| space + 1);
-        let before = split(&line.as_bytes()[..begin]).unwrap_or_default();
+        let before = split(&line[..begin]).unwrap_or_default();
+        let before: Vec<_> = before.into_iter().map(to_argument).collect();
         let quote = |word: String| match shlex::try_quote(&word) {
             Ok(quoted) => quoted.into_owned() + " ",
             Err(_) => word,
@@ -265,9 +267,9 @@ impl Completer for LineHelper {
 
 impl Validator for LineHelper {
     fn validate(&self, line: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        Ok(match split(line.input().as_bytes()) {
-            Some(_) => ValidationResult::Valid(None),
-            None => ValidationResult::Incomplete,
+        Ok(match split(line.input()) {
+            Err(WordError::Unfinished) => ValidationResult::Incomplete,
+            _ => ValidationResult::Valid(None),
         })
     }
 }
