@@ -212,9 +212,6 @@ pub(crate) struct StoreArgs {
     /// Declare that the store's custom comparator treats only identical keys as equal
     #[arg(long, global = true, help_heading = help::FOREIGN_HEADING)]
     pub trust_comparator: bool,
-    /// Remove the timestamps from the values of a RocksDB TTL database, which is the default
-    #[arg(long, global = true, hide = true)]
-    pub decode_ttl: bool,
 }
 
 impl StoreArgs {
@@ -263,7 +260,6 @@ pub(crate) fn parse<A: Parser>(
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
     apply_color(&words);
     let matches = parse_matches(definition::<A>, &words)?;
-    hyphens::check_option_values(definition::<A>, &words)?;
     let path = ignored::path_of(A::command().get_name(), &matches);
     Ok(Parsed { args: A::from_arg_matches(&matches)?, path })
 }
@@ -296,19 +292,27 @@ fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResul
             && OsVfs.exists(Path::new("help")).unwrap_or(false);
         program.disable_help_subcommand(names_a_file)
     };
-    program().try_get_matches_from(words).or_else(|error| match error.kind() {
-        kind @ (ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) => {
-            let is_long = kind == ErrorKind::DisplayHelp && words.iter().all(|word| word != "-h");
-            help::with_layout(program(), is_long).try_get_matches_from(words)
-        }
-        _ => Err(suggestions::improve(error, &program(), words)),
-    })
+    let mut command = program();
+    let error = match command.try_get_matches_from_mut(words) {
+        Ok(matches) => return hyphens::check(&command, &matches, words).map(|()| matches),
+        Err(error) => error,
+    };
+    if let kind @ (ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) =
+        error.kind()
+    {
+        let is_long = kind == ErrorKind::DisplayHelp && words.iter().all(|word| word != "-h");
+        return help::with_layout(program(), is_long).try_get_matches_from(words);
+    }
+
+    // The error may only be a consequence: in `del --from --to z`, the key `z` conflicts with a range.
+    let understood = program().ignore_errors(true).try_get_matches_from(words).unwrap_or_default();
+    hyphens::check(&command, &understood, words)?;
+    Err(suggestions::improve(error, &program(), &understood, words))
 }
 
 /// Parses the command line of `beach`, where keys and values may look like options.
 pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResult<Args> {
     let words: Vec<OsString> = words.into_iter().collect();
-    hyphens::check_option_values(definition::<Args>, &words)?;
 
     // The browser build lacks the commands that write, which only the complete definition reflects.
     let short = if cfg!(target_family = "wasm") { None } else { short_commands::parse(&words) };
@@ -416,13 +420,13 @@ mod tests {
         }
     }
 
-    /// Values with hyphens, including ones that look like options, and bytes that are not UTF-8.
+    /// Values with hyphens that do not have the form of an option, and bytes that are not UTF-8.
     #[test]
     #[cfg(unix)]
     fn values_are_any_bytes() {
         use std::os::unix::ffi::OsStringExt;
 
-        for value in ["-", "-5", "-x", "--flag", "--flag=1", "---", ""] {
+        for value in ["-", "-5", "- item", "-1x", "--2", "---", ""] {
             let Some(Verb::Put(put)) = parsed(&["put", "k", value]).verb else { panic!("not put") };
             assert_eq!(put.value.unwrap(), value);
             let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
@@ -436,11 +440,11 @@ mod tests {
         assert_eq!(args.common.decode("KEY", &put.key).unwrap(), [0xff, b'\\', 0x80]);
     }
 
-    /// The name of a global option is a value only after `--` or `=`, wherever the other options are
+    /// A word in the form of an option is a value only after `--` or `=`, wherever the other options are
     /// placed.
     #[test]
-    fn a_known_option_is_a_value_only_after_two_hyphens_or_an_equals_sign() {
-        for value in ["-q", "-h", "--help", "--json", "--db"] {
+    fn an_option_is_a_value_only_after_two_hyphens_or_an_equals_sign() {
+        for value in ["-q", "-h", "--help", "--json", "--db", "-x", "--flag=1"] {
             for line in [
                 &["put", "k", value][..],
                 &["--db", "d", "put", "k", value],

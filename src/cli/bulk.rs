@@ -1,19 +1,19 @@
 //! Reads and writes dumps of a store as NDJSON, TSV or CSV. Also reads CSV, TSV and JSON from other
 //! programs.
 //!
-//! Every format is lossless for every byte. [`DumpWriter`] starts a dump with a header and finishes
-//! it with an end line, which holds the number of records and their checksum. A dump with a header
-//! must have an end line, so truncated and modified dumps are detected. Files from other programs
-//! have neither line and are read without these checks.
+//! Every format is lossless for every byte. An NDJSON or TSV dump starts with a header and finishes
+//! with an end line, which holds the number of records and their checksum. A dump with a header
+//! must have an end line, so truncated and modified dumps are detected. A CSV export is meant to be
+//! edited, so it is read without these checks, as are the files of other programs.
 //!
 //! | format | begins with | a record | ends with |
 //! |---|---|---|---|
 //! | NDJSON | `{"t":"dump","version":1}` | `{"t":"entry","key":"a","value":"1"}`; bytes that are not UTF-8 as `key_b64`, `value_b64` | `{"t":"summary","records":1,"crc32":"a35ef63d","complete":true}` |
 //! | TSV | `#beach-dump version=1` | `a<TAB>1`, both in `escape` | `#end records=1 crc32=a35ef63d` |
-//! | CSV | `t,key,value,key_b64,value_b64,keyspace,expires_ms,tag`, and by default a column that declares the escape of formulas | `entry,a,1,,,,,`; RFC 4180 quoting; bytes that are not UTF-8 in the `_b64` columns | `summary,1,a35ef63d,,,,,` |
+//! | CSV | `key,value,key_b64,value_b64,keyspace,expires_ms,tag`, and by default a column that declares the escape of formulas | `a,1,,,,,`; RFC 4180 quoting; bytes that are no text in the `_b64` columns | nothing |
 //!
-//! If the store could not be read in full, the end line says so: NDJSON has `"complete":false`, and
-//! TSV and CSV have the word `incomplete` after the checksum.
+//! If the store could not be read in full, the last line says so: NDJSON has `"complete":false`, TSV
+//! has the word `incomplete` after the checksum, and CSV has a row with that word and without a key.
 //!
 //! A record outside the default keyspace includes the keyspace's name, and a record with attributes
 //! includes the attributes. NDJSON and CSV use the fields `keyspace`, `expires_ms` and `tag`. TSV
@@ -36,6 +36,7 @@ mod writer;
 
 use std::fmt;
 use std::io::{self, BufRead};
+use std::time::Duration;
 
 use crate::cli::args::{Format, SheetArgs};
 use crate::cli::plural;
@@ -111,12 +112,11 @@ pub(crate) struct Total {
 
 impl Total {
     /// Parses the two fields of an end line.
-    fn parse(records: &str, crc32: &str) -> Option<Total> {
-        if crc32.len() != 8 {
-            return None;
+    fn parse(records: &str, crc32: &str) -> Result<Total, String> {
+        match (records.parse(), u32::from_str_radix(crc32, 16)) {
+            (Ok(records), Ok(sum)) if crc32.len() == 8 => Ok(Total { records, crc32: sum }),
+            _ => Err("invalid end line: expected a record count and a CRC-32".to_owned()),
         }
-        let crc32 = u32::from_str_radix(crc32, 16).ok()?;
-        Some(Total { records: records.parse().ok()?, crc32 })
     }
 }
 
@@ -143,7 +143,7 @@ pub(crate) enum InputError {
         /// The description of the error.
         why: String,
     },
-    /// The records do not match the end line.
+    /// The input is truncated or incomplete, or its records do not match its end line.
     #[error("{0}")]
     Damaged(String),
     /// The input is an entirely different kind of file.
@@ -181,15 +181,51 @@ fn list_first_names(names: &[impl AsRef<str>]) -> String {
     shown.join(", ")
 }
 
+/// A record of the input.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct InputRecord {
+    pub record: Record,
+    pub ttl: Option<Duration>,
+    /// The sizes of the cells that were joined into the key, if there were several. They distinguish
+    /// the row `a:b`, `c` from the row `a`, `b:c`.
+    pub key_sizes: Vec<usize>,
+}
+
+impl InputRecord {
+    /// Returns a record whose key consists of these cells.
+    fn joined(mut key_cells: Vec<Vec<u8>>, value: Vec<u8>, options: &SheetArgs) -> InputRecord {
+        let mut input = InputRecord::default();
+        input.record.value = value;
+        if let [only] = &mut key_cells[..] {
+            input.record.key = std::mem::take(only);
+        } else {
+            let separator = options.key_separator.as_deref().unwrap_or(":");
+            input.record.key = key_cells.join(separator.as_bytes());
+            input.key_sizes = key_cells.iter().map(Vec::len).collect();
+        }
+        input
+    }
+}
+
 /// An item of a dump, in any format.
 #[derive(Debug, PartialEq, Eq)]
 enum DumpItem {
     /// The header of a BeachDB dump. A dump that has a header must also have an end line.
     Header,
     /// A record.
-    Record(Record),
+    Record(InputRecord),
     /// The end line. A dump is incomplete if its store could not be read in full.
     End { total: Total, is_complete: bool },
+    /// The summary of `scan --json`, which has no checksum.
+    EndOfScan { records: u64 },
+    /// The row that marks a CSV export as incomplete.
+    Incomplete,
+}
+
+impl From<Record> for DumpItem {
+    fn from(record: Record) -> DumpItem {
+        DumpItem::Record(InputRecord { record, ..InputRecord::default() })
+    }
 }
 
 /// Reads a dump of any format, or another program's file, record by record.
@@ -215,8 +251,8 @@ enum InputForm {
     Json(Documents),
     /// Key, tab and value on each line.
     Tsv,
-    /// A CSV dump. Holds the column names once the header line has been read.
-    Csv(Option<Vec<&'static str>>),
+    /// A CSV export. Holds the columns once the header line has been read.
+    Csv(Option<csv::Columns>),
     Sheet(Sheet),
 }
 
@@ -268,6 +304,13 @@ impl DumpReader {
         }
     }
 
+    /// The line at which the input can be resumed after this error. A verified dump cannot be resumed.
+    pub(crate) fn resume_line(&self, problem: &InputError) -> Option<u64> {
+        let is_in_a_record =
+            matches!(problem, InputError::Line { .. }) || self.lines.is_unterminated();
+        (is_in_a_record && !self.has_header).then(|| self.record_line())
+    }
+
     /// Returns an error located at the last record read.
     pub(crate) fn error(&self, why: String) -> InputError {
         match &self.form {
@@ -276,18 +319,19 @@ impl DumpReader {
         }
     }
 
-    fn accept(&mut self, item: DumpItem) -> Result<Option<Record>, InputError> {
+    fn accept(&mut self, item: DumpItem) -> Result<Option<InputRecord>, InputError> {
         match item {
-            DumpItem::Record(record) => {
+            DumpItem::Record(input) => {
+                let record = &input.record;
                 check_sizes(&record.key, &record.value).map_err(|why| self.error(why))?;
                 if matches!(self.form, InputForm::Tsv) && !self.has_header {
-                    self.check_empty_key(&record)?;
+                    self.check_empty_key(record)?;
                 }
                 // Another program's file has no end line to verify.
-                if self.options.key.is_none() {
-                    self.checksum.add(&record);
+                if !matches!(self.form, InputForm::Sheet(_)) {
+                    self.checksum.add(record);
                 }
-                Ok(Some(record))
+                Ok(Some(input))
             }
             DumpItem::Header if self.has_header || self.checksum.total().records > 0 => {
                 Err(self.error("a second dump starts here".to_owned()))
@@ -299,11 +343,24 @@ impl DumpReader {
             DumpItem::End { total, is_complete } => {
                 self.ended = true;
                 self.verify(total)?;
-                if !is_complete {
-                    let text = "the dump is incomplete, because `dump` met corruption or left data out; --lenient accepts that";
-                    return Err(InputError::Damaged(text.to_owned()));
+                if is_complete { Ok(None) } else { self.accept(DumpItem::Incomplete) }
+            }
+            DumpItem::EndOfScan { .. } if self.has_header => {
+                Err(self.error("the end line of a dump needs a CRC-32".to_owned()))
+            }
+            DumpItem::EndOfScan { records } => {
+                // The output of another scan may follow.
+                let found = std::mem::take(&mut self.checksum).records;
+                if self.skipped == 0 && found != records {
+                    let records = plural(records, "record");
+                    let text = format!("the summary counts {records}, but the input has {found}");
+                    return Err(InputError::Damaged(text));
                 }
                 Ok(None)
+            }
+            DumpItem::Incomplete => {
+                let text = "the dump is incomplete, because `dump` met corruption or left data out; --lenient accepts that";
+                Err(InputError::Damaged(text.to_owned()))
             }
         }
     }
@@ -341,7 +398,7 @@ impl DumpReader {
         Ok(())
     }
 
-    fn end(&mut self) -> Option<Result<Record, InputError>> {
+    fn end(&mut self) -> Option<Result<InputRecord, InputError>> {
         if self.has_header && !self.ended {
             self.ended = true;
             let text =
@@ -354,15 +411,17 @@ impl DumpReader {
 
 /// After an [`InputError::Line`], iteration continues with the next line.
 impl Iterator for DumpReader {
-    type Item = Result<Record, InputError>;
+    type Item = Result<InputRecord, InputError>;
 
-    fn next(&mut self) -> Option<Result<Record, InputError>> {
+    fn next(&mut self) -> Option<Result<InputRecord, InputError>> {
         loop {
             let lines = &mut self.lines;
             let options = &self.options;
-            let json = |text: &[u8]| match options.key {
-                Some(_) => ndjson::parse_keyed(text, options).map(DumpItem::Record),
-                None => ndjson::parse(text),
+            let json = |text: &[u8]| {
+                if options.key.is_empty() {
+                    return ndjson::parse(text);
+                }
+                ndjson::parse_keyed(text, options).map(DumpItem::Record)
             };
             let item = match &mut self.form {
                 InputForm::Ndjson => lines.next_parsed(json),
@@ -381,7 +440,9 @@ impl Iterator for DumpReader {
                     tsv::parse(line, self.has_header || options.escapes != Some(false))
                 }),
                 InputForm::Csv(columns) => csv::next(lines, columns),
-                InputForm::Sheet(table) => table.next(lines).map(|row| row.map(DumpItem::Record)),
+                InputForm::Sheet(table) => {
+                    table.next(lines, options).map(|row| row.map(DumpItem::Record))
+                }
             };
             let Some(item) = item else { return self.end() };
 
@@ -418,6 +479,10 @@ impl InputForm {
         format: Option<Format>,
         options: &SheetArgs,
     ) -> Result<InputForm, InputError> {
+        if !options.columns.is_empty() && format != Some(Format::Ndjson) {
+            return Ok(InputForm::Sheet(Sheet::open(lines, options, format)?));
+        }
+
         // A line that starts with `[` is a JSON array, unless it contains a tab: a TSV key may
         // start with `[` too.
         let head = lines.head()?;
@@ -428,9 +493,10 @@ impl InputForm {
 
         let first = lines.peek()?;
         let found = first.and_then(detect);
-        let is_json = match options.key {
-            Some(_) => first.is_some_and(|first| first.trim_ascii_start().starts_with(b"{")),
-            None => found == Some(Format::Ndjson),
+        let is_json = if options.key.is_empty() {
+            found == Some(Format::Ndjson)
+        } else {
+            first.is_some_and(|first| first.trim_ascii_start().starts_with(b"{"))
         };
         if format.map_or(is_json, |format| format == Format::Ndjson) {
             let spans_lines = first.is_some_and(is_unfinished_object);
@@ -441,7 +507,11 @@ impl InputForm {
             return Ok(InputForm::Ndjson);
         }
 
-        if options.key.is_some() {
+        // Only the reader of exports knows their escapes and their Base64 columns.
+        let is_export = options.key == ["key"]
+            && options.value.as_deref() == Some("value")
+            && first.is_some_and(|it| csv::Columns::parse(it).is_ok_and(|it| it.has("value_b64")));
+        if !options.key.is_empty() && !is_export {
             return Ok(InputForm::Sheet(Sheet::open(lines, options, format)?));
         }
 
@@ -466,7 +536,7 @@ fn detect(line: &[u8]) -> Option<Format> {
     let is_json = RawFields::parse(line).is_ok();
     if is_json || (line.starts_with(b"{") && !has_tab) {
         Some(Format::Ndjson)
-    } else if csv::is_header(line) {
+    } else if csv::Columns::parse(line).is_ok() {
         Some(Format::Csv)
     } else if has_tab || tsv::is_header(line) {
         Some(Format::Tsv)

@@ -1,7 +1,7 @@
 //! Opens the files and pipes that commands read.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use crate::Error;
@@ -27,6 +27,43 @@ pub(crate) fn open(path: &Path, session: &Session) -> CliResult<(Box<dyn BufRead
         Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(file, session))),
         size,
     ))
+}
+
+/// An input that is a regular file, and can therefore be read twice.
+pub(crate) struct RegularFile {
+    file: File,
+    /// The offset at which the input begins. A shell may have read the start of standard input.
+    start: u64,
+    pub(crate) size: u64,
+}
+
+impl RegularFile {
+    /// Returns `None` for any other input, and for a file that cannot be opened. [`open`] takes those.
+    #[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
+    pub(crate) fn open(path: &Path, session: &Session) -> Option<RegularFile> {
+        let mut file = match path.to_str() {
+            Some("-") if session.is_script() => return None,
+            #[cfg(not(target_family = "wasm"))]
+            Some("-") => crate::runtime::streams::unbuffered_stdin().ok()?,
+            // Opening a named pipe twice would lose its writer.
+            _ if !path.is_file() => return None,
+            _ => File::open(path).ok()?,
+        };
+        let size = file.metadata().ok().filter(|meta| meta.is_file())?.len();
+        Some(RegularFile { start: file.stream_position().ok()?, file, size })
+    }
+
+    /// Returns a reader for the whole input.
+    pub(crate) fn read(&self) -> io::Result<Box<dyn BufRead>> {
+        Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, self.file.try_clone()?)))
+    }
+
+    /// Returns a reader for the bytes that were read so far. It omits what has been appended since.
+    pub(crate) fn read_again(mut self) -> io::Result<Box<dyn BufRead>> {
+        let size = self.file.stream_position()?.saturating_sub(self.start);
+        self.file.seek(SeekFrom::Start(self.start))?;
+        Ok(Box::new(BufReader::with_capacity(BUFFER_SIZE, self.file.take(size))))
+    }
 }
 
 /// Standard input.

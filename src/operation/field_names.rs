@@ -1,9 +1,7 @@
-//! Rejects fields that look as if they should affect an operation but would be ignored.
+//! Refuses a field that its operation does not have.
 //!
-//! Ignoring such a field can destroy data: a `del_range` with `"end"` in place of `"to"` would delete the rest of the
-//! keyspace. All other unknown fields are accepted, because scripts add their own and later versions may add some.
-
-use serde_json::value::RawValue;
+//! Ignoring a field can destroy data: a `del_range` with `"end"` in place of `"to"` would delete the rest of the
+//! keyspace.
 
 use crate::text::excerpt;
 use crate::text::json::RawFields;
@@ -12,116 +10,60 @@ use crate::text::json::RawFields;
 const FIELDS: &[(&str, &[&str])] = &[
     ("put", &["key", "value", "ttl", "expires_ms", "tag"]),
     ("put_if_absent", &["key", "value", "ttl", "expires_ms", "tag"]),
+    ("del", &["key"]),
+    ("del_range", &["from", "to"]),
     ("append", &["prefix", "value", "ttl", "expires_ms", "tag"]),
     ("incr", &["key", "by", "ttl", "expires_ms"]),
     ("expect", &["key", "value", "absent"]),
-    ("del", &["key"]),
-    ("del_range", &["from", "to"]),
+    // The change feed writes the first four fields, and an undo file the last two.
+    ("commit", &["partial", "append_counters", "seq", "position", "summary", "crc32"]),
 ];
+
+/// The fields of every operation. A crash test reads `writer`, and `rewind` prints `guess`.
+const COMMON: &[&str] = &["op", "keyspace", "writer", "guess"];
 
 /// The fields that also have a form with `_b64`.
-const BYTE_STRINGS: &[&str] = &["key", "value", "prefix", "from", "to"];
+const BYTE_STRINGS: &[&str] = &["key", "value", "prefix", "from", "to", "old", "new", "path"];
 
-/// Synonyms of each field, in lower case and without underscores or hyphens.
+/// The fields with which `--json` describes a key. Only a line with the field `t` may have them, so
+/// that a script can turn any listing into operations by adding `op`.
 #[rustfmt::skip]
-const SYNONYMS: &[(&str, &[&str])] = &[
-    ("keyspace", &["in", "db", "database", "namespace"]),
-    ("value", &["val"]),
-    ("ttl", &["ex", "px", "expire", "expires", "expiry", "expiration", "expiresin", "ttlms", "ttls", "ttlsecs", "ttlseconds"]),
-    ("expires_ms", &["expireat", "expiresat", "expirems", "deadline"]),
-    ("absent", &["ifabsent", "ifnotexists", "ifequals", "ifeq", "nx", "xx", "expect"]),
-    ("from", &["start", "begin"]),
-    ("to", &["end", "stop", "until", "upto"]),
+const PRINTED: &[&str] = &[
+    "t", "value", "expires_ms", "tag", "to", "keyspace_name", "decoded", "decoded_key", "is_default", "raft",
+    "old", "new", "old_expires_ms", "old_tag",
+    "seqno", "kind", "family", "prepared", "timestamp", "columns", "blob", "value_size",
+    "fate", "removed_by", "deleted_by", "dead", "written",
+    "path", "level", "offset", "size", "block", "entry", "origin", "job", "created", "created_ms",
 ];
 
-/// Synonyms that apply to one operation only, as (operation, field, synonyms). A field named by a
-/// synonym is rejected, and these words are too common to reject in every operation.
-#[rustfmt::skip]
-const SYNONYMS_IN_OPERATION: &[(&str, &str, &[&str])] = &[
-    ("incr", "by", &["amount", "delta", "increment", "step"]),
-    ("del_range", "from", &["after", "first", "min", "lower", "since", "startkey", "fromkey"]),
-    ("del_range", "to", &["before", "last", "max", "upper", "limit", "through", "endkey", "tokey"]),
-    ("del_range", "prefix", &["match", "pattern"]),
-];
-
-/// Field names longer than this many bytes are not checked, because no known field name is nearly
-/// this long.
-const NAME_SIZE_MAX: usize = 32;
-
-/// Checks the names of all fields. A line whose `"t"` field is a string is BeachDB's own output,
-/// and may have any field.
+/// Checks that the operation exists, and that it has each of these fields.
 pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), String> {
-    let Some((_, accepted)) = FIELDS.iter().find(|(name, _)| *name == operation) else {
-        return Ok(());
+    let Some((_, own)) = FIELDS.iter().find(|(name, _)| *name == operation) else {
+        let known = FIELDS.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+        let operation = excerpt(operation);
+        return Err(format!("unknown operation \"{operation}\"; valid operations are {known}"));
     };
-    let is_string = |value: &RawValue| value.get().starts_with('"');
-    if fields.get("t").is_some_and(is_string) {
-        return Ok(());
-    }
+    let is_printed = fields.get("t").is_some_and(|kind| kind.get().starts_with('"'));
 
     for (name, value) in &fields.0 {
-        let plain = name.strip_suffix("_b64").filter(|it| BYTE_STRINGS.contains(it));
-        let is_accepted =
-            accepted.contains(&plain.unwrap_or(name)) || name == "op" || name == "keyspace";
-        if is_accepted || value.get() == "null" || name.len() > NAME_SIZE_MAX {
-            continue;
+        let plain =
+            name.strip_suffix("_b64").filter(|it| BYTE_STRINGS.contains(it)).unwrap_or(name);
+        // A table of mixed operations has null in the columns of the other operations.
+        let is_unused_column =
+            || value.get() == "null" && FIELDS.iter().any(|(_, names)| names.contains(&plain));
+        let is_valid = own.contains(&plain)
+            || COMMON.contains(&plain)
+            || (is_printed && PRINTED.contains(&plain))
+            || is_unused_column();
+        if !is_valid {
+            let name = excerpt(name);
+            let own = own.join(", ");
+            return Err(format!(
+                "{operation} has no field \"{name}\"; its fields are {own}, keyspace"
+            ));
         }
-
-        let Some(meant) = intended_field(name, operation, accepted, fields) else { continue };
-        let advice = if meant == "keyspace" || accepted.contains(&meant) {
-            format!("did you mean \"{meant}\"?")
-        } else if matches!(meant, "absent" | "value") && matches!(operation, "put" | "del") {
-            "for a conditional write, add an \"expect\" operation before it".to_owned()
-        } else {
-            format!("its fields are {}, keyspace", accepted.join(", "))
-        };
-        return Err(format!("{operation} has no field \"{}\"; {advice}", excerpt(name)));
     }
     Ok(())
-}
-
-/// Returns the known field, of any operation, that `name` was probably meant to be.
-fn intended_field(
-    name: &str,
-    operation: &str,
-    accepted: &[&'static str],
-    fields: &RawFields<'_>,
-) -> Option<&'static str> {
-    let word = normalized(name);
-    let word = word.strip_suffix("b64").or(word.strip_suffix("base64")).unwrap_or(&word);
-
-    let all = FIELDS.iter().flat_map(|(_, names)| *names).chain(&["keyspace"]);
-    if let Some(field) = all.copied().find(|field| normalized(field) == word) {
-        return Some(field);
-    }
-
-    for (only_in, field, synonyms) in SYNONYMS_IN_OPERATION {
-        if *only_in == operation && synonyms.contains(&word) {
-            return Some(field);
-        }
-    }
-    for (field, synonyms) in SYNONYMS {
-        if synonyms.contains(&word) {
-            return Some(field);
-        }
-    }
-
-    // Consider only the fields that the line lacks. If a field is present, a similar name is not a
-    // misspelling of it.
-    let candidates = accepted.iter().chain(&["keyspace", "absent", "prefix"]).copied();
-    let mut missing = candidates.filter(|it| fields.get(it).is_none());
-    missing.find(|field| is_misspelling(word, &normalized(field)))
-}
-
-fn normalized(name: &str) -> String {
-    name.replace(['_', '-', ' '], "").to_lowercase()
-}
-
-/// Whether `word` is one edit away from `field`. A short field name is one edit away from many real
-/// words (`tag` and `tax`). For such a name, `word` must also consist only of that name's letters.
-fn is_misspelling(word: &str, field: &str) -> bool {
-    let has_only_its_letters = word.len() > 1 && word.chars().all(|letter| field.contains(letter));
-    strsim::osa_distance(word, field) == 1 && (field.len() > 4 || has_only_its_letters)
 }
 
 #[cfg(test)]
@@ -132,52 +74,62 @@ mod tests {
     const RANGE: &str = r#""op":"del_range","from":"a""#;
 
     #[test]
-    fn a_misplaced_or_misspelt_field_is_refused_with_advice() {
-        for (operation, field, advice) in [
-            (RANGE, "end", "did you mean \"to\"?"),
-            (RANGE, "end_b64", "did you mean \"to\"?"),
-            (RANGE, "To", "did you mean \"to\"?"),
-            (RANGE, "too", "did you mean \"to\"?"),
-            (RANGE, "before", "did you mean \"to\"?"),
-            (RANGE, "prefix", "its fields are from, to, keyspace"),
-            (RANGE, "prefx", "its fields are"),
-            (r#""op":"del_range","to":"b""#, "form", "did you mean \"from\"?"),
-            (PUT, "absent", "\"expect\" operation"),
-            (PUT, "if-absent", "\"expect\" operation"),
-            (PUT, "in", "did you mean \"keyspace\"?"),
-            (PUT, "keysapce", "did you mean \"keyspace\"?"),
-            (PUT, "tll", "did you mean \"ttl\"?"),
-            (PUT, "expiresMs", "did you mean \"expires_ms\"?"),
-            (r#""op":"del","key":"k""#, "value", "\"expect\" operation"),
-            (
-                r#""op":"incr","key":"k""#,
-                "value",
-                "its fields are key, by, ttl, expires_ms, keyspace",
-            ),
-            (r#""op":"incr","key":"k""#, "amount", "did you mean \"by\"?"),
-            (r#""op":"append","prefix":"p","value":"v""#, "key", "its fields are"),
+    fn an_unknown_field_is_refused_with_the_valid_ones() {
+        for (operation, field, valid) in [
+            (RANGE, "range_end", "from, to, keyspace"),
+            (RANGE, "To", "from, to, keyspace"),
+            (RANGE, "prefix", "from, to, keyspace"),
+            (PUT, "id", "key, value, ttl, expires_ms, tag, keyspace"),
+            (PUT, "ttl_b64", "key, value"),
+            (PUT, "seqno", "key, value"),
+            (r#""op":"del","key":"k""#, "value", "key, keyspace"),
+            (r#""t":"entry","op":"del","key":"k""#, "if_value", "key, keyspace"),
+            (r#""op":"incr","key":"k""#, "count", "key, by"),
+            (r#""op":"commit""#, "unless", "partial"),
         ] {
             let line = format!(r#"{{{operation},"{field}":"x"}}"#);
             let why = parse_operation(line.as_bytes()).expect_err(&line);
-            assert!(why.contains(&format!("has no field \"{field}\"; ")), "{why}");
-            assert!(why.contains(advice), "{line}: {why}");
+            assert!(
+                why.contains(&format!("no field \"{field}\"; its fields are {valid}")),
+                "{why}"
+            );
         }
+        assert!(parse_operation(br#"{"op":"del","key":"k","if_value":null}"#).is_err());
+        assert!(parse_operation(br#"{"t":17,"op":"del","key":"k"}"#).is_err());
     }
 
     #[test]
-    fn other_unknown_fields_and_lines_that_beachdb_printed_are_accepted() {
-        let unknown =
-            ["id", "ts", "note", "tags", "tax", "tel", "form", "amount", "writer", "guess"];
-        let lines = unknown.map(|field| format!(r#"{{{PUT},"{field}":"x"}}"#));
-        let others = [
-            format!(r#"{{{RANGE},"ts":1,"id":2}}"#),
-            r#"{"op":"del","key":"k","value":null}"#.to_owned(),
-            r#"{"t":"entry","key":"k","value":"v","expires_ms":5,"op":"del"}"#.to_owned(),
-            r#"{"op":"commit","keyspace":"users"}"#.to_owned(),
-        ];
-        for line in lines.into_iter().chain(others) {
+    fn null_in_another_operations_field_and_the_marks_of_beachdb_are_accepted() {
+        for line in [
+            r#"{"op":"del","key":"k","value":null,"by":null}"#,
+            r#"{"op":"del","key":"k","writer":"a","guess":true}"#,
+            r#"{"op":"commit","keyspace":"users"}"#,
+        ] {
             assert!(parse_operation(line.as_bytes()).is_ok(), "{line}");
         }
-        assert!(parse_operation(br#"{"t":17,"op":"del","key":"k","value":"v"}"#).is_err());
+    }
+
+    /// The schemas list every field that a command can print.
+    #[test]
+    fn every_printed_line_about_a_key_can_become_an_operation() {
+        for (schema, kind) in [
+            (include_str!("../../docs/json/scan.schema.json"), "entry"),
+            (include_str!("../../docs/json/dump.schema.json"), "entry"),
+            (include_str!("../../docs/json/get.schema.json"), "value"),
+            (include_str!("../../docs/json/find.schema.json"), "found"),
+            (include_str!("../../docs/json/diff.schema.json"), "changed"),
+            (include_str!("../../docs/json/rewind.schema.json"), "op"),
+            (include_str!("../../docs/json/wal.schema.json"), "op"),
+            (include_str!("../../docs/json/wal-foreign.schema.json"), "op"),
+            (include_str!("../../docs/json/sstDump.schema.json"), "entry"),
+            (include_str!("../../docs/json/sstDump-get.schema.json"), "version"),
+        ] {
+            let schema: serde_json::Value = serde_json::from_str(schema).unwrap();
+            let mut line = schema["$defs"][kind]["properties"].clone();
+            line["t"] = kind.into();
+            let line = line.to_string();
+            let fields = super::RawFields::parse(line.as_bytes()).unwrap();
+            assert_eq!(super::check("del", &fields), Ok(()), "{kind}");
+        }
     }
 }

@@ -11,7 +11,7 @@ use crate::Attributes;
 use crate::inspect::versions::KeyRange;
 use crate::text::encode::decode_base64;
 use crate::text::json::{self, RawFields};
-use crate::text::{excerpt, parse_duration};
+use crate::text::parse_duration;
 
 /// Parses a line of `apply`'s input, or returns what is wrong with it; the caller adds the line number.
 pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
@@ -29,17 +29,11 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
         check_sizes(&key, b"")?;
         Ok(key)
     };
-    let stored_under = |name| -> Result<Record, String> {
-        let record = record_under(fields, name)?;
-        check_sizes(&record.key, &record.value)?;
-        Ok(record)
-    };
-
     field_names::check(&name, fields)?;
     match &*name {
-        "put" => Ok(Operation::Put(stored_under("key")?, ttl(fields)?)),
-        "put_if_absent" => Ok(Operation::PutIfAbsent(stored_under("key")?, ttl(fields)?)),
-        "append" => Ok(Operation::Append(stored_under("prefix")?, ttl(fields)?)),
+        "put" => Ok(Operation::Put(record_under(fields, "key")?, ttl(fields)?)),
+        "put_if_absent" => Ok(Operation::PutIfAbsent(record_under(fields, "key")?, ttl(fields)?)),
+        "append" => Ok(Operation::Append(record_under(fields, "prefix")?, ttl(fields)?)),
         "incr" => {
             let by = match fields.get("by") {
                 Some(by) => by.get().parse().map_err(|_| "\"by\" is not an integer")?,
@@ -72,27 +66,27 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
             Ok(Operation::DeleteRange(fields.text("keyspace")?, KeyRange { from, to }))
         }
         "commit" => commit(fields).map(Operation::Commit),
-        other => {
-            let known = "put, put_if_absent, del, del_range, append, incr, expect, commit";
-            Err(format!("unknown operation \"{}\"; valid operations are {known}", excerpt(other)))
-        }
+        other => unreachable!("the table of fields has no operation {other}"),
     }
 }
 
-/// Reads a record from an object.
-pub(crate) fn record(fields: &RawFields<'_>) -> Result<Record, String> {
-    record_under(fields, "key")
+/// Reads a record of `load`, which is a put without `op`. Also returns its TTL.
+pub(crate) fn parse_record(fields: &RawFields<'_>) -> Result<(Record, Option<Duration>), String> {
+    field_names::check("put", fields)?;
+    Ok((record_under(fields, "key")?, ttl(fields)?))
 }
 
 fn record_under(fields: &RawFields<'_>, key: &str) -> Result<Record, String> {
     let tag = u8::try_from(whole_number(fields, "tag")?.unwrap_or(0));
     let tag = tag.map_err(|_| "\"tag\" must be at most 255")?;
-    Ok(Record {
+    let record = Record {
         keyspace: fields.text("keyspace")?,
         key: required(fields, key)?,
         value: required(fields, "value")?,
         attributes: Attributes { expires_ms: whole_number(fields, "expires_ms")?, tag },
-    })
+    };
+    check_sizes(&record.key, &record.value)?;
+    Ok(record)
 }
 
 fn commit(fields: &RawFields<'_>) -> Result<Commit, String> {
@@ -137,10 +131,19 @@ fn ttl(fields: &RawFields<'_>) -> Result<Option<Duration>, String> {
 }
 
 /// Reads an optional byte string from the field `name` or `name_b64`. An object with both fields is
-/// an error.
+/// an error. A key or a value may also be a number or a boolean, which stands for its JSON text.
 fn bytes_field(fields: &RawFields<'_>, name: &str) -> Result<Option<Vec<u8>>, String> {
     let name_b64 = [name, "_b64"].concat();
-    match (fields.text(name)?, fields.text(&name_b64)?) {
+    let plain = match fields.get(name).map(RawValue::get) {
+        // A number is no bound of a range, because keys are not in numerical order.
+        Some(json)
+            if matches!(name, "key" | "value") && !json.starts_with(['"', '{', '[', 'n']) =>
+        {
+            Some(json.to_owned())
+        }
+        _ => fields.text(name)?,
+    };
+    match (plain, fields.text(&name_b64)?) {
         (Some(_), Some(_)) => Err(format!("\"{name}\" and \"{name_b64}\" cannot be used together")),
         (Some(plain), None) => Ok(Some(plain.into_bytes())),
         (None, Some(base64)) => decode_base64(base64.as_bytes())

@@ -30,6 +30,7 @@ mod dump_questions;
 mod dump_verdicts;
 mod dump_whole;
 mod examples;
+mod folders;
 mod habits;
 pub(crate) mod help;
 mod import;
@@ -49,6 +50,7 @@ mod printed_times;
 mod privacy;
 mod prompt;
 mod recovery;
+mod refused_load;
 mod rewind;
 mod round_trip;
 mod scan;
@@ -165,6 +167,17 @@ impl TestDir {
         let lines = pairs.iter().map(|(key, value)| operation(key, value)).collect::<String>();
         place.feed(&["apply", "--batch", "0"], lines).expect(0);
         place
+    }
+
+    /// Overwrites some bytes in the middle of the store's only SSTable.
+    fn corrupt_middle_of_table(&self) {
+        let mut files =
+            std::fs::read_dir(self.db()).expect("the store").flatten().map(|it| it.path());
+        let table = files.find(|it| it.extension() == Some("sst".as_ref())).expect("an SSTable");
+        let mut bytes = std::fs::read(&table).expect("its bytes");
+        let middle = bytes.len() / 2;
+        bytes[middle..middle + 8].fill(0xa5);
+        std::fs::write(&table, bytes).expect("a write");
     }
 
     /// Returns the path, content and modification time of every file in the store.

@@ -22,18 +22,24 @@ pub(crate) enum Format {
 pub(crate) struct SheetArgs {
     /// Take the keys from this column of a CSV or TSV file, or from this field of JSON objects
     ///
-    /// The rest of the row is stored as the value, in the form of a JSON object. If a row replaces an
-    /// earlier row with the same key, the exit status is 6.
+    /// To join several columns into each key, repeat the option, or give a list like town,day. The rest of the row is stored as the
+    /// value, in the form of a JSON object. If different rows have the same key, the exit status is 6.
     #[arg(long, value_name = "COLUMN")]
-    pub key: Option<String>,
+    pub key: Vec<String>,
+    /// Join several key columns with this text [default: :]
+    #[arg(long, value_name = "TEXT", requires = "key", allow_hyphen_values = true)]
+    pub key_separator: Option<String>,
+    /// Name the columns of a file that has no header, like id,name,price
+    #[arg(long, value_name = "NAMES", requires = "key", value_delimiter = ',')]
+    pub columns: Vec<String>,
     /// Take the values from this column only
     #[arg(long, value_name = "COLUMN", requires = "key")]
     pub value: Option<String>,
     /// The cell separator: `tab` or a character [default: a comma, semicolon, pipe or tab, detected
-    /// from the header]
+    /// from the first row]
     #[arg(long, value_name = "CHARACTER", requires = "key", value_parser = parse_separator)]
     pub separator: Option<u8>,
-    /// Skip this many lines before the header line
+    /// Skip this many lines before the header or the first row
     #[arg(
         long,
         value_name = "LINES",
@@ -64,6 +70,22 @@ pub(crate) struct SheetArgs {
     /// otherwise UTF-8]
     #[arg(long, value_name = "NAME", value_parser = Charset::named)]
     pub charset: Option<Charset>,
+}
+
+impl SheetArgs {
+    /// Returns the names of the key columns. A name with commas is a list, unless the input has a
+    /// column of that name.
+    pub(crate) fn key_names(&self, has_column: impl Fn(&str) -> bool) -> Vec<&str> {
+        let mut names = Vec::new();
+        for name in &self.key {
+            if name.contains(',') && !has_column(name) && name.split(',').all(&has_column) {
+                names.extend(name.split(','));
+            } else {
+                names.push(name.as_str());
+            }
+        }
+        names
+    }
 }
 
 fn parse_separator(text: &str) -> Result<u8, String> {

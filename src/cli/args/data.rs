@@ -16,19 +16,23 @@ pub(crate) struct PutArgs {
     /// The key, at most 65,535 bytes
     ///
     /// The limit is slightly lower with --keyspace, and 65,519 bytes through a server.
+    #[arg(allow_negative_numbers = true)]
     pub key: OsString,
-    /// The value; if it is `-` or looks like an option, write `--` before the key
+    /// The value; if it is `-` or has the form of an option, write `--` before the key
     #[arg(allow_hyphen_values = true, required_unless_present = "value_file")]
     pub value: Option<OsString>,
     /// Read the value's exact bytes from a file; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     pub value_file: Option<PathBuf>,
     /// Write only if the key is absent, or else exit with 1
-    #[arg(long, conflicts_with_all = ["if_equals", "no_sync"])]
+    #[arg(long, conflicts_with_all = ["if_equals", "if_equals_file"])]
     pub if_absent: bool,
     /// Write only if the value is OLD, or else exit with 1
-    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with = "no_sync")]
+    #[arg(long, value_name = "OLD", allow_hyphen_values = true)]
     pub if_equals: Option<OsString>,
+    /// Like --if-equals, with the exact bytes of a file; `-` is standard input
+    #[arg(long, value_name = "FILE", hide_short_help = true, conflicts_with = "if_equals")]
+    pub if_equals_file: Option<PathBuf>,
     /// Expire the key after TIME, like 90s, 1h30m or 30d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub ttl: Option<Duration>,
@@ -43,6 +47,7 @@ pub(crate) struct PutArgs {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct IncrArgs {
     /// The key; an absent key counts as 0
+    #[arg(allow_negative_numbers = true)]
     pub key: OsString,
     /// The amount to add; may be negative
     #[arg(default_value = "1", allow_negative_numbers = true)]
@@ -63,6 +68,7 @@ pub(crate) struct IncrArgs {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ExpireArgs {
     /// The key
+    #[arg(allow_negative_numbers = true)]
     pub key: OsString,
     /// The new TTL, like 90s or 1h30m. `never` removes the TTL, and 0 deletes the key
     #[arg(value_name = "TIME", value_parser = parse_ttl)]
@@ -85,8 +91,10 @@ fn parse_ttl(text: &str) -> Result<NewTtl, String> {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RenameArgs {
     /// The current key
+    #[arg(allow_negative_numbers = true)]
     pub old: OsString,
     /// The new key
+    #[arg(allow_negative_numbers = true)]
     pub new: OsString,
     /// Rename only if NEW is absent; otherwise exit with 1
     #[arg(long)]
@@ -97,7 +105,7 @@ pub(crate) struct RenameArgs {
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct GetArgs {
     /// The keys
-    #[arg(required = true, value_name = "KEY")]
+    #[arg(required = true, value_name = "KEY", allow_negative_numbers = true)]
     pub keys: Vec<OsString>,
     /// Print the exact bytes, without escaping or a newline
     #[arg(long)]
@@ -114,7 +122,7 @@ pub(crate) struct GetArgs {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ExistsArgs {
     /// The keys
-    #[arg(required = true, value_name = "KEY")]
+    #[arg(required = true, value_name = "KEY", allow_negative_numbers = true)]
     pub keys: Vec<OsString>,
 }
 
@@ -122,6 +130,7 @@ pub(crate) struct ExistsArgs {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TtlArgs {
     /// The key
+    #[arg(allow_negative_numbers = true)]
     pub key: OsString,
 }
 
@@ -130,13 +139,16 @@ pub(crate) struct TtlArgs {
 pub(crate) struct DelArgs {
     /// The keys; they are deleted atomically
     #[arg(value_name = "KEY", required_unless_present_any = ["prefix", "from", "to", "pattern"])]
-    #[arg(conflicts_with_all = ["prefix", "from", "to"])]
+    #[arg(allow_negative_numbers = true, conflicts_with_all = ["prefix", "from", "to"])]
     pub keys: Vec<OsString>,
     /// Delete only if the value is OLD, or else exit with 1
     ///
     /// This takes a single KEY. Use it, for example, to release a lock.
-    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with_all = ["prefix", "from", "to", "no_sync"])]
+    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with_all = ["prefix", "from", "to"])]
     pub if_equals: Option<OsString>,
+    /// Like --if-equals, with the exact bytes of a file; `-` is standard input
+    #[arg(long, value_name = "FILE", hide_short_help = true, conflicts_with_all = ["if_equals", "prefix", "from", "to", "pattern"])]
+    pub if_equals_file: Option<PathBuf>,
     /// Delete all keys with this prefix
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
@@ -168,6 +180,12 @@ pub(crate) struct ScanArgs {
     pub selector: Option<OsString>,
     #[command(flatten)]
     pub keys: KeyFilterArgs,
+    /// List one level of path-like keys
+    ///
+    /// A key that has TEXT after the selected prefix is cut after that TEXT. Each such folder is listed
+    /// once, without a value. --limit and --count apply to the listed keys and folders.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, hide_short_help = true, conflicts_with_all = ["values_only", "records"])]
+    pub delimiter: Option<OsString>,
     /// List at most N keys
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
@@ -180,7 +198,7 @@ pub(crate) struct ScanArgs {
     /// Print keys without values
     #[arg(long)]
     pub keys_only: bool,
-    /// Print values without keys
+    /// Print values without keys, as `get` does
     #[arg(long, conflicts_with_all = ["keys_only", "count"])]
     pub values_only: bool,
     /// Print only the number of keys
@@ -245,6 +263,8 @@ pub(crate) struct LoadArgs {
     #[arg(long, conflicts_with_all = ["lenient", "no_sync"])]
     pub sorted: bool,
     /// Skip bad lines instead of stopping; exit with 6 if there were any
+    ///
+    /// Without this option, a file with a bad line stores nothing, and a pipe stores the lines before it.
     #[arg(long)]
     pub lenient: bool,
     /// Skip fsync; a power loss may lose the write
@@ -271,7 +291,7 @@ pub(crate) struct DumpArgs {
     pub out: Option<PathBuf>,
     /// Escape spreadsheet formulas [default: yes]
     ///
-    /// In CSV, a cell that a spreadsheet would run is escaped with a leading apostrophe, and in TSV
+    /// In CSV, a text that a spreadsheet would run is escaped with an apostrophe, and in TSV
     /// with a backslash. `beach load` removes these escapes.
     #[arg(
         long,

@@ -1,44 +1,62 @@
 //! Decides whether a word that starts with a hyphen is a value or an option.
 //!
-//! Keys and values may start with a hyphen. But a shell drops an empty, unquoted variable, and the
-//! next option then moves into its place: `put lock $owner --if-absent` would overwrite the lock.
-//! So an option's name is accepted as a value only after `--` or `=`.
+//! A word has the form of an option if a letter follows one or two hyphens. Such a word is a value
+//! only after `--` or `=`. Otherwise `put KEY --stdin` would store a guessed option, and
+//! `put lock $owner --if-absent` would overwrite the lock when the variable is empty. Other words, such
+//! as `-5` and `- item`, are ordinary values.
 
 use std::ffi::{OsStr, OsString};
 
 use clap::error::ErrorKind;
-use clap::{Arg, Command, FromArgMatches as _};
+use clap::{Arg, ArgMatches, Command, FromArgMatches as _};
 
 use super::{Args, ClapResult, Verb, definition};
 
-/// The options whose values may start with a hyphen. Command lines without these options need no
-/// second parse.
-const TAKE_ANY_VALUE: [&str; 11] = [
-    "--from",
-    "--to",
-    "--to-key",
-    "--prefix",
-    "--match",
-    "--if-equals",
-    "--default",
-    "--key",
-    "--server",
-    "--ready",
-    "--shell",
-];
+pub(super) fn has_option_form(word: &OsStr) -> bool {
+    let word = word.as_encoded_bytes();
+    let name = word.strip_prefix(b"--").or(word.strip_prefix(b"-")).unwrap_or_default();
+    name.first().is_some_and(u8::is_ascii_alphabetic)
+}
+
+/// Fails if clap has taken a word in the form of an option as a value, without `--` or `=` before it.
+pub(super) fn check(command: &Command, matches: &ArgMatches, words: &[OsString]) -> ClapResult<()> {
+    // The words after `beach wal` belong to the dump program, which checks them itself.
+    let takes_any_word =
+        |arg: &&Arg| arg.is_allow_hyphen_values_set() && !arg.is_trailing_var_arg_set();
+    for arg in command.get_arguments().filter(takes_any_word) {
+        let mut values = matches.try_get_raw(arg.get_id().as_str()).into_iter().flatten().flatten();
+        if let Some(value) = values.find(|it| has_option_form(it) && !is_marked(arg, it, words)) {
+            return Err(missing_value_error(arg.get_long(), value));
+        }
+    }
+
+    if let Some((name, matches)) = matches.subcommand()
+        && let Some(command) = command.find_subcommand(name)
+    {
+        return check(command, matches, words);
+    }
+    Ok(())
+}
+
+/// Whether the command line marks `value` as the value of `arg`.
+fn is_marked(arg: &Arg, value: &OsStr, words: &[OsString]) -> bool {
+    let Some(long) = arg.get_long() else {
+        return words.iter().skip_while(|word| *word != "--").any(|word| word == value);
+    };
+    let mut names = arg.get_all_aliases().unwrap_or_default().into_iter().chain([long]);
+    names.any(|name| words.contains(&[format!("--{name}=").as_ref(), value].into_iter().collect()))
+}
 
 /// Returns the error for `put KEY --json`, where an option has the place of the value. Returns `None`
 /// for any other command line.
 ///
 /// A script that stores arbitrary input must not get a help page and status 0 because the value was
-/// `-h`. So when a command line does not parse, each word that starts with a hyphen is tried as the
+/// `-h`. So when a command line does not parse, each word in the form of an option is tried as the
 /// value.
 pub(super) fn missing_put_value(words: &[OsString]) -> Option<clap::Error> {
-    let index = (1..words.len()).find(|it| has_hyphen(&words[*it]) && is_put_value(words, *it))?;
-    let word = words[index].display();
-    Some(missing_value_error(format!(
-        "put has no value: {word} is an option. Is a variable empty? To store that text, write: put -- KEY {word}"
-    )))
+    let is_value = |index: &usize| has_option_form(&words[*index]) && is_put_value(words, *index);
+    let index = (1..words.len()).find(is_value)?;
+    Some(missing_value_error(None, &words[index]))
 }
 
 /// Whether the word at `index` would be the value of `put` if it had no hyphen.
@@ -54,63 +72,23 @@ fn is_put_value(words: &[OsString], index: usize) -> bool {
     }
 }
 
-/// Rejects command lines such as `del --from --to z`, where an option has consumed the next option
-/// as its value.
-pub(super) fn check_option_values(define: fn() -> Command, words: &[OsString]) -> ClapResult<()> {
-    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    let is_suspect = |[option, value]: &&[OsString; 2]| {
-        TAKE_ANY_VALUE.iter().any(|it| option == it) && has_hyphen(value)
+/// Returns the error for a word in the place of an option's value, or else of the value of `put`.
+fn missing_value_error(option: Option<&str>, word: &OsStr) -> clap::Error {
+    let word = word.display();
+    let why = format!("has no value: {word} has the form of an option. Is a variable empty?");
+    let message = match option {
+        Some(name) => format!("--{name} {why} To use that text, write: --{name}={word}\n"),
+        None => format!(
+            "put {why} To store a file or standard input, use --value-file. To store that text, write: put -- KEY {word}\n"
+        ),
     };
-    for [option, value] in words[..end].array_windows().filter(is_suspect) {
-        let mut program = define();
-        // The words that are left over may conflict, as the key `z` does in `del --from --to z`.
-        let lenient = program.clone().ignore_errors(true);
-        let Ok(matches) = lenient.try_get_matches_from(words) else { continue };
-        // Building gives each command the global options and `--help`.
-        program.build();
-        let subcommand = matches.subcommand_name().and_then(|name| program.find_subcommand(name));
-        let command = subcommand.unwrap_or(&program);
-
-        let takes_value =
-            option_named(command, option).is_some_and(Arg::is_allow_hyphen_values_set);
-        if takes_value && option_named(command, value).is_some() {
-            let option = option.display();
-            let value = value.display();
-            return Err(missing_value_error(format!(
-                "{option} has no value: {value} is another option. Is a variable empty? To use that text, write: {option}={value}"
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn has_hyphen(word: &OsStr) -> bool {
-    word.as_encoded_bytes().starts_with(b"-")
-}
-
-/// The option that a word like `--ttl`, `--ttl=5s` or `-q` names, by any of its spellings.
-fn option_named<'c>(command: &'c Command, word: &OsStr) -> Option<&'c Arg> {
-    let name = word.to_str()?.split('=').next()?;
-    command.get_arguments().find(|option| {
-        long_names(option).any(|long| name.strip_prefix("--") == Some(long))
-            || option.get_short().is_some_and(|short| name == format!("-{short}"))
-    })
-}
-
-/// An option's long name and its aliases, without hyphens.
-fn long_names(option: &Arg) -> impl Iterator<Item = &str> {
-    option.get_long().into_iter().chain(option.get_all_aliases().unwrap_or_default())
-}
-
-fn missing_value_error(message: String) -> clap::Error {
-    clap::Error::raw(ErrorKind::MissingRequiredArgument, message + "\n")
+    clap::Error::raw(ErrorKind::MissingRequiredArgument, message)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::crash::CrashArgs;
-    use crate::cli::args::{ManifestArgs, TableArgs, WalArgs, parse_beach};
+    use crate::cli::args::parse_beach;
 
     fn parse(line: &str) -> Result<Args, String> {
         parse_beach(["beach"].into_iter().chain(line.split(' ')).map(OsString::from))
@@ -118,11 +96,18 @@ mod tests {
     }
 
     #[test]
-    fn an_option_does_not_move_into_the_place_of_an_empty_variable() {
+    fn a_word_in_the_form_of_an_option_is_a_value_only_if_it_is_marked() {
         for line in [
             "put lock --if-absent",
             "-q set lock --if-absent --ttl 10m",
             "put k --no-sync",
+            "put k --stdin",
+            "put k -x --",
+            "put k --value_file=f",
+            "scan --prefix -x",
+            "scan --from -x --to=-x",
+            "diff a b --prefix -x",
+            "wal --key -x",
             "put k -q",
             "put k --help",
             "put k --db=x",
@@ -162,28 +147,18 @@ mod tests {
         for line in [
             "put k -- --if-absent",
             "del --from=--to",
-            "del --prefix -x",
+            "del --prefix=-x",
+            "del --to-key=-x",
+            "put -q -- k -q",
+            "put -5 -6",
+            "get -5 -6 --raw",
+            "put k ---",
+            "scan --from -0",
             "get k --default -1",
             "get k --default=--raw",
             "find k --prefix --values",
         ] {
             assert!(parse(line).is_ok(), "{line}");
-        }
-    }
-
-    #[test]
-    fn all_options_that_take_any_value_are_listed() {
-        let programs = [
-            definition::<Args>(),
-            definition::<WalArgs>(),
-            definition::<TableArgs>(),
-            definition::<ManifestArgs>(),
-            definition::<CrashArgs>(),
-        ];
-        let commands = programs.iter().flat_map(Command::get_subcommands).chain(&programs);
-        let options = commands.flat_map(Command::get_arguments);
-        for long in options.filter(|it| it.is_allow_hyphen_values_set()).flat_map(long_names) {
-            assert!(TAKE_ANY_VALUE.contains(&&*format!("--{long}")), "--{long}");
         }
     }
 }

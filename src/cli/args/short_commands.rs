@@ -11,7 +11,7 @@ use clap::{Args as _, Command, FromArgMatches as _};
 
 use super::{
     Args, Common, DelArgs, ExistsArgs, ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs,
-    ScanArgs, StoreArgs, TtlArgs,
+    ScanArgs, StoreArgs, TtlArgs, hyphens,
 };
 
 /// A command that usually finishes within a few milliseconds.
@@ -57,12 +57,13 @@ impl ShortCommand {
 
     fn parse(&self, words: &[OsString]) -> Option<Args> {
         let command = (self.add_arguments)(Command::new(self.name).aliases(self.aliases));
-        let program = StoreArgs::augment_args(Common::augment_args(Command::new("beach")))
+        let mut program = StoreArgs::augment_args(Common::augment_args(Command::new("beach")))
             .disable_help_subcommand(true)
             .subcommand_required(true)
             .subcommand(command);
 
-        let mut matches = program.try_get_matches_from(words).ok()?;
+        let mut matches = program.try_get_matches_from_mut(words).ok()?;
+        hyphens::check(&program, &matches, words).ok()?;
         Args::from_arg_matches_mut(&mut matches).ok()
     }
 }
@@ -100,7 +101,7 @@ mod tests {
             &["get", "help", "put"],
             &["get", "a", "b", "--raw"],
             &["get", "k", "--enc", "hex"],
-            &["del", "--prefix", "-x"],
+            &["del", "--prefix", "-1x"],
             &["rm", "k"],
             &["scan"],
             &["scan", "--limit", "3", "--match", "put"],

@@ -4,9 +4,10 @@ use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::{self, Path};
 
-use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{ArgMatches, Command};
 
+use super::hyphens::has_option_form;
 use crate::cli::command_table::{self, Access, Platform};
 use crate::inspect::live_files;
 use crate::shell_command::ShellCommand;
@@ -52,9 +53,11 @@ fn is_destructive(name: &str) -> bool {
 }
 
 /// Removes destructive commands and weak matches from an error's suggestions, and adds a tip for a known habit.
+/// `understood` has the arguments before the error.
 pub(super) fn improve(
     mut error: clap::Error,
     program: &Command,
+    understood: &ArgMatches,
     words: &[OsString],
 ) -> clap::Error {
     if cfg!(windows)
@@ -68,7 +71,7 @@ pub(super) fn improve(
     let typed = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
     let typed = typed.map(ToString::to_string).unwrap_or_default();
     let is_usage_guessed = error.get(ContextKind::SuggestedArg).is_some();
-    remove_weak_options(&mut error, &typed, takes_text(program, words));
+    remove_weak_options(&mut error, &typed, may_be_a_key(&typed, program, understood));
     if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
         names.retain(|name| {
             let command = program.find_subcommand(name).map_or(name.as_str(), Command::get_name);
@@ -116,20 +119,30 @@ fn is_close(typed: &str, name: &str) -> bool {
     let typed = typed.trim_start_matches('-').to_lowercase();
     let name = name.trim_start_matches('-');
     let typos_max = (typed.len().max(name.len()) + 1) / 4;
-    name.starts_with(&typed)
+    // `all` is no short form of `allow-stale`.
+    let is_short_form = |rest: &str| rest.starts_with('-') || rest.len() <= 2 * typed.len();
+    name.strip_prefix(&typed).is_some_and(is_short_form)
         || typed.starts_with(name)
         || strsim::osa_distance(&typed, name) <= typos_max
 }
 
-/// Whether the command takes a key or a value, which may begin with a hyphen. After `--`, a dump would
-/// take the word for a file, and a crash test for a program.
-fn takes_text(program: &Command, words: &[OsString]) -> bool {
-    let has_word = |wanted: &str| words.iter().any(|word| word == wanted);
-    let is_dump = ["wal", "sst", "manifest"].into_iter().any(has_word);
-    has_word("get") || (program.get_name() == "beach" && !is_dump)
+/// Whether an unexpected word may be a key that needs `--`. A word in the form of an option is
+/// more likely a guessed option, unless it has one hyphen and the command still lacks its key.
+fn may_be_a_key(typed: &str, command: &Command, understood: &ArgMatches) -> bool {
+    if let Some((name, understood)) = understood.subcommand()
+        && let Some(command) = command.find_subcommand(name)
+    {
+        return may_be_a_key(typed, command, understood);
+    }
+    let mut ids = command.get_positionals().map(|it| it.get_id().as_str());
+    let Some(id) = ids.find(|id| ["key", "keys", "old", "selector"].contains(id)) else {
+        return false;
+    };
+    let has_key = understood.try_contains_id(id).unwrap_or(false);
+    !has_option_form(typed.as_ref()) || (!typed.starts_with("--") && !has_key)
 }
 
-fn remove_weak_options(error: &mut clap::Error, typed: &str, takes_text: bool) {
+fn remove_weak_options(error: &mut clap::Error, typed: &str, may_be_a_key: bool) {
     if error.get(ContextKind::SuggestedArg).is_some_and(|name| !is_close(typed, &name.to_string()))
     {
         error.remove(ContextKind::SuggestedArg);
@@ -140,7 +153,7 @@ fn remove_weak_options(error: &mut clap::Error, typed: &str, takes_text: bool) {
         tips.retain(|tip| {
             let text = tip.to_string();
             if text.contains("as a value, use") {
-                return takes_text;
+                return may_be_a_key;
             }
             let option = text.strip_suffix("' exists").and_then(|it| it.rsplit(' ').next());
             option.is_none_or(|name| is_close(typed, name))

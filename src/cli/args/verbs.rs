@@ -62,7 +62,7 @@ pub(crate) enum Verb {
     #[cfg_attr(not(target_family = "wasm"), command(visible_alias = "import"))]
     #[cfg_attr(target_family = "wasm", command(skip))]
     Load(LoadArgs),
-    /// Export the store or one keyspace as text with a checksum
+    /// Export the store or one keyspace as NDJSON, TSV or CSV
     #[command(visible_alias = "export")]
     Dump(DumpArgs),
     /// Print the change feed, to update replicas, caches and search indexes
@@ -157,11 +157,8 @@ pub(crate) enum Verb {
         ///
         /// Earlier writes can then no longer be undone. If an SSTable is corrupt, the history is kept, and
         /// the exit status is 3.
-        #[arg(long, conflicts_with_all = ["from", "to", "keep_history"])]
+        #[arg(long, conflicts_with_all = ["from", "to"])]
         erase_history: bool,
-        /// Keep the history, which is the default
-        #[arg(long, hide_short_help = true)]
-        keep_history: bool,
     },
     /// Show the LSM tree, level by level
     ///
@@ -295,6 +292,7 @@ pub(crate) struct BenchArgs {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct FindArgs {
     /// The key
+    #[arg(allow_negative_numbers = true)]
     pub key: OsString,
     /// Find all keys that start with KEY; --prefix=KEY works too
     #[arg(long)]
@@ -324,6 +322,7 @@ pub(crate) struct FindArgs {
        beach rewind [OPTIONS] --undo-delete <FIRST[..LAST]> [KEY]")]
 pub(crate) struct RewindArgs {
     /// The key to rewind; for a whole keyspace, give only --in NAME
+    #[arg(allow_negative_numbers = true)]
     pub key: Option<OsString>,
     /// Rewind all keys with this prefix
     #[arg(long, allow_hyphen_values = true, conflicts_with = "key")]

@@ -1,171 +1,200 @@
-//! CSV dumps (RFC 4180), which spreadsheets can read.
+//! The CSV export (RFC 4180): a plain table with a header, which people may edit, sort and extend.
 //!
-//! Cells are literal text; bytes that are not UTF-8 are in the `_b64` columns. Quoting is parsed
+//! Cells are literal text, and bytes that are no text are in the `_b64` columns. Quoting is parsed
 //! strictly: otherwise an unclosed quote would silently turn the rest of the file into a single
 //! value.
+//!
+//! A *verified* CSV dump also has the column `t`, and an end row with a checksum. BeachDB reads such
+//! dumps, but does not write them.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
 use std::str;
 
-use super::rows::{self, Quotes, Row};
+use super::rows::{self, Cells, Quotes, Row};
 use super::sheet::{NOT_UTF8, REPEATED_HEADER};
-use super::{DumpItem, DumpStyle, InputError, Lines, Record, Total, formulas};
+use super::{DumpItem, DumpStyle, INCOMPLETE, InputError, Lines, Record, Total, formulas};
 use crate::Attributes;
 use crate::cli::Encoding;
 use crate::cli::encode::{decode_base64, excerpt, is_text, printable};
+use crate::text::charset::BOM;
 
-/// The header line. The column `t` distinguishes a dump from other CSV files.
-pub(super) const HEADER: &str = "t,key,value,key_b64,value_b64,keyspace,expires_ms,tag";
+const HEADER: &str = "key,value,key_b64,value_b64,keyspace,expires_ms,tag";
 
-/// The name of an extra, empty last column. If a dump has this column, a
-/// leading apostrophe in any cell is an escape character. Programs that do not support this
-/// escaping reject the dump because of the unknown column.
-pub(super) const APOSTROPHE_COLUMN: &str = "apostrophe_escapes_formulas";
+/// The name of an empty last column, which declares [`formulas::with_apostrophes`].
+const ESCAPE_COLUMN: &str = "formulas_are_escaped";
 
-/// Reads the next item. `columns` is `None` until the header line has been read, and then holds its
-/// column names.
-pub(super) fn next(
-    lines: &mut Lines,
-    columns: &mut Option<Vec<&'static str>>,
-) -> Option<Result<DumpItem, InputError>> {
-    loop {
-        // Only a BeachDB dump has the column `t`. In a dump an opening quote is always intended, so
-        // the lines after it belong to a value and are never reparsed as rows.
-        let may_reread = columns.as_ref().is_some_and(|it| !it.contains(&"t"));
-        let cells = match rows::next(lines, b',', Quotes::Strict, may_reread).transpose()? {
-            Ok(cells) => cells,
-            Err(problem) => return Some(Err(problem)),
-        };
+/// The column of a verified dump that declares its escape: any cell loses a leading apostrophe.
+const VERIFIED_ESCAPE_COLUMN: &str = "apostrophe_escapes_formulas";
 
-        if let Some(columns) = columns {
-            // Spreadsheets leave rows of separators under the data.
-            if !columns.contains(&"t") && cells.iter().all(Vec::is_empty) {
-                continue;
-            }
-            if !columns.contains(&"t") && columns.iter().map(|it| it.as_bytes()).eq(&cells) {
-                return Some(Err(lines.error(REPEATED_HEADER)));
-            }
-            return Some(read_item(columns, cells).map_err(|why| lines.error(why)));
-        }
-
-        let named = match parse_header(&cells) {
-            Ok(named) => columns.insert(named),
-            Err(why) => return Some(Err(lines.error(why))),
-        };
-        if named.contains(&"t") {
-            return Some(Ok(DumpItem::Header));
-        }
-    }
-}
-
-fn parse_header(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
-    let mut columns = Vec::new();
-    for cell in cells {
-        let column_name = excerpt(cell);
-        match HEADER.split(',').chain([APOSTROPHE_COLUMN]).find(|name| name.as_bytes() == cell) {
-            None => return Err(format!("unknown column \"{column_name}\"; {EXPECTED_COLUMNS}")),
-            Some(name) if columns.contains(&name) => {
-                return Err(format!("the column \"{column_name}\" occurs twice"));
-            }
-            Some(name) => columns.push(name),
-        }
-    }
-
-    let one_of = |names: [&str; 2]| names.iter().any(|name| columns.contains(name));
-    if one_of(["key", "key_b64"]) && one_of(["value", "value_b64"]) {
-        Ok(columns)
-    } else {
-        Err(EXPECTED_COLUMNS.to_owned())
-    }
-}
+/// The `key_b64` of the empty key. Two empty cells are a row whose key was forgotten.
+const EMPTY_KEY: &str = "(empty)";
 
 const EXPECTED_COLUMNS: &str = "a dump needs the columns key and value (or key_b64 and value_b64); for any other file, name the key column with --key COLUMN";
 
-pub(super) fn is_header(line: &[u8]) -> bool {
-    let mut row = Row::new(b',', Quotes::Strict);
-    line.len() < 1000 && row.add(line).is_ok() && !row.is_open() && parse_header(&row.cells).is_ok()
+/// The header of a CSV file.
+pub(super) struct Columns {
+    names: Vec<&'static str>,
+    separator: u8,
 }
 
-fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, String> {
-    if !columns.contains(&"t") {
-        rows::check_not_utf16(cells.iter().map(Vec::as_slice))?;
-    }
-    if cells.len() != columns.len() {
-        return Err(rows::cell_count_error(cells.len(), columns.len()));
-    }
-    if !columns.contains(&"t") && cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
-        return Err(NOT_UTF8.to_owned());
-    }
-
-    if columns.contains(&APOSTROPHE_COLUMN) {
-        for cell in cells.iter_mut().filter(|cell| cell.starts_with(b"'")) {
-            cell.remove(0);
+impl Columns {
+    /// Parses a header. In many regions, a spreadsheet saves the edited file with semicolons.
+    pub(super) fn parse(line: &[u8]) -> Result<Columns, String> {
+        let separator = if line.contains(&b';') && !line.contains(&b',') { b';' } else { b',' };
+        let mut row = Row::new(separator, Quotes::Strict);
+        row.add(&line[..line.len().min(1000)])?;
+        if row.is_open() {
+            return Err(rows::NEVER_CLOSED.to_owned());
         }
+
+        let mut columns = Columns { names: Vec::new(), separator };
+        for cell in &row.cells {
+            let mut known = HEADER.split(',').chain(["t", ESCAPE_COLUMN, VERIFIED_ESCAPE_COLUMN]);
+            let Some(name) = known.find(|name| name.as_bytes() == cell) else {
+                return Err(format!("unknown column \"{}\"; {EXPECTED_COLUMNS}", excerpt(cell)));
+            };
+            if columns.has(name) {
+                return Err(format!("the column \"{name}\" occurs twice"));
+            }
+            columns.names.push(name);
+        }
+
+        let has_key = columns.has("key") || columns.has("key_b64");
+        let has_value = columns.has("value") || columns.has("value_b64");
+        if has_key && has_value { Ok(columns) } else { Err(EXPECTED_COLUMNS.to_owned()) }
     }
 
-    let mut cell = |name: &str| {
-        let index = columns.iter().position(|column| *column == name)?;
-        Some(std::mem::take(&mut cells[index]))
-    };
-    match cell("t").as_deref() {
-        None | Some(b"entry") => {
-            let mut text = |name: &str| match cell(name).filter(|cell| !cell.is_empty()) {
-                None => Ok(None),
-                Some(cell) => String::from_utf8(cell).map(Some).map_err(|_| unreadable_cell(name)),
-            };
-            let keyspace = text("keyspace")?;
-            let expires_ms =
-                text("expires_ms")?.map(|it| it.parse().map_err(|_| unreadable_cell("expires_ms")));
-            let tag = match text("tag")? {
-                Some(digits) => digits.parse().map_err(|_| unreadable_cell("tag"))?,
-                None => 0,
-            };
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.names.contains(&name)
+    }
 
-            let key = decode_cell_pair("key", cell("key"), cell("key_b64"))?;
-            if key.is_empty() && !columns.contains(&"t") {
+    /// Reads the next row of a plain table.
+    fn next_edited(&self, lines: &mut Lines) -> Result<Option<Cells>, InputError> {
+        let width = self.names.len();
+        while let Some(mut cells) =
+            rows::next(lines, self.separator, Quotes::Strict, /* may_reread */ true)?
+        {
+            // Spreadsheets leave rows of separators under the data.
+            if cells.iter().all(Vec::is_empty) {
+                continue;
+            }
+            if self.names.iter().map(|it| it.as_bytes()).eq(&cells) {
+                return Err(lines.error(REPEATED_HEADER));
+            }
+            rows::check_not_utf16(cells.iter().map(Vec::as_slice)).map_err(|it| lines.error(it))?;
+            rows::check_short_row(lines, cells.len(), width)?;
+            if cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
+                return Err(lines.error(NOT_UTF8));
+            }
+            cells.resize(cells.len().max(width), Vec::new());
+            return Ok(Some(cells));
+        }
+        Ok(None)
+    }
+
+    fn item(&self, mut cells: Cells) -> Result<DumpItem, String> {
+        if cells.len() != self.names.len() {
+            return Err(rows::cell_count_error(cells.len(), self.names.len()));
+        }
+        if self.has(ESCAPE_COLUMN) {
+            cells = cells.into_iter().map(formulas::without_apostrophes).collect();
+        } else if self.has(VERIFIED_ESCAPE_COLUMN) {
+            for cell in cells.iter_mut().filter(|cell| cell.starts_with(b"'")) {
+                cell.remove(0);
+            }
+        }
+
+        let mut cell = |name: &str| {
+            let index = self.names.iter().position(|column| *column == name);
+            index.map(|index| std::mem::take(&mut cells[index])).unwrap_or_default()
+        };
+        match &cell("t")[..] {
+            b"summary" => {
+                let [records, crc32] = ["key", "value"].map(|name| String::from_utf8(cell(name)));
+                let total = Total::parse(&records.unwrap_or_default(), &crc32.unwrap_or_default());
+                let is_complete = cell("key_b64") != INCOMPLETE.as_bytes();
+                return Ok(DumpItem::End { total: total?, is_complete });
+            }
+            other if self.has("t") && other != b"entry" => {
+                return Err(format!("unknown kind \"{}\" in column t", excerpt(other)));
+            }
+            _ => {}
+        }
+
+        let expires_ms = cell("expires_ms");
+        if expires_ms == INCOMPLETE.as_bytes() {
+            return Ok(DumpItem::Incomplete);
+        }
+        let attributes = Attributes {
+            expires_ms: parse_cell("expires_ms", expires_ms)?,
+            tag: parse_cell("tag", cell("tag"))?.unwrap_or(0),
+        };
+        let key = match (cell("key"), cell("key_b64")) {
+            (plain, base64) if plain.is_empty() && base64 == EMPTY_KEY.as_bytes() => plain,
+            (plain, base64) if plain.is_empty() && base64.is_empty() && !self.has("t") => {
                 return Err("the key is empty".to_owned());
             }
-            Ok(DumpItem::Record(Record {
-                keyspace,
-                key,
-                value: decode_cell_pair("value", cell("value"), cell("value_b64"))?,
-                attributes: Attributes { expires_ms: expires_ms.transpose()?, tag },
-            }))
-        }
-        Some(b"summary") => {
-            let mut text = |name| String::from_utf8(cell(name).unwrap_or_default()).ok();
-            let total = match (text("key"), text("value")) {
-                (Some(records), Some(crc32)) => Total::parse(&records, &crc32),
-                _ => None,
-            };
-            Ok(DumpItem::End {
-                total: total.ok_or("invalid end line: expected a record count and a CRC-32")?,
-                is_complete: text("key_b64").as_deref() != Some(super::INCOMPLETE),
-            })
-        }
-        Some(other) => Err(format!("unknown kind \"{}\" in column t", excerpt(other))),
+            (plain, base64) => decode_cell_pair("key", plain, &base64)?,
+        };
+        let value = decode_cell_pair("value", cell("value"), &cell("value_b64"))?;
+        let keyspace = parse_cell("keyspace", cell("keyspace"))?;
+        Ok(Record { keyspace, key, value, attributes }.into())
     }
 }
 
-fn unreadable_cell(name: &str) -> String {
-    format!("invalid value in column {name}")
+/// Reads the next item. `header` is `None` until the first line has been read.
+pub(super) fn next(
+    lines: &mut Lines,
+    header: &mut Option<Columns>,
+) -> Option<Result<DumpItem, InputError>> {
+    let Some(columns) = header else {
+        return match lines.next_parsed(Columns::parse)?.map(|columns| header.insert(columns)) {
+            Ok(columns) if columns.has("t") => Some(Ok(DumpItem::Header)),
+            Ok(_) => next(lines, header),
+            Err(problem) => Some(Err(problem)),
+        };
+    };
+
+    // In a verified dump an opening quote is always intended, so the lines after it are never rows.
+    let cells = if columns.has("t") {
+        rows::next(lines, columns.separator, Quotes::Strict, /* may_reread */ false)
+    } else {
+        columns.next_edited(lines)
+    };
+    Some(cells.transpose()?.and_then(|cells| columns.item(cells).map_err(|why| lines.error(why))))
+}
+
+/// Parses a cell, unless it is empty.
+fn parse_cell<T: str::FromStr>(name: &str, cell: Vec<u8>) -> Result<Option<T>, String> {
+    if cell.is_empty() {
+        return Ok(None);
+    }
+    let parsed = String::from_utf8(cell).ok().and_then(|text| text.parse().ok());
+    parsed.map(Some).ok_or_else(|| format!("invalid value in column {name}"))
 }
 
 /// Returns the bytes from the plain cell or the Base64 cell, whichever is not empty.
-fn decode_cell_pair(
-    name: &str,
-    plain: Option<Vec<u8>>,
-    base64: Option<Vec<u8>>,
-) -> Result<Vec<u8>, String> {
-    let base64 = base64.unwrap_or_default();
-    match plain.filter(|text| !text.is_empty()) {
-        Some(_) if !base64.is_empty() => {
-            Err(format!("{name} and {name}_b64 are both filled; only one of them may have a value"))
-        }
-        Some(text) => Ok(text),
-        None => decode_base64(&base64).map_err(|why| format!("{name}_b64: {why}")),
+fn decode_cell_pair(name: &str, plain: Vec<u8>, base64: &[u8]) -> Result<Vec<u8>, String> {
+    if base64.is_empty() {
+        return Ok(plain);
     }
+    if !plain.is_empty() {
+        return Err(format!(
+            "{name} and {name}_b64 are both filled; only one of them may have a value"
+        ));
+    }
+    decode_base64(base64).map_err(|why| format!("{name}_b64: {why}"))
+}
+
+pub(super) fn write_header(out: &mut dyn Write, style: DumpStyle) -> io::Result<()> {
+    let escape_column = if style.escapes_formulas { ESCAPE_COLUMN } else { "" };
+    writeln!(out, "{HEADER}{}{escape_column}", last_separator(style))
+}
+
+/// Writes the row that ends a failed export. It has no key, so it is refused after any edit or sort.
+pub(super) fn write_incomplete(out: &mut dyn Write, style: DumpStyle) -> io::Result<()> {
+    writeln!(out, ",this export lacks some data,,,,{INCOMPLETE},{}", last_separator(style))
 }
 
 /// Writes a record. `line` is a buffer that the caller reuses.
@@ -176,6 +205,7 @@ pub(super) fn write_record(
     style: DumpStyle,
 ) -> io::Result<()> {
     let (key, key_b64) = plain_or_base64(&record.key, style);
+    let key_b64 = if record.key.is_empty() { EMPTY_KEY } else { &key_b64 };
     let (value, value_b64) = plain_or_base64(&record.value, style);
     let keyspace = record.keyspace.as_deref().unwrap_or_default();
     // The keyspace name has no Base64 column, so it is escaped instead when the output is a
@@ -183,55 +213,51 @@ pub(super) fn write_record(
     let keyspace = if style.is_for_terminal { printable(keyspace) } else { keyspace.into() };
 
     line.clear();
-    line.extend_from_slice(b"entry");
-    for cell in [key, value, &key_b64, &value_b64, &keyspace] {
-        line.push(b',');
-        if cell.is_empty() {
-            continue;
-        }
-        if style.escapes_formulas && (formulas::is_formula(cell) || cell.starts_with('\'')) {
-            line.extend_from_slice(quote(&format!("'{cell}")).as_bytes());
+    for (index, cell) in [key, value, key_b64, &value_b64, &keyspace].into_iter().enumerate() {
+        let is_number = index > 0 && formulas::is_signed_number(cell.as_bytes());
+        if style.escapes_formulas && !is_number {
+            line.extend_from_slice(quote(&formulas::with_apostrophes(cell)).as_bytes());
         } else {
             line.extend_from_slice(quote(cell).as_bytes());
         }
+        line.push(b',');
     }
 
     let Attributes { expires_ms, tag } = record.attributes;
-    for number in [expires_ms, (tag > 0).then_some(tag.into())] {
-        line.push(b',');
-        if let Some(number) = number {
-            write!(line, "{number}")?;
-        }
+    if let Some(expires_ms) = expires_ms {
+        write!(line, "{expires_ms}")?;
     }
-    line.extend_from_slice(last_cell(style).as_bytes());
+    line.push(b',');
+    if tag > 0 {
+        write!(line, "{tag}")?;
+    }
+    line.extend_from_slice(last_separator(style).as_bytes());
     line.push(b'\n');
     out.write_all(line)
 }
 
-/// The empty cell of [`APOSTROPHE_COLUMN`], with its separator, if the dump has that column.
-pub(super) fn last_cell(style: DumpStyle) -> &'static str {
+/// The separator before [`ESCAPE_COLUMN`], if the export has that column.
+fn last_separator(style: DumpStyle) -> &'static str {
     if style.escapes_formulas { "," } else { "" }
 }
 
 /// Returns the plain cell and the Base64 cell for these bytes. One of the two is empty.
 fn plain_or_base64(bytes: &[u8], style: DumpStyle) -> (&str, String) {
-    let is_harmful = |text: &str| {
-        (style.is_for_terminal && !is_text(bytes))
-            || (style.escapes_formulas && formulas::has_formula_after_split(text))
-    };
+    // A spreadsheet drops NUL bytes.
+    let is_harmful = bytes.contains(&0) || (style.is_for_terminal && !is_text(bytes));
     match str::from_utf8(bytes) {
-        Ok(text) if !is_harmful(text) => (text, String::new()),
+        Ok(text) if !is_harmful => (text, String::new()),
         _ => ("", Encoding::Base64.encode(bytes)),
     }
 }
 
-/// Quotes a cell if RFC 4180 requires it, or if a spreadsheet might trim spaces at its ends.
+/// Quotes a cell if RFC 4180 requires it, or if a reader might remove its start or its end.
 fn quote(text: &str) -> Cow<'_, str> {
     // A fold has no early exit, so the compiler vectorises it.
     let is_special = |byte| matches!(byte, b',' | b'"' | b'\n' | b'\r');
     let has_special = text.bytes().fold(false, |found, byte| found | is_special(byte));
     let trims = text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace);
-    if has_special || trims {
+    if has_special || trims || text.starts_with(BOM) {
         format!("\"{}\"", text.replace('"', "\"\"")).into()
     } else {
         text.into()

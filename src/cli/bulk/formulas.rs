@@ -1,37 +1,72 @@
-//! Recognises the cells that a spreadsheet would run as formulas when it opens a dump.
+//! Finds the text that a spreadsheet would run as a formula when it opens a CSV or TSV export.
+//!
+//! A spreadsheet may split a line at commas, semicolons or tabs, whatever the file's own separator is,
+//! and may then ignore the file's quotes. So a cell can begin at the start of a text, and after each
+//! of those characters or a line break. This module calls the text at such a place a *part*.
+
+use std::borrow::Cow;
 
 /// The characters that start a formula. Some spreadsheets accept their full-width forms too.
 const STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
-/// Whether a spreadsheet would run this cell as a formula. A signed number is not a formula.
-pub(super) fn is_formula(cell: &str) -> bool {
-    if cell.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-        return false;
-    }
-    let trimmed = cell.trim_start();
-    let is_number = || {
-        let digits = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
-        digits.starts_with(|c: char| c.is_ascii_digit()) && digits.parse::<f64>().is_ok()
-    };
-    trimmed.starts_with(STARTS) && !is_number()
+const SEPARATORS: [char; 5] = [',', ';', '\t', '\n', '\r'];
+
+/// Splits a text after each separator.
+pub(super) fn parts(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive(SEPARATORS)
 }
 
-/// Whether a CSV cell has a formula for a spreadsheet that splits rows at semicolons, as it does in
-/// many regions. Such a spreadsheet ignores the cell's quotes, so a line break starts a cell too.
+/// Whether a part begins a formula. A spreadsheet may first remove spaces and quotes.
+pub(super) fn is_formula(part: &str) -> bool {
+    part.trim_start_matches(|c: char| c == '"' || c.is_whitespace()).starts_with(STARTS)
+}
+
+/// Whether a value is a number such as `-5`, which needs no escape.
 ///
-/// A later part that begins with a sign counts only if it can call something, because a list such as
-/// `- milk` is common and harmless.
-pub(super) fn has_formula_after_split(cell: &str) -> bool {
-    let bytes = cell.as_bytes();
+/// A spreadsheet that begins a cell before a value also ends it after the value. That is not true of
+/// a key, which begins its line, so a key is escaped even if it is a number.
+pub(super) fn is_signed_number(value: &[u8]) -> bool {
+    matches!(value, [b'+' | b'-', b'0'..=b'9', ..])
+        && str::from_utf8(value).is_ok_and(|text| text.parse::<f64>().is_ok())
+}
+
+/// Whether a text is too plain to have a formula, as most are. This check is much faster than the
+/// exact one.
+pub(super) fn is_plain(text: &[u8]) -> bool {
+    let is_separator = |byte: u8| SEPARATORS.iter().fold(false, |is, it| is | (byte == *it as u8));
+    let is_harmless = |byte: u8| byte.is_ascii_digit() | (b'A'..=b'~').contains(&byte);
     // A fold has no early exit, so the compiler vectorises it.
-    if !bytes.iter().fold(false, |found, byte| found | matches!(byte, b';' | b'\n' | b'\r')) {
-        return false;
+    let pairs = text.iter().zip(text.get(1..).unwrap_or_default());
+    text.first().is_none_or(|first| is_harmless(*first))
+        && pairs.fold(true, |all, (byte, next)| all & (!is_separator(*byte) | is_harmless(*next)))
+}
+
+/// Puts an apostrophe before each formula. A formula that already follows apostrophes gets one more,
+/// so that [`without_apostrophes`] can tell the two apart. No other text changes.
+pub(super) fn with_apostrophes(text: &str) -> Cow<'_, str> {
+    if is_plain(text.as_bytes()) {
+        return text.into();
     }
-    let can_call = cell.contains(['(', '|']);
-    cell.split([';', '\n', '\r']).skip(1).any(|part| {
-        let part = part.trim_start_matches([' ', '"']);
-        is_formula(part) && (can_call || !part.starts_with(['+', '-']))
-    })
+    let escape = |part| [if follows_apostrophes(part) { "'" } else { "" }, part];
+    parts(text).flat_map(escape).collect()
+}
+
+/// Reverses [`with_apostrophes`].
+pub(super) fn without_apostrophes(cell: Vec<u8>) -> Vec<u8> {
+    if cell.contains(&b'\'')
+        && let Ok(text) = str::from_utf8(&cell)
+    {
+        let parts = parts(text).map(|part| {
+            part.strip_prefix('\'').filter(|rest| follows_apostrophes(rest)).unwrap_or(part)
+        });
+        return parts.collect::<String>().into_bytes();
+    }
+    cell
+}
+
+/// Whether a part is a formula after any number of apostrophes.
+fn follows_apostrophes(part: &str) -> bool {
+    is_formula(part.trim_start_matches('\''))
 }
 
 #[cfg(test)]
@@ -39,23 +74,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formulas_are_distinguished_from_numbers_and_text() {
-        for cell in ["=1+1", "+49 30 1234", "-2+3", "@SUM(1)", " =1", "\t=1", "＝1", "-inf", "+A1"]
-        {
-            assert!(is_formula(cell), "{cell}");
-        }
-        for cell in ["", "-5", "+3.5", "-1e9", "a=1", "'=1", "1+1"] {
-            assert!(!is_formula(cell), "{cell}");
+    fn only_formulas_get_an_apostrophe() {
+        for (text, escaped) in [
+            ("=1+1", "'=1+1"),
+            ("+49 30 1234", "'+49 30 1234"),
+            (" ＝1", "' ＝1"),
+            ("x;\"=1,@a\t-2\n+3", "x;'\"=1,'@a\t'-2\n'+3"),
+            ("'=1", "''=1"),
+            ("'tis,'twas", "'tis,'twas"),
+            ("a=1;b=2", "a=1;b=2"),
+            ("", ""),
+        ] {
+            assert_eq!(with_apostrophes(text), escaped);
+            assert_eq!(without_apostrophes(escaped.into()), text.as_bytes());
         }
     }
 
     #[test]
-    fn a_formula_after_a_semicolon_or_a_line_break_is_found() {
-        for cell in ["x;=1+1", "x;\"=1", "x\n@SUM(1)", "x; -cmd|'/c calc'!A0"] {
-            assert!(has_formula_after_split(cell), "{cell}");
-        }
-        for cell in ["=1", "a;b", "1;-2", "buy\n- milk\n- tea", "a=1;b=2"] {
-            assert!(!has_formula_after_split(cell), "{cell}");
-        }
+    fn a_signed_number_is_distinguished_from_a_sum() {
+        assert!(["-5", "+3.5", "-1e9"].iter().all(|it| is_signed_number(it.as_bytes())));
+        assert!(!["-2+3", "-inf", "+A1", "-"].iter().any(|it| is_signed_number(it.as_bytes())));
     }
 }

@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{DUMP_VERSION, DumpItem, Record, Total, list_first_names};
+use super::{DUMP_VERSION, DumpItem, InputRecord, Record, Total, list_first_names};
 use crate::Attributes;
 use crate::cli::args::SheetArgs;
-use crate::operation::{record, whole_number};
+use crate::operation::{parse_record, whole_number};
 use crate::text::excerpt;
 use crate::text::json::{self, ByteString, RawFields, fields};
 
@@ -19,16 +19,21 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
         "entry" if fields.get("op").is_some() => {
             Err("this is an operation, not an entry; run: beach apply FILE".to_owned())
         }
-        "entry" => Ok(DumpItem::Record(record(&fields)?)),
+        "entry" => {
+            let (record, ttl) = parse_record(&fields)?;
+            Ok(DumpItem::Record(InputRecord { record, ttl, key_sizes: Vec::new() }))
+        }
         "dump" if number("version") == Some(DUMP_VERSION) => Ok(DumpItem::Header),
         "dump" => {
             Err(format!("unsupported dump version; this program reads version {DUMP_VERSION}"))
         }
         "summary" => {
+            if let (Some(records), None) = (number("records"), fields.get("crc32")) {
+                return Ok(DumpItem::EndOfScan { records });
+            }
             let records = number("records").map(|count| count.to_string()).unwrap_or_default();
             let crc32 = fields.text("crc32")?.unwrap_or_default();
-            let total = Total::parse(&records, &crc32)
-                .ok_or("invalid end line: expected a record count and a CRC-32")?;
+            let total = Total::parse(&records, &crc32)?;
             let is_complete = fields.get("complete").is_none() || fields.is_true("complete");
             Ok(DumpItem::End { total, is_complete })
         }
@@ -37,21 +42,24 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
 }
 
 /// Parses another program's JSON object into a record. Numbers keep their original spelling.
-pub(super) fn parse_keyed(text: &[u8], options: &SheetArgs) -> Result<Record, String> {
+pub(super) fn parse_keyed(text: &[u8], options: &SheetArgs) -> Result<InputRecord, String> {
     let RawFields(mut fields) = RawFields::parse(text)?;
-    let key = options.key.as_ref().map(|name| take_field(&mut fields, name)).transpose()?;
+    let mut key_cells = Vec::new();
+    for name in options.key_names(|name| fields.iter().any(|(other, _)| other == name)) {
+        let cell = take_field(&mut fields, name)?;
+        if is_nested(cell) || cell.get() == "null" {
+            let advice = if is_nested(cell) { NESTED } else { "" };
+            return Err(format!("no key: the field {name:?} is neither text nor a number{advice}"));
+        }
+        key_cells.push(plain(cell));
+    }
+    if key_cells.iter().all(Vec::is_empty) {
+        return Err(format!("no key: the field {:?} is empty", options.key[0]));
+    }
+
     let value = options.value.as_ref().map(|name| take_field(&mut fields, name)).transpose()?;
-
-    let is_key =
-        |key: &&RawValue| !matches!(key.get().as_bytes(), [b'{' | b'[' | b'n', ..] | b"\"\"");
-    let advice = if key.is_some_and(is_nested) { NESTED } else { "" };
-    let key = key.filter(is_key).map(plain).ok_or_else(|| {
-        let name = options.key.as_deref().unwrap_or_default();
-        format!("no key: the field {name:?} is neither text nor a number{advice}")
-    })?;
-
     let value = value.map_or_else(|| compact_object(&fields, text.len()), plain);
-    Ok(Record { key, value, ..Record::default() })
+    Ok(InputRecord::joined(key_cells, value, options))
 }
 
 /// Removes a field and returns its value. If the field is missing, the error lists the others.

@@ -104,11 +104,27 @@ pub(super) fn next(
     }
 }
 
-/// Rejects a row that is being reread after an unclosed quote, unless it has exactly one cell per
-/// column.
-pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Result<(), String> {
-    if lines.is_rereading() && cells != columns {
-        return Err(UNCLOSED_ABOVE.to_owned());
+/// Checks the last row that was read, if it has fewer cells than the header has columns.
+///
+/// Spreadsheets omit the empty cells at the end of a row, so most short rows are valid.
+pub(super) fn check_short_row(
+    lines: &Lines,
+    cells: usize,
+    columns: usize,
+) -> Result<(), InputError> {
+    if cells >= columns {
+        return Ok(());
+    }
+    if lines.is_rereading() {
+        return Err(lines.error(UNCLOSED_ABOVE));
+    }
+    let why = cell_count_error(cells, columns);
+    if lines.is_unterminated() {
+        let why = format!("the input is truncated: {why}, and the row has no line ending");
+        return Err(InputError::Damaged(lines.error(why).to_string()));
+    }
+    if cells == 1 {
+        return Err(lines.error(format!("{why}; a footer or a note is not a row")));
     }
     Ok(())
 }

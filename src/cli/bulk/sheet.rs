@@ -1,13 +1,14 @@
-//! Reads CSV and TSV files from other programs. A header line names the columns, and one column
-//! holds the keys.
+//! Reads CSV and TSV files from other programs. A header line or `--columns` names the columns, and
+//! some of them hold the key.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
 use super::rows::{self, Cells, Quotes, Row};
-use super::{InputError, Lines, Record, list_first_names};
+use super::{InputError, InputRecord, Lines, list_first_names};
 use crate::VALUE_SIZE_MAX;
 use crate::cli::args::{Format, SheetArgs};
+use crate::cli::plural;
 use crate::text::encode::{Encoding, excerpt};
 
 /// The separators to try if none is given. A separator is chosen if splitting the header at it
@@ -37,8 +38,10 @@ pub(super) struct Sheet {
     /// and are trimmed.
     is_padded: bool,
     columns: Vec<Column>,
-    /// The index of the key column.
-    key: usize,
+    /// The number of columns up to the last one that has a name.
+    width: usize,
+    /// The indexes of the key columns.
+    keys: Vec<usize>,
     /// The index of the value column, if `--value` was given.
     value: Option<usize>,
 }
@@ -73,16 +76,24 @@ impl Sheet {
             lines.next_line()?;
         }
 
-        let Header { separator, names, is_padded } =
-            find_header(lines, options, &separators, quotes)?;
-        let key = options.key.as_ref().and_then(|key| find(&names, key)).unwrap_or_default();
+        let Header { separator, names, is_padded } = if options.columns.is_empty() {
+            find_header(lines, options, &separators, quotes)?
+        } else {
+            given_header(lines, options, &separators, quotes)?
+        };
+        let keys = options.key_names(|name| find(&names, name).is_some());
+        let keys: Vec<_> = keys.into_iter().filter_map(|key| find(&names, key)).collect();
+        if let Some(at) = repeated(&keys).next() {
+            return Err(lines.error(format!("--key names \"{}\" twice", excerpt(&names[keys[at]]))));
+        }
         let value = options.value.as_ref().and_then(|value| find(&names, value));
-        let is_used = |at: usize| value.is_none() || at == key || Some(at) == value;
+        let is_used = |at: usize| value.is_none() || keys.contains(&at) || Some(at) == value;
         let twice = repeated(&names).find(|at| is_used(*at) && !names[*at].is_empty());
         if let Some(at) = twice {
             return Err(lines.error(format!("two columns are called \"{}\"", excerpt(&names[at]))));
         }
 
+        let width = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
         let columns = names.into_iter().map(|name| {
             let field = [&serde_json::to_vec(&name).unwrap_or_default(), &b":"[..]].concat();
             Column { name, field }
@@ -93,13 +104,18 @@ impl Sheet {
             has_escapes: options.escapes.or((separator != b'\t').then_some(false)),
             is_padded,
             columns: columns.collect(),
-            key,
+            width,
+            keys,
             value,
         })
     }
 
     /// Returns the next record. Skips blank rows.
-    pub(super) fn next(&self, lines: &mut Lines) -> Option<Result<Record, InputError>> {
+    pub(super) fn next(
+        &self,
+        lines: &mut Lines,
+        options: &SheetArgs,
+    ) -> Option<Result<InputRecord, InputError>> {
         loop {
             let row =
                 match rows::next(lines, self.separator, self.quotes, /* may_reread */ true)
@@ -109,31 +125,35 @@ impl Sheet {
                     Err(problem) => return Some(Err(problem)),
                 };
             if row.iter().any(|cell| !is_blank(cell)) {
-                let trusted = rows::check_reread(lines, row.len(), self.columns.len());
-                let record = trusted.and_then(|()| self.record(row));
-                return Some(record.map_err(|why| lines.error(why)));
+                let checked = self.check(&row).map_err(|why| lines.error(why));
+                let checked =
+                    checked.and_then(|()| rows::check_short_row(lines, row.len(), self.width));
+                return Some(
+                    checked.and_then(|()| self.record(row, options).map_err(|it| lines.error(it))),
+                );
             }
         }
     }
 
-    fn record(&self, mut row: Cells) -> Result<Record, String> {
+    /// Refuses a line that is no row of this table.
+    fn check(&self, row: &Cells) -> Result<(), String> {
         let cells = row.len();
         let columns = self.columns.len();
         rows::check_not_utf16(row.iter().map(Vec::as_slice))?;
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
             return Err(rows::cell_count_error(cells, columns));
         }
-        if is_horizontal_rule(&row) {
+        if is_horizontal_rule(row) {
             return Err("this is a separator line, not a row".to_owned());
         }
-        if columns > 1 && matches!(&row[..], [only] if is_footer(only)) {
-            return Err("this is a footer, such as a row count, not a row".to_owned());
-        }
-        if self.repeats_header(&row) {
+        if self.repeats_header(row) {
             return Err(REPEATED_HEADER.to_owned());
         }
+        Ok(())
+    }
 
-        row.truncate(columns);
+    fn record(&self, mut row: Cells, options: &SheetArgs) -> Result<InputRecord, String> {
+        row.resize(self.columns.len(), Vec::new());
         for cell in &mut row {
             if self.is_padded {
                 *cell = cell.trim_ascii().to_vec();
@@ -148,18 +168,17 @@ impl Sheet {
             }
         }
 
-        // The cell may be missing, because some programs omit empty cells at the end of a row.
-        let key = row.get_mut(self.key).map(std::mem::take).unwrap_or_default();
-        let value = match self.value {
-            Some(at) if at == self.key => key.clone(),
-            Some(at) => row.get_mut(at).map(std::mem::take).unwrap_or_default(),
-            None => self.object(&row)?,
-        };
-        if is_blank(&key) {
-            let name = excerpt(&self.columns[self.key].name);
+        if self.keys.iter().all(|at| is_blank(&row[*at])) {
+            let name = excerpt(&self.columns[self.keys[0]].name);
             return Err(format!("no key: the column \"{name}\" is empty in this row"));
         }
-        Ok(Record { key, value, ..Record::default() })
+        let value = match self.value {
+            Some(at) if self.keys.contains(&at) => row[at].clone(),
+            Some(at) => std::mem::take(&mut row[at]),
+            None => self.object(&row)?,
+        };
+        let key_cells = self.keys.iter().map(|at| std::mem::take(&mut row[*at])).collect();
+        Ok(InputRecord::joined(key_cells, value, options))
     }
 
     /// Whether this row repeats the header, as happens when files are concatenated.
@@ -177,7 +196,7 @@ impl Sheet {
         let mut has_nameless_cell = false;
         for (at, column) in self.columns.iter().enumerate() {
             let cell = row.get(at).map(Vec::as_slice).unwrap_or_default();
-            if at == self.key || (column.name.is_empty() && cell.is_empty()) {
+            if self.keys.contains(&at) || (column.name.is_empty() && cell.is_empty()) {
                 continue;
             }
             if column.name.is_empty() {
@@ -244,12 +263,6 @@ fn is_horizontal_rule(row: &Cells) -> bool {
     marks().all(|byte| b"-=`+: ".contains(byte)) && is_long()
 }
 
-/// Whether the cell is a row count printed by an SQL shell, or the DOS end-of-file character.
-fn is_footer(cell: &[u8]) -> bool {
-    let is_count = |end: &[u8]| cell.starts_with(b"(") && cell.ends_with(end);
-    is_count(b" row)") || is_count(b" rows)") || is_count(b" affected)") || cell == b"\x1a"
-}
-
 /// Returns the index of the column with this name. Case is ignored unless several columns would
 /// then match.
 fn find(names: &[String], column_name: &str) -> Option<usize> {
@@ -272,6 +285,50 @@ struct Header {
     is_padded: bool,
 }
 
+/// Returns the first column of `--key` or `--value` that is not among `names`.
+fn missing_column<'a>(names: &[String], options: &'a SheetArgs) -> Option<&'a str> {
+    let has_column = |name: &str| find(names, name).is_some();
+    let keys = options.key_names(has_column).into_iter();
+    keys.chain(options.value.as_deref()).find(|name| !has_column(name))
+}
+
+fn no_column_error(names: &[String], options: &SheetArgs) -> String {
+    let missing = missing_column(names, options).unwrap_or_default();
+    format!("no column {missing:?}; the columns are: {}", list_first_names(names))
+}
+
+/// Takes the names from `--columns`, with the separator that gives the first row as many cells.
+fn given_header(
+    lines: &mut Lines,
+    options: &SheetArgs,
+    separators: &[u8],
+    quotes: Quotes,
+) -> Result<Header, InputError> {
+    let names: Vec<_> = options.columns.iter().map(|name| name.trim().to_owned()).collect();
+    if missing_column(&names, options).is_some() {
+        return Err(InputError::in_line(1, no_column_error(&names, options)));
+    }
+    let Some(first) = lines.peek()? else {
+        return Err(InputError::in_line(1, "the input contains no text"));
+    };
+
+    let fits = |separator: &u8| {
+        let mut row = Row::new(*separator, quotes);
+        // A quoted cell may continue in the next line, where the other cells are then too.
+        row.add(first).is_ok() && (row.cells.len() == names.len() || row.is_open())
+    };
+    let fitting: Vec<u8> = separators.iter().copied().filter(fits).collect();
+    match (separators, &fitting[..], names.len()) {
+        ([separator], ..) | (_, [separator], _) | (_, [separator, ..], 1) => {
+            Ok(Header { separator: *separator, names, is_padded: false })
+        }
+        _ => Err(lines.error(format!(
+            "cannot tell which separator divides this row into the {} of --columns; give --separator",
+            plural(names.len() as u64, "column")
+        ))),
+    }
+}
+
 /// Finds the header line and its separator.
 ///
 /// A line with a single cell before the header is skipped as a title. A line with several cells is
@@ -283,10 +340,7 @@ fn find_header(
     separators: &[u8],
     quotes: Quotes,
 ) -> Result<Header, InputError> {
-    let missing = |names: &[String]| {
-        let requested = [&requested.key, &requested.value].into_iter().flatten();
-        requested.into_iter().find(|name| find(names, name).is_none()).cloned()
-    };
+    let missing = |names: &[String]| missing_column(names, requested);
     let filled = |names: &[String]| names.iter().filter(|name| !name.trim().is_empty()).count();
 
     // The most likely header among the lines that lack a requested column.
@@ -319,13 +373,10 @@ fn find_header(
     if above_line == 0 {
         return Err(InputError::in_line(1, "the input contains no text"));
     }
-    let missing = missing(&above_names).unwrap_or_default();
-    let names = list_first_names(&above_names);
     let advice = later.map_or(String::new(), |line| {
         format!("; if line {line} names the columns, add --skip {}", line - 1)
     });
-    let why = format!("no column {missing:?}; the columns are: {names}{advice}");
-    Err(InputError::in_line(above_line, why))
+    Err(InputError::in_line(above_line, no_column_error(&above_names, requested) + &advice))
 }
 
 /// Parses the next line as a header, once with each separator. A quoted name may span lines.

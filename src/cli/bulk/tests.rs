@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use crate::support::by_tier;
 
 const ALL: [Format; 3] = [Format::Ndjson, Format::Tsv, Format::Csv];
+const VERIFIED: [Format; 2] = [Format::Ndjson, Format::Tsv];
 
 fn pair(key: &[u8], value: &[u8]) -> Record {
     Record { key: key.to_vec(), value: value.to_vec(), ..Record::default() }
@@ -30,13 +31,17 @@ fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader, InputError> 
     DumpReader::open(Box::new(io::Cursor::new(input.to_vec())), format, SheetArgs::default())
 }
 
+fn records_of(reader: &mut DumpReader) -> Vec<Record> {
+    reader.map(|input| input.unwrap().record).collect()
+}
+
 /// Reads the whole input and returns its records and its error messages.
 fn read(input: &[u8]) -> (Vec<(String, String)>, Vec<String>) {
     let mut records = Vec::new();
     let mut problems = Vec::new();
     for item in open(input, None).unwrap() {
         match item {
-            Ok(record) => records.push((
+            Ok(InputRecord { record, .. }) => records.push((
                 record.key.escape_ascii().to_string(),
                 record.value.escape_ascii().to_string(),
             )),
@@ -82,20 +87,33 @@ proptest! {
             let mut reader = open(&bytes, None).unwrap();
             let first = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
             prop_assert_eq!(detect(first), Some(format));
-            let loaded = reader.by_ref().collect::<Result<Vec<_>, _>>().unwrap();
+            let loaded = records_of(&mut reader);
             prop_assert_eq!(&loaded, &pairs);
             prop_assert_eq!(reader.lines.position(), bytes.len() as u64);
         }
     }
 
+    /// A spreadsheet may split at any set of separators, and removes NUL bytes, quotes and spaces.
     #[test]
-    fn escaped_formulas_load_byte_for_byte(cells in prop::collection::vec("['=+@\"1a\t＝ ;-]{1,4}", 3)) {
-        let keyspace = Some(cells[2].replace('\t', "x"));
+    fn no_cell_is_a_formula_and_each_loads_byte_for_byte(
+        cells in prop::collection::vec("['=+@\"1a\t\n\r\0＝ ;,-]{0,5}", 3),
+    ) {
+        let keyspace = Some(cells[2].replace(char::is_control, "x") + "x");
         let records = [Record { keyspace, ..pair(cells[0].as_bytes(), cells[1].as_bytes()) }];
         for (format, escapes_formulas) in ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
             let bytes = dump_in(DumpStyle { escapes_formulas, ..DumpStyle::default() }, format, &records);
-            let loaded = open(&bytes, None).unwrap().collect::<Result<Vec<_>, _>>().unwrap();
-            prop_assert_eq!(&loaded, &records);
+            prop_assert_eq!(&records_of(&mut open(&bytes, None).unwrap()), &records);
+            if !escapes_formulas || format == Format::Ndjson {
+                continue;
+            }
+
+            let text = String::from_utf8(bytes).unwrap().replace(['\0', '"', ' '], "");
+            for separators in [",", ";", "\t", ",;", ",\t", ";\t", ",;\t"] {
+                for cell in text.split(|c| separators.contains(c) || c == '\n' || c == '\r') {
+                    let is_formula = cell.starts_with(['=', '+', '-', '@', '＝']);
+                    prop_assert!(!is_formula || cell.parse::<i64>().is_ok(), "{:?} in {:?}", cell, text);
+                }
+            }
         }
     }
 }
@@ -107,14 +125,14 @@ proptest! {
     /// `--lenient`.
     #[test]
     fn a_truncated_dump_yields_only_whole_records(pairs in pairs()) {
-        for format in ALL {
+        for format in VERIFIED {
             let bytes = dump(format, &pairs);
             let header = bytes.iter().position(|byte| *byte == b'\n').unwrap();
             for cut in 0..bytes.len() - 1 {
                 let items: Vec<_> = open(&bytes[..cut], Some(format)).into_iter().flatten().collect();
                 let is_noticed = items.iter().any(|it| matches!(it, Err(InputError::Damaged(_))));
                 prop_assert!(is_noticed || cut < header, "{:?} cut at {}: {:?}", format, cut, items);
-                let records: Vec<Record> = items.into_iter().flatten().collect();
+                let records: Vec<Record> = items.into_iter().flatten().map(|it| it.record).collect();
                 prop_assert!(pairs.starts_with(&records), "{:?} cut at {}: {:?}", format, cut, records);
             }
         }
@@ -125,15 +143,15 @@ proptest! {
 fn truncated_json_yields_only_whole_objects() {
     let objects =
         [r#"{"id":"a","n":123}"#, r#"{"id":"b}","n":[4,{"x":56}]}"#, r#"{"n":"\"}","id":789}"#];
-    let read = |text: &str| -> Vec<Result<Record, InputError>> {
-        let options = SheetArgs { key: Some("id".to_owned()), ..SheetArgs::default() };
+    let read = |text: &str| -> Vec<Result<InputRecord, InputError>> {
+        let options = SheetArgs { key: vec!["id".to_owned()], ..SheetArgs::default() };
         let input = Box::new(io::Cursor::new(text.as_bytes().to_vec()));
         DumpReader::open(input, None, options).map_or_else(|why| vec![Err(why)], Iterator::collect)
     };
 
     let array = format!("[{}]", objects.join(","));
     for text in [objects.join("\n"), array.replace(',', ",\n  "), array] {
-        let whole: Vec<Record> = read(&text).into_iter().collect::<Result<_, _>>().unwrap();
+        let whole: Vec<_> = read(&text).into_iter().collect::<Result<_, _>>().unwrap();
         assert_eq!(whole.len(), 3);
         for part in (1..text.len()).map(|cut| &text[..cut]) {
             let items = read(part);
@@ -164,11 +182,27 @@ fn the_formats_are_as_documented() {
     );
     assert_eq!(
         text(Format::Csv),
-        "t,key,value,key_b64,value_b64,keyspace,expires_ms,tag\n\
-         entry,a,1,,,,,\n\
-         entry,,\"x,y\",Yv8=,,,,\n\
-         summary,2,c3565c1b,,,,,\n"
+        "key,value,key_b64,value_b64,keyspace,expires_ms,tag\n\
+         a,1,,,,,\n\
+         ,\"x,y\",Yv8=,,,,\n"
     );
+}
+
+#[test]
+fn a_csv_dump_with_an_end_row_is_still_verified() {
+    let dump = "t,key,value,key_b64,value_b64,keyspace,expires_ms,tag,apostrophe_escapes_formulas\n\
+                entry,a,'1,,,,,,\n\
+                entry,,\"x,y\",Yv8=,,,,,\n\
+                summary,2,c3565c1b,,,,,,\n";
+    assert_eq!(read(dump.as_bytes()), (entries(&[("a", "1"), ("b\\xff", "x,y")]), vec![]));
+
+    let cut = &dump[..dump.find("summary").unwrap()];
+    let marked = dump.replace("c3565c1b,", "c3565c1b,incomplete");
+    for (changed, why) in
+        [(&*dump.replace("'1", "2"), "should have"), (cut, "truncated"), (&marked, "incomplete")]
+    {
+        assert!(read(changed.as_bytes()).1[0].contains(why), "{changed}");
+    }
 }
 
 /// The count or the checksum detects an extra record, a missing record, swapped records and a
@@ -176,7 +210,7 @@ fn the_formats_are_as_documented() {
 #[test]
 fn a_dump_that_was_changed_is_noticed() {
     let pairs = [pair(b"a", b"1"), pair(b"b", b"zz")];
-    for format in ALL {
+    for format in VERIFIED {
         let text = String::from_utf8(dump(format, &pairs)).unwrap();
         let lines: Vec<&str> = text.lines().collect();
         let fewer = [lines[0], lines[1], lines[3]].join("\n");
@@ -197,7 +231,7 @@ fn a_dump_that_was_changed_is_noticed() {
 fn files_from_other_programs_are_detected_and_read() {
     let two = entries(&[("a", "1"), ("b", "2")]);
     for input in [
-        "{\"key\":\"a\",\"value\":\"1\"}\r\n\r\n{\"value\":\"2\",\"key\":\"b\",\"more\":[]}",
+        "{\"key\":\"a\",\"value\":\"1\"}\r\n\r\n{\"value\":\"2\",\"key\":\"b\"}",
         "{\"t\":\"entry\",\"key_b64\":\"YQ==\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"2\"}\n",
         "a\t1\r\nb\t2\r\n",
         "\u{feff}a\t1\n\nb\t2",
@@ -234,7 +268,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
             "missing field \"value\"",
         ),
         (
-            "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":1,\"value\":\"\"}\n{\"key\":\"c\",\"value\":\"3\"}\n",
+            "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":[],\"value\":\"\"}\n{\"key\":\"c\",\"value\":\"3\"}\n",
             "\"key\" is not a string",
         ),
         (
@@ -327,7 +361,8 @@ fn sizes_are_checked_with_the_line() {
 /// Returns the records and the errors of an input that arrives in reads of `read_size` bytes.
 fn read_in_pieces(input: &[u8], key: Option<&str>, read_size: usize) -> Vec<String> {
     let input = io::BufReader::with_capacity(read_size, io::Cursor::new(input.to_vec()));
-    let options = SheetArgs { key: key.map(str::to_owned), ..SheetArgs::default() };
+    let options =
+        SheetArgs { key: key.map(str::to_owned).into_iter().collect(), ..SheetArgs::default() };
     match DumpReader::open(Box::new(input), None, options) {
         Ok(reader) => reader.map(|item| format!("{item:?}")).collect(),
         Err(error) => vec![error.to_string()],

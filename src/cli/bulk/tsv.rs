@@ -16,7 +16,7 @@ pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> 
     if !has_escapes && let Some(tab) = line.iter().position(|byte| *byte == b'\t') {
         let key = line[..tab].to_vec();
         let value = line[tab + 1..].to_vec();
-        return Ok(DumpItem::Record(Record { key, value, ..Record::default() }));
+        return Ok(Record { key, value, ..Record::default() }.into());
     }
 
     let mut cells = line.split(|byte| *byte == b'\t');
@@ -30,7 +30,7 @@ pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> 
             if let Some(more) = more {
                 parse_extra_cell(&mut record, more).ok_or(TOO_MANY_TABS)?;
             }
-            Ok(DumpItem::Record(record))
+            Ok(record.into())
         }
         (Some(line), None, ..) => parse_header_or_end_line(line),
         _ => Err(TOO_MANY_TABS.to_owned()),
@@ -75,12 +75,18 @@ pub(super) fn check_unambiguous(line: &[u8]) -> Result<(), String> {
 
 const TOO_MANY_TABS: &str = "more than one tab (write a tab within a value as \\t; for a file with a header, name the key column with --key COLUMN)";
 
-/// Parses `expires_ms=0 tag=7 keyspace=users`; each part is optional.
+/// Parses `expires_ms=0 tag=7 keyspace=users`; each part is optional. A name with a formula is in
+/// `escaped_keyspace` instead.
 fn parse_extra_cell(record: &mut Record, cell: &[u8]) -> Option<()> {
     let mut rest = str::from_utf8(cell).ok().filter(|cell| !cell.is_empty())?;
     while !rest.is_empty() {
         if let Some(name) = rest.strip_prefix("keyspace=") {
             record.keyspace = Some(name.to_owned());
+            break;
+        }
+        if let Some(name) = rest.strip_prefix("escaped_keyspace=") {
+            let name = Encoding::Escape.decode(name.as_bytes()).ok()?;
+            record.keyspace = Some(String::from_utf8(name).ok()?);
             break;
         }
         let (word, more) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -103,7 +109,11 @@ pub(super) fn write_record(
     line.clear();
     append_cell(line, &record.key, style);
     line.push(b'\t');
-    append_cell(line, &record.value, style);
+    if formulas::is_signed_number(&record.value) {
+        line.extend_from_slice(&record.value);
+    } else {
+        append_cell(line, &record.value, style);
+    }
 
     let Attributes { expires_ms, tag } = record.attributes;
     let more = [
@@ -112,6 +122,9 @@ pub(super) fn write_record(
         // A keyspace name cannot contain a tab, so it is not escaped in a file. On a terminal it is
         // escaped, because it may contain characters that reverse the writing direction.
         record.keyspace.as_ref().map(|name| {
+            if style.escapes_formulas && formulas::parts(name).skip(1).any(formulas::is_formula) {
+                return format!("escaped_keyspace={}", with_escaped_formulas(name.as_bytes()));
+            }
             let name = if style.is_for_terminal { printable(name) } else { name.into() };
             format!("keyspace={name}")
         }),
@@ -125,19 +138,27 @@ pub(super) fn write_record(
     out.write_all(line)
 }
 
-/// Encodes a key or value. If formulas are escaped, so is a leading quote: a spreadsheet would
-/// remove the quotes and run a formula inside them.
 fn append_cell(line: &mut Vec<u8>, bytes: &[u8], style: DumpStyle) {
-    // Most cells begin with a letter, a digit or a bracket.
-    let is_plain = matches!(bytes, [b'0'..=b'9' | b'A'..=b'~', ..]);
-    if is_plain || !style.escapes_formulas {
+    if !style.escapes_formulas || formulas::is_plain(bytes) {
         return Encoding::Escape.encode_into(line, bytes);
     }
+    line.extend_from_slice(with_escaped_formulas(bytes).as_bytes());
+}
+
+/// Encodes bytes, and also escapes the first character of each formula. A quote that starts the cell
+/// is escaped too, because a spreadsheet would join cells up to the next quote.
+fn with_escaped_formulas(bytes: &[u8]) -> String {
     let text = Encoding::Escape.encode(bytes);
-    let is_dangerous = formulas::is_formula(&text) || text.starts_with('"');
-    let (first, rest) = text.split_at(if is_dangerous { text.ceil_char_boundary(1) } else { 0 });
-    line.extend(first.bytes().flat_map(|byte| format!("\\x{byte:02x}").into_bytes()));
-    line.extend_from_slice(rest.as_bytes());
+    let mut escaped = String::with_capacity(text.len());
+    for part in formulas::parts(&text) {
+        let is_dangerous =
+            formulas::is_formula(part) || (escaped.is_empty() && part.starts_with('"'));
+        let (first, rest) =
+            part.split_at(if is_dangerous { part.ceil_char_boundary(1) } else { 0 });
+        escaped.extend(first.bytes().map(|byte| format!("\\x{byte:02x}")));
+        escaped.push_str(rest);
+    }
+    escaped
 }
 
 fn parse_header_or_end_line(line: &[u8]) -> Result<DumpItem, String> {
@@ -153,8 +174,7 @@ fn parse_header_or_end_line(line: &[u8]) -> Result<DumpItem, String> {
         ["#end", records, crc32] | ["#end", records, crc32, super::INCOMPLETE] => {
             let records = records.strip_prefix("records=").unwrap_or_default();
             let crc32 = crc32.strip_prefix("crc32=").unwrap_or_default();
-            let total = Total::parse(records, crc32)
-                .ok_or("invalid end line: expected a record count and a CRC-32")?;
+            let total = Total::parse(records, crc32)?;
             Ok(DumpItem::End { total, is_complete: !words.contains(&super::INCOMPLETE) })
         }
         _ => Err("no tab between key and value".to_owned()),

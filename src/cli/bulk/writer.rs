@@ -44,10 +44,7 @@ impl DumpWriter {
                 ndjson::write(out, &mut line, fields!("dump", version: DUMP_VERSION))?
             }
             Format::Tsv => writeln!(out, "#beach-dump version={DUMP_VERSION}")?,
-            Format::Csv if style.escapes_formulas => {
-                writeln!(out, "{},{}", csv::HEADER, csv::APOSTROPHE_COLUMN)?;
-            }
-            Format::Csv => writeln!(out, "{}", csv::HEADER)?,
+            Format::Csv => csv::write_header(out, style)?,
         }
         Ok(DumpWriter { format, style, checksum: RecordSum::default(), line })
     }
@@ -62,7 +59,15 @@ impl DumpWriter {
         }
     }
 
-    /// Writes the end line. Without it, the dump counts as truncated.
+    /// Ends a dump that has failed. The other formats show that by their missing end line.
+    pub(crate) fn abandon(&self, out: &mut dyn Write) -> io::Result<()> {
+        if self.format == Format::Csv {
+            csv::write_incomplete(out, self.style)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the end line, if the format has one.
     pub(crate) fn finish(
         &self,
         is_complete: bool,
@@ -79,14 +84,8 @@ impl DumpWriter {
             }
             Format::Tsv if is_complete => writeln!(out, "#end records={records} crc32={crc32}")?,
             Format::Tsv => writeln!(out, "#end records={records} crc32={crc32} {INCOMPLETE}")?,
-            Format::Csv => {
-                let mark = if is_complete { "" } else { INCOMPLETE };
-                writeln!(
-                    out,
-                    "summary,{records},{crc32},{mark},,,,{}",
-                    csv::last_cell(self.style)
-                )?;
-            }
+            Format::Csv if is_complete => {}
+            Format::Csv => csv::write_incomplete(out, self.style)?,
         }
         Ok(total)
     }

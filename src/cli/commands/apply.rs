@@ -116,6 +116,13 @@ impl Applier<'_> {
             }
             store::check_named_keyspace(args, operation.keyspace())
                 .map_err(|why| self.line_error(line, &why))?;
+            if let Operation::Append(record, _) = &operation
+                && !options.ack
+                && !out.is_json()
+            {
+                // The new key is printed after the commit, when it is too late to fail.
+                out.check_key_fits_a_line(&record.key)?;
+            }
             if self.needs_undo_point
                 && let Some(tombstone) = undo_point_for(&operation)
             {

@@ -54,7 +54,7 @@ pub(super) fn del(
     session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    let selection = Selection::of(args, options, out)?;
+    let selection = Selection::of(args, options, session, out)?;
     if options.dry_run {
         return list(args, &selection, session, out);
     }
@@ -63,7 +63,8 @@ pub(super) fn del(
     {
         let expect = Operation::Expect(None, key.clone(), Some(old.clone()));
         let operations = vec![expect, Operation::Delete(None, key.clone())];
-        let (outcome, seq) = kv::write(args, operations, IfMissing::Fail, false, session, out)?;
+        let (outcome, seq) =
+            kv::write(args, operations, IfMissing::Fail, options.no_sync, session, out)?;
         return end_conditional(
             key,
             /* had_value */ true,
@@ -104,7 +105,7 @@ pub(super) fn del(
 }
 
 impl Selection {
-    fn of(args: &Args, options: &DelArgs, out: &Output) -> CliResult<Selection> {
+    fn of(args: &Args, options: &DelArgs, session: &Session, out: &Output) -> CliResult<Selection> {
         if let Some(pattern) = &options.pattern {
             return safe_pattern(args, pattern, out).map(Selection::Pattern);
         }
@@ -117,8 +118,8 @@ impl Selection {
 
         let decode = |key: &OsString| key_to_write(args, "KEY", key);
         let keys = options.keys.iter().map(decode).collect::<CliResult<Vec<_>>>()?;
-        let old =
-            options.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
+        let old_file = options.if_equals_file.as_deref();
+        let old = kv::expected_value(args, options.if_equals.as_deref(), old_file, session)?;
         if old.is_some() && keys.len() != 1 {
             return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
         }

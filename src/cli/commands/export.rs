@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum as _;
 
-use crate::Keyspace;
 use crate::cli::args::{DumpArgs, Format};
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::bulk::{DumpStyle, DumpWriter, Record};
@@ -14,6 +13,7 @@ use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, CliResult, CommandError, Output, ProgressBar, Session, ShutdownGuard, Status, fields,
 };
+use crate::{Error, Keyspace};
 
 /// The progress bar moves after this many records.
 const PROGRESS_STEP: u64 = 1000;
@@ -39,7 +39,16 @@ pub(super) fn dump(
     let filter = KeyFilter::new(&args.common, &options.keys)?;
     range::hint_if_empty(&filter.range, out);
 
-    let mut source = PairSource::open(args, session, out)?;
+    let mut source = match PairSource::open(args, session, out) {
+        // In `dump out.csv`, the argument was meant as the file.
+        Err(CommandError::Engine(error @ Error::NoStore { .. })) if !args.store.dir()?.exists() => {
+            let what = format!(
+                "{error}; `dump DIR` reads the store DIR, and `dump -o FILE` writes a file"
+            );
+            return Err(CommandError::trying("export")(io::Error::other(what)));
+        }
+        opened => opened?,
+    };
     let keyspaces = match args.store.keyspace {
         // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
         Some(_) => vec![(None, source.selected_keyspace(args)?)],
@@ -57,29 +66,14 @@ pub(super) fn dump(
 
     let destination = Destination::open(path, args.store.dir()?)?;
     let mut exporter = Exporter::start(destination, format, style, out)?;
-    for (name, keyspace) in keyspaces {
-        let mut record = Record { keyspace: name, ..Record::default() };
-        source.visit_pairs(
-            keyspace,
-            filter.range.clone(),
-            /* is_reverse */ false,
-            out,
-            |key, value, attributes, out| {
-                if !filter.matches(key) {
-                    return Ok(true);
-                }
-                key.clone_into(&mut record.key);
-                value.clone_into(&mut record.value);
-                record.attributes = attributes;
-                exporter.write(&record, out)?;
-                Ok(true)
-            },
-        )?;
+    match exporter.write_all(source, keyspaces, &filter, out) {
+        Ok(status) => exporter.finish(status == Status::Done, out).map(|()| status),
+        Err(failure) => {
+            // The first failure is the one to report, and it may have been a failed write.
+            let _ = exporter.destination.write(out, |stream| exporter.writer.abandon(stream));
+            Err(failure)
+        }
     }
-
-    let status = source.end(out)?;
-    exporter.finish(status == Status::Done, out)?;
-    Ok(status)
 }
 
 fn format_of_extension(path: &Path) -> Option<Format> {
@@ -160,6 +154,36 @@ impl Exporter {
         let progress = out.count_bar("dump", None);
         let writer = destination.write(out, |stream| DumpWriter::start(format, style, stream))?;
         Ok(Exporter { destination, writer, progress, count: 0 })
+    }
+
+    /// Writes the selected records of these keyspaces, each with the name that goes with it.
+    fn write_all(
+        &mut self,
+        mut source: PairSource,
+        keyspaces: Vec<(Option<String>, Keyspace)>,
+        filter: &KeyFilter,
+        out: &mut Output,
+    ) -> CliResult {
+        for (name, keyspace) in keyspaces {
+            let mut record = Record { keyspace: name, ..Record::default() };
+            let range = filter.range.clone();
+            source.visit_pairs(
+                keyspace,
+                range,
+                /* is_reverse */ false,
+                out,
+                |key, value, attributes, out| {
+                    if filter.matches(key) {
+                        key.clone_into(&mut record.key);
+                        value.clone_into(&mut record.value);
+                        record.attributes = attributes;
+                        self.write(&record, out)?;
+                    }
+                    Ok(true)
+                },
+            )?;
+        }
+        source.end(out)
     }
 
     fn write(&mut self, record: &Record, out: &mut Output) -> CliResult<()> {

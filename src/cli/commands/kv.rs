@@ -38,6 +38,19 @@ fn read_value_file(path: &Path, session: &Session) -> CliResult<Vec<u8>> {
     Ok(value)
 }
 
+/// Returns the value that `--if-equals` or `--if-equals-file` requires.
+pub(super) fn expected_value(
+    args: &Args,
+    text: Option<&OsStr>,
+    file: Option<&Path>,
+    session: &Session,
+) -> CliResult<Option<Vec<u8>>> {
+    match file {
+        Some(file) => read_value_file(file, session).map(Some),
+        None => text.map(|text| args.common.decode("OLD", text)).transpose(),
+    }
+}
+
 /// Runs a command's operations as one transaction. Also returns the sequence number for its summary.
 pub(super) fn write(
     args: &Args,
@@ -63,11 +76,16 @@ pub(super) fn put(
     session: &Session,
     out: &mut Output,
 ) -> CliResult {
+    let old_file = options.if_equals_file.as_deref();
+    if old_file == Some(Path::new("-")) && old_file == options.value_file.as_deref() {
+        let what = "standard input cannot hold both the old and the new value";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
     let value = read_value(args, options, session)?;
     let key = args.common.decode("KEY", &options.key)?;
     bulk::check_sizes(&key, &value).map_err(CommandError::Usage)?;
 
-    let old = options.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
+    let old = expected_value(args, options.if_equals.as_deref(), old_file, session)?;
     let had_value = old.is_some();
     let is_conditional = options.if_absent || had_value;
     let mut operations = Vec::new();

@@ -1,13 +1,17 @@
 //! `load`: imports a dump, or another program's CSV, TSV or JSON file.
+//!
+//! A refused input leaves a known state. A regular file is checked in a first pass, so nothing of it is
+//! stored. A pipe cannot be read twice, so exactly the records before the bad line are stored.
 
 use std::collections::HashMap;
+use std::io::{self, BufRead};
 
 use crate::cli::args::LoadArgs;
 use crate::cli::bulk::{
-    DumpReader, InputError, Operation, Record, RepeatFinder, Repeats, check_sizes,
+    DumpReader, InputError, InputRecord, Operation, Record, RepeatFinder, Repeats, check_sizes,
 };
 use crate::cli::input;
-use crate::cli::input::to_command_error;
+use crate::cli::input::{RegularFile, to_command_error};
 use crate::cli::store;
 use crate::cli::store::executor::Executor;
 use crate::cli::{
@@ -17,7 +21,7 @@ use crate::cli::{
 use crate::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::text::changes::SERVER_KEYSPACE;
 use crate::text::expiry;
-use crate::{Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
+use crate::{Attributes, Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
 
 /// A batch is written when it has this many records.
 const BATCH_COUNT: u64 = 1000;
@@ -38,9 +42,14 @@ pub(super) fn load(
     session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    let (input, size) = input::open(&options.file, session)?;
-    let reader = DumpReader::open(input, options.format, options.table.clone())
-        .map_err(|why| to_command_error(&options.file, why))?;
+    // The other two modes need no first pass: `--sorted` is atomic, and `--lenient` refuses no line.
+    let needs_check = !options.sorted && !options.lenient;
+    let file = if needs_check { RegularFile::open(&options.file, session) } else { None };
+    let (input, size) = match &file {
+        Some(file) => (file.read(), Some(file.size)),
+        None => input::open(&options.file, session).map(|(input, size)| (Ok(input), size))?,
+    };
+    let reader = open_reader(input, options)?;
     let mut loader = Loader {
         options,
         args,
@@ -49,6 +58,7 @@ pub(super) fn load(
         signals: ShutdownGuard::begin(),
         repeats: RepeatFinder::new(args.store.dir()?),
         loaded: 0,
+        unstored_line: None,
         skipped: Skipped::default(),
     };
 
@@ -65,22 +75,24 @@ pub(super) fn load(
     } else {
         // Write without fsync: closing the store syncs all batches at once, even after an error.
         let mut writer = Executor::new(args, session, Durability::Buffered)?;
-        let ended = loader.write_batches(&mut writer, out);
+        let checked = file.map_or(Ok(()), |file| loader.check_file(file, &mut writer, out));
+        let ended = checked.and_then(|()| loader.write_batches(&mut writer, out));
         let closed = writer.close(ended.is_err(), options.no_sync, out);
         (ended, closed)
     };
 
-    let Loader { loaded: records, skipped, repeats, progress, signals, .. } = loader;
+    let Loader { loaded: records, unstored_line, skipped, repeats, progress, signals, .. } = loader;
     drop(progress);
     let ended = signals.check().and(ended);
-    let mut status = ended.map_err(|failure| with_stored_count(failure, records, out))?;
+    let mut status =
+        ended.map_err(|failure| with_stored_count(failure, records, unstored_line, out))?;
     closed?;
 
     out.hint(format_args!("loaded {}, skipped {skipped}", plural(records, "record")));
     let repeats = repeats.finish()?;
     if let Some(Repeats { count, first_line, replaced_line }) = repeats {
         out.warn(format_args!(
-            "{} replaced an earlier row with the same key; the first is in line {first_line}, and replaced the row in line {replaced_line}",
+            "{} replaced a different row with the same key; the first is in line {first_line}, and replaced the row in line {replaced_line}",
             plural(count, "row")
         ));
         status = status.combine(Status::Losses);
@@ -89,12 +101,24 @@ pub(super) fn load(
     out.end(status, fields!(records, skipped: skipped.lines + skipped.objects, replaced))
 }
 
-/// Appends to an error message the number of records that were stored before the error.
-fn with_stored_count(failure: CommandError, stored: u64, out: &mut Output) -> CommandError {
+fn open_reader(input: io::Result<Box<dyn BufRead>>, options: &LoadArgs) -> CliResult<DumpReader> {
+    let open = |input| DumpReader::open(input, options.format, options.table.clone());
+    input.map_err(InputError::Io).and_then(open).map_err(|why| to_command_error(&options.file, why))
+}
+
+/// Appends to an error message how many records were stored, and where the rest of the input begins.
+fn with_stored_count(
+    failure: CommandError,
+    stored: u64,
+    unstored_line: Option<u64>,
+    out: &mut Output,
+) -> CommandError {
+    let resume =
+        unstored_line.map(|line| format!(", so resume at line {line}")).unwrap_or_default();
     let end = match stored {
         0 => "nothing was stored".to_owned(),
-        1 => "1 record was stored".to_owned(),
-        _ => format!("{stored} records were stored"),
+        1 => format!("1 record was stored{resume}"),
+        _ => format!("{stored} records were stored{resume}"),
     };
     match failure {
         CommandError::Usage(text) => CommandError::Usage(format!("{text}; {end}")),
@@ -139,6 +163,8 @@ struct Loader<'a> {
     signals: ShutdownGuard,
     repeats: RepeatFinder,
     loaded: u64,
+    /// The line of the first record that was read but is not stored.
+    unstored_line: Option<u64>,
     skipped: Skipped,
 }
 
@@ -150,8 +176,9 @@ impl Loader<'_> {
         let mut records = 0;
         while let Some(item) = self.reader.next() {
             self.signals.check()?;
-            let Record { keyspace, key, value, attributes } =
+            let InputRecord { record, ttl, .. } =
                 item.map_err(|why| to_command_error(&self.options.file, why))?;
+            let Record { keyspace, key, value, attributes } = record;
             store::check_named_keyspace(self.args, keyspace.as_deref())
                 .map_err(|why| to_command_error(&self.options.file, self.reader.error(why)))?;
 
@@ -165,8 +192,12 @@ impl Loader<'_> {
             let key =
                 stored_key(db, &mut keyspaces, keyspace, &key).map_err(|it| refused(it, ""))?;
             let advice = "; sort the lines with LC_ALL=C sort, or leave out --sorted";
-            let put =
-                writer.put_with(&key, &value, expiry::to_store_clock(attributes, db.ahead_ms()));
+            let mut attributes = expiry::to_store_clock(attributes, db.ahead_ms());
+            if let Some(ttl) = ttl {
+                attributes.expires_ms =
+                    Attributes::expiring_after(db.now_ms(), ttl.as_millis()).expires_ms;
+            }
+            let put = writer.put_with(&key, &value, attributes);
             put.map_err(|error| refused(error, advice))?;
 
             records += 1;
@@ -181,6 +212,30 @@ impl Loader<'_> {
         Ok(Status::Done)
     }
 
+    /// Reads the whole file without storing it, and then begins to read it again.
+    fn check_file(
+        &mut self,
+        file: RegularFile,
+        writer: &mut Executor<'_>,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        while let Some(item) = self.reader.next() {
+            self.signals.check()?;
+            let record = item.map_err(|why| to_command_error(&self.options.file, why))?.record;
+            let name = record.keyspace.as_deref();
+            let mut refusal = store::check_named_keyspace(self.args, name).err();
+            refusal = refusal.or_else(|| stored_name(name?).err());
+            if refusal.is_none() && is_large(&record) {
+                refusal = try_record(record, writer, out)?;
+            }
+            if let Some(why) = refusal {
+                return Err(to_command_error(&self.options.file, self.reader.error(why)));
+            }
+        }
+        self.reader = open_reader(file.read_again(), self.options)?;
+        Ok(())
+    }
+
     fn write_batches(&mut self, writer: &mut Executor<'_>, out: &mut Output) -> CliResult {
         let mut batch = writer.new_batch();
         let mut status = Status::Done;
@@ -193,10 +248,9 @@ impl Loader<'_> {
                 Err(problem) => Some(problem),
             };
             if let Some(problem) = problem {
-                // If the dump turns out to be truncated or modified, commit the records read so
-                // far, because each of them is complete.
-                if matches!(problem, InputError::Damaged(_)) {
+                if !self.options.lenient || matches!(problem, InputError::Io(_)) {
                     self.commit_or_fail(&mut batch, writer, out)?;
+                    self.unstored_line = self.reader.resume_line(&problem);
                 }
                 status = status.combine(self.tolerate(problem, out)?);
             }
@@ -216,11 +270,12 @@ impl Loader<'_> {
     /// only this record is rejected.
     fn add(
         &mut self,
-        record: Record,
+        input: InputRecord,
         batch: &mut PendingBatch,
         writer: &mut Executor<'_>,
         out: &mut Output,
     ) -> CliResult<Option<InputError>> {
+        let record = &input.record;
         if record.keyspace.as_deref() == Some(SERVER_KEYSPACE) && writer.is_served(out)? {
             let key = out.data.user_key(&record.key);
             out.hint(format_args!(
@@ -232,16 +287,18 @@ impl Loader<'_> {
             return Ok(Some(self.reader.error(why)));
         }
         if !self.reader.is_dump() {
-            self.repeats.add(&record, self.reader.record_line())?;
+            self.repeats.add(&input, self.reader.record_line())?;
         }
 
         // A record that may be rejected for its size gets its own batch, so that `--lenient` skips
         // only that record.
-        let is_large = record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE;
+        let is_large = is_large(record);
         if is_large {
             self.commit_or_fail(batch, writer, out)?;
         }
-        if let Err(why) = batch.push(self.reader.lines.number(), Operation::Put(record, None)) {
+        self.unstored_line.get_or_insert(self.reader.record_line());
+        let put = Operation::Put(input.record, input.ttl);
+        if let Err(why) = batch.push(self.reader.lines.number(), put) {
             return Ok(Some(self.reader.error(why)));
         }
         if is_large {
@@ -265,6 +322,7 @@ impl Loader<'_> {
             return Ok(Some((line, why)));
         }
         self.loaded += count;
+        self.unstored_line = None;
         self.progress.set(self.reader.lines.position());
         Ok(None)
     }
@@ -294,10 +352,6 @@ impl Loader<'_> {
                 Some(number)
             }
             InputError::Damaged(_) if self.options.lenient => None,
-            InputError::Line { .. } if self.options.table.key.is_some() => {
-                let text = to_command_error(&self.options.file, problem);
-                return Err(CommandError::Usage(format!("{text} (--lenient skips such rows)")));
-            }
             _ => return Err(to_command_error(&self.options.file, problem)),
         };
 
@@ -307,6 +361,33 @@ impl Loader<'_> {
             out.warn(&problem);
         }
         Ok(Status::Losses)
+    }
+}
+
+/// Whether the store may refuse a record for its size.
+fn is_large(record: &Record) -> bool {
+    record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE
+}
+
+/// Returns the reason why the store would refuse a record, without storing it.
+fn try_record(
+    record: Record,
+    writer: &mut Executor<'_>,
+    out: &mut Output,
+) -> CliResult<Option<String>> {
+    // No key is both absent and empty, so the batch is never written.
+    let conditions =
+        [None, Some(Vec::new())].map(|value| Operation::Expect(None, b"-".to_vec(), value));
+    let mut batch = writer.new_batch();
+    for (line, operation) in (1..).zip([Operation::Put(record, None)].into_iter().chain(conditions))
+    {
+        if let Err(why) = batch.push(line, operation) {
+            return Ok(Some(why));
+        }
+    }
+    match writer.commit(batch, out)? {
+        BatchEnd::Refused(_, why) => Ok(Some(why)),
+        BatchEnd::Written(_) | BatchEnd::Unmet(_) => Ok(None),
     }
 }
 

@@ -1,5 +1,7 @@
 //! `scan` and `keys`: list pairs in key order.
 
+mod level;
+
 use super::kv::hint_at_other_families;
 use crate::cli::args::ScanArgs;
 #[cfg(all(feature = "server", unix))]
@@ -19,7 +21,8 @@ use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
-use crate::{Attributes, Listing, ReadPlan};
+use crate::{Attributes, Cursor, Listing, ReadPlan};
+use level::Level;
 
 /// The keys that show whether a store is a Raft log.
 const RAFT_LOG_KEYS: &[&[u8]] = &[
@@ -37,13 +40,14 @@ pub(super) fn scan(
     let filter = KeyFilter::new(&args.common, &options.keys)?;
     let range = filter.range.clone();
     range::hint_if_empty(&range, out);
+    let level = Level::of(&args.common, options)?;
     let needs_rows =
         options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
     if let Some(view) = RecordView::open(args, session, options.records, needs_rows, out)? {
         return view.scan(args, options, out);
     }
 
-    let mut printer = Printer::new(args, options, filter);
+    let mut printer = Printer::new(args, options, filter, level);
     // With a pattern, any number of pairs may come before the last match.
     let count = options
         .limit
@@ -52,7 +56,8 @@ pub(super) fn scan(
     let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
     let is_export =
         count.is_none() && range == KeyRange::default() && args.store.keyspace.is_none();
-    let is_plannable = !is_export && !session.is_foreign() && !range::is_empty(&range);
+    let is_plannable =
+        !is_export && printer.level.is_none() && !session.is_foreign() && !range::is_empty(&range);
     if is_plannable {
         return scan_listing(args, listing, printer, session, out);
     }
@@ -71,9 +76,21 @@ pub(super) fn scan(
     }
 
     let keyspace = source.selected_keyspace(args)?;
-    source.visit_pairs(keyspace, range, options.reverse, out, |key, value, attributes, out| {
-        printer.print(key, value, attributes, out)
-    })?;
+    if let PairSource::Native(db, snapshot) = &source
+        && printer.level.is_some()
+        && !range::is_empty(&range)
+    {
+        let cursor = Level::start(snapshot, keyspace, &range, options.reverse)?;
+        printer.print_level(cursor, db.ahead_ms(), out)?;
+    } else {
+        source.visit_pairs(
+            keyspace,
+            range,
+            options.reverse,
+            out,
+            |key, value, attributes, out| printer.print(key, value, attributes, out),
+        )?;
+    }
 
     let mut left_out = LeftOut::default();
     if let PairSource::Foreign(reader) = &mut source {
@@ -125,6 +142,7 @@ struct Printer<'a> {
     args: &'a Args,
     options: &'a ScanArgs,
     filter: KeyFilter,
+    level: Option<Level>,
     count: u64,
     /// Whether the pairs are printed as the entries of a Raft log.
     #[cfg(all(feature = "server", unix))]
@@ -133,11 +151,17 @@ struct Printer<'a> {
 }
 
 impl<'a> Printer<'a> {
-    fn new(args: &'a Args, options: &'a ScanArgs, filter: KeyFilter) -> Printer<'a> {
+    fn new(
+        args: &'a Args,
+        options: &'a ScanArgs,
+        filter: KeyFilter,
+        level: Option<Level>,
+    ) -> Printer<'a> {
         Printer {
             args,
             options,
             filter,
+            level,
             count: 0,
             #[cfg(all(feature = "server", unix))]
             shows_entries: false,
@@ -154,8 +178,13 @@ impl<'a> Printer<'a> {
         out: &mut Output,
     ) -> CliResult<bool> {
         let limit = self.options.limit.unwrap_or(u64::MAX);
-        if self.count < limit && self.filter.matches(key) {
+        let is_listed = self.level.as_ref().is_some_and(|it| it.listed_folder_of(key).is_some());
+        if self.count < limit && !is_listed && self.filter.matches(key) {
             self.count += 1;
+            if let Some(folder) = self.level.as_mut().and_then(|level| level.enter(key)) {
+                self.print_folder(folder, out)?;
+                return Ok(self.count < limit);
+            }
             #[cfg(all(feature = "server", unix))]
             if self.shows_entries && raft_log::print(key, value, out)? {
                 return Ok(self.count < limit);
@@ -165,6 +194,33 @@ impl<'a> Printer<'a> {
             }
         }
         Ok(self.count < limit)
+    }
+
+    /// Prints the keys and folders of `--delimiter`, without reading the keys inside the folders.
+    fn print_level(
+        &mut self,
+        mut cursor: Cursor,
+        ahead_ms: u64,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let mut has_key = cursor.valid();
+        while has_key {
+            let attributes = expiry::to_system_clock(cursor.attributes(), ahead_ms);
+            let wants_more = self.print(cursor.key(), cursor.value(), attributes, out)?;
+            let Some(level) = self.level.as_ref().filter(|_| wants_more) else { break };
+            has_key = level.advance(&mut cursor, self.options.reverse)?;
+        }
+        Ok(())
+    }
+
+    fn print_folder(&self, folder: &[u8], out: &mut Output) -> CliResult<()> {
+        if self.options.count {
+            return Ok(());
+        }
+        if out.is_json() {
+            return out.report(fields!("folder", prefix: ByteString(folder)));
+        }
+        print_line(self, folder, None, Attributes::default(), out)
     }
 
     #[cfg(all(feature = "server", unix))]
@@ -209,7 +265,7 @@ fn print_pair(
     attributes: Attributes,
     out: &mut Output,
 ) -> CliResult<()> {
-    let Printer { args, options, shows_expiry, .. } = *printer;
+    let options = printer.options;
     let value = (!options.keys_only).then_some(value);
     let shown_key = (!options.values_only).then_some(key);
     if out.is_json() {
@@ -220,17 +276,35 @@ fn print_pair(
         let value = value.map(ByteString);
         return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes, raft));
     }
+    print_line(printer, key, value, attributes, out)
+}
 
+/// Prints a key and its value as text. A folder and a listing of keys have no value.
+fn print_line(
+    printer: &Printer<'_>,
+    key: &[u8],
+    value: Option<&[u8]>,
+    attributes: Attributes,
+    out: &mut Output,
+) -> CliResult<()> {
+    let Printer { args, options, shows_expiry, .. } = *printer;
+    if !options.null && !shows_expiry {
+        if options.keys_only {
+            return out.key_line(key);
+        }
+        if let Some(value) = value.filter(|_| options.values_only && args.common.decode.is_none()) {
+            return out.list_item(value);
+        }
+    }
+
+    let shown_key = (!options.values_only).then_some(key);
     let is_plain = options.null && args.common.enc.is_none();
     let is_pair = shown_key.is_some() && value.is_some();
-    let is_one_column = !is_pair && !shows_expiry;
     let mut line = std::mem::take(&mut out.line_buffer);
     line.clear();
     if let Some(key) = shown_key {
         if is_plain {
             line.extend_from_slice(&out.data.plain_key(key))
-        } else if is_one_column {
-            out.listed_key_into(&mut line, key)
         } else {
             out.data.user_key_into(&mut line, key)
         }
@@ -241,8 +315,6 @@ fn print_pair(
     if let Some(value) = value {
         if is_plain {
             line.extend_from_slice(&out.data.plain_value(key, value))
-        } else if is_one_column && args.common.decode.is_none() {
-            out.list_item_into(&mut line, value)
         } else {
             out.data.value_of_into(&mut line, key, value)
         }
@@ -254,7 +326,7 @@ fn print_pair(
         )));
     }
 
-    if shows_expiry {
+    if shows_expiry && (value.is_some() || options.keys_only) {
         line.push(b'\t');
         line.extend(attributes.expires_ms.map_or("-".to_owned(), utc).as_bytes());
     }

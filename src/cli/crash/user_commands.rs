@@ -45,8 +45,8 @@ pub(super) fn with_children(words: &[std::ffi::OsString]) -> CliResult {
 /// Parses the output of `--dump` as `beach load` would.
 pub(super) fn parse_dump(printed: Vec<u8>, add: &mut dyn FnMut(Record)) -> Result<(), String> {
     let reader = DumpReader::open(Box::new(Cursor::new(printed)), None, SheetArgs::default());
-    for record in reader.map_err(|error| error.to_string())? {
-        add(record.map_err(|error| error.to_string())?);
+    for input in reader.map_err(|error| error.to_string())? {
+        add(input.map_err(|error| error.to_string())?.record);
     }
     Ok(())
 }

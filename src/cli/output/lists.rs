@@ -1,8 +1,11 @@
-//! Prints lists with one key or value on each line, which a script passes to another command.
+//! Prints lists of only keys or only values, which a script passes to another command.
+//!
+//! Without `--enc`, a pipe or a file gets the exact bytes of every item. A list that escaped only some
+//! of its items could not be decoded.
 
 use super::Output;
-use crate::cli::CliResult;
-use crate::text::encode::is_text;
+use crate::cli::{CliResult, CommandError};
+use crate::text::encode::{excerpt, is_text};
 
 impl Output {
     /// Writes a key on a line of its own, unless output is JSON.
@@ -10,34 +13,36 @@ impl Output {
         if self.options.json {
             return Ok(());
         }
-        let mut line = Vec::new();
-        self.listed_key_into(&mut line, key);
-        line.push(b'\n');
-        self.bytes(&line)
+        if self.data.key_decoder().is_some() {
+            return self.encoded_line_with(|line, out| out.data.user_key_into(line, key));
+        }
+        self.check_key_fits_a_line(key)?;
+        self.list_item(key)
     }
 
-    /// Like [`Output::list_item_into`], but applies the key decoder if there is one.
-    pub(crate) fn listed_key_into(&self, line: &mut Vec<u8>, key: &[u8]) {
-        match self.data.key_decoder() {
-            Some(_) => self.data.user_key_into(line, key),
-            None => self.list_item_into(line, key),
+    /// Fails if [`Output::key_line`] would print this key on several lines.
+    pub(crate) fn check_key_fits_a_line(&self, key: &[u8]) -> CliResult<()> {
+        if self.is_list_exact() && memchr::memchr2(b'\n', b'\r', key).is_some() {
+            return Err(CommandError::Usage(format!(
+                "the key {} has a line break, so a list cannot show it; use `keys -0`, --json or --enc escape",
+                excerpt(key)
+            )));
         }
+        Ok(())
     }
 
-    /// Appends the exact bytes of a key or value. They are encoded only if `--enc` is given, or if they
-    /// could break the line or send commands to a terminal.
-    pub(crate) fn list_item_into(&self, line: &mut Vec<u8>, bytes: &[u8]) {
-        let start = line.len();
-        self.data.encoding().encode_into(line, bytes);
-        let is_changed = line.len() - start != bytes.len();
-        if !is_changed || self.options.enc.is_some() {
-            return;
+    /// Writes a key or a value, and a newline unless it ends with one. A terminal gets an item in
+    /// its escaped form if it has control characters.
+    pub(crate) fn list_item(&mut self, bytes: &[u8]) -> CliResult<()> {
+        let fits_a_terminal = || is_text(bytes) && memchr::memchr2(b'\n', b'\t', bytes).is_none();
+        if self.is_list_exact() || (self.options.enc.is_none() && fits_a_terminal()) {
+            self.bytes(bytes.strip_suffix(b"\n").unwrap_or(bytes))?;
+            return self.bytes(b"\n");
         }
+        self.encoded_line_with(|line, out| out.data.encoding().encode_into(line, bytes))
+    }
 
-        let has_control = bytes.utf8_chunks().any(|it| it.valid().contains(char::is_control));
-        if !has_control && (!self.is_terminal || is_text(bytes)) {
-            line.truncate(start);
-            line.extend_from_slice(bytes);
-        }
+    fn is_list_exact(&self) -> bool {
+        !self.is_terminal && self.options.enc.is_none()
     }
 }

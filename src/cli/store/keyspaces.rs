@@ -32,9 +32,9 @@ pub(crate) fn check_keyspace(args: &Args, db: &Db, out: &mut Output) -> CliResul
     Ok(())
 }
 
-/// Fails if the keyspace of `--in` is not among `names`, because a misspelt name must not read as an
-/// empty keyspace. A command that reports an absent key with its status only gets a hint, because a
-/// script may read before its first write.
+/// Gives a hint if the keyspace of `--in` is not among `names`. It counts as empty, because a script may
+/// read before its first write. An export, a comparison and the like fail instead, because an empty
+/// result for a misspelt name would be costly.
 pub(crate) fn check_keyspace_among(
     args: &Args,
     names: impl IntoIterator<Item = String>,
@@ -49,11 +49,12 @@ pub(crate) fn check_keyspace_among(
 
     let what = format!("the store has no keyspace {requested}; the nearest name is {nearest}");
     match &args.verb {
-        Some(Verb::Del(del)) if del.if_equals.is_some() => out.hint(what),
+        // BeachDB never writes to another engine's store, so the name can only be misspelt.
+        Some(Verb::Scan(_)) if out.source.engine.is_some() => {
+            return Err(CommandError::Usage(what));
+        }
         Some(
-            Verb::Scan(_)
-            | Verb::Dump(_)
-            | Verb::Del(_)
+            Verb::Dump(_)
             | Verb::Find(_)
             | Verb::Diff(_)
             | Verb::Rewind(_)

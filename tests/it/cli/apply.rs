@@ -74,7 +74,7 @@ fn an_invalid_line_discards_only_its_own_batch() {
         "not json",
         "{\"op\":\"put\",\"key\":\"x\"",
         "{\"op\":\"put\",\"key\":\"x\"}",
-        "{\"op\":\"put\",\"key\":5,\"value\":\"\"}",
+        "{\"op\":\"put\",\"key\":[5],\"value\":\"\"}",
         "{\"op\":\"put\",\"key_b64\":\"*\",\"value\":\"\"}",
         "{\"op\":\"merge\",\"key\":\"x\"}",
         "{\"key\":\"x\",\"value\":\"y\"}",

@@ -9,6 +9,9 @@ use crate::support::by_tier;
 
 const FORMATS: [&str; 3] = ["ndjson", "tsv", "csv"];
 
+/// The formats that end with a count and a checksum.
+const VERIFIED: [&str; 2] = ["ndjson", "tsv"];
+
 /// Returns the Unicode character database as TSV: the code point, a tab, and the rest of the line.
 fn unicode() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data/UnicodeData.txt");
@@ -89,9 +92,9 @@ fn arbitrary_bytes_round_trip_in_every_format() {
         }
     }
     // The dumps agree on the count and the checksum in their end lines.
-    let ends = FORMATS.map(|format| dump(&source, format).lines().last().unwrap_or("").to_owned());
+    let ends = VERIFIED.map(|format| dump(&source, format).lines().last().unwrap_or("").to_owned());
     let crc = ends[1].rsplit('=').next().expect("a checksum");
-    assert!(ends[0].contains("\"records\":16") && ends[0].contains(crc) && ends[2].contains(crc));
+    assert!(ends[0].contains("\"records\":16") && ends[0].contains(crc));
 }
 
 /// Truncates a dump at many offsets. The load always fails, unless only trailing whitespace is
@@ -99,7 +102,7 @@ fn arbitrary_bytes_round_trip_in_every_format() {
 #[test]
 fn a_truncated_dump_is_detected_at_any_offset() {
     let source = TestDir::with(&[("a", "1"), ("b", "two\nlines"), ("c", "3")]);
-    for format in FORMATS {
+    for format in VERIFIED {
         let whole = dump(&source, format);
         for cut in (1..whole.len()).filter(|at| whole.is_char_boundary(*at)).step_by(by_tier(29, 1))
         {
@@ -121,7 +124,7 @@ fn a_truncated_dump_is_detected_at_any_offset() {
 #[test]
 fn a_modified_dump_is_corrupt_and_lenient_reports_data_loss() {
     let source = TestDir::with(&[("a", "1"), ("b", "2"), ("c", "3")]);
-    for format in FORMATS {
+    for format in VERIFIED {
         let whole = dump(&source, format);
         let lines: Vec<&str> = whole.lines().collect();
         let without = |skip: usize| {
@@ -135,7 +138,7 @@ fn a_modified_dump_is_corrupt_and_lenient_reports_data_loss() {
             place.run(["scan", "--keys-only"]).expect(0).prints(left);
         }
         let place = TestDir::new();
-        let changed = ["\"value\":\"2\"", "b\t2", "b,2"]
+        let changed = ["\"value\":\"2\"", "b\t2"]
             .iter()
             .fold(whole.clone(), |text, pair| text.replace(pair, &pair.replace('2', "7")));
         assert!(changed != whole);
@@ -143,7 +146,7 @@ fn a_modified_dump_is_corrupt_and_lenient_reports_data_loss() {
     }
 }
 
-/// The number of an invalid line is reported, and nothing of its batch is stored. `--lenient` skips
+/// The number of an invalid line is reported, and nothing of its file is stored. `--lenient` skips
 /// the line, reports it, and exits with status 6.
 #[test]
 fn an_invalid_line_is_reported_by_number_or_skipped_on_request() {
@@ -154,7 +157,8 @@ fn an_invalid_line_is_reported_by_number_or_skipped_on_request() {
     ] {
         let line = format!("line {}: ", if format == "csv" { 3 } else { 2 });
         let place = TestDir::new();
-        let ran = place.feed(&["load", "--format", format, "-"], text).expect(2);
+        let (file, _) = path(&place, "input", text);
+        let ran = place.run(["load", "--format", format, &file]).expect(2);
         ran.prints("").stderr_has(&line).stderr_has("nothing was stored");
         assert!(!place.db().exists(), "a new store for nothing");
         let ran = place.feed(&["load", "--lenient", "--format", format, "-"], text).expect(6);
@@ -165,17 +169,6 @@ fn an_invalid_line_is_reported_by_number_or_skipped_on_request() {
         assert_eq!(objects[0]["t"], "skipped");
         assert_eq!((&objects[1]["records"], &objects[1]["skipped"]), (&2.into(), &1.into()));
     }
-}
-
-/// Several full batches precede the invalid line. The store holds exactly as many records as the
-/// error message reports.
-#[test]
-fn a_failed_load_reports_exactly_how_many_records_it_stored() {
-    let place = TestDir::new();
-    let good: String = (0..2500).map(|n| format!("k{n:05}\tv\n")).collect();
-    let ran = place.feed(&["load", "-"], good + "bad\n").expect(2);
-    ran.stderr_has("line 2501: ").stderr_has("2000 records were stored");
-    place.run(["scan", "--count"]).expect(0).prints("2000\n");
 }
 
 /// Input that is not a dump is refused, and no store is created. The error describes the input and
@@ -224,7 +217,7 @@ fn an_empty_store_has_a_dump() {
     source.run(["del", "a"]).expect(0);
     for format in FORMATS {
         let dumped = dump(&source, format);
-        assert!(dumped.lines().count() == 2, "{dumped}");
+        assert_eq!(dumped.lines().count(), if format == "csv" { 1 } else { 2 }, "{dumped}");
         TestDir::new().feed(&["load", "-"], &dumped).expect(0);
     }
 }

@@ -10,6 +10,10 @@ fn loaded(options: &[&str], input: impl AsRef<[u8]>) -> String {
     place.run(["scan", "--decode", "json"]).expect(0).text().to_owned()
 }
 
+fn load_file(place: &TestDir, options: &[&str], input: impl AsRef<[u8]>) -> RunResult {
+    RunResult::of(place.beach().arg("load").arg(place.file("input", input)).args(options))
+}
+
 fn utf16(text: &str, bytes: impl Fn(u16) -> [u8; 2]) -> Vec<u8> {
     text.encode_utf16().flat_map(bytes).collect()
 }
@@ -75,7 +79,7 @@ fn the_bytes_of_a_quoted_cell_stay_whatever_ends_the_rows() {
 fn duplicate_keys_and_a_missing_key_option_are_reported() {
     let (place, rows) = (TestDir::new(), "id\tname\tfee\n1\ta\t5\n2\tb\t5\n2\tc\t5\n1\td\t5\n");
     place.feed(&["load", "-"], rows).expect(2).stderr_has("--key COLUMN");
-    let said = "2 rows replaced an earlier row with the same key; the first is in line 4";
+    let said = "2 rows replaced a different row with the same key; the first is in line 4";
     place.feed(&["load", "--key", "id", "-"], rows).expect(6).stderr_has(said);
 }
 
@@ -101,7 +105,7 @@ fn json_is_loaded_by_a_field() {
 
     let refused = |options: &[&str], input: &str| {
         let place = TestDir::new();
-        let ran = place.feed(&[&["load", "-"], options].concat(), input).expect(2);
+        let ran = load_file(&place, options, input).expect(2);
         assert!(!place.db().exists(), "a store for nothing");
         ran
     };
@@ -151,10 +155,79 @@ fn the_header_and_the_quotes_of_a_spreadsheet_are_not_stored_as_data() {
 
 #[test]
 fn a_repeated_key_is_found_in_every_format() {
-    let json = "{\"key\":\"x\",\"value\":\"1\"}\n".repeat(2);
-    for input in ["x\t1\nx\t2\n", "key,value\nx,1\ny,1\nx,2\n", &json] {
+    let json = "{\"key\":\"x\",\"value\":1}\n{\"key\":\"x\",\"value\":1,\"ttl\":9}\n";
+    for input in ["x\t1\nx\t2\n", "key,value\nx,1\ny,1\nx,2\n", json] {
         let ran = TestDir::new().feed(&["load", "--json"], input).expect(6);
         assert_eq!(ran.objects()[0]["replaced"], 1, "{input}");
+    }
+    TestDir::new().feed(&["load"], "x\t1\ny\t2\nx\t1\n").expect(0);
+}
+
+#[test]
+fn a_short_row_is_padded_unless_it_ends_the_input_without_a_line_ending() {
+    let cut = "sku,name,price,,\nA1,Spade\nB2,Buc";
+    let place = TestDir::new();
+    load_file(&place, &["--key", "sku"], cut)
+        .expect(3)
+        .stderr_has("line 3: the input is truncated");
+    assert!(!place.db().exists());
+
+    let options = ["--key", "sku", "--value", "price"];
+    assert_eq!(loaded(&options, format!("{cut}\n")), "A1\t\nB2\t\n");
+    assert_eq!(loaded(&options, format!("{cut},5")), "A1\t\nB2\t5\n");
+    assert_eq!(loaded(&["--key", "sku"], "sku,\nA1\nB2"), "A1\t{}\nB2\t{}\n");
+}
+
+#[test]
+fn a_record_is_read_like_a_put() {
+    for mode in [&[][..], &["--sorted"]] {
+        let place = TestDir::new();
+        let input = r#"{"key":8080,"value":true,"ttl":"10h"}"#;
+        load_file(&place, mode, input).expect(0);
+        place.run(["get", "8080"]).expect(0).prints("true\n");
+        let left_ms = &place.run(["ttl", "--json", "8080"]).expect(0).objects()[0]["left_ms"];
+        assert!((30_000_000..=36_000_000).contains(&left_ms.as_u64().expect("a TTL")));
+
+        let ran = load_file(&place, mode, input.replace("ttl", "in")).expect(2);
+        ran.stderr_has(
+            "no field \"in\"; its fields are key, value, ttl, expires_ms, tag, keyspace",
+        );
+    }
+}
+
+#[test]
+fn several_columns_are_joined_into_a_key() {
+    let keys = ["--key", "town", "--key", "time"];
+    let rows = "Hull:\t{\"tide\":\"high\"}\nHull:10:00\t{\"tide\":\"low\"}\n";
+    let json =
+        r#"[{"time":"10:00","town":"Hull","tide":"low"},{"time":"","town":"Hull","tide":"high"}]"#;
+    assert_eq!(loaded(&keys, "time,town,tide\n10:00,Hull,low\n,Hull,high\n"), rows);
+    assert_eq!(loaded(&keys, json), rows);
+
+    // These rows differ only in the columns of the key.
+    let ambiguous = "town,time\na:b,c\na,b:c\n";
+    load_file(&TestDir::new(), &keys, ambiguous).expect(6).stderr_has("a different row");
+    let separated = loaded(&[&keys[..], &["--key-separator", "/"]].concat(), ambiguous);
+    assert_eq!(separated, "a/b:c\t{}\na:b/c\t{}\n");
+
+    assert_eq!(loaded(&["--key", "town,time"], json), rows);
+    assert_eq!(loaded(&["--key", "a,b"], "a,b\n1,2\n"), "1:2\t{}\n");
+    assert_eq!(loaded(&["--key", "a,b"], "a;b;a,b\n1;2;3\n"), "3\t{\"a\":\"1\",\"b\":\"2\"}\n");
+}
+
+#[test]
+fn a_file_without_a_header_gets_its_names_from_an_option() {
+    let options = ["--columns", "sku,name", "--key", "sku", "--value", "name"];
+    for input in ["[1],a;b;c\n2,d\n", "\u{feff}[1]\ta;b;c\r\n2\td", "[1];\"a;b;c\"\n2;d\n"] {
+        assert_eq!(loaded(&options, input), "2\td\n[1]\ta;b;c\n", "{input}");
+    }
+    assert_eq!(loaded(&options, "1,\"a\nb\"\n"), "1\ta\\nb\n");
+    assert_eq!(loaded(&[&options[..], &["--skip", "1"]].concat(), "old,names\n1,a\n"), "1\ta\n");
+
+    for (input, why) in
+        [("1;2,5\n", "--separator"), ("1,2,3\n", "--separator"), ("sku,name\n", "repeats")]
+    {
+        load_file(&TestDir::new(), &options, input).expect(2).stderr_has(why);
     }
 }
 
@@ -185,7 +258,7 @@ fn ambiguous_input_is_refused_with_a_hint() {
         (key, b"sku,name\nA1,x\n\xef\xbb\xbf\"sku\",name\n", "repeats the header"),
         (key, b"Stock\nsku,name\rA1,x\r", "contains a carriage return"),
         (key, b"sku|name\nA1|x\n(1 row)\n", "not a row"),
-        (key, b"sku,name\r\nA1,x\r\n\x1a", "not a row"),
+        (key, b"sku,name\nA1,x\nSource: the shop\n", "1 cell, but the header has 2 columns"),
         (key, b"sku,name\n,Bob\n", "no key"),
         (key, b"sku,name\nA1,x,y\n", "3 cells, but the header has 2 columns"),
         (key, b"sku\tname\nA1\t\"Big\" Bob\n", "--no-quotes"),
@@ -202,7 +275,7 @@ fn ambiguous_input_is_refused_with_a_hint() {
         (&[], b"key,value\r\na,caf\xe9\r\n", "--charset windows-1252"),
     ] {
         let place = TestDir::new();
-        let ran = place.feed(&[&["load", "-"], options].concat(), input);
+        let ran = load_file(&place, options, input);
         assert!(matches!(ran.code, 2 | 5), "{}: {}", input.escape_ascii(), ran.err);
         ran.stderr_has(why);
         assert!(!place.db().exists(), "a store for nothing");
@@ -242,7 +315,7 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     // An empty directory that already existed, for example for a service, is kept.
     let made = TestDir::new();
     std::fs::create_dir(made.db()).expect("a directory");
-    made.feed(&["load", "-"], "a\t1\nnonsense\n").expect(2).stderr_has("nothing was stored");
+    load_file(&made, &["--sorted"], "a\t1\nnonsense\n").expect(2).stderr_has("nothing was stored");
     assert_eq!(std::fs::read_dir(made.db()).expect("it is still there").count(), 0);
 
     // Another process writes to the same new store concurrently.
@@ -308,7 +381,7 @@ fn commands_and_options_saved_on_windows_mean_the_same() {
 fn a_dump_for_excel_has_a_byte_order_mark_and_loads_again() {
     let place = TestDir::with(&[("a", "rød")]);
     let marked = place.run(["dump", "--format", "csv", "--bom"]).expect(0);
-    assert!(marked.text().starts_with("\u{feff}t,key,value,"));
+    assert!(marked.text().starts_with("\u{feff}key,value,"));
     assert_eq!(loaded(&[], marked.text()), "a\trød\n");
 }
 
@@ -316,7 +389,8 @@ fn a_dump_for_excel_has_a_byte_order_mark_and_loads_again() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
 fn a_repeated_key_is_found_in_a_long_input_without_a_temporary_directory() {
     let place = TestDir::new();
-    let rows: String = (0..300_000).chain([7]).map(|number| format!("{number}\t\n")).collect();
+    let rows: String = (0..300_000).map(|number| format!("{number}\t\n")).collect();
+    let rows = rows + "7\tother\n";
     let mut load = place.beach();
     load.arg("load").env("TMPDIR", place.path("absent")).write_stdin(rows);
     RunResult::of(&mut load).expect(6).stderr_has("line 300001, and replaced the row in line 8");

@@ -83,15 +83,16 @@ fn an_unclosed_quote_costs_only_its_own_line() {
 #[test]
 fn text_that_was_appended_in_another_encoding_is_refused() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-    let by_key = ["load", "--key", "id", "-"];
+    let by_key = ["load", "--key", "id"];
     for (words, input) in [
         (&by_key[..], [b"id,name\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
         (&by_key, [utf16("\u{feff}id,name\r\n1,Ada\r\n"), b"2,Bob\r\n".to_vec()]),
-        (&["load", "-"], [b"key,value\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
-        (&["load", "-"], [b"1\tAda\r\n".to_vec(), utf16("2\tBob\r\n")]),
+        (&["load"], [b"key,value\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
+        (&["load"], [b"1\tAda\r\n".to_vec(), utf16("2\tBob\r\n")]),
     ] {
         let place = TestDir::new();
-        let ran = place.feed(words, input.concat());
+        let file = place.file("joined", input.concat());
+        let ran = place.run(words.iter().map(AsRef::as_ref).chain([file.as_os_str()]));
         assert!(ran.code != 0 && ran.err.contains("UTF-"), "{input:?}: {}", ran.err);
         assert!(!place.db().exists());
     }

@@ -57,6 +57,7 @@ fn every_command_prints_objects_and_a_summary() {
     assert_eq!((&got[3]["found"], &got[3]["absent"]), (&2.into(), &1.into()));
     run(&["scan"], "", 0, &["entry", "entry", "entry", "summary"]);
     run(&["scan", "--keys-only", "--limit", "1"], "", 0, &["entry", "summary"]);
+    run(&["scan", "--delimiter", "a", "--limit", "1"], "", 0, &["folder", "summary"]);
     let count = run(&["scan", "--count"], "", 0, &["summary"]);
     assert_eq!(count[0]["records"], 3);
 
@@ -141,7 +142,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["apply"], r#"{"op":"expect","key_b64":"/w==","absent":true}"#);
     run(&["apply"], r#"{"op":"append","prefix_b64":"+g==","value":""}"#);
     run(&["put", "t", "1", "--in", "users"], "");
-    run(&["load", "--lenient", "-"], "x\ty\nx\ty\nz\n");
+    run(&["load", "--lenient", "-"], "x\tw\nx\ty\nz\n");
     run(&["flush"], "");
     run(&["put", "\\xfe", "\\xff", "--enc", "escape"], "");
     run(&["flush"], "");
@@ -149,6 +150,9 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["exists", "a", "no", "\\xfd", "--enc", "escape"], "");
     run(&["get", "a", "--decode", "json"], "");
     run(&["scan", "--decode", "json"], "");
+    for delimiter in ["61", "fe"] {
+        run(&["scan", "--delimiter", delimiter, "--enc", "hex"], "");
+    }
     for verb in ["scan", "dump", "lsm", "stats", "keyspaces", "man"] {
         run(&[verb], "");
     }

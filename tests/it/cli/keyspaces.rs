@@ -39,7 +39,7 @@ fn every_command_uses_the_given_keyspace() {
     users(&["check"]).expect(2).stderr_has("--in does not apply");
     place.run(["--in", "a\nb", "get", "k"]).expect(2).stderr_has("invalid keyspace name");
     let before = place.file_states();
-    place.run(["--in", "nobody", "scan"]).expect(2).prints("");
+    place.run(["--in", "nobody", "scan"]).expect(0).prints("");
     assert_eq!(place.file_states(), before);
 }
 
@@ -217,7 +217,7 @@ fn a_wrong_name_leaves_nothing_behind() {
         {\"key\":\"c\",\"value\":\"1\"}\n";
     place.feed(&["load", "-"], lines).expect(2).stderr_has("line 2: invalid keyspace name \"\"");
     place.feed(&["load", "--lenient", "-"], lines).expect(6).stderr_has("loaded 2 records");
-    place.run(["--in", "misspelt", "del", "a"]).expect(2);
+    place.run(["--in", "misspelt", "del", "a"]).expect(0);
     place.run(["--in", "misspelt", "put", "a", "2", "--if-equals", "1"]).expect(1);
     place.run(["--in", "right", "put", "a", "1"]).expect(0);
     place.run(["keyspaces"]).expect(0).prints("default\nright\n");

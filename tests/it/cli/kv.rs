@@ -176,15 +176,14 @@ fn ranges_are_deleted_and_shown() {
     place.run(["scan", "--reverse"]).expect(0).prints("r\t1\np\t1\n");
 }
 
-/// Negative numbers and words that look like options are stored, not parsed as options.
 #[test]
-fn a_value_that_names_an_option_is_a_value_only_after_two_hyphens() {
+fn a_word_in_the_form_of_an_option_is_a_value_only_after_two_hyphens() {
     let place = TestDir::new();
-    for value in ["-5", "---", "--no-such", "-0.1e9"] {
+    for value in ["-5", "---", "- item", "-0.1e9"] {
         place.run(["put", "k", value]).expect(0).prints("");
         place.run(["get", "--raw", "k"]).expect(0).prints(value);
     }
-    for value in ["--", "--json", "-h", "--help", "-q", "--db"] {
+    for value in ["--", "--json", "-h", "--help", "-q", "--db", "--stdin", "-x"] {
         place.run(["put", "k", value]).expect(2).prints("");
         place.run(["put", "--", "k", value]).expect(0).prints("");
         place.run(["get", "--raw", "k"]).expect(0).prints(value);
@@ -366,4 +365,21 @@ fn a_store_in_a_subdirectory_is_suggested() {
         .run(["scan", "--db", profile])
         .expect(5)
         .stderr_has(&format!("run: beach --db '{store}' scan"));
+}
+
+#[test]
+fn a_condition_compares_the_exact_bytes_of_a_file() {
+    let place = TestDir::new();
+    let value = [vec![0xff; 400_000], b"\n".to_vec()].concat();
+    place.feed(&["put", "k", "--value-file", "-"], &value).expect(0);
+
+    let put = ["put", "k", "new\n", "--if-equals-file", "-", "--no-sync"];
+    place.feed(&put, value.trim_ascii_end()).expect(1);
+    place.feed(&put, &value).expect(0);
+    place.feed(&["put", "k", "--value-file", "-", "--if-equals-file", "-"], "new\n").expect(2);
+
+    let del = ["del", "k", "--if-equals-file", "-", "--no-sync"];
+    place.feed(&del, "new").expect(1);
+    place.feed(&del, "new\n").expect(0);
+    place.run(["put", "k", "v", "--if-absent", "--no-sync"]).expect(0);
 }

@@ -1,9 +1,12 @@
 //! What comes out of a store can go back in: property tests with seeded keys and values.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 
 use super::TestDir;
 use crate::engine::history::Dice;
+use crate::support::process::Command;
 use crate::support::{by_tier, chosen_seeds};
 
 type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -40,7 +43,7 @@ fn store_with(pairs: &Pairs) -> TestDir {
 }
 
 #[test]
-fn any_pairs_survive_dump_and_load_in_every_format() {
+fn any_pairs_survive_every_export_and_load() {
     for seed in chosen_seeds("BEACH_ROUND_TRIP", 0..by_tier(2, 30)) {
         let mut dice = Dice::new(seed, 0);
         let pairs = (0..1000).map(|_| (bytes(&mut dice, false), bytes(&mut dice, false))).collect();
@@ -48,26 +51,80 @@ fn any_pairs_survive_dump_and_load_in_every_format() {
         let expected = source.run(["scan", "--enc", "hex"]).expect(0);
         assert_eq!(expected.text().lines().count(), pairs.len());
 
-        for format in ["ndjson", "tsv", "csv", "csv --bom", "csv --escapes=no", "tsv --escapes=no"]
+        let formats = ["ndjson", "tsv", "csv", "csv --bom", "csv --escapes=no", "tsv --escapes=no"];
+        let dumps = formats.map(|format| (format!("dump --format {format}"), "load"));
+        let others = [
+            ("dump --format csv", "load --key key --value value"),
+            ("scan --json", "load"),
+            ("scan", "load --escapes=yes"),
+        ];
+        for (export, import) in dumps.into_iter().chain(others.map(|(it, load)| (it.into(), load)))
         {
-            let dump = source.run(format!("dump --format {format}").split(' ')).expect(0);
+            let exported = source.run(export.split(' ')).expect(0);
             let copy = TestDir::new();
-            copy.feed(&["load"], dump.out).expect(0);
+            copy.feed(&import.split(' ').collect::<Vec<_>>(), exported.out).expect(0);
             let found = copy.run(["scan", "--enc", "hex"]).expect(0);
-            assert!(found.out == expected.out, "seed {seed}, {format}");
+            assert!(found.out == expected.out, "seed {seed}, {export} | {import}");
         }
     }
 }
 
+/// The rows are sorted as text, one is removed, and a short one is added by hand.
 #[test]
-fn any_key_without_control_characters_survives_keys_and_get() {
+fn any_csv_export_survives_editing() {
+    for seed in chosen_seeds("BEACH_ROUND_TRIP", 0..by_tier(2, 30)) {
+        let mut dice = Dice::new(seed, 2);
+        let mut pairs: Pairs =
+            (0..300).map(|_| (bytes(&mut dice, true), bytes(&mut dice, true))).collect();
+        let export = store_with(&pairs).run(["dump", "--format", "csv"]).expect(0);
+        let mut lines: Vec<_> = export.text().split_inclusive('\n').collect();
+        lines.pop();
+        pairs.pop_last();
+        lines.push("added,'tis new\n");
+        pairs.insert("added".into(), "'tis new".into());
+        lines[1..].sort_unstable_by(|a, b| b.cmp(a));
+
+        let copy = TestDir::new();
+        copy.feed(&["load"], lines.concat()).expect(0);
+        copy.run(["scan"]).expect(0).prints(store_with(&pairs).run(["scan"]).out);
+    }
+}
+
+#[test]
+fn any_key_without_a_line_break_survives_keys_and_get() {
     for seed in chosen_seeds("BEACH_ROUND_TRIP", 0..by_tier(2, 30)) {
         let mut dice = Dice::new(seed, 1);
-        let pairs = (0..500).map(|n| (bytes(&mut dice, true), format!("{n}\n").into())).collect();
-        let place = store_with(&pairs);
+        let mut pairs: Pairs =
+            (0..500).map(|_| (bytes(&mut dice, false), bytes(&mut dice, false))).collect();
+        store_with(&pairs).run(["keys"]).expect(2).stderr_has("-0");
 
-        let listed = place.run(["keys"]).expect(0);
-        let values: Vec<u8> = pairs.into_values().flatten().collect();
-        place.run(["get", "--"].into_iter().chain(listed.text().lines())).expect(0).prints(values);
+        // An argument cannot have a NUL byte.
+        pairs.retain(|key, _| !key.iter().any(|byte| b"\n\r\0".contains(byte)));
+        let place = store_with(&pairs);
+        let listed = place.run(["keys"]).expect(0).out;
+        let keys = listed.split_inclusive(|byte| *byte == b'\n');
+        let keys = keys.map(|line| OsStr::from_bytes(&line[..line.len() - 1]));
+        let values = place.run(["get", "--"].map(OsStr::new).into_iter().chain(keys)).expect(0);
+        place.run(["scan", "--values-only"]).expect(0).prints(values.out);
+    }
+}
+
+/// In the C locale, `printf %q` writes `$'…'` for control characters and for all other non-ASCII bytes.
+#[test]
+fn any_words_survive_the_quoting_of_bash() {
+    for seed in chosen_seeds("BEACH_ROUND_TRIP", 0..by_tier(2, 30)) {
+        let mut dice = Dice::new(seed, 3);
+        let mut pairs: Pairs =
+            (0..200).map(|_| (bytes(&mut dice, false), bytes(&mut dice, false))).collect();
+        pairs.retain(|key, value| !key.contains(&0) && !value.contains(&0));
+        let mut bash = Command::new("bash");
+        bash.env("LC_ALL", "C").args(["-c", r#"printf 'put --no-sync -- %q %q\n' "$@""#, "bash"]);
+        bash.args(
+            pairs.iter().flat_map(|(key, value)| [key, value]).map(|it| OsStr::from_bytes(it)),
+        );
+
+        let place = TestDir::new();
+        place.feed(&[], bash.output().expect("bash runs").stdout).expect(0);
+        place.run(["scan"]).expect(0).prints(store_with(&pairs).run(["scan"]).out);
     }
 }

@@ -113,7 +113,7 @@ fn a_default_works_before_the_first_write_but_hides_no_error() {
 #[test]
 fn scan_prints_only_values() {
     with_and_without_a_server(&[("a", "1\t2"), ("b", "3")], |place| {
-        place.run(["scan", "--values-only"]).expect(0).prints("1\\t2\n3\n");
+        place.run(["scan", "--values-only"]).expect(0).prints("1\t2\n3\n");
         place.run(["scan", "--values-only", "-0"]).expect(0).prints("1\t2\x003\0");
         let objects = place.run(["scan", "--values-only", "--json"]).expect(0).objects();
         assert!(objects[1]["key"].is_null() && objects[1]["value"] == "3", "{objects:?}");
@@ -168,7 +168,7 @@ fn del_deletes_and_counts_the_keys_that_match() {
         place.run(["del", "--match", "*", "--prefix", "b"]).expect(2);
         place.run(["del", "--match", "a:*:old"]).expect(0).prints("").stderr_has("deleted 2 keys");
         place.run(["del", "--match", "*old"]).expect(0).stderr_has("deleted 0 keys");
-        place.run(["--in", "nobody", "del", "--match", "*"]).expect(2).stderr_has("no keyspace");
+        place.run(["--in", "nobody", "del", "--match", "*"]).expect(0).stderr_has("no keyspace");
         place.run(["--in", "users", "del", "--match", "*"]).expect(0).stderr_has("deleted 1 key;");
         place.run(["scan", "--keys-only"]).expect(0).prints("a:2:new\n");
     });

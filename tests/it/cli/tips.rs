@@ -10,6 +10,11 @@ fn a_first_guess_gets_a_right_tip_or_none() {
         ("beach --sync put k v", None),
         ("beach-crash bank --store s", None),
         ("beach scan --prefx a", Some("--prefix")),
+        ("beach restore b --force", None),
+        ("beach scan --raw", None),
+        ("beach get a -o file", None),
+        ("beach del --all", None),
+        ("beach get -x", Some("'-- -x'")),
         ("beach sacn", Some("scan")),
         ("beach GET a", Some("`get`")),
         ("beach get --dir s a", Some("--db")),
@@ -33,6 +38,12 @@ fn a_first_guess_gets_a_right_tip_or_none() {
         assert!(line.unwrap_or_default().contains(tip.unwrap_or_default()), "{command}: {text}");
         assert!(!text.contains("--db verify"), "{text}");
     }
+}
+
+#[test]
+fn an_export_that_takes_its_file_for_the_store_names_the_option() {
+    let ran = shell(&prepared("beach put a 1"), "beach export out.csv").expect(5);
+    assert!(ran.err.contains("-o FILE") && !ran.err.contains("put KEY"), "{}", ran.err);
 }
 
 #[test]

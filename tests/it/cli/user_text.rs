@@ -85,9 +85,9 @@ fn raw_output_stays_exact() {
 fn a_dump_escapes_formulas_unless_it_is_told_not_to() {
     let place = TestDir::with(&[("=key", "-5"), ("phone", "+49 30 1234"), ("quoted", "'=1")]);
     let plain = place.run(["-q", "dump", "--format", "csv", "--escapes=no"]).expect(0);
-    assert!(plain.text().contains("entry,=key,-5,") && plain.text().contains(",'=1,"));
+    assert!(plain.text().contains("\n=key,-5,") && plain.text().contains(",'=1,"));
     let escaped = place.run(["-q", "dump", "--format", "csv"]).expect(0).quietly();
-    for cells in ["entry,'=key,-5,", ",'+49 30 1234,", ",''=1,"] {
+    for cells in ["\n'=key,-5,", ",'+49 30 1234,", ",''=1,"] {
         assert!(escaped.text().contains(cells), "{}", escaped.text());
     }
     for dump in [plain, escaped] {

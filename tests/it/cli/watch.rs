@@ -103,8 +103,7 @@ fn a_conditional_delete_is_the_same_with_and_without_a_server() {
     }
 }
 
-/// Every command that takes `--in` and creates no keyspace reports a missing keyspace once. Its
-/// exit status is the same as for an empty keyspace.
+/// Every command that takes `--in` and creates no keyspace reports a missing keyspace once.
 #[test]
 fn a_missing_keyspace_is_reported() {
     let place = TestDir::new();
@@ -125,7 +124,12 @@ fn a_missing_keyspace_is_reported() {
 
     for is_served in [false, true] {
         let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
-        for line in ["scan", "dump", "lsm", "del a", "find a"] {
+        for line in
+            ["scan", "keys", "scan --delimiter /", "del a", "del --prefix a", "del a --dry-run"]
+        {
+            assert_eq!(told("audti", line, 0), 1, "{line}");
+        }
+        for line in ["dump", "lsm", "find a"] {
             assert_eq!(told("audti", line, 2), 1, "{line}");
         }
 

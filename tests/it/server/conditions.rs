@@ -33,7 +33,7 @@ fn operations(short: &str) -> String {
 fn conditional_batches_behave_the_same_with_and_without_a_server() {
     let (home, _server) = served(&[]);
     let file = home.path().join("operations");
-    let first = "expect key=at absent=true; put key=at value=1 more=ignored; incr key=n by=5";
+    let first = "expect key=at absent=true; put key=at value=1; incr key=n by=5";
     for dir in ["sand", "own"].map(|name| home.path().join(name)) {
         let apply = |short: &str, words: &[&str]| {
             std::fs::write(&file, operations(short)).expect("a file");
@@ -67,7 +67,7 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
                 "",
                 "line 2: a condition must come",
             ),
-            ("expect key=at valeu=1; del key=at", 2, "", "did you mean \"value\"?"),
+            ("expect key=at valeu=1; del key=at", 2, "", "its fields are key, value, absent"),
             ("expect key=at; del key=at", 2, "", "exactly one of"),
             ("expect key=at value=1 absent=true; del key=at", 2, "", "exactly one of"),
             ("incr key=n ttl=soon", 2, "", "\"ttl\": "),
@@ -93,10 +93,8 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
 fn a_batch_reports_which_condition_failed() {
     let (home, server) = served(HTTP);
     let post = |short: &str| http_call(&server, "POST /v1/batch", &operations(short));
-    assert_eq!(
-        post("put key=a value=1 ttl=1h more=ignored; put keyspace=side key=b value=2").status,
-        200
-    );
+    assert_eq!(post("del_range from=a range_end=b").status, 400);
+    assert_eq!(post("put key=a value=1 ttl=1h; put keyspace=side key=b value=2").status, 200);
     assert_eq!(beach(&home.path().join("sand"), &["compact"]).0, 0);
     let writes = "del key=a; append prefix=l value=v; incr keyspace=side key=b";
     let unmet =

@@ -11,19 +11,8 @@ use crate::text::parse_duration;
 const CAMPAIGN_OPTIONS: [&str; 5] = ["profile", "cycles", "seed", "artifacts", "length"];
 
 /// The options of `power` that apply only to the test of a program.
-const PROGRAM_OPTIONS: [&str; 13] = [
-    "dir",
-    "setup",
-    "check",
-    "dump",
-    "db",
-    "server",
-    "ready",
-    "wait",
-    "ignore",
-    "calls",
-    "require_complete",
-    "model",
+const PROGRAM_OPTIONS: [&str; 12] = [
+    "dir", "setup", "check", "dump", "db", "server", "ready", "wait", "ignore", "calls", "model",
     "program",
 ];
 
@@ -71,9 +60,6 @@ pub(crate) struct ProgramArgs {
     /// name, a path below the test's directory, or a path outside. This option may be repeated
     #[arg(long, value_name = "GLOB", requires = "program")]
     pub ignore: Vec<OsString>,
-    /// An incomplete test always exits with 4
-    #[arg(long, hide = true, requires = "program")]
-    pub require_complete: bool,
     /// The program to kill, and its arguments
     #[arg(last = true, value_name = "PROGRAM")]
     pub program: Vec<OsString>,
@@ -117,9 +103,6 @@ pub(crate) struct TrialArgs {
     /// List the recorded calls
     #[arg(long, requires = "program")]
     pub calls: bool,
-    /// An incomplete test always exits with 4
-    #[arg(long, hide = true, requires = "program")]
-    pub require_complete: bool,
     /// The program to record, and its arguments
     #[arg(last = true, value_name = "PROGRAM")]
     pub program: Vec<OsString>,

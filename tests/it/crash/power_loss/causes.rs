@@ -167,7 +167,7 @@ fn the_report_counts_the_states_that_were_left_when_time_ran_out() {
     assert!(err.contains("the search is incomplete; raise --duration"), "{err}");
 
     trial.write("checks", "");
-    let report = trial.json("--duration 3 --require-complete", 4);
+    let report = trial.json("--duration 3", 4);
     assert_eq!(report.summary()["search_complete"], false);
 }
 

@@ -51,7 +51,7 @@ fn a_program_passes_if_it_stops_writes_again_or_does_not_confirm() {
         format!("until {WRITE}; sync log; do :; done; echo saved"),
         format!("{WRITE}; if sync log; then echo saved; fi"),
     ] {
-        Trial::new("", &program, CHECK).with_failing_fsync("--require-complete", 0);
+        Trial::new("", &program, CHECK).with_failing_fsync("", 0);
     }
 }
 

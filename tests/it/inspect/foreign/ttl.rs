@@ -15,9 +15,7 @@ fn values_in_a_pipe_equal_those_of_rocksdb() {
     for (name, digest) in [("ttl", (10, 0x4ede_8631)), ("ttl-counters", (9, 0x8864_8770))] {
         assert_eq!(copy(name).digest(""), digest);
     }
-    for line in ["get --raw user:00003", "get --raw --decode-ttl user:00003"] {
-        assert_eq!(copy("ttl").beach(line).1, "v665");
-    }
+    assert_eq!(copy("ttl").beach("get --raw user:00003").1, "v665");
 }
 
 /// The fixture's keys expire after a day. With a longer TTL, they expire in the year 2090.

@@ -215,6 +215,8 @@ impl Generator {
             (_, "ENCODING") => &["escape", "escape", "hex", "base64"],
             (_, "KIND") => &["json", "text", "uint-be"],
             (_, "COLUMN") => &["key", "value"],
+            (_, "NAMES") => &["key,value", "value,key", "key"],
+            (_, "TEXT") => &[":", ":", "a", ""],
             (_, "CHARACTER") => &["tab", ","],
             (_, "POSITION") => &["now", ""],
             (_, "WHEN") => &["never", "always"],

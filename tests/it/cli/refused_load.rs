@@ -1,0 +1,93 @@
+//! A refused `load` stores nothing of a regular file, and exactly the earlier records of a pipe.
+
+use super::{RunResult, TestDir};
+use crate::support::process::Command;
+
+/// Several batches and a part of another.
+fn valid_rows() -> String {
+    (0..2500).map(|number| format!("k{number:05}\tv\n")).collect()
+}
+
+/// Lines that the reader, the command and the store refuse, in a load into the keyspace `fruit`.
+fn bad_lines() -> [String; 3] {
+    let longest_key = "k".repeat(beachdb::KEY_SIZE_MAX);
+    ["no tab\n".into(), "k\tv\tkeyspace=other\n".into(), format!("{longest_key}\tv\n")]
+}
+
+#[test]
+fn a_file_with_a_bad_line_stores_nothing() {
+    for bad in bad_lines() {
+        let place = TestDir::with(&[("tide", "low")]);
+        let file = place.file("rows.tsv", valid_rows() + &bad);
+        let ran = RunResult::of(place.beach().args(["--in", "fruit", "load"]).arg(file)).expect(2);
+        ran.stderr_has("line 2501: ").stderr_has("nothing was stored");
+        let dumped = place.run(["dump", "--format", "csv", "--escapes=no"]).expect(0);
+        assert_eq!(dumped.text().lines().skip(1).collect::<Vec<_>>(), ["tide,low,,,,,"]);
+    }
+}
+
+#[test]
+fn a_pipe_stores_the_lines_before_the_bad_one() {
+    for bad in bad_lines() {
+        let place = TestDir::new();
+        let ran = place.feed(&["--in", "fruit", "load"], valid_rows() + &bad + "z\tv\n").expect(2);
+        ran.stderr_has("2500 records were stored, so resume at line 2501");
+        place.run(["--in", "fruit", "scan"]).expect(0).prints(valid_rows());
+    }
+}
+
+/// A shell may have read the first lines itself.
+#[test]
+fn a_file_on_standard_input_is_checked_from_its_offset() {
+    let place = TestDir::new();
+    let load = |text: String| {
+        let mut shell = Command::new("sh");
+        shell.args([
+            "-c",
+            r#"{ read -r title; "$0" --db "$1" load; } < "$2""#,
+            env!("CARGO_BIN_EXE_beach"),
+        ]);
+        RunResult::of(shell.arg(place.db()).arg(place.file("rows.tsv", text)))
+    };
+
+    load(format!("title\n{}bad\n", valid_rows())).expect(2).stderr_has("nothing was stored");
+    assert!(!place.db().exists());
+    load(format!("title\n{}", valid_rows())).expect(0);
+    place.run(["scan"]).expect(0).prints(valid_rows());
+}
+
+/// The first pass asks the store whether it would take a large record.
+#[test]
+fn the_check_of_a_large_record_does_not_store_it() {
+    let place = TestDir::new();
+    let large = format!("{}\tv\n", "k".repeat(beachdb::KEY_SIZE_MAX));
+    let load = |text: &str| RunResult::of(place.beach().arg("load").arg(place.file("rows", text)));
+    load(&format!("{large}bad\n")).expect(2).stderr_has("line 2: ");
+    assert!(!place.db().exists());
+    load(&large).expect(0);
+    place.run(["scan"]).expect(0).prints(large);
+}
+
+#[test]
+fn the_summary_of_a_scan_is_checked_by_its_count() {
+    let scanned = TestDir::with(&[("a", "1"), ("b", "2")]).run(["scan", "--json"]).expect(0);
+    TestDir::new().feed(&["load"], scanned.text().repeat(2)).expect(0);
+    let (_, rest) = scanned.text().split_once('\n').expect("several lines");
+    TestDir::new().feed(&["load"], rest).expect(3).stderr_has("counts 2 records");
+}
+
+#[test]
+fn a_csv_export_that_met_corruption_ends_with_a_row_that_is_refused() {
+    let source = TestDir::new();
+    let rows: String = (0..20_000_u64).map(|n| format!("k{n:05}\t{}\n", n * n * n)).collect();
+    source.feed(&["load", "--sorted"], rows).expect(0);
+    source.corrupt_middle_of_table();
+
+    let export = source.run(["dump", "--format", "csv"]).expect(3);
+    assert!(export.text().lines().count() > 1000);
+    let copy = TestDir::new();
+    let file = copy.file("export.csv", &export.out);
+    RunResult::of(copy.beach().arg("load").arg(&file)).expect(3).stderr_has("is incomplete");
+    RunResult::of(copy.beach().args(["load", "--key", "key"]).arg(&file)).expect(2);
+    assert!(!copy.db().exists());
+}
