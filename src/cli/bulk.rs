@@ -186,24 +186,26 @@ fn list_first_names(names: &[impl AsRef<str>]) -> String {
 pub(crate) struct InputRecord {
     pub record: Record,
     pub ttl: Option<Duration>,
-    /// The sizes of the cells that were joined into the key, if there were several. They distinguish
+    /// The places in the key at which several cells were joined. They distinguish
     /// the row `a:b`, `c` from the row `a`, `b:c`.
-    pub key_sizes: Vec<usize>,
+    pub key_breaks: Vec<usize>,
 }
 
 impl InputRecord {
     /// Returns a record whose key consists of these cells.
-    fn joined(mut key_cells: Vec<Vec<u8>>, value: Vec<u8>, options: &SheetArgs) -> InputRecord {
-        let mut input = InputRecord::default();
-        input.record.value = value;
-        if let [only] = &mut key_cells[..] {
-            input.record.key = std::mem::take(only);
-        } else {
-            let separator = options.key_separator.as_deref().unwrap_or(":");
-            input.record.key = key_cells.join(separator.as_bytes());
-            input.key_sizes = key_cells.iter().map(Vec::len).collect();
+    fn joined(
+        mut key_cells: impl Iterator<Item = Vec<u8>>,
+        value: Vec<u8>,
+        options: &SheetArgs,
+    ) -> InputRecord {
+        let mut key = key_cells.next().unwrap_or_default();
+        let mut key_breaks = Vec::new();
+        for cell in key_cells {
+            key_breaks.push(key.len());
+            key.extend_from_slice(options.key_separator.as_deref().unwrap_or(":").as_bytes());
+            key.extend(cell);
         }
-        input
+        InputRecord { record: Record { key, value, ..Record::default() }, ttl: None, key_breaks }
     }
 }
 
@@ -328,7 +330,7 @@ impl DumpReader {
                     self.check_empty_key(record)?;
                 }
                 // Another program's file has no end line to verify.
-                if !matches!(self.form, InputForm::Sheet(_)) {
+                if self.has_header || self.options.key.is_empty() {
                     self.checksum.add(record);
                 }
                 Ok(Some(input))

@@ -172,6 +172,10 @@ impl PendingBatch {
         Record { keyspace, key, value, attributes }: Record,
         ttl: Option<Duration>,
     ) -> Result<(), String> {
+        if ttl.is_none() && attributes == Attributes::default() {
+            return self.push_words(line, keyspace, &[name, &key, &value]);
+        }
+
         let ttl_ms = ttl.map(milliseconds);
         let tag = Some(u64::from(attributes.tag)).filter(|tag| *tag > 0);
         let options = [(TAG, tag), (PX, ttl_ms), (PXAT, attributes.expires_ms)];

@@ -21,7 +21,7 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
         }
         "entry" => {
             let (record, ttl) = parse_record(&fields)?;
-            Ok(DumpItem::Record(InputRecord { record, ttl, key_sizes: Vec::new() }))
+            Ok(DumpItem::Record(InputRecord { record, ttl, key_breaks: Vec::new() }))
         }
         "dump" if number("version") == Some(DUMP_VERSION) => Ok(DumpItem::Header),
         "dump" => {
@@ -59,7 +59,7 @@ pub(super) fn parse_keyed(text: &[u8], options: &SheetArgs) -> Result<InputRecor
 
     let value = options.value.as_ref().map(|name| take_field(&mut fields, name)).transpose()?;
     let value = value.map_or_else(|| compact_object(&fields, text.len()), plain);
-    Ok(InputRecord::joined(key_cells, value, options))
+    Ok(InputRecord::joined(key_cells.into_iter(), value, options))
 }
 
 /// Removes a field and returns its value. If the field is missing, the error lists the others.

@@ -6,14 +6,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128_with_seed};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::InputRecord;
-use crate::Result;
 use crate::runtime::scratch::ScratchFile;
+use crate::{Attributes, Result};
 
 /// The number of rows in a sorted run. They take 6 MiB.
 const RUN_COUNT: usize = if cfg!(test) { 1 << 10 } else { 1 << 18 };
@@ -58,13 +58,16 @@ impl RepeatFinder {
         if self.rows.len() == RUN_COUNT {
             self.write_run()?;
         }
-        let InputRecord { record, ttl, key_sizes } = input;
+        let InputRecord { record, ttl, key_breaks } = input;
         let seed = record.keyspace.as_ref().map_or(0, |name| xxh3_64(name.as_bytes()));
         let key = xxh3_128_with_seed(&record.key, seed);
 
-        let mut details = DefaultHasher::new();
-        (record.attributes.expires_ms, record.attributes.tag, ttl, key_sizes).hash(&mut details);
-        let content = xxh3_64_with_seed(&record.value, details.finish());
+        let mut content = xxh3_64(&record.value);
+        if record.attributes != Attributes::default() || ttl.is_some() || !key_breaks.is_empty() {
+            let details =
+                (content, record.attributes.expires_ms, record.attributes.tag, ttl, key_breaks);
+            content = BuildHasherDefault::<DefaultHasher>::new().hash_one(details);
+        }
         self.rows.push([(key >> 64) as u64, (key as u64) << LINE_BITS | line & LINE_MASK, content]);
         Ok(())
     }

@@ -184,7 +184,7 @@ impl Row {
         mut rest: &'l [u8],
     ) -> Result<Option<&'l [u8]>, &'static str> {
         loop {
-            let end = rest.iter().position(|byte| *byte == b'"');
+            let end = memchr::memchr(b'"', rest);
             if cell.len() + end.unwrap_or(rest.len()) > VALUE_SIZE_MAX {
                 return Err(if end.is_some() { CELL_TOO_LONG } else { NEVER_CLOSED });
             }
@@ -214,9 +214,14 @@ impl Row {
     }
 
     fn unquoted<'l>(&mut self, rest: &'l [u8]) -> Result<Option<&'l [u8]>, &'static str> {
-        let end = rest.iter().position(|byte| *byte == self.separator).unwrap_or(rest.len());
-        let (cell, remainder) = rest.split_at(end);
+        // One search is enough for the usual cell, which has neither a quote nor a carriage return.
+        let first = memchr::memchr3(self.separator, b'"', b'\r', rest).unwrap_or(rest.len());
+        let is_plain = rest.get(first).is_none_or(|byte| *byte == self.separator);
+        let end = if is_plain { Some(first) } else { memchr::memchr(self.separator, rest) };
+
+        let (cell, remainder) = rest.split_at(end.unwrap_or(rest.len()));
         match self.quotes {
+            _ if is_plain => {}
             Quotes::Strict if cell.contains(&b'"') => return Err(QUOTE_IN_UNQUOTED_CELL),
             Quotes::Lenient if cell.trim_ascii_start().starts_with(b"\"") => {
                 return Err(QUOTE_AFTER_SPACE);

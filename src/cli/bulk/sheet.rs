@@ -163,7 +163,7 @@ impl Sheet {
                 *cell = decode_escapes(cell)?;
             } else if may_have_escapes && decode_escapes(cell).is_ok() {
                 return Err(EITHER_BACKSLASH.to_owned());
-            } else if str::from_utf8(cell).is_err() {
+            } else if !cell.is_ascii() && str::from_utf8(cell).is_err() {
                 return Err(NOT_UTF8.to_owned());
             }
         }
@@ -177,15 +177,18 @@ impl Sheet {
             Some(at) => std::mem::take(&mut row[at]),
             None => self.object(&row)?,
         };
-        let key_cells = self.keys.iter().map(|at| std::mem::take(&mut row[*at])).collect();
+        let key_cells = self.keys.iter().map(|at| std::mem::take(&mut row[*at]));
         Ok(InputRecord::joined(key_cells, value, options))
     }
 
     /// Whether this row repeats the header, as happens when files are concatenated.
     fn repeats_header(&self, row: &Cells) -> bool {
         self.columns.iter().enumerate().all(|(at, column)| {
-            let text = str::from_utf8(row.get(at).map(Vec::as_slice).unwrap_or_default());
-            text.is_ok_and(|text| text.trim_matches(['"', ' ']) == column.name)
+            let mut cell = row.get(at).map(Vec::as_slice).unwrap_or_default();
+            while let [b'"' | b' ', rest @ ..] | [rest @ .., b'"' | b' '] = cell {
+                cell = rest;
+            }
+            cell == column.name.as_bytes()
         })
     }
 
