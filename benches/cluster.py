@@ -112,10 +112,10 @@ def main():
         peers = [free_address() for _ in range(3)]
         servers = [serve(f"{home}/single", addresses["one"])]
         try:
+            subprocess.run([BEACH, "-q", "cluster", "init", f"{home}/n1"], check=True)
             for number, peer in enumerate(peers, 1):
                 listen = addresses["three"] if number == 1 else free_address()
-                how = ["--bootstrap"] if number == 1 else ["--join", peers[0]]
-                words = ["--node", str(number), "--peer-listen", peer, *how]
+                words = ["--node", str(number), "--peer-listen", peer, "--join", peers[0]]
                 servers.append(serve(f"{home}/n{number}", listen, *words))
             wait_for_votes(f"{home}/n1")
             addresses["etcd"] = start_etcd(home, servers)

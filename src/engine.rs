@@ -26,6 +26,7 @@ mod open;
 mod options;
 mod read;
 mod settings;
+pub(crate) mod space;
 mod stats;
 mod tournament;
 mod tree;
@@ -35,7 +36,7 @@ pub use compaction::{Action, Cause, Strategy};
 pub use db::Db;
 pub use db::changes::{Change, ChangePosition, Changes};
 pub use db::checkpoint::Checkpoint;
-pub(crate) use db::checkpoint::{TableSource, check_vacant};
+pub(crate) use db::checkpoint::{TableSource, check_vacant, claim_dir};
 pub(crate) use db::keyspaces::OpenedKeyspace;
 #[cfg(feature = "cli")]
 pub(crate) use db::planned_read::PlannedRead;

@@ -41,7 +41,7 @@ start_members() {
         if [ "$n" != 1 ]; then
             options+=(--join "$(peer_address 1)")
         elif [ ! -d n1/raft ]; then
-            options+=(--bootstrap)
+            beach -q cluster init n1
         fi
 
         : > "n$n.out"

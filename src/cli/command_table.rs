@@ -16,8 +16,8 @@ pub(crate) enum Command {
     Load, LoadSorted, Dump, Apply, Changes,
     Stats, StatsWatch, Lsm, Du, Find, Diff, Explain, ExplainGet, Wal, Sst, Manifest,
     Backup, Restore, Checkpoint, Rewind, RewindApply, Check, CheckCoverage, Repair, Flush, Compact, Config,
-    Serve, ClusterStatus, ClusterAdd, ClusterPromote, ClusterTransfer, ClusterRemove, ClusterRecover,
-    ClusterDemo, User, Cert,
+    Serve, ClusterInit, ClusterStatus, ClusterAdd, ClusterPromote, ClusterTransfer, ClusterRemove,
+    ClusterRecover, ClusterDemo, User, Cert,
     Tour, Play, Bench, Help, Man, Completions,
 }
 
@@ -201,6 +201,7 @@ impl Command {
             Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Portable, Finishes, CHANGES_KEYS),
             Self::Config           => ("config",               Maintain, Writes,   Request,  OwnEngine, Portable, Finishes, &[NoCreate, Wait]),
             Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, UnixOnly, Stops,    &[NoCreate, Wait, OldLogs]),
+            Self::ClusterInit      => ("cluster init",         Server,   Writes,   Lock,     OwnEngine, UnixOnly, Finishes, &[NoCreate, Wait, OldLogs]),
             Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
             Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
             Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, UnixOnly, Finishes, &[Wait]),
@@ -271,6 +272,7 @@ impl Command {
             #[cfg(all(feature = "server", unix))]
             Verb::Cluster(cluster) => match cluster.verb {
                 ClusterVerb::Demo(_) => Command::ClusterDemo,
+                ClusterVerb::Init { .. } => Command::ClusterInit,
                 ClusterVerb::Status { .. } => Command::ClusterStatus,
                 ClusterVerb::Add => Command::ClusterAdd,
                 ClusterVerb::Promote { .. } => Command::ClusterPromote,

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - The file gets its name only when it is complete and durable, and never replaces another file.
-//! - The file never fills its disk, because a store on a full disk drops the deleted values.
+//! - The file takes only the space that the store can spare, because a full disk ends the undo.
 #![allow(clippy::disallowed_methods, reason = "the engine never reads an undo file")]
 
 use std::fs::{self, File};
@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard};
+use crate::engine::space;
 use crate::inspect::rewind::{RewindTotals, UNDO_PREFIX};
 use crate::shell_command::ShellCommand;
 use crate::text::json;
@@ -86,7 +87,7 @@ impl UndoFile {
     }
 
     /// Moves the complete file to `dir`, unless it is there. That makes room for the restored values.
-    pub(crate) fn move_to(self, dir: &Path) -> CliResult<UndoFile> {
+    pub(crate) fn move_to(self, dir: &Path, store: &Path) -> CliResult<UndoFile> {
         if self.dir == dir {
             return Ok(self);
         }
@@ -94,7 +95,7 @@ impl UndoFile {
         // A signal must leave neither a temporary file nor two complete ones.
         let shutdown = ShutdownGuard::begin();
         let moved = UndoFile { dir: dir.to_owned(), name: self.name.clone() };
-        let mut writer = moved.create()?;
+        let mut writer = moved.create(store)?;
         let copied =
             File::open(self.path()).and_then(|mut file| io::copy(&mut file, &mut writer.file));
         copied.and_then(|_| writer.persist()).map_err(|error| moved.save_error(error))?;
@@ -133,7 +134,7 @@ impl UndoFile {
     }
 
     /// Starts to write the file, under a temporary name and readable only by its owner.
-    pub(crate) fn create(&self) -> CliResult<UndoWriter<'_>> {
+    pub(crate) fn create(&self, store: &Path) -> CliResult<UndoWriter<'_>> {
         // A killed command may have left a temporary file, of which nothing was applied.
         let prefix = format!("{}.tmp-", self.name);
         for name in OsVfs.list(&self.dir)? {
@@ -143,12 +144,12 @@ impl UndoFile {
         }
 
         let file = NamedTempFile::with_prefix_in(prefix, &self.dir);
-        let free = OsVfs.space(&self.dir).map_or(u64::MAX, |(free, _)| free);
         Ok(UndoWriter {
             target: self,
             file: BufWriter::new(file.map_err(|error| self.save_error(error))?),
             checksum: crc32fast::Hasher::new(),
-            room: free / 4 * 3,
+            // The rest is for the restored values.
+            room: space::room(&OsVfs, store, &self.dir) / 4 * 3,
             batch_count: 0,
             batch_size: 0,
         })

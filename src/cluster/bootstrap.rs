@@ -1,4 +1,4 @@
-//! Bootstrapping a cluster, joining a cluster, and taking a store out of its cluster.
+//! Creating a cluster, joining a cluster, and taking a store out of its cluster.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -6,13 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::storage::RaftLogStorage;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
-use super::duplicate::{Origin, duplicate_reason};
 use super::entry::{ClusterNode, Members, NodeIdentity, StoredLogId};
-use super::log::{RaftLog, dir_creation_time_in, origin_in, owner_in};
+use super::log::{RaftLog, dir_creation_time_in, owner_in};
 use super::state_machine::{StateMachine, StoreSnapshot};
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTls, PeerTransport};
 use super::{invalid_argument, removal_command};
@@ -20,19 +18,21 @@ use crate::backup::{creation_time_ns, remove, retire};
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
-use crate::{Db, Error, Options, Result, SeqNo};
+use crate::shell_command::ShellCommand;
+use crate::{Db, Error, Options, Result};
 
 /// How long a server keeps trying to join.
 const JOIN_MAX: Duration = Duration::from_secs(30);
 
-/// How a server starts in a cluster.
+/// The id of the entry that stands for the contents with which a store enters its new cluster.
+const FIRST_ENTRY: StoredLogId = StoredLogId { term: 0, leader: 0, index: 0 };
+
+/// How a server starts in a cluster. Only [`init_cluster`] creates a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeStart {
     /// The server already belongs to a cluster.
     Again,
-    /// The server is the first of a new cluster, and its store becomes the cluster's store.
-    Bootstrap,
-    /// The server joins through an existing member, whose peer address is given.
+    /// The server joins through the member with this peer address, unless it is a member already.
     Join(String),
 }
 
@@ -47,7 +47,7 @@ pub struct NodeOptions {
     /// certificate contains only that name and no IP address. With a port, as in `db1:7381`, it is
     /// the whole address that peers use.
     pub name: Option<String>,
-    /// Whether the server bootstraps, joins or restarts.
+    /// Whether the server may join a cluster.
     pub start: NodeStart,
     /// The TLS settings for connections between servers. Needed if other machines can reach the
     /// address.
@@ -71,8 +71,7 @@ impl NodeOptions {
             start,
             tls: None,
             log_size: 1 << 30,
-            // A member that catches up reads its log in order, which would only fill a large cache.
-            log_options: Options::new().old_logs_size(0).cache_size(2 << 20),
+            log_options: default_log_options(),
         }
     }
 
@@ -84,6 +83,11 @@ impl NodeOptions {
             None => bound.to_string(),
         }
     }
+}
+
+fn default_log_options() -> Options {
+    // A member that catches up reads its log in order, which would only fill a large cache.
+    Options::new().old_logs_size(0).cache_size(2 << 20)
 }
 
 /// Splits `HOST:PORT` without resolving the host. Returns `None` if there is no valid port.
@@ -117,23 +121,12 @@ pub(crate) fn is_member_store(store: &Path) -> bool {
 pub(crate) fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     let log = options.log_options.clone().open_read_only(log_dir(dir));
     let log = existing_log(log, dir, options)?;
-    let mut known = None;
-    if let Some(log) = &log {
-        known = owner_in(log)?;
-        check_not_duplicate(known.as_ref(), origin_in(log)?)?;
-    }
+    let known = log.as_ref().map(owner_in).transpose()?.flatten();
     check_start_options(known.as_ref(), db, dir, options)?;
     match (known, db, log) {
         (Some(me), Some(db), Some(log)) => {
             check_not_copied(&me, db, dir, dir_creation_time_in(&log)?)
         }
-        _ => Ok(()),
-    }
-}
-
-fn check_not_duplicate(me: Option<&NodeIdentity>, origin: Option<Origin>) -> Result<()> {
-    match (me, origin) {
-        (Some(me), Some(Origin::Duplicate)) => Err(invalid_argument(duplicate_reason(me.node))),
         _ => Ok(()),
     }
 }
@@ -164,15 +157,18 @@ fn check_not_copied(me: &NodeIdentity, db: &Db, dir: &Path, recorded: Option<u64
 /// Returns the opened Raft log, or `None` if it does not exist and may be created.
 fn existing_log<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<Option<T>> {
     match log {
-        Err(Error::NoStore { .. }) if options.start == NodeStart::Again => {
-            Err(invalid_argument(format!(
-                "{} does not belong to a cluster yet; join one with --join, or create a new one with --bootstrap",
-                dir.display()
-            )))
-        }
+        Err(Error::NoStore { .. }) if options.start == NodeStart::Again => Err(not_a_member(dir)),
         Err(Error::NoStore { .. }) => Ok(None),
         log => log.map(Some),
     }
+}
+
+fn not_a_member(dir: &Path) -> Error {
+    invalid_argument(format!(
+        "{} does not belong to a cluster yet; join one with --join, and if it has lost its files, first remove its number there; only for a new cluster, run: {}",
+        dir.display(),
+        ShellCommand::beach(dir).words("cluster init")
+    ))
 }
 
 /// Checks that a server could start with these options. `known` is the identity in its Raft log, if
@@ -183,22 +179,18 @@ fn check_start_options(
     dir: &Path,
     options: &NodeOptions,
 ) -> Result<()> {
-    let has_joined = known.is_some_and(|it| !it.cluster.is_empty());
-    if has_joined && let Some(known) = known {
-        if options.number.is_some_and(|number| number != known.node) {
+    if let Some(member) = known.filter(|it| !it.cluster.is_empty()) {
+        if options.number.is_some_and(|number| number != member.node) {
             return Err(invalid_argument(format!(
                 "--node does not match: {} is node {} of its cluster",
                 dir.display(),
-                known.node
+                member.node
             )));
         }
-        if options.start == NodeStart::Bootstrap {
-            return Err(invalid_argument(format!(
-                "{} is already node {} of a cluster; start it without --bootstrap",
-                dir.display(),
-                known.node
-            )));
-        }
+        return Ok(());
+    }
+    if options.start == NodeStart::Again {
+        return Err(not_a_member(dir));
     }
 
     let lacks_number = match options.number {
@@ -210,18 +202,7 @@ fn check_start_options(
             "a server needs a number in its cluster: give --node, 1 or more",
         ));
     }
-    if has_joined {
-        return Ok(());
-    }
-
-    if options.start == NodeStart::Again {
-        return Err(invalid_argument(
-            "this server has not joined its cluster yet; start it with --join again",
-        ));
-    }
-    if options.start != NodeStart::Bootstrap
-        && let Some(pair) = db.and_then(|db| db.everything().next())
-    {
+    if let Some(pair) = db.and_then(|db| db.everything().next()) {
         pair?;
         return Err(invalid_argument(format!(
             "{} already contains keys, which joining would discard; join with a new store",
@@ -236,8 +217,45 @@ pub(super) fn incoming_dir(store: &Path) -> PathBuf {
     store.join(CLUSTER_INCOMING)
 }
 
+/// Creates a cluster whose only member is the store `db` in `dir`, with this node number. The store's
+/// contents become those of the cluster. Its server then starts with [`NodeStart::Again`].
+///
+/// # Errors
+/// [`Error::InvalidArgument`] when the store already belongs to a cluster, or the number is 0; as
+/// [`Options::open`] and [`Db::write`]. After any other error, the call can be repeated.
+pub fn init_cluster(db: &Db, dir: &Path, number: u64) -> Result<()> {
+    if number == 0 {
+        return Err(invalid_argument("a server's number must be 1 or more"));
+    }
+    let log_path = log_dir(dir);
+    let log = RaftLog::open(&log_path, default_log_options().permissions_of(dir))?;
+    if let Some(member) = log.owner()?.filter(|it| !it.cluster.is_empty()) {
+        return Err(invalid_argument(format!(
+            "{} is already node {} of a cluster",
+            dir.display(),
+            member.node
+        )));
+    }
+
+    let random = ThreadRuntime::default();
+    let cluster = format!("{:016x}", random.random_u64());
+    let me = NodeIdentity { cluster, node: number, life: random.random_u64() };
+    // The server enters its address at its first start.
+    write_first_member(db, &me, "")?;
+
+    // The owner comes last, because it makes the store a member.
+    let failed = |error| Error::io("write", &log_path, error);
+    log.reconcile_with_applied(FIRST_ENTRY.id()).map_err(failed)?;
+    log.set_owner(&me).map_err(failed)
+}
+
+fn write_first_member(db: &Db, me: &NodeIdentity, address: &str) -> Result<()> {
+    let own = ClusterNode { address: address.to_owned(), life: me.life };
+    StateMachine::bootstrap(db, &Members::alone(me.node, own, FIRST_ENTRY), FIRST_ENTRY)
+}
+
 /// Opens or creates a server's Raft log, and returns it with the server's identity. A new server
-/// first bootstraps or joins the cluster.
+/// first joins the cluster.
 pub(super) fn open_raft_log(
     db: &Db,
     dir: &Path,
@@ -251,17 +269,13 @@ pub(super) fn open_raft_log(
     let log_options = options.log_options.clone().memory_size(memory_size).permissions_of(dir);
     let open = |create| RaftLog::open(&log_path, log_options.clone().create(create));
     let log = existing_log(open(false), dir, options)?;
-    let mut known = None;
-    if let Some(log) = &log {
-        known = log.owner()?;
-        check_not_duplicate(known.as_ref(), log.origin()?)?;
-    }
+    let known = log.as_ref().map(RaftLog::owner).transpose()?.flatten();
 
     // Check the options before creating the Raft log, because its existence marks this store as
     // part of a cluster.
     check_start_options(known.as_ref(), Some(db), dir, options)?;
     remove(&incoming_dir(dir))?;
-    let mut log = match log {
+    let log = match log {
         Some(log) => log,
         None => open(true)?,
     };
@@ -287,17 +301,11 @@ pub(super) fn open_raft_log(
         log.set_dir_creation_time(birth).map_err(failed)?;
     }
 
-    if !me.cluster.is_empty() {
-        if let NodeStart::Join(other) = &options.start {
-            runtime.block_on(check_same_cluster(&me, other, transport, dir))?;
-        }
-        return Ok((log, me));
-    }
-
-    // The server is new, so it joins a cluster or creates one.
-    let own = ClusterNode { address: address.to_owned(), life: me.life };
-    if let NodeStart::Join(other) = &options.start {
+    if me.cluster.is_empty()
+        && let NodeStart::Join(other) = &options.start
+    {
         log.set_owner(&me).map_err(failed)?;
+        let own = ClusterNode { address: address.to_owned(), life: me.life };
         me.cluster = match runtime.block_on(join(me.node, other, transport, own))? {
             Ok(cluster) => cluster,
             Err(refusal) => {
@@ -307,37 +315,17 @@ pub(super) fn open_raft_log(
                 return Err(invalid_argument(refusal));
             }
         };
-    } else {
-        me.cluster = format!("{:016x}", random.random_u64());
-        // A store that was recovered or restored has had writes, even if it has no keys.
-        if db.stats().last_seqno == SeqNo::default() {
-            log.set_origin(Origin::EmptyStore).map_err(failed)?;
-        }
-        // Treat the store's existing contents as the first log entry.
-        let first = StoredLogId { term: 0, leader: 0, index: 0 };
-        StateMachine::bootstrap(db, &Members::alone(me.node, own, first), first)?;
-        runtime.block_on(log.purge(first.id())).map_err(failed)?;
+        log.set_owner(&me).map_err(failed)?;
+    } else if has_never_run(db, &log)? {
+        write_first_member(db, &me, address)?;
     }
-    log.set_owner(&me).map_err(failed)?;
     Ok((log, me))
 }
 
-/// Checks that `other` is in this server's cluster: a restart with `--join` may name a different
-/// cluster.
-async fn check_same_cluster(
-    me: &NodeIdentity,
-    other: &str,
-    transport: &Arc<PeerTransport>,
-    dir: &Path,
-) -> Result<()> {
-    let handshake = transport.handshake(&me.cluster, me.node, None, ConnectionPurpose::Raft);
-    match PeerConnection::connect(other, transport, &handshake).await {
-        Ok(Err(PeerRejection::Refused(why))) => Err(invalid_argument(format!(
-            "{} already belongs to a cluster, and {other} rejected the connection: {why}; to join another cluster, use a new store",
-            dir.display()
-        ))),
-        _ => Ok(()),
-    }
+/// Whether a store is as [`init_cluster`] has left it.
+fn has_never_run(db: &Db, log: &RaftLog) -> Result<bool> {
+    let applied = StoreSnapshot(db.snapshot()).last_applied().map_err(invalid_argument)?;
+    Ok(log.last_vote().is_none() && applied.is_some_and(|it| it.id() == FIRST_ENTRY.id()))
 }
 
 /// Sends join requests until one is accepted or `JOIN_MAX` has passed, and returns the cluster's

@@ -73,18 +73,6 @@ impl Handback {
     }
 }
 
-/// Enforces the rights of a client's user in the proxy, if the leader runs a release that ignores them.
-pub(crate) trait ClientGuard: Send + Sync + std::fmt::Debug {
-    /// Returns the size of the first request, or `None` if it is incomplete.
-    ///
-    /// # Errors
-    /// The error reply for a forbidden request, after which the client is disconnected.
-    fn check_request(&self, requests: &[u8]) -> Result<Option<usize>, String>;
-
-    /// Adds the rights to a session that such a leader has handed back without them.
-    fn complete_session(&self, returned: String) -> String;
-}
-
 /// The line that follows the marker.
 #[derive(Debug, Serialize, Deserialize)]
 struct ReturnedSession {
@@ -144,7 +132,6 @@ pub(super) async fn forward_to_leader(
     node: Arc<NodeShared>,
     client: ForwardedClient,
     handback: Handback,
-    guard: Option<Arc<dyn ClientGuard>>,
 ) -> io::Result<()> {
     let mut socket = async_socket(client.socket)?;
     socket.write_all(&client.output).await?;
@@ -154,9 +141,8 @@ pub(super) async fn forward_to_leader(
             Ok(found) => found,
             Err(why) => return socket.write_all(format!("-{why}\r\n").as_bytes()).await,
         };
-        let guard = guard.as_deref().filter(|_| !connection.enforces_rights);
         let is_handed_back = tokio::select! {
-            relayed = relay.run(&mut socket, connection.into_stream(), guard) => relayed?,
+            relayed = relay.run(&mut socket, connection.into_stream()) => relayed?,
             () = leader_lost(&node, leader) => false,
         };
         if !is_handed_back {
@@ -241,18 +227,14 @@ impl Relay {
         &mut self,
         client: impl AsyncRead + AsyncWrite,
         leader: impl AsyncRead + AsyncWrite,
-        guard: Option<&dyn ClientGuard>,
     ) -> io::Result<bool> {
         let (mut from_client, mut to_client) = tokio::io::split(client);
         let (mut from_leader, mut to_leader) = tokio::io::split(leader);
 
         let mut sent = 0;
-        let mut refusal = None;
         let requests = async {
-            let unsent = &mut self.unsent;
-            let relayed =
-                relay_requests(&mut from_client, &mut to_leader, unsent, &mut sent, guard);
-            refusal = relayed.await.unwrap_or_default();
+            let _ =
+                relay_requests(&mut from_client, &mut to_leader, &mut self.unsent, &mut sent).await;
             // The leader may still have replies to send, so only their end ends the relay.
             let _ = to_leader.shutdown().await;
             pending().await
@@ -261,12 +243,7 @@ impl Relay {
             rest = relay_replies(&mut from_leader, &mut to_client, &mut self.handback) => rest?,
             () = requests => None,
         };
-        let Some(mut rest) = rest else {
-            if let Some(why) = refusal {
-                to_client.write_all(format!("-{why}\r\n").as_bytes()).await?;
-            }
-            return Ok(false);
-        };
+        let Some(mut rest) = rest else { return Ok(false) };
 
         // The shutdown may flush TLS records, which the leader must be able to echo meanwhile.
         tokio::try_join!(to_leader.shutdown(), from_leader.read_to_end(&mut rest))?;
@@ -274,59 +251,35 @@ impl Relay {
             memchr::memchr(b'\n', &rest).ok_or_else(|| io_error("the session is truncated"))?;
         let session: ReturnedSession = from_json(&rest[..end])?;
         self.unsent = [&rest[end + 1..], &self.unsent[sent..]].concat();
-        self.introduction = match guard {
-            Some(guard) => guard.complete_session(session.introduction),
-            None => session.introduction,
-        };
+        self.introduction = session.introduction;
         self.handback.repeated += session.repeated;
         Ok(true)
     }
 }
 
 /// Sends `buffer`, and then the client's further requests. If this future is dropped,
-/// `buffer[*sent..]` is what the leader has not been sent. Returns the guard's error if it refuses a request.
+/// `buffer[*sent..]` is what the leader has not been sent.
 async fn relay_requests(
     client: &mut (impl AsyncRead + Unpin),
     leader: &mut (impl AsyncWrite + Unpin),
     buffer: &mut Vec<u8>,
     sent: &mut usize,
-    guard: Option<&dyn ClientGuard>,
-) -> io::Result<Option<String>> {
+) -> io::Result<()> {
     loop {
-        let (allowed_size, refusal) =
-            guard.map_or((buffer.len(), None), |it| check_requests(it, buffer));
-        while *sent < allowed_size {
-            match leader.write(&buffer[*sent..allowed_size]).await? {
+        while *sent < buffer.len() {
+            match leader.write(&buffer[*sent..]).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 size => *sent += size,
             }
         }
         leader.flush().await?;
-        if refusal.is_some() {
-            return Ok(refusal);
-        }
 
-        buffer.drain(..allowed_size);
+        buffer.clear();
         *sent = 0;
-        if buffer.is_empty() {
-            buffer.shrink_to(BUFFER_SIZE);
-        }
+        buffer.shrink_to(BUFFER_SIZE);
         buffer.reserve(BUFFER_SIZE);
         if client.read_buf(buffer).await? == 0 {
-            return Ok(None);
-        }
-    }
-}
-
-/// Returns the size of the complete and allowed requests at the start of `requests`, and the error for a
-/// forbidden request that follows them.
-fn check_requests(guard: &dyn ClientGuard, requests: &[u8]) -> (usize, Option<String>) {
-    let mut allowed_size = 0;
-    loop {
-        match guard.check_request(&requests[allowed_size..]) {
-            Ok(Some(size)) => allowed_size += size,
-            Ok(None) => return (allowed_size, None),
-            Err(why) => return (allowed_size, Some(why)),
+            return Ok(());
         }
     }
 }
@@ -401,7 +354,7 @@ mod tests {
             let test = async {
                 client.write_all(b"third;").await?;
                 client.shutdown().await?;
-                assert!(tokio::try_join!(relay.run(&mut proxy_front, proxy_back, None), lead)?.0);
+                assert!(tokio::try_join!(relay.run(&mut proxy_front, proxy_back), lead)?.0);
                 proxy_front.read_to_end(&mut unread).await?;
                 proxy_front.shutdown().await?;
                 client.read_to_end(&mut replies).await
@@ -411,50 +364,6 @@ mod tests {
             assert_eq!(replies, b"$4\r\n\0mar\r\n", "{pipe_size}");
             assert_eq!([relay.unsent, unread].concat(), b"second;third;", "{pipe_size}");
             assert_eq!((relay.introduction.as_str(), relay.handback.repeated), ("new", 2));
-        }
-    }
-
-    /// Requests end with a semicolon, and only gets are allowed.
-    #[derive(Debug)]
-    struct OnlyGets;
-
-    impl ClientGuard for OnlyGets {
-        fn check_request(&self, requests: &[u8]) -> Result<Option<usize>, String> {
-            let Some(end) = memchr::memchr(b';', requests) else { return Ok(None) };
-            if requests.starts_with(b"get") { Ok(Some(end + 1)) } else { Err("NOPERM".to_owned()) }
-        }
-
-        fn complete_session(&self, returned: String) -> String {
-            returned
-        }
-    }
-
-    #[test]
-    fn no_byte_of_a_forbidden_request_reaches_a_leader_that_ignores_rights() {
-        for pipe_size in 1..20 {
-            let (mut client, mut proxy_front) = duplex(100);
-            let (proxy_back, mut leader) = duplex(pipe_size);
-            let handback = Handback { marker: MARKER.to_owned(), repeated: 0 };
-            let unsent = b"get a;ge".to_vec();
-            let mut relay = Relay { introduction: String::new(), unsent, handback };
-
-            let mut requests = Vec::new();
-            let lead = async {
-                leader.read_to_end(&mut requests).await?;
-                leader.write_all(b"+1\r\n+2\r\n").await?;
-                leader.shutdown().await
-            };
-            let mut replies = Vec::new();
-            let test = async {
-                client.write_all(b"t b;set c;get d;").await?;
-                tokio::try_join!(relay.run(&mut proxy_front, proxy_back, Some(&OnlyGets)), lead)?;
-                proxy_front.shutdown().await?;
-                client.read_to_end(&mut replies).await
-            };
-            tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(test).unwrap();
-
-            assert_eq!(requests, b"get a;get b;");
-            assert_eq!(replies, b"+1\r\n+2\r\n-NOPERM\r\n");
         }
     }
 }

@@ -22,7 +22,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
-use super::duplicate::Origin;
 use super::entry::{
     NodeIdentity, RaftTypes, StoredLogId, decode_entry, encode_entry, from_json, to_json,
 };
@@ -33,7 +32,6 @@ pub(super) const VOTE: &str = "vote";
 pub(super) const PURGED: &str = "purged";
 pub(crate) const NODE: &str = "node";
 pub(super) const BIRTH: &str = "birth";
-const ORIGIN: &str = "origin";
 
 /// The log's memory budget is divided by this number to give the size of its cache of recent entries.
 const CACHE_DIVISOR: u64 = 16;
@@ -67,11 +65,6 @@ pub(super) fn owner_in(db: &Db) -> Result<Option<NodeIdentity>> {
 /// server must not use this log again.
 pub(super) fn dir_creation_time_in(db: &Db) -> Result<Option<u64>> {
     db.get(BIRTH)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()
-}
-
-/// Returns the origin that is recorded in the Raft log in `db`.
-pub(super) fn origin_in(db: &Db) -> Result<Option<Origin>> {
-    db.get(ORIGIN)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()
 }
 
 /// A node's Raft log. Clones refer to the same log.
@@ -235,14 +228,6 @@ impl RaftLog {
         self.put_synced(BIRTH, &birth)
     }
 
-    pub(super) fn origin(&self) -> Result<Option<Origin>> {
-        origin_in(&self.db)
-    }
-
-    pub(super) fn set_origin(&self, origin: Origin) -> io::Result<()> {
-        self.put_synced(ORIGIN, &origin)
-    }
-
     fn put_synced(&self, name: &'static str, value: &impl Serialize) -> io::Result<()> {
         let (sender, receiver) = std::sync::mpsc::channel();
         let stored = to_json(value)?;
@@ -269,6 +254,16 @@ impl RaftLog {
     pub(super) fn free_before(&self, index: u64) -> Result<()> {
         self.db.flush()?;
         self.db.compact(key(0)..key(index))
+    }
+
+    /// Whether the log's store still has an entry with this index or a lower one.
+    pub(super) fn has_entries_through(&self, index: u64) -> Result<bool> {
+        Ok(self.db.range(key(0)..=key(index)).next().transpose()?.is_some())
+    }
+
+    /// Removes all purged and truncated entries from the files. This blocks until it is done.
+    pub(super) fn erase_history(&self) -> Result<()> {
+        self.db.erase_history()
     }
 
     /// Returns the position of the oldest write that has not finished, if there is one.
@@ -336,6 +331,11 @@ impl RaftLog {
     /// Returns the index of the last entry, or 0 if there is none.
     pub(super) fn last_index(&self) -> u64 {
         self.shared.ends.lock().last.map_or(0, |last| last.index)
+    }
+
+    /// Returns the term in which a leader has created the last entry, or 0 if there is none.
+    pub(super) fn last_term(&self) -> u64 {
+        self.shared.ends.lock().last.map_or(0, |last| last.leader_id.term)
     }
 
     /// The last vote that is durable.

@@ -10,7 +10,6 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::fitness::is_nearly_full;
 use super::members::index;
 use super::shared::NodeShared;
 
@@ -81,7 +80,7 @@ impl NodeShared {
                 durable_elsewhere: self.observations.lock().durable_elsewhere(&metrics),
                 pinned: self.log_pins.lock().iter().min().copied(),
                 size: self.log.size_from(first).unwrap_or(0),
-                is_disk_full: is_nearly_full(&self.db),
+                is_disk_full: self.db.is_disk_nearly_full(),
             };
             let threshold = |usual: u64| if position.is_disk_full { FULL_DISK_SIZE } else { usual };
 

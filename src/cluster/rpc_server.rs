@@ -219,7 +219,6 @@ impl NodeShared {
         self.transport.check(handshake)?;
         let is_new = matches!(handshake.errand, ConnectionPurpose::Join(_));
         if !is_new && handshake.cluster != self.me.cluster {
-            self.stop_if_duplicate(handshake);
             return Err("the two servers belong to different clusters".to_owned());
         }
         match handshake.to {

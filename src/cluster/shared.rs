@@ -148,7 +148,6 @@ impl NodeShared {
         let to = Some((number, peer.life));
         let mut handshake = self.transport.handshake(&self.me.cluster, self.me.node, to, purpose);
         handshake.acknowledged = self.acknowledged_by(number);
-        handshake.listed_address = self.listed_address(peer);
         let connected = PeerConnection::connect(&peer.address, &self.transport, &handshake).await;
 
         let rejection = match &connected {

@@ -13,7 +13,7 @@ pub(super) mod world;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::AsyncRuntime;
+use openraft::{AsyncRuntime, ServerState};
 use tokio::time::{sleep, timeout};
 
 use super::Impairment;
@@ -222,19 +222,46 @@ fn client_histories_are_linearizable_under_faults() {
     }
 }
 
-/// With this seed, a server's disk stalls before it has written the first entry of its term.
+/// The new leader cannot write the first entry of its term, so it never becomes ready.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_leader_whose_disk_stalls_right_after_its_election_gives_way() {
-    SimRuntime::with_seed(32).block_on(simulate(32, WORKLOAD_TIME));
+    SimRuntime::with_seed(1).block_on(async {
+        let world = World::start(1, 3).await;
+        let first = wait_for_leader(&world, |_| true).await;
+        sleep(ms(1000)).await;
+
+        let number = first % 3 + 1;
+        let next = world.node(number).unwrap();
+        world.node(first).unwrap().raft.trigger().transfer_leader(number).await.unwrap();
+        next.raft.wait(Some(ms(5000))).state(ServerState::Leader, "the transfer").await.unwrap();
+        *next.fault.lock() = Some(Impairment::StalledDisk);
+        assert_eq!(next.shared.term(), 0, "the leader was ready before its disk stalled");
+
+        expect_service(&world, |it| it != number).await;
+    });
 }
 
-/// With this seed, the leader gets no replies, but its heartbeats still reach the only follower that can
-/// win an election. That follower's random election timeout is nearly the longest possible.
+/// The leader gets no replies, but its heartbeats still reach the only follower that can win an
+/// election. The seeds vary that follower's random election timeout.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_follower_with_a_long_election_timeout_replaces_a_leader_without_a_majority() {
-    SimRuntime::with_seed(774).block_on(simulate(774, WORKLOAD_TIME));
+fn a_follower_that_still_hears_its_leader_replaces_it_after_the_majority_is_lost() {
+    for seed in 0..24 {
+        SimRuntime::with_seed(seed).block_on(async {
+            let world = World::start(seed, 3).await;
+            let leader = wait_for_leader(&world, |_| true).await;
+            sleep(ms(1000)).await;
+
+            let listener = leader % 3 + 1;
+            world.disconnect(leader, listener % 3 + 1);
+            // Only the listener gets this entry, so it alone can win an election.
+            expect_service(&world, |it| it == leader).await;
+            world.broken_links.lock().insert((listener, leader));
+
+            assert_eq!(wait_for_leader(&world, |it| it != leader).await, listener, "seed {seed}");
+        });
+    }
 }
 
 #[test]

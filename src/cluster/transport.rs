@@ -49,17 +49,16 @@ pub(super) struct Handshake {
     /// do.
     pub(super) to: Option<(u64, u64)>,
     /// The index of the last entry that the receiver has acknowledged to the sender.
-    #[serde(default)]
     pub(super) acknowledged: u64,
     pub(super) errand: ConnectionPurpose,
-    /// The receiver's address in the sender's cluster. Only a leader with a majority sends it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) listed_address: Option<String>,
 }
 
-/// The bytes after the answer to a handshake. They tell this release from an earlier one, whose leader
-/// ignores the rights in the session of a forwarded client.
+/// The bytes after the answer to a handshake. They promise that the server, as a leader, enforces the
+/// rights in the session of a forwarded client.
 pub(super) const ENFORCES_RIGHTS: &[u8] = b"rights";
+
+/// The reason for refusing a peer that does not send [`ENFORCES_RIGHTS`].
+const TOO_OLD: &str = "the other server runs a build of beach that is too old to share a cluster with this one; see the upgrade steps in CHANGELOG.md";
 
 /// The purpose of a connection.
 #[derive(Debug, Serialize, Deserialize)]
@@ -143,7 +142,6 @@ impl PeerTransport {
             to,
             acknowledged: 0,
             errand: purpose,
-            listed_address: None,
         }
     }
 
@@ -190,14 +188,12 @@ pub(super) type PeerStream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 pub(super) struct PeerConnection {
     stream: BufReader<PeerStream>,
     transport: Arc<PeerTransport>,
-    /// Whether the peer has answered this server's handshake with [`ENFORCES_RIGHTS`].
-    pub(super) enforces_rights: bool,
 }
 
 impl PeerConnection {
     fn new(stream: PeerStream, transport: &Arc<PeerTransport>) -> PeerConnection {
         let transport = Arc::clone(transport);
-        PeerConnection { stream: BufReader::new(stream), transport, enforces_rights: false }
+        PeerConnection { stream: BufReader::new(stream), transport }
     }
 
     /// Accepts a connection.
@@ -246,7 +242,9 @@ impl PeerConnection {
             connection.send(handshake, &[]).await?;
             let (answer, bytes) =
                 connection.receive_handshake::<Result<String, PeerRejection>>().await?;
-            connection.enforces_rights = bytes.starts_with(ENFORCES_RIGHTS);
+            if !bytes.starts_with(ENFORCES_RIGHTS) {
+                return Ok(Err(PeerRejection::Refused(TOO_OLD.to_owned())));
+            }
             Ok(answer.map(|cluster| (connection, cluster)))
         };
 
@@ -328,9 +326,10 @@ mod tests {
     use super::*;
     use crate::cluster::ELECTION_TIMEOUT;
 
-    /// If a proxy missed the marker of a handback, its client would get its own requests as replies.
-    #[tokio::test]
-    async fn bytes_right_behind_the_handshake_stay_in_the_stream() -> io::Result<()> {
+    /// Connects to a peer that answers the handshake with these bytes, in one write.
+    async fn connect_to_peer_that_sends(
+        bytes: &[u8],
+    ) -> io::Result<Result<(PeerConnection, String), PeerRejection>> {
         let timing = Timing { election: ELECTION_TIMEOUT * 20 };
         let transport = Arc::new(PeerTransport::new(None, /* requires_auth */ false, timing));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -340,17 +339,29 @@ mod tests {
             let (stream, _) = listener.accept().await?;
             let mut connection = PeerConnection::accept(stream, &transport).await?;
             connection.receive_handshake::<Handshake>().await?;
-            // One write has both the answer and the bytes behind it.
-            connection.into_stream().write_all(b"\x0b\0\0\0{\"Ok\":\"c\"}\nmarker").await
+            connection.into_stream().write_all(bytes).await
         };
         let handshake = transport.handshake("c", 1, None, ConnectionPurpose::Client(String::new()));
         let proxy = PeerConnection::connect(&address, &transport, &handshake);
-        let ((), answer) = tokio::try_join!(leader, proxy)?;
+        Ok(tokio::try_join!(leader, proxy)?.1)
+    }
+
+    /// If a proxy missed the marker of a handback, its client would get its own requests as replies.
+    #[tokio::test]
+    async fn bytes_right_behind_the_handshake_stay_in_the_stream() -> io::Result<()> {
+        let answer = connect_to_peer_that_sends(b"\x11\0\0\0{\"Ok\":\"c\"}\nrightsmarker").await?;
 
         let (connection, _) = answer.expect("an accepted handshake");
         let mut rest = String::new();
         connection.into_stream().read_to_string(&mut rest).await?;
         assert_eq!(rest, "marker");
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_ignores_the_rights_of_forwarded_clients_is_refused() -> io::Result<()> {
+        let answer = connect_to_peer_that_sends(b"\x0b\0\0\0{\"Ok\":\"c\"}\n").await?;
+        assert!(matches!(answer, Err(PeerRejection::Refused(why)) if why == TOO_OLD));
         Ok(())
     }
 

@@ -35,6 +35,9 @@ pub(crate) const SETTINGS_TEMP: &str = "SETTINGS.tmp";
 /// The directory that holds a cluster server's Raft log, which is a separate store.
 pub const CLUSTER_LOG: &str = "raft";
 
+/// The Unix socket of the server that has the store open.
+pub(crate) const SOCKET: &str = "SOCKET";
+
 /// The directory into which a cluster server receives a Raft snapshot.
 pub const CLUSTER_INCOMING: &str = "raft.incoming";
 

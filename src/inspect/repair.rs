@@ -227,7 +227,7 @@ impl RepairPlan {
         self.losses.iter().any(|loss| !loss.is_certain || loss.keys.is_none())
     }
 
-    /// Builds the new store in `out`, which must not exist or must be empty.
+    /// Builds the new store in `out`, which must be missing or empty, or hold an unfinished copy.
     ///
     /// CURRENT is written last. Until then, the directory is not a store, and a marker file shows
     /// that the repair is unfinished. A repair that fails removes its files.

@@ -579,7 +579,10 @@ impl EventLoop {
                 }
                 true
             }
-            BlockReason::Disk | BlockReason::Slow | BlockReason::Login => {
+            BlockReason::Disk
+            | BlockReason::Slow
+            | BlockReason::HalfClosed
+            | BlockReason::Login => {
                 if let Some(client) = connection.client.take() {
                     self.clients_on_workers += 1;
                     self.workers.submit(BlockingTask::Client(index, client, reason));

@@ -19,7 +19,7 @@ use super::clients::watches::Watches;
 use super::request_error::{RequestError, refuse};
 use super::scripts::Scripts;
 use super::store::databases::Databases;
-use crate::cluster::{Replica, is_nearly_full};
+use crate::cluster::Replica;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
@@ -100,6 +100,8 @@ pub(crate) struct ClientInfo {
     pub(crate) is_killed: bool,
     /// Whether the client has closed its side of the connection.
     pub(crate) is_read_closed: bool,
+    /// Whether the client can no longer receive a reply.
+    pub(crate) is_gone: bool,
 }
 
 /// An entry of the slow log.
@@ -354,13 +356,11 @@ impl ServerState {
     /// Updates `is_disk_full`. If only the space reserved for deletes is left, first tries to free
     /// space by deleting the retained WAL.
     pub(crate) fn check_disk_space(&self) {
-        let mut is_full = is_nearly_full(&self.db);
+        let mut is_full = self.db.is_disk_nearly_full();
         if is_full && self.db.remove_retained_wals() {
-            is_full = is_nearly_full(&self.db);
+            is_full = self.db.is_disk_nearly_full();
         }
-        if is_full {
-            self.db.begin_freeing_space();
-        }
+        self.db.set_disk_nearly_full(is_full);
 
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {

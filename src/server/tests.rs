@@ -1,6 +1,7 @@
 //! Tests the server without its sockets, on a simulated disk that loses power.
 
 mod pipelines;
+mod slow_reads;
 mod undo;
 
 use std::path::PathBuf;

@@ -83,6 +83,13 @@ impl OsVfs {
         allowed.map_err(|errno| Error::io("write into", dir, errno.into()))
     }
 
+    /// Whether a file lies on a read-only mount.
+    #[cfg(feature = "server")]
+    pub(crate) fn is_mounted_read_only(path: &Path) -> bool {
+        let flag = rustix::fs::StatVfsMountFlags::RDONLY;
+        rustix::fs::statvfs(path).is_ok_and(|mount| mount.f_flag.contains(flag))
+    }
+
     /// Removes a directory with all its content.
     pub(crate) fn remove_tree(dir: &Path) -> std::io::Result<()> {
         std::fs::remove_dir_all(dir)
@@ -324,7 +331,7 @@ impl Vfs for OsVfs {
             OsVfs::give_to_owner_of_parent(dir);
         }
 
-        if let Some(allowed) = self.template.as_ref().and_then(|template| template.for_dir())
+        if let Some(allowed) = self.template.as_ref().and_then(|template| template.for_dir(path))
             && let Ok(dir) = OsVfs.open_dir(path)
         {
             allowed.impose_on(&dir);

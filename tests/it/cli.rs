@@ -51,6 +51,7 @@ mod privacy;
 mod prompt;
 mod recovery;
 mod refused_load;
+mod rescue_space;
 mod rewind;
 mod round_trip;
 mod scan;

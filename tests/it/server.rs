@@ -97,6 +97,20 @@ fn served(options: &[&str]) -> (tempfile::TempDir, ServerProcess) {
     (home, server)
 }
 
+/// Makes the store in `dir` server 1 of a new cluster.
+pub(crate) fn init_cluster(dir: &Path) {
+    let ran = Command::new("beach").args(["cluster", "init"]).arg(dir).output().expect("it runs");
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+}
+
+/// Like [`served`], for the first server of a new cluster.
+fn served_in_cluster(options: &[&str]) -> (tempfile::TempDir, ServerProcess) {
+    let home = tempfile::tempdir().expect("a directory");
+    init_cluster(&home.path().join("sand"));
+    let server = ServerProcess::start(&home.path().join("sand"), options);
+    (home, server)
+}
+
 /// Returns an unused port that no other test is given. It lies below the ephemeral port range.
 pub(crate) fn free_port() -> u16 {
     static TAKEN: AtomicU32 = AtomicU32::new(0);

@@ -14,6 +14,15 @@ pub(crate) struct ClusterArgs {
 pub(crate) enum ClusterVerb {
     /// Run three servers with a web UI where you can kill, pause and partition them
     Demo(DemoServerArgs),
+    /// Create a cluster from a new or existing store, whose server then is its first member
+    ///
+    /// Run this once, and never from the script that starts the server: on a lost disk, it would
+    /// create a second, empty cluster. The other servers join with `beach serve --join`.
+    Init {
+        /// The first server's number
+        #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+    },
     /// Show the members, the leader and each member's health; exit with 1 if there is no leader
     Status {
         /// Ask the leader, and exit with 1 unless every member is reachable and has caught up; use
@@ -44,7 +53,7 @@ pub(crate) enum ClusterVerb {
     /// Detach a stopped server's store from its cluster, keeping all its data
     ///
     /// Use this when a majority of the servers is permanently lost. Data that was stored only on
-    /// those servers cannot be recovered. Afterwards, start a new cluster from this store with
-    /// --node and --bootstrap, and let the other servers join it with new stores.
+    /// those servers cannot be recovered. Afterwards, create a new cluster from this store with
+    /// `beach cluster init`, and let the other servers join it with new stores.
     Recover,
 }

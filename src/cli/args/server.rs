@@ -73,15 +73,11 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "BEACH_PEER_ADVERTISE", value_name = "ADDRESS", requires = "peer_listen")]
     #[arg(value_parser = parse_advertised)]
     pub peer_advertise: Option<String>,
-    /// This server's number, which must never have been used in the cluster; only needed on the
-    /// first start
+    /// This server's number, which must never have been used in the cluster; only needed to join
     #[arg(long, env = "BEACH_NODE", value_name = "N", requires = "peer_listen", value_parser = clap::value_parser!(u64).range(1..))]
     pub node: Option<u64>,
-    /// Start a new cluster from this store; remove it after the first start, or the server refuses to start
-    #[arg(long, requires = "peer_listen", conflicts_with = "join")]
-    pub bootstrap: bool,
-    /// Join a cluster through the server with this --peer-listen address; only needed on the first
-    /// start
+    /// Join a cluster through the server with this --peer-listen address; a member ignores it, and
+    /// `beach cluster init` creates a cluster
     #[arg(long, env = "BEACH_JOIN", value_name = "ADDRESS", requires = "peer_listen")]
     #[arg(value_parser = |text: &str| Ok::<_, String>(with_host(text)))]
     pub join: Option<String>,

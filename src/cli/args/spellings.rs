@@ -15,7 +15,7 @@ pub(super) const STORE_DIR: &str = "store_dir";
 /// The commands that work on a store and have no other positional argument. The last three are
 /// subcommands of `cluster`.
 const TAKE_STORE_DIR: &str =
-    "dump changes keyspaces flush compact lsm stats check du repair serve status add recover";
+    "dump changes keyspaces flush compact lsm stats check du repair serve init status add recover";
 
 /// Lets a command take its store as an argument, as in `beach check shop`. The store of `restore` is
 /// its destination, so that command takes it as `-o DIR`.

@@ -11,6 +11,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Session, Status, fields, plural, size,
     waiting,
 };
+use crate::format::filename::CURRENT;
 use crate::inspect::utc;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
@@ -24,14 +25,17 @@ pub(super) fn back_up(
 ) -> CliResult {
     let store = args.store.dir()?;
     let dir = backup_args.destination.path();
-    let bar = out.bytes_bar("verify", None);
-    let (backups, made) = check::with_progress(bar, |options| {
-        store::read(args, session, out, |db| {
-            let open = |vfs| BackupDir::open_with(&vfs, dir, store);
-            let backups = waiting::retry_while_locked(args.store.wait, open)?;
-            let new_backup = backups.make(&db, (!backup_args.no_verify).then_some(options))?;
-            Ok((backups, new_backup))
-        })
+    if !store.join(CURRENT).exists() {
+        // This read reports why there is no store, before the directory of backups is created.
+        store::read(args, session, out, |_| Ok(()))?;
+    }
+
+    // The lock comes first, so that a later backup never has an earlier state of the store.
+    let open = |vfs| BackupDir::open_with(&vfs, dir, store);
+    let backups = waiting::retry_while_locked(args.store.wait, open)?;
+    let made = check::with_progress(out.bytes_bar("verify", None), |options| {
+        let verify_by = (!backup_args.no_verify).then_some(options);
+        store::read(args, session, out, |db| backups.make(&db, verify_by))
     })?;
 
     // Print the path first, because the backup exists even if removing old backups fails.

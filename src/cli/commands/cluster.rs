@@ -1,4 +1,4 @@
-//! `cluster`: shows and changes the members of a cluster, and recovers a store when a majority is lost.
+//! `cluster`: creates a cluster, shows and changes its members, and recovers a store when a majority is lost.
 
 mod demo;
 
@@ -11,9 +11,9 @@ use crate::cli::store;
 use crate::cli::store::connection;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
 use crate::cluster::split_address;
-use crate::cluster::{ClusterStatus, MemberHealth, leave};
-use crate::server::RespValue;
+use crate::cluster::{ClusterStatus, MemberHealth, init_cluster, leave};
 use crate::server::cluster_client::{parse_status, status_from_leader};
+use crate::server::{RespValue, privacy};
 use crate::shell_command::ShellCommand;
 use crate::{Clock, Options};
 
@@ -21,6 +21,7 @@ use crate::{Clock, Options};
 pub(super) fn cluster(args: &Args, options: &ClusterArgs, out: &mut Output) -> CliResult {
     match options.verb {
         ClusterVerb::Demo(ref options) => demo::demo(options, out),
+        ClusterVerb::Init { node } => init(args, node, out),
         ClusterVerb::Status { caught_up } => status(args, caught_up, out),
         ClusterVerb::Add => add(args, out),
         ClusterVerb::Promote { node } => change(args, "PROMOTE", node, out),
@@ -28,6 +29,26 @@ pub(super) fn cluster(args: &Args, options: &ClusterArgs, out: &mut Output) -> C
         ClusterVerb::Transfer { node } => change(args, "TRANSFER", node, out),
         ClusterVerb::Recover => recover(args, out),
     }
+}
+
+fn init(args: &Args, node: u64, out: &mut Output) -> CliResult {
+    let dir = args.store.dir()?;
+    // The cluster may get a login, so no other user may open its first files.
+    if !args.store.no_create && store::awaits_creation(dir) && !dir.exists() {
+        crate::backup::expect_parent(dir)?;
+        privacy::prepare_new_store(dir)?;
+    }
+    let db =
+        store::lock_and_open(args, /* create */ true, |it: Options| it.clock(Clock::Written))?;
+    store::report_recovery(db.recovery(), dir, out);
+    init_cluster(&db, dir, node)?;
+
+    out.hint(format_args!(
+        "{} is server {node} of a new cluster; start it with: {} serve --peer-listen ADDRESS",
+        dir.display(),
+        ShellCommand::beach(dir)
+    ));
+    out.end(Status::Done, fields!(node))
 }
 
 fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
@@ -173,16 +194,21 @@ fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
             ))?;
         }
     }
-    let log_bytes = status.log_bytes;
-    out.line(format_args!("the Raft log of server {} takes {}", status.node, size(log_bytes)))?;
-
     let ClusterStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
+    let ClusterStatus { log_bytes, last_term, .. } = status;
+    let end = last_term.map(|term| format!(", and ends with entry {last} of term {term}"));
+    let end = end.unwrap_or_default();
+    out.line(format_args!("the Raft log of server {node} takes {}{end}", size(log_bytes)))?;
+
     let lead = leader.map_or_else(|| "no leader".to_owned(), |it| format!("server {it} leads"));
     out.line(format_args!(
         "as seen by server {node}: {lead} in term {term}; {committed} of {last} entries committed, {applied} applied"
     ))?;
     let done = if is_good { Status::Done } else { Status::Negative };
-    out.end(done, fields!(cluster, node, term, leader, last, committed, applied, log_bytes))
+    out.end(
+        done,
+        fields!(cluster, node, term, leader, last, last_term, committed, applied, log_bytes),
+    )
 }
 
 fn change(args: &Args, what: &str, node: u64, out: &mut Output) -> CliResult {
@@ -200,10 +226,10 @@ fn recover(args: &Args, out: &mut Output) -> CliResult {
     store::report_recovery(db.recovery(), dir, out);
     let entries = leave(Arc::new(db), dir)?;
     out.hint(format_args!(
-        "applied {} that had not been applied yet; the store now belongs to no cluster: start a new cluster from it with: {} serve --node 1 --peer-listen ADDRESS --bootstrap",
+        "applied {} that had not been applied yet; the store now belongs to no cluster: create a new cluster from it with: {} cluster init",
         plural(entries, "entry"),
         ShellCommand::beach(dir)
     ));
-    out.hint("add the options that this server had before, such as --listen, --users, --tls-cert, --tls-key and --peer-ca; the store does not record them");
+    out.hint("then start its server with the options that it had before, such as --listen, --users, --tls-cert, --tls-key and --peer-ca; the store does not record them");
     out.end(Status::Done, fields!(entries))
 }

@@ -1,6 +1,8 @@
 //! `find`: lists every version of a key that is still on the disk.
 
 mod merged_values;
+#[cfg(all(feature = "server", unix))]
+mod raft_log;
 mod view;
 
 use serde_json::json;
@@ -11,7 +13,7 @@ use crate::cli::inspection::Inspection;
 use crate::cli::records::RecordView;
 use crate::cli::store;
 use crate::cli::store::{foreign, listed_keys};
-use crate::cli::{Args, ByteString, CliResult, Output, Session, Status, fields};
+use crate::cli::{Args, ByteString, CliResult, Output, Session, Status, fields, plural};
 use crate::inspect::find::{
     FindItem, KeyQuery, Removal, TableProducer, VersionFate, find_first, past_versions,
 };
@@ -24,6 +26,17 @@ use merged_values::MergedValues;
 use view::FindView;
 
 pub(crate) use view::short_place;
+
+/// A build without the server cannot decode a Raft log.
+#[cfg(not(all(feature = "server", unix)))]
+mod raft_log {
+    pub(super) fn count_entries(
+        _: &std::path::Path,
+        _: impl Fn(&[u8]) -> bool,
+    ) -> super::CliResult<u64> {
+        Ok(0)
+    }
+}
 
 /// The inputs, besides the version itself, that determine how a version is printed.
 #[derive(Clone, Copy)]
@@ -142,7 +155,23 @@ pub(super) fn find(
 
     let mut totals = found?;
     totals.returned = totals.returned.map(|count| count + merged.count);
-    out.summary(fields!(..totals, undecoded: out.data.undecoded_count()))?;
+    // A member must not seem to have erased a key that its Raft log still has.
+    let mut raft_entries = 0;
+    if totals.versions == 0 && !session.is_foreign() {
+        let range = key_query.query(now_ms, options.values).range;
+        raft_entries = raft_log::count_entries(dir, |key| range.contains(key) && fits(key))?;
+    }
+    let undecoded = out.data.undecoded_count();
+    out.summary(
+        fields!(..totals, raft_entries: (raft_entries > 0).then_some(raft_entries), undecoded),
+    )?;
+    if raft_entries > 0 {
+        out.line(format_args!(
+            "the store has no version, but its Raft log has the key in {}; compact --erase-history erases that too",
+            plural(raft_entries, "entry")
+        ))?;
+        return Ok(inspection.end().combine(Status::Done));
+    }
     if let Some(table) = &table {
         table.end(out, totals)?;
     }

@@ -60,8 +60,6 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     }
     out.flush_stdout()?;
 
-    // An intact store gets no copy.
-    let target = if plan.is_needed() { target } else { None };
     let filled = if let Some(target) = target {
         let filled = fill(&mut plan, CopyTarget::Store(target), &backups, &mut keys, out)?;
         OsVfs::hand_over_store(target, dir);
@@ -77,7 +75,11 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     } else {
         Filled::default()
     };
+    plan.add_losses_of_unproven_backups(&backups);
 
+    if keys.view.is_none() {
+        print_losses(&plan, &filled.recovered, out)?;
+    }
     match &keys.view {
         Some(view) => view.print(out, options, &plan, target, &filled)?,
         None => print_conclusion(options, &plan, target, &filled, &keys, out)?,
@@ -152,9 +154,6 @@ fn fill(
     let filled =
         plan.apply_and_fill(&OsVfs, target, &ThreadRuntime::default(), options, &mut add)?;
 
-    if keys.view.is_none() {
-        print_losses(plan, &filled.recovered, out)?;
-    }
     for (dir, relation) in &filled.doubts {
         let what = match relation {
             CopyRelation::Refuted => "is ignored: it has writes that this store never had",
@@ -237,9 +236,6 @@ fn print_losses(plan: &RepairPlan, recovered: &[Loss], out: &mut Output) -> CliR
         report_loss("recovered", loss, out)?;
         out.line(describe_loss(out, "recovered", loss))?;
     }
-    if !plan.is_needed() {
-        return Ok(());
-    }
     for loss in &plan.losses {
         report_loss("loss", loss, out)?;
         out.line(loss_line(out, loss))?;
@@ -258,10 +254,13 @@ fn print_conclusion(
     if out.is_json() {
         return summary(plan, copy, filled, keys.older, out);
     }
-    let dir = plan.dir.display();
     if !plan.is_needed() {
-        let word = if keys.view.is_some() { "corrupt" } else { "damaged" };
-        return out.line(format_args!("{dir} is not {word}; there is nothing to do"));
+        out.line(format_args!(
+            "{} is not damaged{}",
+            plan.dir.display(),
+            verdict_of_intact(plan, copy)
+        ))?;
+        return Ok(());
     }
 
     if plan.may_revive_unlisted_keys() {
@@ -294,6 +293,17 @@ fn print_conclusion(
         out.hint(format_args!("run: {}", repair_command(options, plan)));
     }
     Ok(())
+}
+
+/// Continues the sentence that calls a store intact.
+fn verdict_of_intact(plan: &RepairPlan, copy: Option<&Path>) -> String {
+    let doubt =
+        if plan.losses.is_empty() { "" } else { ", but it may lack the writes of a backup" };
+    match copy {
+        Some(copy) => format!("{doubt}; {} is a copy of it", copy.display()),
+        None if plan.losses.is_empty() => "; there is nothing to do".to_owned(),
+        None => doubt.to_owned(),
+    }
 }
 
 /// Returns the command that carries out a plan.

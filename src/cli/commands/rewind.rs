@@ -1,7 +1,7 @@
 //! `rewind`: point-in-time recovery. Prints or applies the operations that restore keys to their
 //! earlier values.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
@@ -12,20 +12,23 @@ use crate::cli::inspection::Inspection;
 use crate::cli::range;
 use crate::cli::store;
 use crate::cli::store::Catalog;
+use crate::cli::store::executor::Executor;
 use crate::cli::undo_file::{self, UndoFile, UndoId, UndoWriter};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Session, ShutdownGuard, Status, fields,
     plural, signals, waiting,
 };
+use crate::engine::space;
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreView;
+use crate::operation::Operation;
 use crate::text::{datetime, expiry, glob};
 use crate::types::utc;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
-use crate::{Attributes, Error, Keyspace, SeqNo, backup};
+use crate::{Attributes, Durability, Error, Keyspace, SeqNo, backup};
 
 /// The maximum number of unknown keys to list on standard error. A key is unknown if its earlier
 /// value cannot be determined. The same limit applies separately to unknown key ranges.
@@ -107,7 +110,7 @@ fn save_and_apply(
 
     let is_saved = saved.is_some();
     let file = match saved {
-        Some(file) => file.move_to(undo_dir)?,
+        Some(file) => file.move_to(undo_dir, dir)?,
         None => UndoFile::new(undo_dir, id),
     };
     let path = file.path();
@@ -120,7 +123,7 @@ fn save_and_apply(
         store::catch_up(args, dir, out)?;
         // A signal must not leave the temporary file behind.
         let shutdown = ShutdownGuard::begin();
-        let mut writer = file.create()?;
+        let mut writer = file.create(dir)?;
         let comparison = compare(args, options, selection, Some(&mut writer), out)?;
         writer.finish(comparison.totals)?;
         shutdown.check()?;
@@ -138,6 +141,10 @@ fn save_and_apply(
     let mut any_keyspace = args.clone();
     any_keyspace.store.keyspace = None;
     if let Err(error) = apply_file(&any_keyspace, &apply, needs_undo_point, session, out) {
+        if store::is_served(dir) && space::is_nearly_full(&OsVfs, dir) {
+            // If this fails too, the first error says more.
+            let _ = ask_server_for_space(&any_keyspace, &apply.file, session, out);
+        }
         let path = apply.file.display();
         let moment = options.to.map(|time| format!(" with --to-time {}", utc(time.ms)));
         out.warn(format_args!(
@@ -148,6 +155,24 @@ fn save_and_apply(
     }
     file.remove()?;
     Ok(comparison)
+}
+
+/// Makes a server with a nearly full disk drop its old values, now that the undo file has them. Only a
+/// delete does that, on every member of a cluster, so this function deletes a key that does not exist.
+fn ask_server_for_space(
+    args: &Args,
+    undo_file: &Path,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult<()> {
+    let key = undo_file.file_name().unwrap_or_default().as_encoded_bytes().to_vec();
+    let operations = [
+        Operation::Expect(None, key.clone(), None),
+        Operation::DeleteRange(None, KeyRange::key(&key)),
+    ];
+    let mut executor = Executor::new(args, session, Durability::Sync)?;
+    executor.transact(operations, out)?;
+    executor.close(/* has_failed */ false, /* no_sync */ false, out)
 }
 
 fn id_of_undo(args: &Args, options: &RewindArgs, selection: &Selection) -> CliResult<UndoId> {

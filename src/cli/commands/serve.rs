@@ -115,7 +115,12 @@ pub(super) fn serve(
         }
         serve_args.compression.apply(store_options.clock(clock)).listener(Arc::clone(&listener))
     };
-    if options.requires_login() && !args.store.no_create && store::awaits_creation(dir) {
+    let creates_store = !args.store.no_create && store::awaits_creation(dir);
+    if creates_store && let Some(node) = &options.cluster {
+        // A server that may not start must not leave an empty store in the place of its lost one.
+        cluster::check(None, dir, node)?;
+    }
+    if creates_store && options.requires_login() {
         crate::backup::expect_parent(dir)?;
         privacy::prepare_new_store(dir)?;
     }
@@ -303,11 +308,7 @@ fn node_options(
         return Err(CommandError::Usage(what.to_owned()));
     }
 
-    let start = match &serve_args.join {
-        Some(other) => NodeStart::Join(other.clone()),
-        None if serve_args.bootstrap => NodeStart::Bootstrap,
-        None => NodeStart::Again,
-    };
+    let start = serve_args.join.clone().map_or(NodeStart::Again, NodeStart::Join);
     let tls = tls.transpose()?.map(PeerTls::new);
     let name = serve_args.peer_advertise.clone().or_else(|| name.map(str::to_owned));
     Ok(NodeOptions { number: serve_args.node, name, tls, ..NodeOptions::new(listen, start) })
@@ -318,7 +319,11 @@ fn check(args: &Args, options: &ServerOptions, session: &Session, out: &mut Outp
     options.check()?;
     let dir = args.store.dir()?;
     let db = match store::read(args, session, out, Ok) {
-        Err(CommandError::Engine(Error::NoStore { .. })) if is_vacant(dir) => None,
+        Err(CommandError::Engine(Error::NoStore { .. }))
+            if is_vacant(dir) && !args.store.no_create =>
+        {
+            None
+        }
         opened => Some(opened?),
     };
     if let Some(options) = &options.cluster {

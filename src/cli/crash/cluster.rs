@@ -152,11 +152,7 @@ pub(crate) fn run_member(mut words: Vec<OsString>) -> ExitCode {
 
 /// Runs one server of the test until it receives a signal.
 fn serve(args: &MemberArgs) -> CliResult {
-    let start = match &args.join {
-        Some(other) => NodeStart::Join(other.clone()),
-        None if args.bootstrap => NodeStart::Bootstrap,
-        None => NodeStart::Again,
-    };
+    let start = args.join.clone().map_or(NodeStart::Again, NodeStart::Join);
     let node = args.peer_listen.map(|address| NodeOptions::new(address, start));
     let node = node.map(|node| NodeOptions { number: args.node, ..node });
     let member = TestMember::bind(&args.dir, args.listen, node)?;

@@ -234,7 +234,11 @@ pub(crate) struct ManualCompaction {
     /// The time of the request. Only values that expired by then are dropped; otherwise the
     /// compaction might never finish.
     pub(crate) now_ms: u64,
+    /// Whether the compaction must give up rather than make the store drop its history for space.
+    pub(crate) keeps_history: bool,
     pub(crate) done: AtomicBool,
+    /// The reason why it has given up.
+    pub(crate) refusal: std::sync::OnceLock<crate::error::Error>,
 }
 
 impl ManualCompaction {

@@ -25,6 +25,7 @@ use crate::engine::open;
 use crate::engine::open::load::{self, MissingCurrent};
 use crate::engine::read::reader::{ReadPin, StoreReader};
 use crate::engine::settings::Settings;
+use crate::engine::space;
 use crate::engine::tree::files::{FileManager, WriteFailure, or_current_dir};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
@@ -216,19 +217,47 @@ impl CheckpointBuilder<'_> {
     fn link_or_copy_tables(&mut self) -> Result<Vec<(Level, TableMeta)>> {
         let superversion = Arc::clone(&self.superversion);
         let mut tables = Vec::new();
+        let mut unlinked = Vec::new();
         for (level, files) in (0u8..).map(Level).zip(&superversion.version.levels) {
             for table in files.iter() {
-                if self.link_or_copy(table)? {
+                if self.link(table)? {
                     self.checkpoint.linked += 1;
+                } else {
+                    unlinked.push(table);
                 }
                 tables.push((level, TableMeta::clone(&table.meta)));
             }
         }
+
+        self.check_room(unlinked.iter().map(|table| table.meta.size).sum())?;
+        for table in unlinked {
+            let to = self.files.table_path(table.meta.number);
+            copy(&*table.open_file()?, &*self.files.vfs, &to)?;
+        }
         Ok(tables)
     }
 
-    /// Links or copies an SSTable into the new store, and returns whether it was linked.
-    fn link_or_copy(&self, table: &TableFile) -> Result<bool> {
+    /// Fails if the disk cannot spare the space for these copies and for the memtables.
+    fn check_room(&self, copied_size: u64) -> Result<()> {
+        let room = space::room(&*self.files.vfs, &self.reader.files.dir, &self.files.dir);
+        let memtables = || self.superversion.memtables();
+        if copied_size + memtables().map(|it| it.size_bytes()).sum::<u64>() <= room {
+            return Ok(());
+        }
+
+        // The exact size takes a pass over the memtables.
+        let now_ms = self.reader.now_ms();
+        let needed = copied_size + memtables().map(|it| it.live_size(now_ms)).sum::<u64>();
+        if needed > room {
+            let remedy = "free some space, or choose a directory on another disk";
+            let action = "copy the store to";
+            return Err(space::refusal(action, &self.files.dir, (needed, room), remedy));
+        }
+        Ok(())
+    }
+
+    /// Links an SSTable into the new store, and returns whether that was possible.
+    fn link(&self, table: &TableFile) -> Result<bool> {
         let vfs = &*self.files.vfs;
         let number = table.meta.number;
         let to = self.files.table_path(number);
@@ -251,15 +280,13 @@ impl CheckpointBuilder<'_> {
             match vfs.link(&from, &to) {
                 Ok(()) if vfs.open(&to, Access::Read).is_ok_and(is_expected) => return Ok(true),
                 // The link points to the wrong file, so remove it. On a read-only handle, the
-                // writer may have removed the name, or a restore may have reused it. The copy below
+                // writer may have removed the name, or a restore may have reused it. The copy
                 // reads the file that is still open.
                 Ok(()) => vfs.remove(&to)?,
                 Err(error) if vfs::cannot_link(&error) || error.is_not_found() => {}
                 Err(error) => return Err(error),
             }
         }
-
-        copy(&*table.open_file()?, vfs, &to)?;
         Ok(false)
     }
 
@@ -355,6 +382,16 @@ impl CheckpointBuilder<'_> {
         let _ = self.files.vfs.remove(&self.files.path(filename::CHECKPOINT_TEMP));
         let _ = self.files.sync_dir();
     }
+}
+
+/// Prepares a directory for a new copy of a store, as for a checkpoint, and returns its lock.
+pub(crate) fn claim_dir(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
+    prepare_dir(vfs, dir)?;
+    // This call narrows the permissions of an existing directory too.
+    vfs.create_dir_all(dir)?;
+    let lock = lock_dir(vfs, dir)?;
+    create_marker(vfs, dir)?;
+    Ok(lock)
 }
 
 /// Makes sure that the directory exists and is empty, apart from an unfinished store or checkpoint.

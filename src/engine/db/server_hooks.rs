@@ -142,9 +142,17 @@ impl Db {
         writer.retained_wals.remove_all(&writer.reader.files)
     }
 
-    /// Makes the compaction worker free all the garbage that it can, as it does on a full disk.
-    pub(crate) fn begin_freeing_space(&self) {
-        if let Ok(writer) = self.writer() {
+    /// Whether only the space that a server keeps for deletes is left on the store's disk.
+    pub(crate) fn is_disk_nearly_full(&self) -> bool {
+        crate::engine::space::is_nearly_full(&*self.reader.files.vfs, &self.reader.files.dir)
+    }
+
+    /// Tells the store whether its server refuses puts for lack of space. The store then frees all the
+    /// garbage that it can. If that would end an undo, it waits for the next delete.
+    pub(crate) fn set_disk_nearly_full(&self, is_nearly_full: bool) {
+        let Ok(writer) = self.writer() else { return };
+        writer.full_disk.is_nearly_full.store(is_nearly_full, Ordering::Relaxed);
+        if is_nearly_full && self.undo_room().is_none() {
             writer.begin_freeing();
         }
     }

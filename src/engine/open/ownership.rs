@@ -17,8 +17,9 @@ use crate::vfs::Vfs;
 /// This check comes before the lock, because the file `LOCK` of a backup records its source.
 pub(super) fn check_parent(dir: &Path, options: &Options) -> Result<()> {
     // A directory of backups and a member's store both have this file, and other parents seldom do.
+    // If the parent cannot be searched, the store's name decides.
     let parent = dir.join("..");
-    if !options.vfs.exists(&parent.join(LOCK))? {
+    if let Ok(false) = options.vfs.exists(&parent.join(LOCK)) {
         return Ok(());
     }
 

@@ -4,6 +4,7 @@ pub(super) mod clock_sync;
 pub(super) mod compaction;
 pub(super) mod flush;
 mod garbage_check;
+mod manual_space;
 mod next_job;
 mod own_records;
 mod table_facts;

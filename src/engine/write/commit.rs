@@ -177,7 +177,7 @@ impl StoreWriter {
         for request in group.iter().filter(|request| request.batch.names_keyspace()) {
             self.reader.record_names(&request.batch);
         }
-        self.insert_into_memtable(&mut write_state, first, group)?;
+        let has_range_delete = self.insert_into_memtable(&mut write_state, first, group)?;
 
         // Step 5: advance the visible sequence number once, so that no reader sees half a batch.
         self.make_visible(&write_state, group, time_source);
@@ -185,6 +185,8 @@ impl StoreWriter {
         if count > 0 && self.full_disk.was_full() {
             // The group has deletes, which may free space.
             self.notice_full_disk();
+        } else {
+            self.free_space_after_delete(group, has_range_delete);
         }
 
         // Keep a buffer for the next transaction.
@@ -332,14 +334,15 @@ impl StoreWriter {
         Ok(offset)
     }
 
-    /// Inserts a group into the memtable, and advances `write_state.last_seqno` past it.
+    /// Inserts a group into the memtable, and advances `write_state.last_seqno` past it. Returns whether
+    /// the group has a range delete.
     #[inline]
     fn insert_into_memtable(
         &self,
         write_state: &mut WriteState,
         first: SeqNo,
         group: &mut [&mut Request],
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let memtable = &mut write_state.memtable;
         memtable.expect_size(self.reader.options.memtable_size_max());
 
@@ -365,7 +368,7 @@ impl StoreWriter {
         }
         memtable.allow_dead_runs(false);
         write_state.last_seqno = SeqNo(next.0 - 1);
-        Ok(())
+        Ok(has_range_deletes)
     }
 
     /// Makes a group that is in the memtable visible to reads. If the group sets the store's time,

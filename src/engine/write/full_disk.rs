@@ -32,11 +32,13 @@ use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::request::Request;
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::compaction::garbage::Surveyor;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::memtable::Memtable;
 use crate::engine::read::horizon::ReaderHorizon;
+use crate::engine::space;
 use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::error::Result;
 use crate::format::filename;
@@ -64,7 +66,7 @@ const FREEING_PAUSE_US: u64 = 100_000;
 const FREEING_TIME_SHARE: u64 = 10;
 
 /// An attempt looks at this many blocks of each SSTable.
-const SAMPLE_BLOCKS: u64 = 32;
+pub(super) const SAMPLE_BLOCKS: u64 = 32;
 
 /// Opening, closing and deleting each wait at most this long for the workers on a full disk.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -78,6 +80,8 @@ pub(crate) struct FullDisk {
     is_tight: AtomicBool,
     /// Whether the disk was already full when the store was opened.
     was_full_at_open: AtomicBool,
+    /// Whether a server has last found the disk nearly full.
+    pub(crate) is_nearly_full: AtomicBool,
     /// The deletes up to this sequence number are known to be durable.
     durable_upto: AtomicU64,
     /// Whether a worker could not take the write lock to make more deletes durable.
@@ -219,6 +223,24 @@ impl StoreWriter {
         if !self.reader.options.compaction_strategy().is_fifo() {
             self.compactions.state.lock().schedule.request_freeing();
             self.wake_compactor();
+        }
+    }
+
+    /// Frees space if a committed group has a delete, and a server refuses puts for lack of space. Only
+    /// such a delete shows that the user needs the space more than the undo of an earlier delete.
+    #[inline]
+    pub(super) fn free_space_after_delete(&self, group: &[&mut Request], has_range_delete: bool) {
+        let files = &self.reader.files;
+        let is_needed = if has_range_delete {
+            // The server looks at the disk only now and then.
+            self.warm_up.expects_reads.load(Ordering::Relaxed)
+                && space::is_nearly_full(&*files.vfs, &files.dir)
+        } else {
+            self.full_disk.is_nearly_full.load(Ordering::Relaxed)
+                && group.iter().any(|request| request.deletes_user_key())
+        };
+        if is_needed {
+            self.begin_freeing();
         }
     }
 

@@ -102,7 +102,7 @@ impl StoreWriter {
         let start = CompactionStart { flushed, first_new_file: files.next_number(), retained };
 
         // A job that runs out of space removes the retained files by itself, and tries again.
-        let mut result = self.compact_tables(None, None);
+        let mut result = self.compact_tables(None, None, /* keeps_history */ false);
         if result.is_ok() {
             result = self.purge(&start);
             if let Err(error @ Error::Io { .. }) = &result {

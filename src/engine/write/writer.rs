@@ -63,7 +63,7 @@ pub(crate) struct StoreWriter {
     pub(super) failed_flushes: AtomicU32,
     /// Whether the last flush found the WAL busy, and could not write its sync mark.
     pub(super) has_pending_mark: AtomicBool,
-    pub(super) full_disk: FullDisk,
+    pub(crate) full_disk: FullDisk,
     pub(crate) warm_up: WarmUpQueue,
     pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
     pub(crate) retained_wals: RetainedWals,

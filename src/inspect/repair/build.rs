@@ -10,6 +10,7 @@ use super::logs::LogPart;
 use super::survey::SurveyedTable;
 use super::{BuildPlan, MergeUnit, Repaired};
 use crate::Settings;
+use crate::engine::claim_dir;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
@@ -31,7 +32,6 @@ use crate::record::none_if_damaged;
 use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions, read_footer};
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
-use crate::vfs::is_desktop_metadata;
 use crate::vfs::{Access, Fill, Vfs};
 
 /// The size at which a merge starts a new output SSTable.
@@ -71,7 +71,13 @@ pub(super) fn build<E: From<Error>>(
     };
     let private = plan.view.as_ref().and_then(|view| vfs.with_permissions_of(&view.any_file()));
     let vfs = private.as_deref().unwrap_or(vfs);
-    claim(vfs, out)?;
+    // The directory of an unfinished copy is accepted, and that may be the very store under repair.
+    let source = plan.view.as_ref().and_then(|view| view.dir.canonicalize().ok());
+    if source.is_some() && source == out.canonicalize().ok() {
+        let what = format!("{} is the store itself; repair needs another directory", out.display());
+        return Err(Error::InvalidArgument(what).into());
+    }
+    let _lock = claim_dir(vfs, out)?;
 
     let built = write_store(plan, vfs, out, runtime, amend);
     if built.is_err() {
@@ -163,23 +169,6 @@ fn bottom_compression(plan: &BuildPlan) -> BottomCompression {
         None if footers.any(|(it, _)| it.version == ZSTD_VERSION) => BottomCompression::Zstd,
         None => BottomCompression::Inherit,
     }
-}
-
-/// Checks that `out` is empty or creates it, and writes the marker file of an unfinished repair.
-fn claim(vfs: &dyn Vfs, out: &Path) -> Result<()> {
-    let listed = if vfs.exists(out)? { vfs.list(out)? } else { Vec::new() };
-    if let Some(name) = listed.iter().find(|name| !is_desktop_metadata(name)) {
-        let what = format!(
-            "{} already contains {name}; repair needs a new or empty directory",
-            out.display()
-        );
-        return Err(Error::InvalidArgument(what));
-    }
-    if vfs.create_dir_all(out)? {
-        vfs.sync_dir(out.parent().unwrap_or(Path::new("")))?;
-    }
-    vfs.create(&out.join(filename::CHECKPOINT_TEMP))?;
-    vfs.sync_dir(out)
 }
 
 struct StoreBuilder<'b> {

@@ -1,7 +1,8 @@
 //! Judges the backups that have later writes than any readable file of the store.
 //!
 //! If such a backup continues the store's history, the store has lost the end of its WAL, even if
-//! that looks like a torn tail. Any other such backup is not used.
+//! that looks like a torn tail. Any other such backup is not used. Unless it is refuted, its later
+//! writes are a possible loss.
 
 use super::fill::is_in_wal;
 use super::{Loss, RepairPlan};
@@ -37,6 +38,18 @@ impl RepairPlan {
             }
         }
         Ok(())
+    }
+
+    /// Adds a possible loss for each later backup that is neither proven nor refuted. This comes after
+    /// the fill, because such a backup says nothing about the store's other keys.
+    #[cfg(feature = "cli")]
+    pub(crate) fn add_losses_of_unproven_backups(&mut self, backups: &[StoreView]) {
+        for (index, relation) in &self.unused_backups {
+            if *relation == CopyRelation::Unproven {
+                let what = "it has later writes, which this store may have lost";
+                self.losses.push(Loss::unknown(&backups[*index].dir, what));
+            }
+        }
     }
 
     fn add_lost_tail(&mut self, view: &StoreView, last_seqno: SeqNo, backup: &StoreView) {

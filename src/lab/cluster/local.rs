@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -86,7 +86,14 @@ impl LocalCluster {
     ) -> io::Result<LocalCluster> {
         let cluster = LocalCluster::new(dir, program, addresses, command);
         let first = cluster.members[0].peer_listen.to_string();
-        cluster.run(0, &["--bootstrap"])?;
+        fs::create_dir_all(dir)?;
+        let mut init = Command::new(program);
+        init.args(["--quiet", "cluster", "init"]).arg(cluster.dir(0)).env_remove("BEACH_DB");
+        if !ChildProcess::start(&mut init)?.wait()?.success() {
+            return Err(io::Error::other("could not create the cluster; see the error above"));
+        }
+
+        cluster.run(0, &[])?;
         for number in 1..cluster.count() {
             cluster.run(number, &["--join", &first])?;
         }
@@ -133,6 +140,13 @@ impl LocalCluster {
         }
 
         *member.condition.lock() = ServerCondition::Starting;
+        process.insert(ChildProcess::start(&mut self.command_line(number, words))?).line()?;
+        *member.condition.lock() = ServerCondition::Up;
+        Ok(())
+    }
+
+    fn command_line(&self, number: u64, words: &[&str]) -> Command {
+        let member = &self.members[number as usize];
         let mut command = (self.command)(number, &self.program, &member.dir);
         command.arg("--listen").arg(member.listen.to_string());
         if self.has_raft {
@@ -141,9 +155,13 @@ impl LocalCluster {
         }
         // Use a separate process group, so that Ctrl-C does not reach the server. Also, if this
         // process dies while the server is paused, the kernel resumes the server, which then exits.
-        process.insert(ChildProcess::start(command.process_group(0))?).line()?;
-        *member.condition.lock() = ServerCondition::Up;
-        Ok(())
+        command.process_group(0);
+        command
+    }
+
+    /// Returns the peer address of a server other than `number`.
+    fn next_peer(&self, number: u64) -> String {
+        self.members[(number as usize + 1) % self.members.len()].peer_listen.to_string()
     }
 
     pub(super) fn has_raft(&self) -> bool {
@@ -265,8 +283,20 @@ impl LocalCluster {
         let member = &self.members[number as usize];
         fs::remove_dir_all(&member.dir)?;
         member.node.store(node, Ordering::Release);
-        let other = &self.members[(number as usize + 1) % self.members.len()];
-        self.run(number, &["--join", &other.peer_listen.to_string()])
+        self.run(number, &["--join", &self.next_peer(number)])
+    }
+
+    /// Kills a server, empties its directory, and starts it under its old number, with or without
+    /// `--join`. Returns whether it has begun to serve clients. It is down afterwards.
+    pub(super) fn serves_after_wipe(&self, number: u64, joins: bool) -> io::Result<bool> {
+        self.kill(number);
+        fs::remove_dir_all(self.dir(number))?;
+        fs::create_dir(self.dir(number))?;
+
+        let peer = self.next_peer(number);
+        let words: &[&str] = if joins { &["--join", &peer] } else { &[] };
+        let mut command = self.command_line(number, words);
+        Ok(ChildProcess::start(command.stderr(Stdio::null()))?.line().is_ok())
     }
 
     /// Restarts a server, unless it is running.

@@ -104,8 +104,8 @@ pub(super) fn lag_behind_raft_log(
 }
 
 /// Removes a server, and replaces it with a new server that joins as node `node`. The old server is
-/// either dead, or it is running and must exit by itself. The cluster must have at least three
-/// voters.
+/// dead, or it has lost its directory and must refuse to start, or it is running and must exit by
+/// itself. The cluster must have at least three voters.
 pub(super) fn replace_server(
     cluster: &LocalCluster,
     workload: &ClientWorkload,
@@ -114,8 +114,12 @@ pub(super) fn replace_server(
     node: u64,
 ) -> Result<(), ClusterTestError> {
     let removed = cluster.node(victim);
-    if rng.below(2) == 0 {
+    let fate = rng.below(4);
+    if fate == 1 {
         cluster.kill(victim);
+    }
+    if fate >= 2 && cluster.serves_after_wipe(victim, /* joins */ fate == 3)? {
+        return Err(format!("server {removed} has started with an empty directory").into());
     }
     workload.remove_member(removed)?;
     let has_exited = || cluster.condition(victim) == ServerCondition::Down;

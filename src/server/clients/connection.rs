@@ -75,6 +75,9 @@ impl Connection {
         if event.is_read_closed() && !std::mem::replace(&mut self.is_read_closed, true) {
             self.info.lock().is_read_closed = true;
         }
+        if event.is_write_closed() {
+            self.info.lock().is_gone = true;
+        }
     }
 
     /// Whether the socket may have data to read.

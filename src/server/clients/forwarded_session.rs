@@ -10,15 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::auth::{OWNER, Role, User};
 use super::client::{ClientSession, ReplyMode};
-use crate::cluster::{ClientGuard, Handback};
-use crate::server::commands::{self, READ, SCRIPTED};
+use crate::cluster::Handback;
 use crate::server::request_error::{RequestError, refuse};
-use crate::server::resp::parser::{RequestLimits, RequestParser};
 use crate::server::state::ServerState;
 use crate::server::store::databases::{DATABASES, HeldDatabases};
-
-/// A follower holds back at most this many bytes to check a request. A cluster accepts no such write.
-const GUARDED_SIZE_MAX: usize = 64 << 20;
 
 /// The transferable part of a client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -27,7 +22,7 @@ pub(crate) struct ForwardedSession {
     /// The user's name. It is `None` for a client with all permissions, and empty for a client that
     /// has not authenticated.
     user: Option<String>,
-    /// The rights of a user from the users file. A server of an earlier release does not send them.
+    /// The rights of a user from the users file.
     rights: Option<Rights>,
     name: String,
     database: usize,
@@ -122,9 +117,7 @@ impl ForwardedSession {
         let Some(name) = &self.user else { return Ok(Some(Arc::clone(&OWNER))) };
         let Some(own) = server.users.named(name) else { return Ok(None) };
         let Some(Rights { role, prefixes }) = &self.rights else {
-            return refuse(
-                "CLUSTERDOWN this server runs an earlier release than its leader, and cannot pass on a user's rights; connect to another server until it is upgraded",
-            );
+            return refuse("CLUSTERDOWN this server is too old to pass on a user's rights");
         };
 
         let granted = User { role: *role, prefixes: prefixes.clone(), ..User::clone(&own) };
@@ -134,48 +127,6 @@ impl ForwardedSession {
         match own.limited_to(&granted) {
             Some(limited) => Ok(Some(Arc::new(limited))),
             None => refuse("NOPERM this server and its leader allow this user no common keys"),
-        }
-    }
-}
-
-/// A follower enforces its user's rights in this way while its leader runs an earlier release.
-impl ClientGuard for User {
-    fn check_request(&self, requests: &[u8]) -> Result<Option<usize>, String> {
-        let mut parser = RequestParser::default();
-        let parsed = parser.parse(requests, RequestLimits::AUTHENTICATED);
-        let Some(size) = parsed.map_err(|why| format!("ERR Protocol error: {why}"))? else {
-            if requests.len() > GUARDED_SIZE_MAX {
-                return Err("ERR the request is too large for a cluster".to_owned());
-            }
-            return Ok(None);
-        };
-
-        // The leader refuses an unknown command, unless it is one that this release has removed.
-        let args = parser.arguments(requests);
-        let command = match commands::find(args, &mut None) {
-            Ok(command) => command,
-            Err(why) if args.is(0, "SWAPDB") => return Err(format!("ERR {why}")),
-            Err(_) => return Ok(Some(size)),
-        };
-        self.check(command, args)?;
-
-        let allows_any_call =
-            self.prefixes.is_empty() && (self.role >= Role::Write || command.is(READ));
-        if command.is(SCRIPTED) && !allows_any_call {
-            return Err(
-                "NOPERM this user cannot run scripts until the leader is upgraded".to_owned()
-            );
-        }
-        Ok(Some(size))
-    }
-
-    fn complete_session(&self, returned: String) -> String {
-        match serde_json::from_str::<ForwardedSession>(&returned) {
-            Ok(session) if session.user.as_ref() == Some(&self.name) => {
-                let session = ForwardedSession { rights: Some(Rights::of(self)), ..session };
-                serde_json::to_string(&session).unwrap_or(returned)
-            }
-            _ => returned,
         }
     }
 }
@@ -205,35 +156,6 @@ mod tests {
             let expected = shared.map(|prefixes| alice(Role::Read, prefixes));
             assert_eq!(one.limited_to(&other), expected);
             assert_eq!(other.limited_to(&one), expected);
-        }
-    }
-
-    #[test]
-    fn a_guard_passes_only_what_its_user_may_do_whatever_a_script_calls() {
-        for (user, request, is_allowed) in [
-            (alice(Role::Read, &[]), "GET a", true),
-            (alice(Role::Read, &[]), "SET a 1", false),
-            (alice(Role::Read, &[]), "SWAPDB 0 1", false),
-            (alice(Role::Read, &[]), "EVAL_RO script 0", true),
-            (alice(Role::Read, &[]), "EVAL script 0", false),
-            (alice(Role::Write, &[]), "EVAL script 0", true),
-            (alice(Role::Write, &[]), "RAFT REMOVE 2", false),
-            (alice(Role::Write, &["shop:"]), "MSET shop:a 1 payroll 2", false),
-            (alice(Role::Write, &["shop:"]), "EVAL_RO script 0", false),
-        ] {
-            let checked = user.check_request(format!("{request}\r\nPING").as_bytes());
-            assert_eq!(checked.ok(), is_allowed.then_some(Some(request.len() + 2)), "{request}");
-        }
-    }
-
-    /// The text is what a server of commit d3bd094a sends.
-    #[test]
-    fn a_session_from_an_earlier_release_gets_back_only_the_rights_of_its_own_user() {
-        let earlier = r#"{"address":"a","user":"NAME","name":"","database":0,"keyspace":null,"is_resp3":false,"answers":"All","handback_marker":"m"}"#;
-        for (name, role) in [("alice", Some(Role::Read)), ("bob", None)] {
-            let completed = alice(Role::Read, &[]).complete_session(earlier.replace("NAME", name));
-            let session: ForwardedSession = serde_json::from_str(&completed).expect("a session");
-            assert_eq!(session.rights.map(|rights| rights.role), role);
         }
     }
 }

@@ -8,15 +8,18 @@ use std::path::Path;
 
 use crate::shell_command::ShellCommand;
 use crate::text::{self, charset};
+use crate::vfs::os::OsVfs;
 use crate::{Error, Result};
 
 /// The maximum size of a password file, in bytes.
 pub(crate) const PASSWORD_FILE_SIZE_MAX: usize = 4096;
 
 /// Fails if every user of the machine can change a file, and could so give themselves access. A file that
-/// is merely readable is allowed, because containers mount their secrets in that way.
+/// is merely readable is allowed, because containers mount their secrets in that way. So is a file
+/// on a read-only mount, whatever its mode says.
 pub(crate) fn check_not_world_writable(path: &Path) -> Result<()> {
-    if !path.metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o002 != 0) {
+    let has_open_mode = path.metadata().is_ok_and(|it| it.is_file() && it.mode() & 0o002 != 0);
+    if !has_open_mode || OsVfs::is_mounted_read_only(path) {
         return Ok(());
     }
     Err(Error::InvalidArgument(format!(

@@ -11,8 +11,7 @@ use std::sync::atomic::Ordering;
 use super::*;
 use crate::Transaction;
 use crate::cluster::{
-    ClientGuard, CommitFailure, ForwardedClient, Handback, NO_LEADER_ERROR, Proposal, Replica,
-    last_proposal,
+    CommitFailure, ForwardedClient, Handback, NO_LEADER_ERROR, Proposal, Replica, last_proposal,
 };
 use crate::server::clients::client::QueuedRequests;
 
@@ -307,9 +306,7 @@ impl EventLoop {
                 node.hand_back(moved, handback);
             } else {
                 let revoked = state.users.revocation(client.session.user.as_ref());
-                let user = client.session.user.clone().filter(|user| !user.is_built_in());
-                let guard = user.map(|user| user as Arc<dyn ClientGuard>);
-                node.forward_until(moved, handback, guard, revoked);
+                node.forward_until(moved, handback, revoked);
             }
         }
         self.close(index);

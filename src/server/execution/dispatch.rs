@@ -16,6 +16,7 @@ use crate::server::resp::parser::{Arguments, RequestLimits};
 use crate::server::resp::reply::Reply;
 use crate::server::state::{ServerState, SlowCommand, count};
 use crate::server::store::dataset::Dataset;
+use crate::server::store::dataset::SlowRead;
 
 /// Why a client's next request cannot run yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub(crate) enum BlockReason {
     Disk,
     /// The request is slow, even with all data in memory.
     Slow,
+    /// The request is a slow read, and its client has stopped sending, so it may have left.
+    HalfClosed,
     /// The request must hash a password.
     Login,
     /// The request writes so much that its transaction must not run on the event loop's thread.
@@ -336,6 +339,11 @@ fn run_now(
 
     match done {
         Err(RequestError::TooExpensive) if data.is_inline => return Err(BlockReason::LargeWrite),
+        Err(RequestError::TooExpensive)
+            if data.slow_read.as_ref().is_some_and(SlowRead::must_move) =>
+        {
+            return Err(BlockReason::HalfClosed);
+        }
         Err(RequestError::TooExpensive) => return Err(BlockReason::Slow),
         Err(RequestError::NeedsPasswordCheck) => return Err(BlockReason::Login),
         Err(RequestError::NeedsMemory) => return Err(BlockReason::Memory),
@@ -415,7 +423,11 @@ pub(crate) fn process_blocking(
     reason: BlockReason,
 ) -> BlockReason {
     let mut data = Dataset::read_only(server, /* may_block */ true);
-    data.allows_slow = reason == BlockReason::Slow;
+    data.allows_slow = matches!(reason, BlockReason::Slow | BlockReason::HalfClosed);
+    if data.allows_slow {
+        let is_on_shared_thread = reason == BlockReason::Slow;
+        data.slow_read = Some(SlowRead::new(&client.session.info, is_on_shared_thread));
+    }
     data.checks_passwords = reason == BlockReason::Login;
     if data.checks_passwords
         && (server.is_stopping.load(Ordering::Acquire) || client.has_disconnected())

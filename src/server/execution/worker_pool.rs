@@ -1,6 +1,7 @@
 //! The thread pool for blocking work: disk reads, fsyncs and checkpoints.
 
 use std::collections::VecDeque;
+use std::iter::repeat_n;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -123,11 +124,14 @@ const SLOW_THREADS: usize = 4;
 /// would only compete for the CPUs.
 const LOGIN_THREADS: usize = 2;
 
+/// One thread serves the slow reads of clients that may have left, so that they take only one CPU.
+const HALF_CLOSED_THREADS: usize = 1;
+
 /// The worker threads, and the channel for their results.
 #[derive(Debug)]
 pub(crate) struct WorkerPool {
-    /// The queues for short tasks, slow tasks and logins.
-    queues: [Arc<TaskQueue>; 3],
+    /// The queues for short tasks, slow tasks, logins and half-closed connections.
+    queues: [Arc<TaskQueue>; 4],
     receiver: Receiver<LoopEvent>,
     notifier: LoopNotifier,
     threads: Vec<thread::JoinHandle<()>>,
@@ -139,19 +143,14 @@ impl WorkerPool {
     /// # Errors
     /// If a thread cannot be spawned.
     pub(crate) fn start(server: &StateSlot, waker: &Arc<Waker>) -> Result<WorkerPool> {
-        let queues = <[Arc<TaskQueue>; 3]>::default();
+        let queues = <[Arc<TaskQueue>; 4]>::default();
         let (sender, receiver) = channel();
         let notifier = LoopNotifier { sender, waker: Arc::clone(waker), is_woken: Arc::default() };
 
         let mut threads = Vec::new();
-        for index in 0..THREADS + SLOW_THREADS + LOGIN_THREADS {
-            let queue = if index < THREADS {
-                &queues[0]
-            } else if index < THREADS + SLOW_THREADS {
-                &queues[1]
-            } else {
-                &queues[2]
-            };
+        let counts = [THREADS, SLOW_THREADS, LOGIN_THREADS, HALF_CLOSED_THREADS];
+        let served = queues.iter().zip(counts).flat_map(|(queue, count)| repeat_n(queue, count));
+        for (index, queue) in served.enumerate() {
             let tasks = Arc::clone(queue);
             let server = server.clone();
             let notifier = notifier.clone();
@@ -176,6 +175,7 @@ impl WorkerPool {
     /// Queues a task.
     pub(crate) fn submit(&self, task: BlockingTask) {
         let queue = match task {
+            BlockingTask::Client(_, _, BlockReason::HalfClosed) => &self.queues[3],
             BlockingTask::Client(_, _, BlockReason::Login) => &self.queues[2],
             BlockingTask::Client(_, _, BlockReason::Slow)
             | BlockingTask::Save

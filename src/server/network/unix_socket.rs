@@ -2,11 +2,11 @@
 //! server that has the store open.
 #![allow(clippy::disallowed_methods, reason = "a socket is no file of the store")]
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Permissions, TryLockError};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixStream};
 use std::path::{Path, PathBuf};
 
@@ -15,15 +15,14 @@ use std::os::fd::AsRawFd;
 
 use mio::net::UnixListener;
 
-/// The socket's file name.
-const SOCKET: &str = "SOCKET";
+use crate::format::filename::SOCKET;
 
 /// The path of a store's socket. It works even if the store's path is too long for a socket address,
 /// which has 108 bytes on Linux and 104 on macOS.
 #[derive(Debug)]
 pub(crate) struct SocketPath {
     path: PathBuf,
-    _dir: File,
+    dir: File,
 }
 
 /// Returns the address of the server that has the store in `dir` open. A server records its address
@@ -52,16 +51,22 @@ impl SocketPath {
         let path = format!("/proc/self/fd/{}/{SOCKET}", opened.as_raw_fd()).into();
         #[cfg(not(target_os = "linux"))]
         let path = dir.join(SOCKET);
-        Ok(SocketPath { path, _dir: opened })
+        Ok(SocketPath { path, dir: opened })
     }
 
-    /// Returns the path if a socket exists in `dir`, even a stale one. Most stores have no socket,
+    /// Returns the path if `dir` has a socket of its own, even a stale one. Most stores have no socket,
     /// and this check is cheaper than a failed `connect`.
     pub(crate) fn existing(dir: &Path) -> Option<SocketPath> {
-        if !dir.join(SOCKET).exists() {
+        let found = dir.join(SOCKET).symlink_metadata().ok()?;
+        let socket = SocketPath::of(dir).ok()?;
+
+        // `cp -al` and `cp -as` give a copy the socket of the original's server, but not the lock on
+        // its directory. Other sockets are not tested, because the test briefly takes a free lock.
+        let is_shared = found.nlink() > 1 || found.is_symlink();
+        if is_shared && !matches!(socket.dir.try_lock_shared(), Err(TryLockError::WouldBlock)) {
             return None;
         }
-        SocketPath::of(dir).ok()
+        Some(socket)
     }
 
     /// Listens on the socket, for the current user only. The store must be locked, so any existing
@@ -142,7 +147,7 @@ mod tests {
 
     /// Returns the path that systems without `/proc` use.
     fn without_proc(dir: &Path) -> io::Result<SocketPath> {
-        Ok(SocketPath { path: dir.join(SOCKET), _dir: File::open(dir)? })
+        Ok(SocketPath { path: dir.join(SOCKET), dir: File::open(dir)? })
     }
 
     /// The server and the client each name the same directory by a long path or by a short one.

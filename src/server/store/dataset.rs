@@ -1,5 +1,6 @@
 //! The data access layer for commands: read-write inside a transaction, read-only outside.
 
+mod slow_read;
 mod time;
 mod undo;
 
@@ -8,6 +9,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+pub(crate) use slow_read::SlowRead;
 use time::check_deadline;
 use undo::Effects;
 
@@ -53,6 +55,8 @@ pub(crate) struct Dataset<'a> {
     pub(crate) may_block: bool,
     /// Whether slow commands may run on this thread, because no other client waits for it.
     pub(crate) allows_slow: bool,
+    /// The client of a slow read that runs on a worker thread.
+    pub(crate) slow_read: Option<SlowRead>,
     /// The memory reserved for the client's large values.
     pub(crate) claim: MemoryClaim,
     /// The total size of the large values that the current command has read.
@@ -101,6 +105,7 @@ impl<'a> Dataset<'a> {
             snapshot: None,
             may_block,
             allows_slow: false,
+            slow_read: None,
             claim: MemoryClaim::default(),
             large_size: 0,
             returns_values: false,
@@ -460,7 +465,11 @@ impl<'a> Dataset<'a> {
         to: &[u8],
     ) -> impl DoubleEndedIterator<Item = Result<(Vec<u8>, Value), RequestError>> + use<> {
         let instant_ms = self.is_ahead_of_store.then(|| self.now_ms());
+        let mut slow_read = self.slow_read.clone();
         self.stored_range(database, from, to).map(move |pair| {
+            if let Some(slow_read) = &mut slow_read {
+                slow_read.count_key()?;
+            }
             let (key, value) = pair?;
             if let Some(instant_ms) = instant_ms {
                 check_deadline(&value, || instant_ms)?;

@@ -1,6 +1,9 @@
 //! Keeps new files and directories as private as the store that they belong to or are copied from.
 //!
 //! Permissions are only ever narrowed. The umask still applies, and the owner always keeps full access.
+//!
+//! The mode does not tell whom an access control list (ACL) admits, and its group bits are then only a
+//! mask. A copy of a store with an ACL is therefore for its owner alone.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -21,6 +24,8 @@ pub(super) struct Template {
 pub(super) struct Allowed {
     pub(super) mode: Mode,
     group: Gid,
+    /// Whether it lies outside the store's directory, which therefore does not protect it.
+    is_copy: bool,
 }
 
 impl Template {
@@ -39,17 +44,23 @@ impl Template {
             }
         }
         let group = Gid::from_raw(file.or(dir)?.st_gid);
-        Some(Allowed { mode: mode | Mode::RUSR | Mode::WUSR, group })
+        Some(self.allowed(path, mode | Mode::RUSR | Mode::WUSR, group))
     }
 
     /// Returns the widest permissions for a new directory that holds a copy of the store.
-    pub(super) fn for_dir(&self) -> Option<Allowed> {
+    pub(super) fn for_dir(&self, path: &Path) -> Option<Allowed> {
         let dir = self.dir()?;
         let special = Mode::SUID | Mode::SGID | Mode::SVTX;
-        Some(Allowed {
-            mode: mode_of(&dir) | Mode::RWXU | special,
-            group: Gid::from_raw(dir.st_gid),
-        })
+        Some(self.allowed(path, mode_of(&dir) | Mode::RWXU | special, Gid::from_raw(dir.st_gid)))
+    }
+
+    fn allowed(&self, path: &Path, mut mode: Mode, group: Gid) -> Allowed {
+        let store = self.file.parent().unwrap_or(Path::new(""));
+        let is_copy = !path.starts_with(store);
+        if is_copy && self.vfs.open_dir(store).is_ok_and(|dir| has_acl(&dir)) {
+            mode.remove(Mode::RWXG | Mode::RWXO);
+        }
+        Allowed { mode, group, is_copy }
     }
 
     fn dir(&self) -> Option<Stat> {
@@ -77,8 +88,25 @@ impl Allowed {
         if favours_group && is_other_group && fchown(file, None, Some(self.group)).is_err() {
             mode.remove(Mode::RWXG);
         }
+        // An ACL that a copy has inherited from its directory may name users who cannot read the store.
+        if self.is_copy && !self.mode.contains(Mode::ROTH) && has_acl(file) {
+            mode.remove(Mode::RWXG);
+        }
         if mode != mode_of(&found) {
             let _ = fchmod(file, mode);
+        }
+    }
+}
+
+/// Whether a file or directory has a POSIX ACL.
+fn has_acl(file: &OwnedFd) -> bool {
+    cfg_select! {
+        target_os = "linux" => {
+            rustix::fs::fgetxattr(file, "system.posix_acl_access", &mut [0u8; 0]).is_ok()
+        }
+        _ => {
+            let _ = file;
+            false
         }
     }
 }

@@ -62,9 +62,9 @@ fn a_dump_gives_no_tip_about_another_command_and_names_a_range_as_keys() {
 }
 
 #[test]
-fn a_local_time_that_occurs_twice_means_its_first_occurrence() {
+fn a_local_time_that_occurs_twice_is_refused_with_its_offsets() {
     let rewind = "TZ=CET-1CEST,M3.5.0,M10.5.0/3 beach rewind a --to-time '2025-10-26 02:30'";
-    shell(&prepared("beach put a 1"), rewind).stderr_has("02:30:00+02:00");
+    shell(&prepared("beach put a 1"), rewind).expect(2).stderr_has("02:30:00+02:00");
 }
 
 #[test]

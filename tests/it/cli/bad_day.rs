@@ -347,3 +347,44 @@ fn a_repair_without_a_manifest_says_that_its_backup_added_nothing() {
     shell(&place, command.lines().next().expect("a line")).expect(0);
     shell(&place, "beach --db s-restored scan --count").prints("3001\n");
 }
+
+#[test]
+fn a_backup_with_later_writes_makes_a_repair_report_a_possible_loss() {
+    let place = prepared(
+        "beach put state 1; cp -R s monday; beach put state 2; beach backup backups
+        rm -r s; mv monday s",
+    );
+    shell(&place, "beach repair --with backups").expect(6).stderr_has("restore backups/");
+    shell(&place, "beach repair --with backups -o saved").expect(6);
+    shell(&place, "beach --db saved get state").prints("1\n");
+}
+
+#[test]
+fn a_repair_replaces_its_unfinished_copy_but_never_its_source() {
+    let place = prepared(
+        "beach load rows; beach flush; cp -R s saved; rm saved/CURRENT saved/*.old; touch saved/CHECKPOINT.tmp
+        beach put later 1",
+    );
+    shell(&place, "beach repair saved -o saved/.").expect(2).stderr_has("the store itself");
+    shell(&place, "ls saved/*.sst; beach repair -o saved; beach diff s saved").expect(0);
+}
+
+#[test]
+#[cfg(feature = "server")]
+fn a_copy_with_hard_links_does_not_reach_the_server_of_its_original() {
+    let place = prepared("beach put order paid");
+    let _server = crate::server::ServerProcess::start(&place.path("s"), &[]);
+    shell(&place, "mkdir copy; ln s/* copy; beach --db copy --wait 0 del order").expect(4);
+    shell(&place, "beach put other 1; beach get order").prints("paid\n");
+}
+
+/// The lock on the directory of backups stands for another backup that is still running.
+#[test]
+fn a_backup_takes_its_lock_before_it_reads_the_store() {
+    let place = prepared("beach put state 1; beach backup backups");
+    let other = beachdb::backup::BackupDir::open(&place.path("backups"), &place.path("s"));
+    // A backup that reads the store first would report the corrupt CURRENT instead.
+    shell(&place, "mv s/CURRENT .; echo sand > s/CURRENT; beach --wait 0 backup backups").expect(4);
+    drop(other.expect("a lock"));
+    shell(&place, "mv CURRENT s; beach backup backups").expect(0);
+}

@@ -192,3 +192,16 @@ fn copies_made_by_root_belong_to_the_owner_of_the_store() {
         }
     }
 }
+
+/// A container sees the files of a Windows drive with the mode 777.
+#[test]
+#[cfg(feature = "server")]
+fn a_password_on_a_read_only_mount_is_accepted_whatever_its_mode() {
+    let script = r#"cd "$DIR"; echo sesame > password; chmod 777 password; touch mounted
+        mount --bind -o ro password mounted || exit 77
+        for file in password mounted; do
+            "$BEACH" --db s serve --password-file $file --check-config > /dev/null; echo $?
+        done"#;
+    let Some(ran) = with_mounts(&TestDir::new(), Need::Mount, script) else { return };
+    ran.prints("2\n0\n");
+}

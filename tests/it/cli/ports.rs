@@ -40,7 +40,7 @@ fn an_address_in_use_is_reported_with_the_option_that_changes_it() {
     for (words, option) in [
         (&["serve"][..], "--listen"),
         (&serve, "--http"),
-        (&[&serve[..], &["--node", "1", "--bootstrap"]].concat(), "--peer-listen"),
+        (&[&serve[..], &["--node", "2", "--join", "127.0.0.1:0"]].concat(), "--peer-listen"),
         (&["play", "--no-browser"], "--http"),
         (&["cluster", "demo", "--no-browser"], "--http"),
     ] {

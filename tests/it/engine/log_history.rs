@@ -174,21 +174,34 @@ fn once(op: OpKind, path: &str, error: FaultError) -> Fault {
     Fault { op, path_contains: path.to_owned(), after: 0, times: Times::Once, error }
 }
 
-/// Whichever operation hits a full disk, the caller gets no error if deleting the retained WALs
+#[test]
+fn a_manual_compaction_that_meets_a_full_disk_keeps_the_retained_wals() -> Result<()> {
+    let sim = SimVfs::new();
+    let vfs = FaultVfs::over_sim(sim.clone());
+    let db = tiny(vfs.clone(), &InlineRuntime::new(1)).old_logs_size(1 << 20).open(DIR)?;
+    flushes(&db, 3)?;
+    let retained = old_logs(&sim);
+
+    vfs.add(once(OpKind::Write, ".sst", FaultError::Enospc));
+    assert!(db.compact("a".."z").is_err());
+    assert!(retained.len() > 1 && old_logs(&sim) == retained);
+    db.put("tide", "high")?;
+    db.compact("a".."z")
+}
+
+/// Whichever write hits a full disk, the caller gets no error if deleting the retained WALs
 /// frees enough space.
 #[test]
 fn retained_wals_are_deleted_first_when_the_disk_is_full() -> Result<()> {
     type Work = fn(&Db) -> Result<()>;
-    let cases: [(OpKind, &str, Work); 5] = [
+    let cases: [(OpKind, &str, Work); 4] = [
         (OpKind::Allocate, ".wal", |db| db.put("large", vec![0; 100_000]).map(drop)),
         (OpKind::Write, ".wal", |db| db.put("tide", "high").map(drop)),
         (OpKind::Create, ".wal", |db| flushes(db, 1)),
         (OpKind::Write, ".sst", |db| flushes(db, 1)),
-        (OpKind::Write, ".sst", |db| db.compact("a".."z")),
     ];
 
-    // In the last case, the compaction waits for many seconds before it tries again.
-    for (op, path, work) in cases.into_iter().take(by_tier(4, 5)) {
+    for (op, path, work) in cases {
         let sim = SimVfs::new();
         let vfs = FaultVfs::over_sim(sim.clone());
         let db = tiny(vfs.clone(), &InlineRuntime::new(1)).old_logs_size(1 << 20).open(DIR)?;

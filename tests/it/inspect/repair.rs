@@ -83,18 +83,17 @@ fn may_be_lost(losses: &[Value], key: &[u8]) -> bool {
     })
 }
 
-/// An intact store is not repaired, even if an output directory is given.
+/// A script that continues with the copy must find one, even if the store was intact.
 #[test]
-fn an_intact_store_is_left_alone() {
+fn an_intact_store_needs_no_repair_but_gets_its_copy() {
     let beach = Beach::busy();
-    for words in [&["--db", "sand", "repair"][..], &["--db", "sand", "repair", "-o", "new"]] {
-        let ran = beach.run(BEACH, words);
-        assert_eq!(
-            (ran.code, ran.out.as_str()),
-            (0, "sand is not damaged; there is nothing to do\n")
-        );
-    }
-    assert!(!beach.home().join("new").exists());
+    let ran = beach.run(BEACH, &["--db", "sand", "repair"]);
+    assert_eq!((ran.code, &*ran.out), (0, "sand is not damaged; there is nothing to do\n"));
+
+    let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
+    assert_eq!((ran.code, &*ran.out), (0, "sand is not damaged; new is a copy of it\n"));
+    let scan = |dir| beach.run(BEACH, &["--db", dir, "scan"]).out;
+    assert!(!scan("sand").is_empty() && scan("new") == scan("sand"));
     assert_eq!(beach.run(BEACH, &["--db", "absent", "repair"]).code, 5);
 }
 

@@ -331,7 +331,7 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
 }
 
 /// Further writes, flushes and compactions follow each range delete. Its undo restores exactly the
-/// deleted keys that none of those writes has touched.
+/// deleted keys that have got no version of their own since. A later range delete gives them none.
 #[test]
 fn undoing_a_delete_leaves_later_writes_alone() {
     let mut restored_count = 0;
@@ -346,7 +346,6 @@ fn undoing_a_delete_leaves_later_writes_alone() {
 
         for _ in 0..20 {
             let number = store.rng.below(KEYS);
-            let mut touched = number..number + 1;
             match store.rng.below(8) {
                 0..3 => store.put(number, Attributes::default()),
                 3 => store.write(|batch, values| {
@@ -354,8 +353,8 @@ fn undoing_a_delete_leaves_later_writes_alone() {
                     values.remove(&key(number));
                 }),
                 4 => {
-                    touched.end += 2;
-                    store.delete_range(touched.start, touched.end);
+                    store.delete_range(number, number + 3);
+                    continue;
                 }
                 5 => {
                     store.db().compact_all().expect("compact");
@@ -366,9 +365,7 @@ fn undoing_a_delete_leaves_later_writes_alone() {
                     continue;
                 }
             }
-            for number in touched {
-                expected.remove(&key(number));
-            }
+            expected.remove(&key(number));
         }
 
         store.db().sync().expect("sync");

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
 mod commands;
+mod erasure;
 mod expiry;
 mod fairness;
 mod fitness;
@@ -32,7 +33,7 @@ use serde_json::Value;
 use crate::inspect::schema::assert_valid;
 use crate::server::append_logs::{append, entry, follow};
 use crate::server::http::http_call;
-use crate::server::{Connection, ServerProcess, free_port, until};
+use crate::server::{Connection, ServerProcess, free_port, init_cluster, until};
 use crate::support::copy_dir;
 use crate::support::process::Command;
 
@@ -76,7 +77,7 @@ impl TestCluster {
         self.home.path().join(format!("n{number}"))
     }
 
-    /// Starts a new server with the next node number. The first server bootstraps the cluster, and
+    /// Starts a new server with the next node number. The first server gets a new cluster, and
     /// the others join it.
     fn join(&mut self) {
         self.join_with(&[]);
@@ -87,8 +88,10 @@ impl TestCluster {
         self.running.push(None);
         let number = self.running.len();
         let first = format!("127.0.0.1:{}", self.peer_ports[0]);
-        let how = if number == 1 { vec!["--bootstrap"] } else { vec!["--join", &first] };
-        self.start(number, &[&["--node", &number.to_string()], &how[..], options].concat());
+        if number == 1 {
+            init_cluster(&self.dir(1));
+        }
+        self.start(number, &[&["--node", &number.to_string(), "--join", &first], options].concat());
     }
 
     fn start(&mut self, number: usize, words: &[&str]) {
@@ -275,24 +278,24 @@ fn administrator_mistakes_are_reported_and_change_nothing() {
     let alone = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
     let (status, _, why) = beach(&servers.home.path().join("empty"), &alone);
     assert!(status == 2 && why.contains("does not belong to a cluster yet"), "{why}");
+    assert!(!servers.home.path().join("empty").exists());
 
     servers.kill(1);
     for words in [&["put", "k", "w"][..], &["compact"], &["serve"]] {
         let (status, _, why) = servers.beach(1, words);
         assert!(status == 2 && why.contains("belongs to a cluster"), "{words:?}: {why}");
     }
-    let (status, _, why) = servers.beach(1, &[&alone[..5], &["--bootstrap"]].concat());
-    assert!(status == 2 && why.contains("start it without --bootstrap"), "{why}");
+    let (status, _, why) = servers.beach(1, &["cluster", "init"]);
+    assert!(status == 2 && why.contains("is already node 1 of a cluster"), "{why}");
     assert_eq!(servers.beach(1, &["--allow-stale", "get", "k"]).1, "v\n", "it can be read");
 
-    let (status, _, why) =
-        beach(&new, &["serve", "--peer-listen", "192.0.2.1:7381", "--bootstrap"]);
+    let (status, _, why) = beach(&new, &["serve", "--peer-listen", "192.0.2.1:7381"]);
     assert!(status == 2 && why.contains("--peer-ca"), "{why}");
 
     let secret = servers.home.path().join("secret");
     fs::write(&secret, "tide\n").expect("written");
     let secret = secret.to_str().expect("a name");
-    let words = ["serve", "--peer-listen", &own, "--bootstrap", "--password-file", secret];
+    let words = ["serve", "--peer-listen", &own, "--password-file", secret];
     let (status, _, why) = beach(&new, &words);
     assert!(status == 2 && why.contains("bypass the passwords"), "{why}");
 }
@@ -314,7 +317,8 @@ fn servers_authenticate_each_other_with_certificates() {
     let peer_ports = vec![free_port(), free_port()];
     let first = format!("127.0.0.1:{}", peer_ports[0]);
     let mut servers = TestCluster { home, peer_ports, running: vec![None, None] };
-    servers.start(1, &[&guarded[..], &["--node", "1", "--bootstrap"]].concat());
+    init_cluster(&servers.dir(1));
+    servers.start(1, &guarded);
 
     let own = format!("127.0.0.1:{}", servers.peer_ports[1]);
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
@@ -346,7 +350,8 @@ fn a_failed_handshake_between_servers_is_logged() {
     let own = format!("127.0.0.1:{}", free_port());
     let mut command = Command::new("beach");
     command.args(["--db", &store, "serve", "--listen", "127.0.0.1:0", "-q", "--log", "text"]);
-    command.args(["--node", "1", "--bootstrap", "--peer-listen", &own]);
+    init_cluster(store.as_ref());
+    command.args(["--peer-listen", &own]);
     command.args(["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &cert]);
     command.stderr(fs::File::create(&log).expect("a file"));
     let _server = ServerProcess::run(command, false);
@@ -385,7 +390,8 @@ fn peer_certificates_with_host_names_can_be_renewed() {
     };
 
     let first = format!("localhost:{}", ports[0]);
-    let leader = start(1, &["--node", "1", "--bootstrap"]);
+    init_cluster(&home.path().join("n1"));
+    let leader = start(1, &[]);
     let other = start(2, &["--node", "2", "--join", &first]);
 
     let has = |number: usize, value: &str| {
@@ -551,9 +557,9 @@ fn a_server_can_change_its_address_and_stops_when_removed() {
     assert!(status == 2 && why.contains("belongs to a cluster"), "{why}");
 }
 
-/// A copy of a store must not pose as the original server, and a store from another cluster cannot join.
+/// A copy of a store must not pose as the original server, and a member of another cluster stays in its own.
 #[test]
-fn a_copied_store_or_one_from_another_cluster_is_refused() {
+fn a_copied_store_is_refused_and_a_member_of_another_cluster_ignores_join() {
     let servers = TestCluster::new(2);
     let copy = servers.home.path().join("copy");
     copy_dir(&servers.dir(2), &copy);
@@ -565,8 +571,9 @@ fn a_copied_store_or_one_from_another_cluster_is_refused() {
     let mut others = TestCluster::new(1);
     others.kill(1);
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
-    let (status, _, why) = others.beach(1, &[&serve[..], &["--join", &first]].concat());
-    assert!(status == 2 && why.contains("belong to different clusters"), "{status} {why}");
+    others.start(1, &["--join", &first]);
+    assert_eq!(others.call(1, &["GET", "k"]), "$-1\r\n");
+    assert_ne!(others.status(1)["cluster"], servers.status(1)["cluster"]);
 }
 
 /// A Raft follower serves its own change feed, which continues across a change of leader. It
@@ -759,10 +766,11 @@ fn the_documented_recovery_procedures_work() {
     servers.lose(3);
     servers.kill(4);
     let (status, _, said) = servers.beach(4, &["cluster", "recover"]);
-    assert!(status == 0 && said.contains("--bootstrap"), "{said}");
+    assert!(status == 0 && said.contains("cluster init"), "{said}");
     expected.assert_in(&servers.dir(4));
 
-    servers.start(4, &["--node", "1", "--bootstrap"]);
+    init_cluster(&servers.dir(4));
+    servers.start(4, &[]);
     servers.write_more(4, &mut expected);
     servers.peer_ports[0] = servers.peer_ports[3];
     servers.join();

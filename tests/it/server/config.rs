@@ -107,7 +107,8 @@ fn a_configuration_is_checked_without_a_server() {
         (&["sand", "--listen", "0.0.0.0:0"], 2, "give --password-file or --users"),
         (&["sand", "--http", "0.0.0.0:0"], 2, "give --password-file or --users"),
         (&["sand", "--peer-listen", "127.0.0.1:0"], 2, "sand does not belong to a cluster yet"),
-        (&["new", "--peer-listen", "127.0.0.1:0", "--bootstrap"], 2, "give --node"),
+        (&["new", "--peer-listen", "127.0.0.1:0", "--join", "h:1"], 2, "give --node"),
+        (&["new", "--no-create"], 5, "not a store"),
         (&["member"], 2, "member belongs to a cluster; give --peer-listen"),
         (
             &["sand", "--peer-listen", "127.0.0.1:0", "--join", "h:1", "--node", "2"],

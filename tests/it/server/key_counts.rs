@@ -95,3 +95,14 @@ fn the_tombstones_of_an_sstable_do_not_raise_the_key_count() {
     client.call(&["COMPACT", "LOG"]);
     assert_plausible(client, 12_000);
 }
+
+/// `nc` closes its sending side at the end of its input.
+#[test]
+fn a_client_that_has_stopped_sending_still_gets_its_count() {
+    let (_home, server) = served(&["--durability", "none"]);
+    let mut client = server.connect();
+    fill(&mut client, "key:", 20_000, 20_000);
+    client.send(b"DBSIZE\r\n");
+    client.stream.get_ref().shutdown(std::net::Shutdown::Write).expect("a half-close");
+    assert_eq!(client.read_reply(), b":20000\r\n");
+}

@@ -28,8 +28,7 @@ fn server_with_table() -> (tempfile::TempDir, ServerProcess) {
 /// follower reports values for all of a cluster's metrics.
 fn leader_and_follower() -> [(tempfile::TempDir, ServerProcess); 2] {
     let peers = format!("127.0.0.1:{}", free_port());
-    let leader =
-        served(&["--http", "127.0.0.1:0", "--node", "1", "--peer-listen", &peers, "--bootstrap"]);
+    let leader = super::served_in_cluster(&["--http", "127.0.0.1:0", "--peer-listen", &peers]);
     let follower = served(&["--node", "2", "--peer-listen", "127.0.0.1:0", "--join", &peers]);
     [leader, follower]
 }
@@ -62,9 +61,8 @@ fn promtool_accepts_the_metrics() {
 /// because only a member of a cluster reports all metrics.
 #[test]
 fn the_manual_lists_every_metric() {
-    let options =
-        ["--http", "127.0.0.1:0", "--node", "1", "--peer-listen", "127.0.0.1:0", "--bootstrap"];
-    let (_home, server) = served(&options);
+    let options = ["--http", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
+    let (_home, server) = super::served_in_cluster(&options);
     let metrics = until("the cluster's metrics", || {
         let metrics = http_call(&server, "GET /metrics", "").body;
         metrics.contains("beachdb_raft_term").then_some(metrics)

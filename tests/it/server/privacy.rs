@@ -94,6 +94,63 @@ fn a_server_that_cannot_protect_its_store_does_not_start() {
 }
 
 #[test]
+fn a_volume_of_the_servers_group_and_a_backup_of_another_user_are_accepted() {
+    let home = with_password();
+    let [shop, backups] = ["shop", "backups"].map(|it| home.path().join(it));
+    if !chown_to_nobody(home.path()) {
+        return;
+    }
+    let group = fs::metadata(home.path()).expect("a directory").gid();
+    fs::create_dir(&shop).expect("a directory");
+    std::os::unix::fs::chown(&shop, Some(0), Some(group)).expect("a new owner");
+    chmod(&shop, 0o2770);
+
+    let assert_starts = || {
+        let serve = "--db shop serve --listen 0 --password-file password --backup-dir backups";
+        for last in ["--check-config", "--attended"] {
+            let mut command = beach_as_nobody(home.path());
+            let ran = command.args(serve.split(' ')).arg(last).output().expect("it runs");
+            assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+        }
+    };
+    assert_starts();
+
+    let backup = beach(&shop, &["backup", backups.to_str().expect("a name")]).1;
+    std::os::unix::fs::chown(backup.trim_end(), Some(0), Some(0)).expect("a new owner");
+    chmod(backup.trim_end().as_ref(), 0o755);
+    assert_starts();
+}
+
+/// With an ACL, the group bits of a mode are only a mask.
+#[test]
+#[cfg(target_os = "linux")]
+fn the_copies_of_a_store_with_an_acl_are_for_their_owner_alone() {
+    use crate::support::skips::{Need, require};
+
+    // This ACL gives rwx to the owner, r-x to the user 61202, and nothing to the group and to others.
+    let entries: [(u16, u16, u32); 5] =
+        [(1, 7, 0), (2, 5, 61202), (4, 0, 0), (16, 5, 0), (32, 0, 0)];
+    let mut acl = 2u32.to_le_bytes().to_vec();
+    for (tag, rights, id) in entries {
+        acl.extend([&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat());
+    }
+    let flags = rustix::fs::XattrFlags::empty();
+
+    for (dir, name) in [("shop", "system.posix_acl_access"), ("", "system.posix_acl_default")] {
+        let home = with_password();
+        assert_eq!(beach(&home.path().join("shop"), &["put", "a", "1"]).0, 0);
+        chmod(&home.path().join("shop"), 0o750);
+        let is_set = rustix::fs::setxattr(home.path().join(dir), name, &acl, flags).is_ok();
+        if !require(Need::FileSystem, is_set) {
+            return;
+        }
+
+        let server = serve(home.path(), &["--password-file", "password"]);
+        assert_eq!(copies(home.path(), &server).map(|it| mode_of(&it)), [0o750, 0o700, 0o700]);
+    }
+}
+
+#[test]
 fn a_secret_that_everyone_can_change_is_refused() {
     let home = with_password();
     user(&home.path().join("users"), &["alice"]);
@@ -142,4 +199,22 @@ fn a_reload_replaces_the_password_and_disconnects_its_clients() {
     assert_eq!(old_client.try_call(&["PING"]), "");
     assert!(server.connect().call(&["AUTH", "sesame"]).starts_with("-WRONGPASS"));
     log_in(&server, "default", "barley");
+}
+
+#[test]
+fn a_write_needs_no_access_to_the_parent_of_its_store() {
+    let home = with_password();
+    let locked = home.path().join("locked");
+    fs::create_dir(&locked).expect("a directory");
+    assert_eq!(beach(&locked.join("shop"), &["put", "tide", "low"]).0, 0);
+    if !chown_to_nobody(home.path()) {
+        return;
+    }
+
+    // The user's shell enters the store, and then loses its access to the parent.
+    let script = "cp beach locked/shop; cd locked/shop; chmod 600 ..; ./beach --db . put tide high";
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).current_dir(home.path()).user(super::NOBODY);
+    let ran = shell.output().expect("it runs");
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
 }

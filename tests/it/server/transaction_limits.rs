@@ -108,10 +108,10 @@ fn start(home: &Path, is_cluster: bool, limit_mib: Option<usize>) -> Vec<ServerP
     }
 
     let peers = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    super::init_cluster(&home.join("1"));
     let mut servers = Vec::new();
     for (number, peer) in (1..).zip(&peers) {
-        let how =
-            if number == 1 { "--bootstrap".to_owned() } else { format!("--join {}", peers[0]) };
+        let how = format!("--join {}", peers[0]);
         let options = format!("--node {number} --peer-listen {peer} --election-timeout 5s {how}");
         servers.push(start_with_limit(&home.join(number.to_string()), limit_mib, &options));
     }

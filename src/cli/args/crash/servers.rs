@@ -67,7 +67,4 @@ pub(crate) struct MemberArgs {
     /// Join the cluster through the member at this address
     #[arg(long)]
     pub join: Option<String>,
-    /// Start a new cluster, with this server as its first member
-    #[arg(long)]
-    pub bootstrap: bool,
 }

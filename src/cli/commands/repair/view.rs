@@ -7,7 +7,7 @@ use textwrap::core::display_width;
 
 use super::{
     MAY_REAPPEAR, describe_loss, fill_text, hint_nameless_keyspaces, loss_line, losses_text,
-    repair_command, step_line,
+    repair_command, step_line, verdict_of_intact,
 };
 use crate::cli::args::RepairArgs;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style, YELLOW};
@@ -79,7 +79,9 @@ impl RepairView {
     ) -> CliResult<()> {
         let dir = plan.dir.display();
         let title = match copy {
-            _ if !plan.is_needed() => format!("{dir} is not corrupt; there is nothing to do."),
+            _ if !plan.is_needed() => {
+                format!("{dir} is not corrupt{}.", verdict_of_intact(plan, copy))
+            }
             Some(new) => format!("{dir} is corrupt. {} is a repaired copy.", new.display()),
             None => format!("{dir} is corrupt. This is a plan; nothing was written."),
         };

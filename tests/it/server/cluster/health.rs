@@ -11,7 +11,8 @@ impl TestCluster {
         let peer_ports = vec![free_port(), free_port(), free_port()];
         let first = format!("127.0.0.1:{}", peer_ports[0]);
         let mut servers = TestCluster { home, peer_ports, running: vec![None, None, None] };
-        servers.start_with_log(1, election_timeout, &["--bootstrap"]);
+        init_cluster(&servers.dir(1));
+        servers.start_with_log(1, election_timeout, &[]);
         servers.start_with_log(2, election_timeout, &["--join", &first]);
         servers.start_with_log(3, election_timeout, &["--join", &first]);
         servers.wait_for_voters(3);

@@ -4,31 +4,37 @@ use super::*;
 use crate::support::skips::{Need, has};
 
 #[test]
-#[cfg_attr(not(feature = "full-tests"), ignore = "slow")]
-fn a_wiped_member_that_is_bootstrapped_again_stops_and_keeps_its_data() {
-    let mut servers = TestCluster::with_logs("2s");
+fn a_wiped_first_server_refuses_to_start_with_its_usual_options() {
+    let mut servers = TestCluster::stable(3);
     assert_eq!(servers.call(1, &["SET", "lock", "held"]), "+OK\r\n");
-    until("all members have the lock", || {
-        (servers.beach(1, &["cluster", "status", "--caught-up"]).0 == 0).then_some(())
-    });
+    assert_eq!(servers.beach(1, &["cluster", "transfer", "2"]).0, 0);
     servers.lose(1);
-    servers.kill(2);
-    // Server 3 alone has no majority, so it cannot stop the new cluster.
-    servers.start_with_log(1, "2s", &["--bootstrap"]);
-    servers.wait_for_log(1, "different clusters");
-    assert_eq!(servers.call(1, &["SET", "stray", "kept"]), "+OK\r\n");
 
-    servers.start_with_log(2, "2s", &[]);
-    assert_eq!(servers.wait_for_exit(1), Some(5));
-    servers.wait_for_log(1, "a running cluster already has server 1");
+    let [own, other] = [0, 1].map(|it| format!("127.0.0.1:{}", servers.peer_ports[it]));
+    let serve = ["serve", "--listen", "0", "--node", "1", "--peer-listen", &own];
+    let (status, _, why) = servers.beach(1, &serve);
+    assert!(status == 2 && why.contains("does not belong to a cluster yet"), "{why}");
+    let (status, _, why) = servers.beach(1, &[&serve[..], &["--join", &other]].concat());
+    assert!(status == 2 && why.contains("belongs or belonged to another server"), "{why}");
     assert_eq!(servers.call(2, &["GET", "lock"]), "$4\r\nheld\r\n");
-    let (status, _, why) = servers.beach(1, &["serve", "--listen", "0", "--peer-listen", "0"]);
-    assert!(status == 2 && why.contains("a running cluster already has server 1"), "{why}");
-    servers.remove_as_advised(&why, 1, 2);
-    assert!(servers.paste(&why, "a new store (", 2).1.contains("serve --node 4"));
-    assert!(servers.paste(&why, "see: ", 1).1.contains("cluster recover"));
-    assert_eq!(servers.beach(1, &["cluster", "recover"]).0, 0);
-    assert_eq!(servers.beach(1, &["get", "stray"]).1, "kept\n");
+}
+
+/// The rebuild of a cluster compares its survivors by these two numbers.
+#[test]
+fn a_new_cluster_keeps_the_stores_keys_and_reports_the_term_of_its_last_entry() {
+    let mut servers = TestCluster::empty();
+    assert_eq!(servers.beach(1, &["put", "tide", "low"]).0, 0);
+    let (status, out, _) = servers.beach(1, &["cluster", "init", "--node", "7", "--json"]);
+    assert_eq!(status, 0);
+    assert_valid("cluster", &out);
+
+    (servers.peer_ports, servers.running) = (vec![free_port()], vec![None]);
+    servers.start(1, &[]);
+    let address = format!("127.0.0.1:{}", servers.peer_ports[0]);
+    assert!(servers.beach(1, &["cluster", "status"]).1.contains(&address));
+    assert_eq!(servers.beach(1, &["get", "tide"]).1, "low\n");
+    let status = servers.status(1);
+    assert_eq!([&status["node"], &status["last_term"]], [7, 1]);
 }
 
 /// Follows "Restore a cluster from a backup" in `docs/server/cluster.md`. Then even a majority of the old
@@ -45,7 +51,8 @@ fn old_members_do_not_stop_a_restored_cluster() {
     }
     servers.lose(1);
     assert_eq!(servers.beach(1, &["restore", backup.to_str().expect("a name")]).0, 0);
-    servers.start_with_log(1, "2s", &["--bootstrap"]);
+    init_cluster(&servers.dir(1));
+    servers.start_with_log(1, "2s", &[]);
 
     for number in 2..=3 {
         servers.start_with_log(number, "2s", &[]);
@@ -110,7 +117,8 @@ fn the_command_from_cluster_add_runs_as_printed() {
     // The new server takes the ports after these, which other tests must not be given.
     let ports = [(); 12].map(|()| free_port());
     (servers.peer_ports, servers.running) = (vec![ports[0]], vec![None]);
-    servers.start(1, &[&words[..], &PATIENT, &["--node", "1", "--bootstrap"]].concat());
+    init_cluster(&servers.dir(1));
+    servers.start(1, &[&words[..], &PATIENT].concat());
     let printed =
         until("a command", || Some(servers.beach(1, &["cluster", "add"])).filter(|it| it.0 == 0)).1;
     assert!(printed.contains("--election-timeout 5000ms"), "{printed}");
@@ -164,7 +172,9 @@ fn a_certificate_that_the_peers_would_reject_is_refused() {
     }
     let [cert, key, trusted] = ["live.pem", "live.key", "trusted.pem"].map(file);
     fs::copy(&cert, &trusted).expect("a copy");
-    let tls = ["--bootstrap", "--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &trusted];
+    let tls = ["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &trusted];
+    init_cluster(&home.join("other"));
+    init_cluster(&servers.dir(1));
     let assert_refused = |more: &[&str]| {
         let serve =
             ["serve", "--node", "1", "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
@@ -224,7 +234,7 @@ fn the_advice_for_a_certificate_from_openssl_makes_it_valid() {
         let script = format!(
             "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out pem -subj /CN=db \
                 -addext subjectAltName=IP:127.0.0.1 {options}
-            beach --db n1 serve --node 1 --peer-listen 127.0.0.1:7381 --bootstrap --check-config \
+            beach --db n1 serve --node 1 --peer-listen 127.0.0.1:7381 --join 7382 --check-config \
                 --tls-cert pem --tls-key key --peer-ca pem"
         );
         Command::new("sh").args(["-c", &script]).current_dir(&home).output().expect("a shell")

@@ -8,16 +8,14 @@ use crate::server::{changes, request};
 fn lab_cluster() -> TestCluster {
     let mut servers = TestCluster::empty();
     servers.peer_ports = (0..3).map(|_| free_port()).collect();
+    init_cluster(&servers.dir(1));
 
     let peer = |number: usize| format!("127.0.0.1:{}", servers.peer_ports[number - 1]);
     let start = |number: usize| {
         let mut command = Command::new("beach-server");
         command.args(["member", "--listen", "127.0.0.1:0", "--node", &number.to_string()]);
         command.args(["--peer-listen", &peer(number), "--dir"]).arg(servers.dir(number));
-        match number {
-            1 => command.arg("--bootstrap"),
-            _ => command.args(["--join", &peer(1)]),
-        };
+        command.args(["--join", &peer(1)]);
         // Such a server stops when its standard input ends.
         command.stdin(std::process::Stdio::piped());
 

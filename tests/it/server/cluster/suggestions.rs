@@ -85,7 +85,10 @@ fn the_commands_for_a_stopped_member_lead_to_a_new_cluster_with_its_data() {
     assert!(servers.paste(&(out + &err), "run: ", 2).1.contains("cluster remove"));
 
     let (_, _, said) = servers.beach(1, &["cluster", "recover"]);
-    let serve = command_after(&said, "from it with: ").replace("ADDRESS", "127.0.0.1:0");
+    let init = command_after(&said, "from it with: ");
+    let said = Command::new("sh").args(["-c", init]).output().expect("a shell").stderr;
+    let said = String::from_utf8_lossy(&said);
+    let serve = command_after(&said, "start it with: ").replace("ADDRESS", "127.0.0.1:0");
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("exec {serve} --listen 127.0.0.1:0 -q")]);
     servers.running[0] = Some(ServerProcess::run(shell, false));
