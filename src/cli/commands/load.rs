@@ -75,7 +75,8 @@ pub(super) fn load(
     } else {
         // Write without fsync: closing the store syncs all batches at once, even after an error.
         let mut writer = Executor::new(args, session, Durability::Buffered)?;
-        let checked = file.map_or(Ok(()), |file| loader.check_file(file, &mut writer, out));
+        let checked =
+            file.map_or(Ok(()), |file| loader.check_file(file, session, &mut writer, out));
         let ended = checked.and_then(|()| loader.write_batches(&mut writer, out));
         let closed = writer.close(ended.is_err(), options.no_sync, out);
         (ended, closed)
@@ -216,9 +217,11 @@ impl Loader<'_> {
     fn check_file(
         &mut self,
         file: RegularFile,
+        session: &Session,
         writer: &mut Executor<'_>,
         out: &mut Output,
     ) -> CliResult<()> {
+        let mut has_tried_keyspace = false;
         while let Some(item) = self.reader.next() {
             self.signals.check()?;
             let record = item.map_err(|why| to_command_error(&self.options.file, why))?.record;
@@ -226,11 +229,17 @@ impl Loader<'_> {
             let mut refusal = store::check_named_keyspace(self.args, name).err();
             refusal = refusal.or_else(|| stored_name(name?).err());
             if refusal.is_none() && is_large(&record) {
+                has_tried_keyspace |= name.is_some();
                 refusal = try_record(record, writer, out)?;
             }
             if let Some(why) = refusal {
                 return Err(to_command_error(&self.options.file, self.reader.error(why)));
             }
+        }
+
+        // A trial uses up the number of a new keyspace, for as long as the store stays open.
+        if has_tried_keyspace {
+            session.release()?;
         }
         self.reader = open_reader(file.read_again(), self.options)?;
         Ok(())
