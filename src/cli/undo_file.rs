@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard};
-use crate::engine::space;
 use crate::inspect::rewind::{RewindTotals, UNDO_PREFIX};
 use crate::shell_command::ShellCommand;
+use crate::space;
 use crate::text::json;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::{OsVfs, sync_file};

@@ -18,7 +18,6 @@ use crate::backup::{creation_time_ns, remove, retire};
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
-use crate::shell_command::ShellCommand;
 use crate::{Db, Error, Options, Result};
 
 /// How long a server keeps trying to join.
@@ -165,9 +164,8 @@ fn existing_log<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<
 
 fn not_a_member(dir: &Path) -> Error {
     invalid_argument(format!(
-        "{} does not belong to a cluster yet; join one with --join, and if it has lost its files, first remove its number there; only for a new cluster, run: {}",
-        dir.display(),
-        ShellCommand::beach(dir).words("cluster init")
+        "{} does not belong to a cluster yet; join one with --join, and if this server has lost its files, first remove its number there; for a new cluster, see: beach cluster init --help",
+        dir.display()
     ))
 }
 

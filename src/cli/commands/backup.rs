@@ -11,8 +11,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Session, Status, fields, plural, size,
     waiting,
 };
-use crate::format::filename::CURRENT;
-use crate::inspect::utc;
+use crate::inspect::{CURRENT, utc};
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 

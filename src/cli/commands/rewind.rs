@@ -18,12 +18,12 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Session, ShutdownGuard, Status, fields,
     plural, signals, waiting,
 };
-use crate::engine::space;
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreView;
 use crate::operation::Operation;
+use crate::space;
 use crate::text::{datetime, expiry, glob};
 use crate::types::utc;
 use crate::vfs::Vfs as _;

@@ -9,8 +9,6 @@ use std::path::Path;
 use super::logs::LogPart;
 use super::survey::SurveyedTable;
 use super::{BuildPlan, MergeUnit, Repaired};
-use crate::Settings;
-use crate::engine::claim_dir;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
@@ -33,6 +31,7 @@ use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions, read_footer};
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::{Access, Fill, Vfs};
+use crate::{Settings, claim_dir};
 
 /// The size at which a merge starts a new output SSTable.
 const TABLE_SIZE: u64 = 64 << 20;

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use crate::cli::{CliResult, CommandError, signals, store};
 use crate::cluster::record::{EntryContent, RaftEntry};
-use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG};
 use crate::inspect::find::{KeyQuery, past_versions};
 use crate::inspect::log_history::LogHistory;
+use crate::inspect::{CLUSTER_INCOMING, CLUSTER_LOG};
 use crate::vfs::os::OsVfs;
 
 /// Counts the entries that write a wanted key, including the purged entries that are still in a file.
