@@ -41,6 +41,19 @@ fn no_file_of_a_member_keeps_an_erased_value() {
     });
 }
 
+/// The directory stands for a snapshot that is still arriving.
+#[test]
+fn an_erasure_during_a_snapshot_is_refused_before_it_compacts() {
+    let servers = TestCluster::stable(1);
+    assert_eq!(servers.beach(1, &["put", "card", SECRET]).0, 0);
+    assert_eq!(servers.beach(1, &["del", "card"]).0, 0);
+    fs::create_dir(servers.dir(1).join("raft.incoming")).expect("a directory");
+
+    let (status, _, why) = servers.beach(1, &["compact", "--erase-history"]);
+    assert!(status != 0 && why.contains("receiving a snapshot"), "{status}: {why}");
+    assert!(servers.beach(1, &["find", "card", "--values"]).1.contains(SECRET));
+}
+
 #[test]
 fn find_does_not_confirm_an_erasure_that_has_missed_the_raft_log() {
     let mut servers = TestCluster::stable(1);
