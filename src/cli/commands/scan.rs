@@ -206,8 +206,10 @@ impl<'a> Printer<'a> {
         let mut has_key = cursor.valid();
         while has_key {
             let attributes = expiry::to_system_clock(cursor.attributes(), ahead_ms);
-            let wants_more = self.print(cursor.key(), cursor.value(), attributes, out)?;
-            let Some(level) = self.level.as_ref().filter(|_| wants_more) else { break };
+            if !self.print(cursor.key(), cursor.value(), attributes, out)? {
+                break;
+            }
+            let Some(level) = &self.level else { break };
             has_key = level.advance(&mut cursor, self.options.reverse)?;
         }
         Ok(())
@@ -292,7 +294,10 @@ fn print_line(
         if options.keys_only {
             return out.key_line(key);
         }
-        if let Some(value) = value.filter(|_| options.values_only && args.common.decode.is_none()) {
+        if options.values_only
+            && args.common.decode.is_none()
+            && let Some(value) = value
+        {
             return out.list_item(value);
         }
     }

@@ -1,7 +1,7 @@
 //! Prints lists of only keys or only values, which a script passes to another command.
 //!
-//! Without `--enc`, a pipe or a file gets the exact bytes of every item. A list that escaped only some
-//! of its items could not be decoded.
+//! Without `--enc`, a pipe or a file gets the exact bytes of every item. If a list escaped only some
+//! items, a script could not tell which of them to decode.
 
 use super::Output;
 use crate::cli::{CliResult, CommandError};

@@ -45,13 +45,14 @@ impl<W: Write + Send + 'static> WriteBehind<W> {
     /// Makes room for `bytes`, which do not fit into the buffer, and takes them.
     #[cold]
     fn write_after_full_buffer(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.thread.is_none() && bytes.len() < BUFFER_SIZE {
+        let spare = self.wait()?;
+        if bytes.len() >= BUFFER_SIZE {
+            return self.write_now(bytes);
+        }
+        if self.thread.is_none() {
             self.thread = WriterThread::start(Arc::clone(&self.stream));
         }
-        let spare = self.wait()?;
-        let Some(thread) = self.thread.as_mut().filter(|_| bytes.len() < BUFFER_SIZE) else {
-            return self.write_now(bytes);
-        };
+        let Some(thread) = &mut self.thread else { return self.write_now(bytes) };
 
         thread.full.send(mem::replace(&mut self.buffer, spare)).map_err(io::Error::other)?;
         thread.is_busy = true;

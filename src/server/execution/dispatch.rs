@@ -15,8 +15,7 @@ use crate::server::request_error::{OUT_OF_MEMORY, RequestError, over_limit, refu
 use crate::server::resp::parser::{Arguments, RequestLimits};
 use crate::server::resp::reply::Reply;
 use crate::server::state::{ServerState, SlowCommand, count};
-use crate::server::store::dataset::Dataset;
-use crate::server::store::dataset::SlowRead;
+use crate::server::store::dataset::{Dataset, SlowRead};
 
 /// Why a client's next request cannot run yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
