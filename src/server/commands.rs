@@ -454,11 +454,14 @@ impl CommandContext<'_, '_> {
         let begin = self.reply.size();
         let database = self.session.database;
 
-        let done = if self.command.is(SLOW) && !self.data.may_block {
+        let mut done = if self.command.is(SLOW) && !self.data.may_block {
             Db::from_memory(|| (self.command.run)(self))
         } else {
             (self.command.run)(self)
         };
+        if self.command.is(READ) {
+            done = self.data.check_expiries().and(done);
+        }
         if done.is_err() {
             self.data.undo_to(mark);
             self.reply.truncate(begin);

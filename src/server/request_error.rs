@@ -26,8 +26,8 @@ pub(crate) enum RequestError {
     /// The command reads a large value or runs a large script, and must first claim the memory for
     /// that. Nothing has changed.
     NeedsMemory,
-    /// In a cluster, the command has read a value that is past its deadline, but that has not
-    /// expired by the committed time. Nothing has changed.
+    /// The command has read a value that is past its deadline, but that a commit may have renewed.
+    /// Nothing has changed.
     NeedsCommittedTime,
     /// The store failed.
     Store(Error),

@@ -25,7 +25,7 @@ mod keyspaces;
 mod library;
 mod log_history;
 pub(crate) mod model;
-mod movable_clock;
+pub(crate) mod movable_clock;
 #[cfg(feature = "full-tests")]
 #[cfg(unix)] // Wine cannot unwind the stacks of loom's coroutines.
 mod orderings;

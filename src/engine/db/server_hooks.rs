@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Db;
-use crate::engine::read::clock::{ReadPoint, UNKNOWN_MS};
+use crate::engine::read::clock::{FOUND_EXPIRY_MS, ReadPoint, UNKNOWN_MS};
 use crate::engine::read::snapshot::Snapshot;
 use crate::engine::read::staged::{self, StagedValues};
 use crate::engine::read::trace::Trace;
@@ -134,6 +134,21 @@ impl Db {
         wants_trace: impl Fn(u64) -> bool,
     ) -> (Option<Trace>, Result<Option<Value>>) {
         self.reader.get_traced(&key.stored(), /* is_exact */ false, wants_trace)
+    }
+
+    /// Returns the latest time whose expiries no transaction can undo.
+    pub(crate) fn settled_ms(&self) -> u64 {
+        self.reader.clock.settled_ms(self.now_ms())
+    }
+
+    /// Takes a snapshot at the time [`Db::settled_ms`].
+    pub(crate) fn settled_snapshot(&self) -> Snapshot {
+        Snapshot::with_time(&self.reader, |now_ms| self.reader.clock.settled_ms(now_ms))
+    }
+
+    /// Returns the latest expiry time that this thread's reads have relied on since the last call.
+    pub(crate) fn take_found_expiry_ms() -> u64 {
+        FOUND_EXPIRY_MS.take()
     }
 
     /// Deletes the retained WALs to free space, and returns whether there were any.

@@ -14,10 +14,15 @@
 //! A read uses a consistent superversion, sequence number and time, so a value that is renewed
 //! before its expiry time is never absent.
 //!
+//! A commit group runs its transactions at one time, and they may renew any value that is alive then.
+//! Until the group is visible, an expiry after that time is therefore not *settled*. No job relies on
+//! such an expiry, and a server repeats a read that has met one.
+//!
 //! A replica must not use its own clock. With [`Clock::Written`], the store's time is the last
 //! written time, and only the caller advances it. The results of reads and compactions then depend
 //! only on the replicated writes.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -54,6 +59,11 @@ const AHEAD_KEY: &[u8] = b"\xff\xff\x01ahead";
 /// Boot times that differ by at most this many milliseconds are treated as the same boot.
 const BOOT_TIME_SLACK_MS: u64 = 1000;
 
+thread_local! {
+    /// The latest expiry time of a value that this thread has found expired, since the last reset.
+    pub(crate) static FOUND_EXPIRY_MS: Cell<u64> = const { Cell::new(0) };
+}
+
 /// The sequence number and time at which a read sees the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReadPoint {
@@ -88,6 +98,8 @@ pub(crate) struct StoreClock {
     /// The latest expiry time of any value that a read has found expired. Unlike `relied_ms`, it is
     /// also maintained on a read-only handle, and is not raised when the system clock is set back.
     expired_ms: AtomicU64,
+    /// No transaction of the running commit group has an earlier time. It is 0 between such groups.
+    group_ms: AtomicU64,
     /// The offset of the store's time from the monotonic clock, once the system clock was set back; 0 before.
     monotonic_offset_ms: AtomicU64,
     /// The latest time that is durably recorded in the store. A read that finds a value which
@@ -103,7 +115,26 @@ pub(crate) struct StoreClock {
     changing: Mutex<()>,
 }
 
+/// Keeps later expiries from being settled, until it is dropped.
+pub(crate) struct GroupTime<'a>(&'a StoreClock);
+
+impl Drop for GroupTime<'_> {
+    fn drop(&mut self) {
+        self.0.group_ms.store(0, Ordering::SeqCst);
+    }
+}
+
 impl StoreClock {
+    /// Returns the latest time up to `now_ms` whose expiries no transaction can undo. The caller must
+    /// have read `now_ms` before this call.
+    pub(crate) fn settled_ms(&self, now_ms: u64) -> u64 {
+        match self.group_ms.load(Ordering::SeqCst) {
+            0 => now_ms,
+            _ if now_ms == UNKNOWN_MS => now_ms,
+            group_ms => now_ms.min(group_ms),
+        }
+    }
+
     /// Loads the written time of a store that was just opened or refreshed. If that fails, reads
     /// that need the time try again.
     ///
@@ -214,6 +245,14 @@ impl StoreReader {
         let was_set_back =
             system_ms < floor_ms || self.clock.monotonic_offset_ms.load(Ordering::Acquire) > 0;
         if was_set_back { self.continue_from(floor_ms).max(system_ms) } else { system_ms }
+    }
+
+    /// Announces a commit group with transactions, which must read their time after this call.
+    pub(crate) fn begin_group(&self) -> GroupTime<'_> {
+        if self.options.clock == Clock::System {
+            self.clock.group_ms.store(self.now_ms(), Ordering::SeqCst);
+        }
+        GroupTime(&self.clock)
     }
 
     /// Returns the store's time after the system clock was set back. The store's time starts at
@@ -338,7 +377,7 @@ impl StoreReader {
             Clock::System => {
                 let now_ms = self.now_ms();
                 self.clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
-                now_ms
+                self.clock.settled_ms(now_ms)
             }
         })
     }
@@ -425,6 +464,7 @@ impl StoreReader {
             return;
         }
 
+        FOUND_EXPIRY_MS.set(FOUND_EXPIRY_MS.get().max(expires_ms));
         clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
         clock.expired_ms.fetch_max(expires_ms, Ordering::AcqRel);
         // If this read is in a transaction, have the transaction commit the time with its own

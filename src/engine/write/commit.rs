@@ -150,6 +150,7 @@ impl StoreWriter {
     ) -> Result<SeqNo> {
         // Before the steps: run the transactions, and make sure that the group has room.
         let first_transaction = group.iter().position(|request| request.evaluate.is_some());
+        let group_time = first_transaction.map(|_| self.reader.begin_group());
         self.prepare_group(&mut write_state, group, local)?;
 
         let count: u64 = group.iter().map(|request| request.batch.len() as u64).sum();
@@ -181,6 +182,7 @@ impl StoreWriter {
 
         // Step 5: advance the visible sequence number once, so that no reader sees half a batch.
         self.make_visible(&write_state, group, time_source);
+        drop(group_time);
         self.reader.counters.writes.add(count);
         if count > 0 && self.full_disk.was_full() {
             // The group has deletes, which may free space.

@@ -290,7 +290,7 @@ pub(crate) struct ClientSession {
     /// have been in a dry run, which only loads data into memory. This flag then prevents the real
     /// run too.
     pub(crate) is_script_killed: bool,
-    /// The time that the cluster must commit before the client's pending read runs again.
+    /// The time that a commit must reach before the client's pending read runs again.
     pub(crate) awaited_ms: Option<u64>,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) info: Arc<Mutex<ClientInfo>>,

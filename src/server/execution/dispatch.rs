@@ -104,6 +104,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         }
     }
 
+    data.begin_reads();
     let mut answered = 0;
     let mut prefetched = 0;
     let slower_than_us = server.parameters.slower_than_us();
@@ -302,7 +303,7 @@ fn run_now(
     if command.needs_leader() && (!data.server.is_leader() || is_paused) {
         return Err(BlockReason::Leader);
     }
-    let awaits_time = session.awaited_ms.is_some_and(|at_ms| at_ms > data.server.db.now_ms());
+    let awaits_time = session.awaited_ms.is_some_and(|at_ms| at_ms > data.server.db.settled_ms());
     if (command.is(WRITE | ORDERED) || runs_queue || awaits_time) && !data.is_writable() {
         return Err(BlockReason::Transaction);
     }
@@ -319,7 +320,9 @@ fn run_now(
         || command.is(SCRIPTED) || command.key_positions(args.count()).nth(1).is_some();
     // A read that has waited for a commit runs at its snapshot's time, so it never waits twice.
     let has_waited = session.awaited_ms.is_some();
-    if !data.is_writable() && (has_waited || reads_several()) {
+    if !data.is_writable() && has_waited {
+        data.snapshot = Some(data.server.db.settled_snapshot());
+    } else if !data.is_writable() && reads_several() {
         data.snapshot = Some(data.server.db.snapshot());
     }
     let is_on_leader = data.server.node.get().is_some() && command.needs_leader();

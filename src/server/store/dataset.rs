@@ -81,6 +81,8 @@ pub(crate) struct Dataset<'a> {
     instant_ms: OnceCell<u64>,
     /// Whether that instant may be later than the time at which the store is read.
     pub(crate) is_ahead_of_store: bool,
+    /// No commit can renew a value that has expired by this time.
+    settled_ms: u64,
     effects: Effects,
     pub(crate) databases: Databases,
     /// How many bytes of requests and replies one client may process before it yields to other
@@ -117,6 +119,7 @@ impl<'a> Dataset<'a> {
             scripts_began_us: None,
             instant_ms: OnceCell::new(),
             is_ahead_of_store: false,
+            settled_ms: u64::MAX,
             effects: Effects::default(),
             databases,
             turn_size: TURN_SIZE,

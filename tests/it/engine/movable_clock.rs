@@ -7,14 +7,14 @@ use beachdb::runtime::threads::ThreadRuntime;
 use beachdb::runtime::{Priority, Runtime, StepFn, Worker};
 
 #[derive(Debug, Default)]
-pub(super) struct MovableClock {
+pub(crate) struct MovableClock {
     real: ThreadRuntime,
     ahead_ms: AtomicU64,
 }
 
 impl MovableClock {
     /// Sets how far the wall clock is ahead of the real time.
-    pub(super) fn set_ahead_ms(&self, ahead_ms: u64) {
+    pub(crate) fn set_ahead_ms(&self, ahead_ms: u64) {
         self.ahead_ms.store(ahead_ms, Ordering::SeqCst);
     }
 }

@@ -1,4 +1,4 @@
-//! A server with buffered writes, on a disk whose fsyncs do not return.
+//! A server on a disk whose fsyncs do not return.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +10,7 @@ use beachdb::vfs::fault::{FaultVfs, OpKind};
 use beachdb::vfs::os::OsVfs;
 
 use super::{Connection, request, until};
+use crate::engine::movable_clock::MovableClock;
 
 #[derive(Default)]
 struct Stall {
@@ -63,4 +64,62 @@ fn reads_and_metrics_are_answered_while_an_fsync_hangs() -> beachdb::Result<()> 
         running.join().expect("the server's thread")?;
     }
     Ok(())
+}
+
+/// The renewal runs before the key's expiry time, and its fsync returns only after that time.
+#[test]
+fn no_read_misses_a_key_that_a_running_commit_renews() -> beachdb::Result<()> {
+    let stall = Arc::new(Stall::default());
+    let seen = Arc::clone(&stall);
+    let disk = FaultVfs::watched(Arc::new(OsVfs), move |call, _, _| {
+        while call == OpKind::Sync && seen.is_on.load(Ordering::SeqCst) {
+            seen.has_struck.store(true, Ordering::SeqCst);
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Ok(())
+    });
+    let clock = Arc::new(MovableClock::default());
+
+    let home = tempfile::tempdir().expect("a directory");
+    let db = Options::new().vfs(Arc::new(disk)).runtime(clock.clone()).open(&home)?;
+    let server = Server::bind(db, home.path(), &ServerOptions::new(([127, 0, 0, 1], 0).into()))?;
+    let port = server.address().port();
+    let control = server.control();
+    let running = std::thread::spawn(move || server.run());
+
+    let mut writer = Connection::to(port);
+    assert_eq!(writer.call(&["SET", "lease", "ada", "EX", "3600"]), "+OK\r\n");
+    assert_eq!(writer.call(&["SET", "quiet", "1"]), "+OK\r\n");
+    stall.is_on.store(true, Ordering::SeqCst);
+    // The large value moves the commit off the thread that answers the readers.
+    let large = "x".repeat(1 << 20);
+    writer.send(&request(&[
+        "EVAL",
+        "redis.call('persist', KEYS[1]) return 1",
+        "1",
+        "lease",
+        &large,
+    ]));
+    until("an fsync hangs", || stall.has_struck.load(Ordering::SeqCst).then_some(()));
+    clock.set_ahead_ms(7_200_000);
+
+    let reads: [(&[&str], &str); 3] = [
+        (&["GET", "lease"], "$3\r\nada\r\n"),
+        (&["EXISTS", "lease", "quiet"], ":2\r\n"),
+        (&["DBSIZE"], ":2\r\n"),
+    ];
+    let mut readers = Vec::new();
+    for (words, _) in reads {
+        readers.push_mut(Connection::to(port)).send(&request(words));
+    }
+    // This answer comes after the first attempt of each earlier read, and does not wait itself.
+    assert_eq!(Connection::to(port).call(&["GET", "quiet"]), "$1\r\n1\r\n");
+
+    stall.is_on.store(false, Ordering::SeqCst);
+    assert_eq!(writer.read_reply(), b":1\r\n");
+    for (reader, (words, expected)) in readers.iter_mut().zip(reads) {
+        assert_eq!(String::from_utf8_lossy(&reader.read_reply()), expected, "{words:?}");
+    }
+    control.stop();
+    running.join().expect("the server's thread")
 }

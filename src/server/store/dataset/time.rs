@@ -4,10 +4,13 @@
 //! time, and carries that time. A read sees the store at the time of the last commit, which gives
 //! the right result unless a value has reached its deadline since. A renewal of that value may be in
 //! the log already, so such a read waits for the next commit and runs again.
+//!
+//! A single server reads at its clock's time. A read waits only if it has met a value that expired
+//! during the running commit, because that commit may renew the value.
 
 use super::{Dataset, RequestError};
-use crate::Value;
 use crate::cluster::Replica;
+use crate::{Db, Value};
 
 impl Dataset<'_> {
     /// Returns the instant of the current request, in milliseconds since 1970.
@@ -31,6 +34,22 @@ impl Dataset<'_> {
     /// Returns how many milliseconds the server's time is ahead of the system clock.
     pub(crate) fn ahead_ms(&self) -> u64 {
         self.server.node.get().map_or_else(|| self.server.db.ahead_ms(), Replica::ahead_ms)
+    }
+
+    /// Notes which expiries are settled, before a client's requests read anything.
+    pub(crate) fn begin_reads(&mut self) {
+        Db::take_found_expiry_ms();
+        if !self.is_writable() {
+            self.settled_ms = self.server.db.settled_ms();
+        }
+    }
+
+    /// Fails if a read has relied on an expiry that a commit may undo.
+    pub(crate) fn check_expiries(&self) -> Result<(), RequestError> {
+        if Db::take_found_expiry_ms() > self.settled_ms {
+            return Err(RequestError::NeedsCommittedTime);
+        }
+        Ok(())
     }
 
     /// Checks that the result of a get is also valid at the request's instant.
