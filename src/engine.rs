@@ -32,6 +32,7 @@ mod tournament;
 mod tree;
 mod write;
 
+pub use compaction::report::{JobReport, JobTable};
 pub use compaction::{Action, Cause, Strategy};
 pub use db::Db;
 pub use db::changes::{Change, ChangePosition, Changes};

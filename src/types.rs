@@ -65,7 +65,9 @@ impl fmt::Display for StoreId {
 /// The number in a file's name: `000007.sst`, `000006.wal`, `MANIFEST-000005`.
 ///
 /// All kinds of files share one counter, which only increases; 0 means no file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, serde::Deserialize,
+)]
 pub struct FileNumber(pub u64);
 
 impl fmt::Display for FileNumber {
@@ -75,7 +77,9 @@ impl fmt::Display for FileNumber {
 }
 
 /// A level of the tree, from 0, where flushes go, to [`Level::MAX`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, serde::Deserialize,
+)]
 pub struct Level(pub u8);
 
 impl Level {
@@ -95,7 +99,19 @@ impl fmt::Display for Level {
 ///
 /// The numbers are stored on disk. 3 (value stored separately from its key) is reserved: a format 1 reader
 /// reports this and any other unknown kind as unsupported, and never skips it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::FromRepr, Serialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    strum::FromRepr,
+    Serialize,
+    serde::Deserialize,
+)]
 #[repr(u8)]
 pub enum ValueKind {
     /// A tombstone: hides every older version of the key.

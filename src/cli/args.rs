@@ -29,6 +29,7 @@ mod selectors;
 #[cfg(all(feature = "server", unix))]
 mod server;
 mod short_commands;
+mod single_job;
 mod spellings;
 mod suggestions;
 mod table_dump;
@@ -69,6 +70,7 @@ pub(crate) use manifest_dump::{ManifestArgs, ManifestVerb};
 pub(crate) use selectors::{KeyFilterArgs, RangeArgs, TimeArgs};
 #[cfg(all(feature = "server", unix))]
 pub(crate) use server::{CertArgs, LogFormat, ServeArgs, ServeDurability, ServePage, UserArgs};
+pub(crate) use single_job::SingleJobArgs;
 pub(crate) use table_dump::{TableArgs, TableVerb};
 pub(crate) use verbs::*;
 pub(crate) use wal_dump::{LogWindow, OpKind, WalArgs, WalVerb};

@@ -150,6 +150,9 @@ pub(super) fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Ou
         Verb::Checkpoint(destination) => admin::checkpoint(args, destination.path(), session, out),
         Verb::Backup(options) => backup::back_up(args, options, session, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
+        Verb::Compact { range, job, .. } if job.is_given() => {
+            admin::run_single_job(args, *job, range, session, out)
+        }
         Verb::Compact { range, compression, erase_history, .. } => {
             admin::compact(args, range, *compression, *erase_history, session, out)
         }

@@ -18,6 +18,7 @@ pub(crate) mod garbage;
 pub(crate) mod neighbours;
 pub(crate) mod output_splitter;
 pub(crate) mod picker;
+pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod scheduler;
 pub(crate) mod series;
@@ -26,10 +27,9 @@ pub(crate) mod state;
 mod merge;
 mod retention;
 
-use std::fmt;
+use serde::{Deserialize, Serialize};
 
-use serde::Serialize;
-
+pub use crate::format::edit::Cause;
 use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
@@ -108,6 +108,13 @@ pub(crate) struct Job {
 }
 
 impl Job {
+    /// Returns the level of each input, from L0 down.
+    pub(crate) fn levels_in_order(&self) -> impl Iterator<Item = Level> {
+        let mut levels: Vec<Level> = self.inputs.iter().map(|(level, _)| *level).collect();
+        levels.sort();
+        levels.into_iter()
+    }
+
     /// Whether the job rewrites SSTables within their level to reclaim their garbage.
     pub(crate) fn is_reclaiming(&self) -> bool {
         self.action == Action::Merge
@@ -116,7 +123,7 @@ impl Job {
 }
 
 /// What a compaction does with its input SSTables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Action {
@@ -126,44 +133,6 @@ pub enum Action {
     Move,
     /// The inputs are dropped with their contents.
     Drop,
-}
-
-/// Why a compaction is due.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Cause {
-    /// L0 has too many sorted runs, or they are too large.
-    Runs,
-    /// The level is larger than its target.
-    LevelFull(Level),
-    /// Much of an SSTable consists of tombstones that have nothing left to delete.
-    Tombstones,
-    /// A manual compaction was requested.
-    Manual,
-    /// Values in an SSTable have expired. With [`Strategy::Fifo`]: the SSTables exceed the size
-    /// limit.
-    Expired,
-    /// Range tombstones delete all of an SSTable, or much of its data is deleted or overwritten.
-    Deleted,
-    /// A level has many small adjacent SSTables.
-    SmallTables,
-    /// An SSTable in the bottom level does not have the compression that is set for that level.
-    Recompression,
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Cause::Runs => f.write_str("runs in L0"),
-            Cause::LevelFull(level) => write!(f, "{level} is full"),
-            Cause::Tombstones => f.write_str("tombstones"),
-            Cause::Manual => f.write_str("manual"),
-            Cause::Expired => f.write_str("expired"),
-            Cause::Deleted => f.write_str("deleted"),
-            Cause::SmallTables => f.write_str("small tables"),
-            Cause::Recompression => f.write_str("recompression"),
-        }
-    }
 }
 
 /// The compaction backlog, which determines how much writers are throttled.

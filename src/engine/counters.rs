@@ -48,23 +48,38 @@ pub(crate) struct HandleCounters {
 }
 
 impl HandleCounters {
-    /// Counts a compaction. `merged` is the result of the merge, if there was one.
-    pub(crate) fn compacted(&self, action: Action, inputs: &[&TableMeta], merged: Option<&Merged>) {
-        if action == Action::Move {
+    /// Counts a compaction, and returns how many older versions and tombstones it has dropped.
+    /// `merged` is the result of the merge, if there was one.
+    pub(crate) fn compacted(
+        &self,
+        action: Action,
+        inputs: &[&TableMeta],
+        merged: Option<&Merged>,
+    ) -> (u64, u64) {
+        let mut shadowed = 0;
+        let mut tombstones = 0;
+        if let Some(merged) = merged {
+            self.merged(merged);
+            shadowed = merged.dropped_shadowed;
+            tombstones = merged.dropped_tombstones;
+        } else if action == Action::Drop {
+            for table in inputs {
+                shadowed += table.entries.saturating_sub(table.tombstones);
+                tombstones += table.tombstones;
+            }
+        } else {
             self.moves.add(inputs.len() as u64);
         }
-        if action == Action::Drop {
-            for table in inputs {
-                self.dropped_shadowed.add(table.entries.saturating_sub(table.tombstones));
-                self.dropped_tombstones.add(table.tombstones);
-            }
-        }
-        let Some(merged) = merged else { return };
+
+        self.dropped_shadowed.add(shadowed);
+        self.dropped_tombstones.add(tombstones);
+        (shadowed, tombstones)
+    }
+
+    fn merged(&self, merged: &Merged) {
         self.compactions.add(1);
         self.compacted_bytes_in.add(merged.bytes_in);
         self.compacted_bytes_out.add(merged.bytes_out);
-        self.dropped_shadowed.add(merged.dropped_shadowed);
-        self.dropped_tombstones.add(merged.dropped_tombstones);
         self.expired.add(merged.expired);
         self.blocks_copied.add(merged.blocks_copied);
         if merged.blocks_copied > 0 {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use super::compaction::Strategy;
 use super::events::{Events, Listener};
-use super::settings::Settings;
+use super::settings::{BLOCK_SIZES, Settings};
 use crate::format::BottomCompression;
+use crate::format::table::BlockSettings;
 use crate::runtime::probe::Probe;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, cgroup};
@@ -53,7 +54,6 @@ pub struct Options {
     saved_memtable_max: u64,
     pub(crate) cache_size: Option<u64>,
     pub(crate) open_files_max: usize,
-    pub(crate) compression: Compression,
     pub(crate) filters: bool,
     /// Whether a read-only handle opens all its SSTables at once, before a writer can remove them. A
     /// caller that repeats its reads after [`Error::Moved`](crate::Error::Moved) does not need that.
@@ -95,7 +95,6 @@ impl Options {
             saved_memtable_max: u64::MAX,
             cache_size: None,
             open_files_max: 1000,
-            compression: Compression::Lz4,
             filters: true,
             pins_tables: true,
             manifest_size: 64 << 10,
@@ -133,6 +132,9 @@ impl Options {
             bloom_bits: Some(options.bloom_bits()),
             bottom_compression: Some(BottomCompression::default()),
             old_logs_size: Some(options.default_old_logs_size),
+            auto_compact: Some(options.auto_compacts()),
+            block_size: Some(options.block_size_max()),
+            compression: Some(options.block_compression()),
         }
     }
 
@@ -218,7 +220,30 @@ impl Options {
     /// setting.
     #[must_use]
     pub fn compression(mut self, compression: Compression) -> Options {
-        self.compression = compression;
+        self.settings.compression = Some(compression);
+        self
+    }
+
+    /// The size, in bytes, up to which the entries of new SSTables share a data block. Default 4 KiB; at
+    /// most 1 MiB. A larger entry gets a block of its own, so 1 gives every entry its own block.
+    ///
+    /// Larger blocks compress better and need a smaller index, but a get reads a whole block.
+    #[must_use]
+    pub fn block_size(mut self, bytes: u64) -> Options {
+        self.settings.block_size = Some(bytes.clamp(*BLOCK_SIZES.start(), *BLOCK_SIZES.end()));
+        self
+    }
+
+    /// Whether the store compacts by itself. Default: yes.
+    ///
+    /// Without that, it still flushes, and never delays a writer for its compaction debt. Reads then get
+    /// slower with each flush, until you call [`Db::compact_step`](crate::Db::compact_step),
+    /// [`Db::compact_level`](crate::Db::compact_level) or [`Db::compact_all`](crate::Db::compact_all).
+    /// Only a full disk still makes the store free the space of deleted data.
+    #[must_use]
+    #[doc(alias("disable_auto_compactions"))]
+    pub fn auto_compact(mut self, is_on: bool) -> Options {
+        self.settings.auto_compact = Some(is_on);
         self
     }
 
@@ -355,6 +380,23 @@ impl Options {
     /// The size at which a compaction begins its next SSTable.
     pub(crate) fn table_size_max(&self) -> u64 {
         self.settings.table_size.unwrap_or_else(|| default_table_size(self.memory_size))
+    }
+
+    pub(crate) fn auto_compacts(&self) -> bool {
+        self.settings.auto_compact.unwrap_or(true)
+    }
+
+    pub(crate) fn block_compression(&self) -> Compression {
+        self.settings.compression.unwrap_or_default()
+    }
+
+    pub(crate) fn block_size_max(&self) -> u64 {
+        self.settings.block_size.unwrap_or(BlockSettings::default().size)
+    }
+
+    pub(crate) fn block_settings(&self) -> BlockSettings {
+        let is_compressed = self.block_compression() != Compression::None;
+        BlockSettings { size: self.block_size_max(), is_compressed }
     }
 
     pub(crate) fn bloom_bits(&self) -> u32 {

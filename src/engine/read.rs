@@ -13,6 +13,7 @@ pub(super) mod snapshot;
 pub(super) mod staged;
 mod streak;
 pub(super) mod trace;
+mod trace_fields;
 pub(super) mod transaction_scope;
 pub(super) mod undo;
 pub(super) mod value;

@@ -8,10 +8,14 @@ use strum::VariantArray as _;
 
 use super::compaction::Strategy;
 use crate::format::BottomCompression;
+use crate::table::Compression;
 use crate::types::parse_size;
 
 /// The sizes of memtables and SSTables that can be saved, in bytes.
 const SIZES: RangeInclusive<u64> = 1..=4 << 30;
+
+/// The sizes of data blocks that can be chosen, in bytes.
+pub(super) const BLOCK_SIZES: RangeInclusive<u64> = 1..=1 << 20;
 
 /// With more bits for each key, a Bloom filter only grows.
 const BLOOM_BITS_MAX: u32 = 32;
@@ -25,6 +29,9 @@ const STRATEGIES: [(&str, Strategy); 3] = [
 
 /// The value that removes a saved setting.
 const DEFAULT: &str = "default";
+
+/// The value that turns compression off in every level.
+const NONE: &str = "none";
 
 /// The settings that are saved in a store. A field is `None` if that setting is not saved.
 ///
@@ -47,17 +54,26 @@ pub struct Settings {
     pub bottom_compression: Option<BottomCompression>,
     /// See [`Options::old_logs_size`](crate::Options::old_logs_size).
     pub old_logs_size: Option<u64>,
+    /// See [`Options::auto_compact`](crate::Options::auto_compact).
+    pub auto_compact: Option<bool>,
+    /// See [`Options::block_size`](crate::Options::block_size). At most 1 MiB.
+    pub block_size: Option<u64>,
+    /// See [`Options::compression`](crate::Options::compression).
+    pub compression: Option<Compression>,
 }
 
-/// One field of [`Settings`]. It is displayed as its name in `SETTINGS` and on the command line.
+/// One setting, which is displayed as its name on the command line. `Compression` covers both fields for
+/// compression in [`Settings`].
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantArray,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum Setting {
     Strategy,
+    AutoCompact,
     Memtable,
     TableSize,
+    BlockSize,
     BloomBits,
     Compression,
     OldLogs,
@@ -68,8 +84,10 @@ impl Setting {
         match self {
             Setting::Strategy => "hybrid, leveled or tiered",
             Setting::Memtable | Setting::TableSize => "a size from 1 byte to 4G, like 4K or 64M",
+            Setting::AutoCompact => "on or off",
+            Setting::BlockSize => "a size from 1 byte to 1M, like 64 or 16K",
             Setting::BloomBits => "a number from 0 to 32",
-            Setting::Compression => "lz4 or zstd",
+            Setting::Compression => "none, lz4 or zstd",
             Setting::OldLogs => "a size, like 0, 64M or 1G",
         }
     }
@@ -85,6 +103,9 @@ impl Settings {
             bloom_bits: self.bloom_bits.or(other.bloom_bits),
             bottom_compression: self.bottom_compression.or(other.bottom_compression),
             old_logs_size: self.old_logs_size.or(other.old_logs_size),
+            auto_compact: self.auto_compact.or(other.auto_compact),
+            block_size: self.block_size.or(other.block_size),
+            compression: self.compression.or(other.compression),
         }
     }
 
@@ -95,9 +116,20 @@ impl Settings {
             Setting::Memtable => self.memtable_size?.to_string(),
             Setting::TableSize => self.table_size?.to_string(),
             Setting::BloomBits => self.bloom_bits?.to_string(),
-            Setting::Compression => self.bottom_compression?.name().to_owned(),
+            Setting::AutoCompact => if self.auto_compact? { "on" } else { "off" }.to_owned(),
+            Setting::BlockSize => self.block_size?.to_string(),
+            Setting::Compression => self.compression_name()?.to_owned(),
             Setting::OldLogs => self.old_logs_size?.to_string(),
         })
+    }
+
+    /// Returns the name of the compression that most of the data gets.
+    pub(crate) fn compression_name(&self) -> Option<&'static str> {
+        match (self.bottom_compression, self.compression) {
+            (None | Some(BottomCompression::Inherit), Some(Compression::None)) => Some(NONE),
+            (None, None) => None,
+            (bottom, _) => Some(bottom.unwrap_or_default().name()),
+        }
     }
 
     /// Applies a change of the form `NAME=VALUE`. The error lists the valid names or values.
@@ -127,14 +159,22 @@ impl Settings {
         let size = |text: &str| parse_size(text).ok().filter(|size| SIZES.contains(size));
         let bits = |text: &str| text.parse().ok().filter(|bits| *bits <= BLOOM_BITS_MAX);
         let any_size = |text: &str| parse_size(text).ok();
+        let block = |text: &str| parse_size(text).ok().filter(|size| BLOCK_SIZES.contains(size));
 
         match setting {
             Setting::Strategy => self.strategy = parse(setting, text, parse_strategy)?,
             Setting::Memtable => self.memtable_size = parse(setting, text, size)?,
             Setting::TableSize => self.table_size = parse(setting, text, size)?,
             Setting::BloomBits => self.bloom_bits = parse(setting, text, bits)?,
+            Setting::AutoCompact => self.auto_compact = parse(setting, text, parse_switch)?,
+            Setting::BlockSize => self.block_size = parse(setting, text, block)?,
+            Setting::Compression if text == NONE => {
+                self.bottom_compression = None;
+                self.compression = Some(Compression::None);
+            }
             Setting::Compression => {
                 self.bottom_compression = parse(setting, text, parse_compression)?;
+                self.compression = None;
             }
             Setting::OldLogs => self.old_logs_size = parse(setting, text, any_size)?,
         }
@@ -176,6 +216,14 @@ fn strategy_name(strategy: Strategy) -> &'static str {
 
 fn parse_strategy(text: &str) -> Option<Strategy> {
     STRATEGIES.iter().find(|(name, _)| *name == text).map(|(_, strategy)| *strategy)
+}
+
+fn parse_switch(text: &str) -> Option<bool> {
+    match text {
+        "on" => Some(true),
+        "off" => Some(false),
+        _ => None,
+    }
 }
 
 fn parse_compression(text: &str) -> Option<BottomCompression> {

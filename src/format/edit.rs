@@ -1,5 +1,6 @@
 #![doc = include_str!("../../docs/formats/manifest.md")]
 
+mod cause;
 mod fields;
 mod hints;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use super::table::TableMeta;
 use super::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
+pub use cause::Cause;
 pub(crate) use hints::{AppliedDeletes, DroppedLog, IngestId, PastTree, UndoHint, UndoPoint};
 
 /// Readers skip unknown fields with this tag or a higher one.
@@ -61,6 +63,8 @@ pub struct Edit {
     pub counters: Option<Counters>,
     /// The write times of the operations that this edit moves into SSTables. For information only.
     pub timeline: Timeline,
+    /// Why the compaction that made this edit was due, if that is recorded. For information only.
+    pub cause: Option<Cause>,
 }
 
 /// Why an edit was made.

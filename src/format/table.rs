@@ -14,7 +14,7 @@ pub use footer::{FOOTER_SIZE, Footer, Handle, MAGIC};
 pub(crate) use index::is_large_block;
 pub use index::{BlockPlace, IndexBuilder, IndexForm, expiry, leaves, may_end_with};
 pub use meta::TableMeta;
-pub use properties::{COMPARATOR, Origin, Properties};
+pub use properties::{BlockSettings, COMPARATOR, Origin, Properties};
 pub use ranges::TableRanges;
 pub use root::{FilterPieces, LeafPlace, PIECE_LINES, Root};
 

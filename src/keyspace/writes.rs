@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::handle::KeyspaceHandle;
 use super::key::{HandleKey, KeyRange, UserKey};
-use crate::engine::{Transaction, Value, WriteFuture};
+use crate::engine::{JobReport, Transaction, Value, WriteFuture};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::batch::WriteBatch;
-use crate::types::SeqNo;
+use crate::types::{Level, SeqNo};
 
 /// A [`WriteBatch`] or a [`Transaction`]: the targets of [`KeyspaceHandle::within`].
 pub trait Writable: sealed::HasBatch {}
@@ -169,6 +169,17 @@ impl KeyspaceHandle {
     /// [`Db::compact_all`](crate::Db::compact_all) does for the whole store.
     pub fn compact(&self, range: impl KeyRange<Key: UserKey>) -> Result<()> {
         self.source.compact(self.binding.scope().range(&range))
+    }
+
+    /// Like [`Db::compact_level`](crate::Db::compact_level), for the level's SSTables that overlap
+    /// `range`. They move whole, and take along the older SSTables of L0 that they overlap.
+    pub fn compact_level(
+        &self,
+        level: Level,
+        range: impl KeyRange<Key: UserKey>,
+    ) -> Result<Option<JobReport>> {
+        let range = self.binding.scope().range(&range);
+        self.source.single_job(Some(level), range, /* is_dry_run */ false)
     }
 }
 

@@ -216,7 +216,7 @@ const GROUPS: [(&str, &str); 7] = [
 
 /// The commands that Redis lacks, in the order of the manual.
 const NOT_IN_REDIS: &str = "range delrange logadd expect atomic delifeq keyspace keyspaces explain \
-                            backup compact ready metrics changes events raft";
+                            backup compact compactstep ready metrics changes events raft";
 
 /// Lists the Redis commands by name, with `GET` and `SET` first, then BeachDB's own commands with
 /// syntax and summary.

@@ -41,6 +41,7 @@ impl VersionLookup {
         }
         let Some((mut leaf, mut position)) = self.find_block(user_key)? else { return Ok(()) };
 
+        let found_before = versions.len();
         loop {
             self.find_in_block(&leaf, position, user_key, versions)?;
 
@@ -53,7 +54,10 @@ impl VersionLookup {
             if !leaf.positions().contains(&position) {
                 leaf = self.table.leaf_of(position, /* fill_cache */ false)?.into();
             }
-            if leaf.large_value(position).is_some_and(|key| key.user != user_key) {
+            // With a large block size, that block may still begin with older versions. Callers need
+            // those only if the key has no other version.
+            let is_other_value = leaf.large_value(position).is_some_and(|key| key.user != user_key);
+            if is_other_value && versions.len() > found_before {
                 return Ok(());
             }
         }

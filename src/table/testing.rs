@@ -305,6 +305,7 @@ impl ForgedTable {
             data_blocks: self.blocks.len() as u64,
             data_bytes,
             written: None,
+            block_settings: Default::default(),
             comparator: "bytewise".to_owned(),
             ranges: Default::default(),
             expiry: Default::default(),

@@ -13,8 +13,8 @@ use crate::format::bloom_filter;
 use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer, VALUE_SIZE_MAX};
 use crate::format::range_tombstone::{RangeTombstone, are_valid_ends};
 use crate::format::table::{
-    BlockPlace, COMPARATOR, FOOTER_SIZE, Footer, Handle, IndexBuilder, Origin, Properties, Root,
-    TableExpiry, TableMeta, TableRanges, expiry, is_large_block,
+    BlockPlace, BlockSettings, COMPARATOR, FOOTER_SIZE, Footer, Handle, IndexBuilder, Origin,
+    Properties, Root, TableExpiry, TableMeta, TableRanges, expiry, is_large_block,
 };
 use crate::format::timeline::Timeline;
 use crate::runtime::Runtime;
@@ -59,7 +59,7 @@ pub struct WriterOptions {
 impl Default for WriterOptions {
     fn default() -> WriterOptions {
         WriterOptions {
-            block_size: 4096,
+            block_size: BlockSettings::default().size as usize,
             compression: Compression::default(),
             filter_bits_per_key: 10,
             sync_bytes: None,
@@ -207,6 +207,11 @@ impl TableWriter {
         }
     }
 
+    /// Records the store's settings in the SSTable's properties.
+    pub(crate) fn record_settings(&mut self, settings: BlockSettings) {
+        self.properties.block_settings = settings;
+    }
+
     /// Appends an entry, whose key must be greater than the one before it.
     ///
     /// # Errors
@@ -322,7 +327,10 @@ impl TableWriter {
     fn block_size_before(&self, next: &[u8]) -> u64 {
         let separator = key::separator(&self.user_key, next);
         let key_size = separator.map_or(self.user_key.len(), |user_key| user_key.len()) as u64;
-        let size = (key_size * INDEX_RATIO).max(self.options.block_size as u64);
+        // A store with small blocks has chosen a large index.
+        let is_small = self.properties.block_settings.size < BlockSettings::default().size;
+        let size_for_key = if is_small { 0 } else { key_size * INDEX_RATIO };
+        let size = size_for_key.max(self.options.block_size as u64);
         (size << (self.index.size() / INDEX_STEP)).min(BLOCK_SIZE_MAX as u64)
     }
 

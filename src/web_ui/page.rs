@@ -33,7 +33,7 @@ pub mod site;
 /// The JavaScript modules, each listed after the modules that it imports.
 const MODULES: &[(&str, &str)] = modules!("page":
     "escape" "words" "axis" "labels" "values" "state" "reads" "scene" "draw" "gauges" "panels" "timeline" "player" "film"
-    "store" "parts" "practice" "lessons" "lesson_steps" "lesson" "lesson_view" "plug" "keyboard" "keys" "main"
+    "store" "parts" "practice" "lessons" "lesson_steps" "lesson" "lesson_view" "plug" "keyboard" "keys" "tabs" "main"
 );
 
 /// The additional modules of the cluster page.

@@ -16,6 +16,7 @@ import {edits} from './page-manifest.mjs';
 import {mixture} from './page-mixture.mjs';
 import {endedCluster, lessonWords, refusals, restarts} from './page-present.mjs';
 import {expiry, reads} from './page-reads.mjs';
+import {lessonModel, practiceTruth, present} from './page-truth.mjs';
 import {writeProfile} from './profile.mjs';
 import {siteVisits} from './site.mjs';
 
@@ -69,6 +70,9 @@ const visits = {
   lessonWords,
   refusals,
   endedCluster,
+  lessonModel,
+  practiceTruth,
+  present,
   ...lessonVisits,
   ...siteVisits,
 

@@ -61,6 +61,7 @@ mod self_test;
 mod settings;
 mod shells;
 mod signals;
+mod single_job;
 mod stores;
 mod suggestions;
 pub(crate) mod terminal;

@@ -2,6 +2,7 @@
 
 mod api;
 mod busy;
+mod by_hand;
 mod changes;
 mod checkpoint;
 mod closing;

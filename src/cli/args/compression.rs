@@ -1,6 +1,6 @@
 //! The option that sets the compression of a store's bottom level.
 
-use crate::{BottomCompression, Options};
+use crate::{BottomCompression, Compression, Db, Options};
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum CompressionName {
@@ -30,9 +30,19 @@ impl CompressionArgs {
 
     pub(crate) fn apply(self, options: Options) -> Options {
         match self.chosen() {
-            Some(compression) => options.bottom_compression(compression),
+            Some(compression) => {
+                options.compression(Compression::Lz4).bottom_compression(compression)
+            }
             None => options,
         }
+    }
+
+    /// Removes a saved `compression=none`, which would otherwise win again at the next open.
+    pub(crate) fn replace_saved(self, db: &Db) -> crate::Result<()> {
+        if self.is_given() && db.settings()?.compression.is_some() {
+            db.save_settings(|settings| settings.compression = None)?;
+        }
+        Ok(())
     }
 
     fn chosen(self) -> Option<BottomCompression> {

@@ -101,8 +101,9 @@ pub(crate) enum Verb {
     /// NAME=default removes a setting. A running server uses a change after its next start.
     #[cfg_attr(target_family = "wasm", command(skip))]
     Config {
-        /// The settings to save: strategy (hybrid, leveled or tiered), memtable (a size), table-size
-        /// (a size), bloom-bits (0 to 32), compression (lz4 or zstd) and old-logs (a size)
+        /// The settings to save: strategy (hybrid, leveled or tiered), auto-compact (on or off),
+        /// memtable, table-size and block-size (sizes), bloom-bits (0 to 32), compression (none, lz4 or
+        /// zstd) and old-logs (a size)
         #[arg(value_name = "NAME=VALUE")]
         changes: Vec<String>,
     },
@@ -159,6 +160,8 @@ pub(crate) enum Verb {
         /// the exit status is 3.
         #[arg(long, conflicts_with_all = ["from", "to"])]
         erase_history: bool,
+        #[command(flatten)]
+        job: super::SingleJobArgs,
     },
     /// Show the LSM tree, level by level
     ///

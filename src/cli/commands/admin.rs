@@ -2,6 +2,7 @@
 
 mod compact;
 mod lsm;
+mod single_job;
 mod watch;
 
 use std::path::Path;
@@ -22,6 +23,7 @@ use crate::{Db, Level, LevelStats, Stats};
 
 pub(super) use compact::compact;
 pub(super) use lsm::{lsm, report_tables};
+pub(super) use single_job::run_single_job;
 
 /// Flushes the data that is only in the WAL to an SSTable.
 pub(super) fn flush(args: &Args, session: &Session, out: &mut Output) -> CliResult {
@@ -95,12 +97,16 @@ pub(super) fn stats(
     table.row(format_args!("read amplification\t{}", stats.read_amplification));
     table.row(format_args!("write amplification\t{}", lsm::ratio(write)));
     table.row(format_args!("space amplification max\t{}", lsm::ratio(space)));
-    let compression = db.bottom_compression().name();
+    let compression = db.compression_name();
     table.row(format_args!("compression\t{compression}"));
+    let auto_compact = db.auto_compacts();
+    if !auto_compact {
+        table.row(format_args!("auto-compact\toff"));
+    }
     out.table(&table)?;
 
     let costs = amplification(&stats);
-    out.end(Status::Done, fields!(..figures, ..costs, compression))
+    out.end(Status::Done, fields!(..figures, ..costs, compression, auto_compact))
 }
 
 /// Shows statistics computed from the files of another engine's store.

@@ -118,7 +118,10 @@ fn json_fields(setting: Setting, value: &str) -> impl Serialize + use<> {
 
 /// Returns a value as people read it. A size gets a unit.
 fn display(setting: Setting, value: &str) -> String {
-    let is_size = matches!(setting, Setting::Memtable | Setting::TableSize | Setting::OldLogs);
+    let is_size = matches!(
+        setting,
+        Setting::Memtable | Setting::TableSize | Setting::BlockSize | Setting::OldLogs
+    );
     match value.parse() {
         Ok(bytes) if is_size => size(bytes).replace(".0 ", " "),
         _ => value.to_owned(),

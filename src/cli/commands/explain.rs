@@ -13,7 +13,7 @@ use crate::cli::{
 };
 use crate::inspect::Code;
 use crate::shell_command::ShellCommand;
-use crate::{Level, Trace, TraceOutcome, TracePlace, TraceStep, ValueKind};
+use crate::{Trace, TraceOutcome, TracePlace, TraceStep, ValueKind};
 
 pub(super) fn explain(
     args: &Args,
@@ -187,40 +187,9 @@ fn bytes_read(trace: &Trace) -> u64 {
 }
 
 fn report_step(step: u64, taken: &TraceStep, out: &mut Output) -> CliResult<()> {
-    let mut immutable = None;
-    let mut level: Option<Level> = None;
-    let mut path = None;
-    let mut tables = None;
-    let place = match &taken.place {
-        TracePlace::Memtable => "memtable",
-        TracePlace::Immutable(number) => {
-            immutable = Some(*number);
-            "immutable"
-        }
-        TracePlace::Table { level: at, path: name, .. } => {
-            level = Some(*at);
-            path = Some(ByteString::of(name));
-            "table"
-        }
-        TracePlace::Level(at, count) => {
-            level = Some(*at);
-            tables = Some(*count);
-            "level"
-        }
+    let path = match &taken.place {
+        TracePlace::Table { path, .. } => Some(ByteString::of(path)),
+        _ => None,
     };
-
-    out.report(fields!(
-        "step",
-        step,
-        r#where: place,
-        immutable,
-        level,
-        path,
-        tables,
-        ..outcome: taken.outcome,
-        ..block: taken.block,
-        opened: taken.was_opened,
-        bytes_read: taken.bytes_read,
-        us: taken.ns as f64 / 1000.0,
-    ))
+    out.report(fields!("step", step, ..taken, path))
 }

@@ -66,6 +66,9 @@ pub(super) fn load(
         let had_directory = args.store.dir()?.exists();
         let db = session.open(args, /* create */ true, out)?;
         let ended = loader.ingest(&db);
+        if ended.is_ok() {
+            db.settle_at_close();
+        }
         let closed = if ended.is_err() && db.recovery().created {
             store::remove_new_store(args, session, db, had_directory, out)
         } else {
@@ -78,6 +81,9 @@ pub(super) fn load(
         let checked =
             file.map_or(Ok(()), |file| loader.check_file(file, session, &mut writer, out));
         let ended = checked.and_then(|()| loader.write_batches(&mut writer, out));
+        if ended.is_ok() {
+            writer.settle_at_close()?;
+        }
         let closed = writer.close(ended.is_err(), options.no_sync, out);
         (ended, closed)
     };

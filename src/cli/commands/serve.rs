@@ -125,6 +125,7 @@ pub(super) fn serve(
         privacy::prepare_new_store(dir)?;
     }
     let db = store::lock_and_open(args, /* create */ true, set)?;
+    serve_args.compression.replace_saved(&db)?;
     match serve_args.log {
         Some(_) => log_recovery(db.recovery(), dir),
         None => store::report_recovery(db.recovery(), dir, out),

@@ -213,6 +213,14 @@ impl<'a> Executor<'a> {
         self.with_writer(out, |writer, _| Ok(!matches!(writer, Writer::Local(_))))
     }
 
+    /// Makes a local store run every merge that is due when it closes. A server does that by itself.
+    pub(crate) fn settle_at_close(&self) -> CliResult<()> {
+        if let Some(db) = self.session.open_store(self.args.store.dir()?) {
+            db.settle_at_close();
+        }
+        Ok(())
+    }
+
     /// Closes the store. If the command failed after creating the store and never wrote to it,
     /// removes the store.
     pub(crate) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> CliResult<()> {

@@ -4,10 +4,10 @@
 //! worker has [`Observed`] and on its [`Schedule`], and it changes nothing but that schedule.
 
 use super::picker::bottom::KnownFacts;
-use super::picker::manual::ManualTarget;
+use super::picker::manual::{self, ManualTarget};
 use super::picker::reclaim::{self, TableSample};
 use super::picker::{self, Pick, delete_only};
-use super::state::{ClosingWork, Freeing, GarbageState, Schedule};
+use super::state::{ClosingWork, Freeing, GarbageState, Schedule, WantedJob};
 use super::{Cause, Job, PickerInputs, Strategy, TreeShape};
 use crate::engine::read::horizon::ReaderHorizon;
 use crate::format::table::TableMeta;
@@ -19,6 +19,7 @@ use crate::types::SeqNo;
 const POLL_US: u64 = 1_000_000;
 
 /// A closing handle runs one merge that is due, and more while there are more sorted runs than this.
+/// After a load, it runs them all.
 pub(crate) const CLOSING_RUNS_MAX: usize = 8;
 
 /// A closing handle stops reclaiming and joining when it has read this many target sizes of an
@@ -40,11 +41,15 @@ pub(crate) struct Observed<'a> {
     pub(crate) limits: PickerInputs,
     /// Whether the options allow rewrites that only save space.
     pub(crate) reclaims_space: bool,
+    /// Whether the options allow jobs that no caller has asked for.
+    pub(crate) auto_compacts: bool,
 
     /// Whether an ingest is changing the tree, or a job has found corruption.
     pub(crate) is_paused: bool,
     /// The oldest manual compaction that a caller waits for.
     pub(crate) manual: Option<ManualTarget<'a>>,
+    /// The oldest request for a single job.
+    pub(crate) wanted: Option<&'a WantedJob>,
     /// The last write of the oldest caller that waits for the jobs that are due.
     pub(crate) awaited_upto: Option<SeqNo>,
     /// The last durable delete, if it is time to free space on a full disk.
@@ -70,6 +75,8 @@ pub(crate) enum Decision {
     EndFreeing,
     /// The oldest manual compaction is complete.
     EndManual,
+    /// This job answers the oldest request for a single job, or there is no such job.
+    Answer(Option<Job>),
     /// The oldest waiting caller has all its jobs done.
     EndWait,
     /// Jobs may be due, but none may start. The worker sleeps this many microseconds, or until it is woken.
@@ -85,6 +92,8 @@ enum Mode {
     Normal,
     /// A caller waits for the jobs that its writes up to `upto` have made due.
     Awaited { upto: SeqNo },
+    /// A caller waits for the one job that the worker would run next in the normal mode.
+    Step,
     /// The handle closes. It runs jobs only while `close` waits for them, and only a limited amount.
     Closing { upto: Option<SeqNo> },
 }
@@ -110,9 +119,23 @@ pub(crate) fn decide(schedule: &mut Schedule, mut seen: Observed<'_>) -> Decisio
         return Decision::Postpone(earliest(Some(until_retry), until_freeing));
     }
 
-    // 2. Run a manual compaction.
+    // 2. Run a manual compaction, or the single job that a caller has asked for.
     if let Some(target) = seen.manual {
         return pick_manual(target, &seen).map_or(Decision::EndManual, Decision::Run);
+    }
+    match seen.wanted {
+        Some(WantedJob::MergeDown { level, from, to }) => {
+            let job = manual::pick_merge_down(&seen.shape, *level, from.as_deref(), to.as_deref());
+            return Decision::Answer(job.filter(|_| !seen.strategy.is_fifo()));
+        }
+        Some(WantedJob::Next) => {
+            return match take_upkeep(schedule, Mode::Step, &seen) {
+                Some(Pick::Job(job)) => Decision::Answer(Some(job)),
+                Some(preparation) => Decision::Run(preparation),
+                None => Decision::Answer(None),
+            };
+        }
+        None => {}
     }
 
     // The remaining work is upkeep, and the mode limits it.
@@ -122,46 +145,53 @@ pub(crate) fn decide(schedule: &mut Schedule, mut seen: Observed<'_>) -> Decisio
         Mode::Closing { upto: Some(upto) } | Mode::Awaited { upto } => {
             leave_out_later_writes(upto, &mut seen.shape, &mut schedule.garbage);
         }
-        Mode::Normal => {}
+        Mode::Normal | Mode::Step => {}
     }
     seen.limits.is_awaited = matches!(mode, Mode::Awaited { .. });
-
-    // 3. Rewrite the SSTables that the last check for garbage chose.
-    if let Some(job) = take_reclaiming_job(schedule, &seen) {
-        return Decision::Run(Pick::Job(job));
-    }
-
-    // 4. Check a store that has doubled before it merges, so that a fast writer cannot fill the disk.
-    let has_doubled = schedule.garbage.has_doubled;
-    schedule.garbage.has_doubled = false;
-    if has_doubled && matches!(mode, Mode::Normal) {
-        return take_check(schedule, &seen);
-    }
-
-    // 5. Run the strategy's next job, and 6. join small SSTables.
-    for pick in [pick_merge, pick_join] {
-        if let Some(job) = pick(&seen)
-            && take_allowance(schedule, &job, &seen)
-        {
-            return Decision::Run(Pick::Job(job));
-        }
-    }
-
-    // 7. Check for garbage.
-    if is_check_due(&schedule.garbage, mode, &seen) {
-        return take_check(schedule, &seen);
-    }
-
-    // 8. Give the bottom level its compression.
-    if let Some(pick) = pick_recompression(mode, &seen) {
+    if seen.auto_compacts
+        && let Some(pick) = take_upkeep(schedule, mode, &seen)
+    {
         return Decision::Run(pick);
     }
 
     if seen.awaited_upto.is_some() {
         return Decision::EndWait;
     }
-    let until_check = seen.may_have_garbage.then(|| until_check_us(&schedule.garbage, &seen));
+    let needs_checks = seen.auto_compacts && seen.may_have_garbage;
+    let until_check = needs_checks.then(|| until_check_us(&schedule.garbage, &seen));
     Decision::Rest(earliest(until_check, until_freeing))
+}
+
+/// Returns the most urgent work that the store does by itself.
+fn take_upkeep(schedule: &mut Schedule, mode: Mode, seen: &Observed<'_>) -> Option<Pick> {
+    // 3. Rewrite the SSTables that the last check for garbage chose.
+    if let Some(job) = take_reclaiming_job(schedule, seen) {
+        return Some(Pick::Job(job));
+    }
+
+    // 4. Check a store that has doubled before it merges, so that a fast writer cannot fill the disk.
+    let has_doubled = schedule.garbage.has_doubled;
+    schedule.garbage.has_doubled = false;
+    if has_doubled && matches!(mode, Mode::Normal) {
+        return Some(take_check(schedule, seen));
+    }
+
+    // 5. Run the strategy's next job, and 6. join small SSTables.
+    for pick in [pick_merge, pick_join] {
+        if let Some(job) = pick(seen)
+            && take_allowance(schedule, &job, seen)
+        {
+            return Some(Pick::Job(job));
+        }
+    }
+
+    // 7. Check for garbage.
+    if is_check_due(&schedule.garbage, mode, seen) {
+        return Some(take_check(schedule, seen));
+    }
+
+    // 8. Give the bottom level its compression.
+    pick_recompression(mode, seen)
 }
 
 impl Mode {
@@ -176,13 +206,13 @@ impl Mode {
 /// Returns whether a job may run. Only a closing handle has limits, and the job counts against them.
 fn take_allowance(schedule: &mut Schedule, job: &Job, seen: &Observed<'_>) -> bool {
     let Some(work) = &mut schedule.closing else { return true };
-    work.admit(job, seen)
+    work.admit(job, schedule.settles_at_close, seen)
 }
 
 impl ClosingWork {
     /// Counts a job against the limits of a closing handle, and returns whether it may run. A refused
     /// job counts too, and is left to the next handle.
-    fn admit(&mut self, job: &Job, seen: &Observed<'_>) -> bool {
+    fn admit(&mut self, job: &Job, settles: bool, seen: &Observed<'_>) -> bool {
         let size = picker::merged_bytes(&seen.shape, job);
         // A job that runs out of space makes the store delete its retained WALs to get more. Only a
         // reclaiming job is worth that risk, because it frees space.
@@ -203,7 +233,7 @@ impl ClosingWork {
         }
 
         let is_first = !std::mem::replace(&mut self.has_merged, true);
-        (is_first || seen.shape.total_run_count() > CLOSING_RUNS_MAX) && fits_on_disk
+        (is_first || settles || seen.shape.total_run_count() > CLOSING_RUNS_MAX) && fits_on_disk
     }
 }
 
@@ -305,9 +335,9 @@ fn until_check_us(garbage: &GarbageState, seen: &Observed<'_>) -> u64 {
     periodic.min(until_expiry_ms.saturating_mul(1000).max(POLL_US))
 }
 
-fn take_check(schedule: &mut Schedule, seen: &Observed<'_>) -> Decision {
+fn take_check(schedule: &mut Schedule, seen: &Observed<'_>) -> Pick {
     schedule.begin_check(seen.now_us, seen.size);
-    Decision::Run(Pick::CheckGarbage)
+    Pick::CheckGarbage
 }
 
 fn earliest(first: Option<u64>, second: Option<u64>) -> Option<u64> {

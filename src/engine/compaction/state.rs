@@ -1,15 +1,17 @@
 //! Compaction state shared by the threads of a store: manual requests, the running job and limits.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
 use super::picker::bottom::KnownFacts;
 use super::picker::manual::ManualTarget;
 use super::picker::reclaim::TableSample;
+use super::report::JobReport;
 use crate::engine::read::horizon::ReaderHorizon;
+use crate::error::{Error, Result};
 use crate::types::{FileNumber, Level, SeqNo};
 
 /// The state of a store's compactions.
@@ -25,6 +27,7 @@ pub(crate) struct Compactions {
 #[derive(Debug, Default)]
 pub(crate) struct CompactionState {
     pub(crate) manual: VecDeque<Arc<ManualCompaction>>,
+    pub(crate) requests: VecDeque<Arc<JobRequest>>,
     pub(crate) waits: VecDeque<Arc<CompactionWait>>,
     pub(crate) running: Option<JobRange>,
     /// The number of [`CompactionPause`] guards, which keep the next job from starting.
@@ -45,6 +48,18 @@ impl CompactionState {
         if let Some(manual) = self.manual.pop_front() {
             manual.done.store(true, Ordering::Release);
         }
+    }
+
+    /// Gives a request its answer.
+    pub(crate) fn end_request(&mut self, request: &JobRequest, answer: Result<Option<JobReport>>) {
+        self.requests.retain(|other| !std::ptr::eq(&**other, request));
+        let _ = request.answer.set(answer);
+        self.schedule.forget_plan();
+    }
+
+    /// Whether a caller waits for the jobs that are due, or for the next of them.
+    pub(crate) fn is_awaited(&self) -> bool {
+        !self.waits.is_empty() || !self.requests.is_empty()
     }
 
     /// Ends the wait of the oldest caller.
@@ -72,6 +87,8 @@ pub(crate) struct Schedule {
     pub(super) retry_at_us: u64,
     /// This is set when the handle begins to close.
     pub(crate) closing: Option<ClosingWork>,
+    /// Whether the handle runs every merge that is due when it closes, as after a load.
+    pub(crate) settles_at_close: bool,
     pub(super) freeing: Freeing,
     /// The worker does not try to free space again before this time.
     pub(super) free_space_from_us: u64,
@@ -101,6 +118,13 @@ impl Schedule {
     /// Makes the next check for garbage due.
     pub(crate) fn check_now(&mut self) {
         self.garbage.check_at_us = 0;
+    }
+
+    /// Replaces the plan of the last check for garbage by a new check. A single job then depends only on
+    /// the store, and is the same after its prediction or in another process.
+    pub(crate) fn forget_plan(&mut self) {
+        self.garbage.plan.clear();
+        self.check_now();
     }
 
     /// Notes that a check for garbage begins in a store of this size, and sets the time of the next one.
@@ -223,6 +247,25 @@ pub(crate) struct CompactionWait {
     pub(crate) done: AtomicBool,
 }
 
+/// A queued request for one job.
+#[derive(Debug)]
+pub(crate) struct JobRequest {
+    pub(crate) wanted: WantedJob,
+    /// Whether the job is only predicted.
+    pub(crate) is_dry_run: bool,
+    /// The answer has no report if there is no such job.
+    pub(crate) answer: OnceLock<Result<Option<JobReport>>>,
+}
+
+/// The job that a caller asks for.
+#[derive(Debug)]
+pub(crate) enum WantedJob {
+    /// The job that the store would run next by itself.
+    Next,
+    /// The merge of a level's SSTables in a key range into the next level.
+    MergeDown { level: Level, from: Option<Vec<u8>>, to: Option<Vec<u8>> },
+}
+
 /// A queued request to compact a key range into one run.
 #[derive(Debug)]
 pub(crate) struct ManualCompaction {
@@ -238,7 +281,7 @@ pub(crate) struct ManualCompaction {
     pub(crate) keeps_history: bool,
     pub(crate) done: AtomicBool,
     /// The reason why it has given up.
-    pub(crate) refusal: std::sync::OnceLock<crate::error::Error>,
+    pub(crate) refusal: OnceLock<Error>,
 }
 
 impl ManualCompaction {

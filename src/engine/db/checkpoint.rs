@@ -311,7 +311,7 @@ impl CheckpointBuilder<'_> {
     fn write_memtable(&self, memtable: &Arc<Memtable>, seqno: SeqNo) -> Result<Option<TableMeta>> {
         // The SSTable belongs to no job, and replaces no WAL.
         let job = 0;
-        let compression = self.reader.options.compression;
+        let compression = self.reader.options.block_compression();
         let output = MemtableOutput {
             memtable,
             readers: &[seqno],

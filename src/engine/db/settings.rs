@@ -57,6 +57,19 @@ impl Db {
         settings.write(&*files.vfs, &files.dir)
     }
 
+    /// Returns the name of the compression that most of the data gets.
+    #[cfg(feature = "cli")]
+    pub(crate) fn compression_name(&self) -> &'static str {
+        let bottom_compression = Some(self.bottom_compression());
+        let settings = Settings { bottom_compression, ..self.reader.options.settings };
+        settings.compression_name().unwrap_or_default()
+    }
+
+    #[cfg(feature = "cli")]
+    pub(crate) fn auto_compacts(&self) -> bool {
+        self.reader.options.auto_compacts()
+    }
+
     /// The compression of the bottom level that the manifest records.
     pub(crate) fn bottom_compression(&self) -> BottomCompression {
         self.reader.superversion.load().version.bottom_compression

@@ -5,6 +5,8 @@ use std::ops::RangeBounds;
 use std::path::Path;
 
 use super::Db;
+use crate::engine::compaction::report::JobReport;
+use crate::engine::compaction::state::WantedJob;
 use crate::engine::write::future::WriteFuture;
 use crate::engine::write::ingest::IngestWriter;
 use crate::engine::write::notifier::NextWrite;
@@ -15,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::batch::WriteBatch;
 use crate::format::keyspace::{Key, KeyBounds, StoredKey};
-use crate::types::SeqNo;
+use crate::types::{Level, SeqNo};
 
 /// # Writing
 ///
@@ -468,6 +470,80 @@ impl Db {
         self.reader.check_origin(bounds.origin)?;
         let (from, to) = bounds.outer();
         self.writer_after_queue()?.compact(from, to)
+    }
+
+    /// Runs the one job that the store would run next by itself, and describes it. Returns `None` if no
+    /// job is due. The memtable is not flushed.
+    ///
+    /// With [`Options::auto_compact`](crate::Options::auto_compact) turned off, this shows a tree as it
+    /// settles:
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// let db = beachdb::Options::new().auto_compact(false).open(dir.path())?;
+    /// for tide in ["low", "rising", "high", "falling"] {
+    ///     db.put("tide", tide)?;
+    ///     db.flush()?;
+    /// }
+    /// while let Some(job) = db.compact_step()? {
+    ///     println!("{}: {} SSTables became {}", job.cause, job.inputs.len(), job.outputs.len());
+    /// }
+    /// assert_eq!(db.tables().len(), 1);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Db::compact_all`].
+    pub fn compact_step(&self) -> Result<Option<JobReport>> {
+        self.single_job::<&str, _>(None, .., /* is_dry_run */ false)
+    }
+
+    /// Predicts the job of [`Db::compact_step`], and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Db::compact_all`].
+    pub fn predict_step(&self) -> Result<Option<JobReport>> {
+        self.single_job::<&str, _>(None, .., /* is_dry_run */ true)
+    }
+
+    /// Merges a level into the next one, whether or not that is due, and describes the job. Returns
+    /// `None` if the level is empty, or if the strategy is FIFO. The memtable is not flushed.
+    /// [A handle](crate::KeyspaceHandle::compact_level) merges only a range.
+    ///
+    /// # Errors
+    /// As [`Db::compact_all`], and [`crate::Error::InvalidArgument`] if no level lies below this one.
+    pub fn compact_level(&self, level: Level) -> Result<Option<JobReport>> {
+        self.single_job::<&str, _>(Some(level), .., /* is_dry_run */ false)
+    }
+
+    /// Runs or predicts the merge of a level's SSTables in a range, or the next job if no level is given.
+    pub(crate) fn single_job<K: Key, R: RangeBounds<K>>(
+        &self,
+        level: Option<Level>,
+        range: R,
+        is_dry_run: bool,
+    ) -> Result<Option<JobReport>> {
+        let bounds = KeyBounds::range_or_everything(range);
+        self.reader.check_origin(bounds.origin)?;
+        let (from, to) = bounds.outer();
+        let wanted = match level {
+            None => WantedJob::Next,
+            Some(level) if level < Level::MAX => WantedJob::MergeDown { level, from, to },
+            Some(level) => {
+                let what = format!("no level lies below {level}; give a level from 0 to 5");
+                return Err(Error::InvalidArgument(what));
+            }
+        };
+        self.writer_after_queue()?.request_job(wanted, is_dry_run)
+    }
+
+    /// Makes the handle run every merge that is due when it closes, if it has added an SSTable.
+    #[cfg(feature = "cli")]
+    pub(crate) fn settle_at_close(&self) {
+        if let Some(writer) = &self.writer {
+            writer.compactions.state.lock().schedule.settles_at_close = true;
+        }
     }
 
     /// Returns how many more bytes of writes the oldest undo survives, if a delete can be undone.

@@ -6,10 +6,11 @@
 use std::cell::Cell;
 use std::path::PathBuf;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::get::{PinnedValue, ReadObserver};
 use super::reader::StoreReader;
+use super::trace_fields::{StepFields, microseconds};
 use super::value::Value;
 use crate::engine::memtable::MemValue;
 use crate::engine::tree::superversion::SuperVersion;
@@ -23,7 +24,7 @@ use crate::table::{BlockEntry, Leaf, TableObserver};
 use crate::types::{FileNumber, Level, SeqNo, ValueKind};
 
 /// The steps of a get, in order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Trace {
     /// The last sequence number that the read sees.
@@ -31,13 +32,16 @@ pub struct Trace {
     /// The memtables and SSTables that the read searched or skipped.
     pub steps: Vec<TraceStep>,
     /// The sequence number of the range tombstone that hides the version found.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub deleted_by: Option<SeqNo>,
     /// Total time in nanoseconds.
+    #[serde(rename = "us", with = "microseconds")]
     pub ns: u64,
 }
 
 /// One memtable or SSTable that a get searched or skipped.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "StepFields", from = "StepFields")]
 #[non_exhaustive]
 pub struct TraceStep {
     /// The memtable or SSTable.
@@ -77,7 +81,7 @@ pub enum TracePlace {
 }
 
 /// The outcome of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum TraceOutcome {
@@ -106,7 +110,7 @@ pub enum TraceOutcome {
 }
 
 /// A data block.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TraceBlock {
     /// The block's ordinal in the index.

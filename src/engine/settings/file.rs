@@ -14,6 +14,7 @@ use super::{Setting, Settings};
 use crate::error::{Error, Result};
 use crate::format::coding::crc32;
 use crate::format::filename::{SETTINGS, SETTINGS_TEMP};
+use crate::table::Compression;
 use crate::vfs::{self, Vfs, open_if_exists};
 
 /// No valid file has this many bytes.
@@ -21,6 +22,11 @@ const SIZE_MAX: u64 = 64 << 10;
 
 /// The last line starts with this text, and has the checksum of all other lines.
 const CHECKSUM_PREFIX: &str = "crc32=";
+
+/// The lines for [`Settings::compression`]. They have a name of their own, because a program that knows
+/// only the bottom level's compression would refuse another value for it.
+const COMPRESSION_LINES: [(&str, Compression); 2] =
+    [("block-compression=none", Compression::None), ("block-compression=lz4", Compression::Lz4)];
 
 impl Settings {
     /// Reads the `SETTINGS` of the store in `dir`. A store without that file has no saved settings.
@@ -60,8 +66,13 @@ fn remove_if_exists(vfs: &dyn Vfs, path: &Path) -> Result<()> {
 fn encode(settings: &Settings) -> String {
     let mut lines = String::new();
     for &setting in Setting::VARIANTS {
-        if let Some(value) = settings.get(setting) {
+        if let Some(value) = (Settings { compression: None, ..*settings }).get(setting) {
             lines += &format!("{setting}={value}\n");
+        }
+    }
+    for (line, compression) in COMPRESSION_LINES {
+        if settings.compression == Some(compression) {
+            lines += &format!("{line}\n");
         }
     }
     format!("{lines}{}", checksum_line(&lines))
@@ -87,6 +98,8 @@ fn decode(bytes: &[u8]) -> Result<Settings, String> {
         // A later version may save more settings.
         if let Ok(setting) = name.parse() {
             settings.set(setting, value)?;
+        } else if let Some((_, compression)) = COMPRESSION_LINES.iter().find(|it| it.0 == line) {
+            settings.compression = Some(*compression);
         }
     }
     Ok(settings)
@@ -129,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_setting_of_a_later_version_is_skipped() {
-        let lines = "strategy=leveled\nblock-size=8192\nmemtable=4096\n";
+        let lines = "strategy=leveled\nthreads=8\nmemtable=4096\n";
         let file = format!("{lines}{}", checksum_line(lines));
         assert_eq!(decode(file.as_bytes()), Ok(example()));
     }
@@ -138,8 +151,9 @@ mod tests {
         /// The checksum is right, so that the lines reach the parser.
         #[test]
         fn any_lines_that_are_accepted_can_be_saved_again(
-            lines in "((strategy|memtable|table-size|bloom-bits|compression|old-logs|.?)=?\
-                      (default|tiered|zstd|[0-9]{0,21}[kG]?|.{0,3})\n){0,3}",
+            lines in "((strategy|memtable|table-size|bloom-bits|compression|old-logs|auto-compact|\
+                      block-size|block-compression|.?)=?\
+                      (default|tiered|zstd|none|off|[0-9]{0,21}[kG]?|.{0,3})\n){0,3}",
         ) {
             let file = format!("{lines}{}", checksum_line(&lines));
             if let Ok(settings) = decode(file.as_bytes()) {

@@ -11,7 +11,7 @@ use crate::engine::options::Options;
 use crate::error::{Error, Result};
 use crate::format::edit::{Counters, LogMeta};
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
-use crate::format::table::Origin;
+use crate::format::table::{BlockSettings, Origin};
 use crate::format::{BASE_VERSION, filename};
 use crate::record::WrittenFrame;
 use crate::runtime::Runtime;
@@ -62,6 +62,7 @@ pub(crate) struct FileManager {
     full_log_size: u64,
     /// The bits for each key in the Bloom filters of new SSTables.
     bloom_bits: u32,
+    block_settings: BlockSettings,
     next: AtomicU64,
     pub(crate) promises: SyncedOffsets,
     pub(crate) manifest_totals: Mutex<ManifestTotals>,
@@ -106,6 +107,7 @@ impl FileManager {
             log_size: options.log_size,
             full_log_size: (options.memtable_size_max() / 8).saturating_mul(9),
             bloom_bits: options.bloom_bits(),
+            block_settings: options.block_settings(),
             next: AtomicU64::new(next.0),
             promises: SyncedOffsets::default(),
             manifest_totals: Mutex::default(),
@@ -157,8 +159,11 @@ impl FileManager {
         let origin = TableOrigin::new(self.store, number, level, origin, &*self.runtime);
         let origin = TableOrigin { job, inputs: inputs.to_vec(), ..origin };
         let file = self.vfs.create(&self.path(filename::table_temp(number)))?;
-        let options = WriterOptions { filter_bits_per_key: self.bloom_bits, ..options };
-        Ok((number, TableWriter::new(file, options, origin)))
+        let block_size = self.block_settings.size as usize;
+        let options = WriterOptions { block_size, filter_bits_per_key: self.bloom_bits, ..options };
+        let mut writer = TableWriter::new(file, options, origin);
+        writer.record_settings(self.block_settings);
+        Ok((number, writer))
     }
 
     /// Gives a finished SSTable its final name. An edit may add it once the directory is synced.

@@ -7,5 +7,6 @@ mod garbage_check;
 mod manual_space;
 mod next_job;
 mod own_records;
+mod single_job;
 mod table_facts;
 pub(super) mod warm_up;

@@ -65,7 +65,10 @@ impl StoreWriter {
     fn flush_before_close(&self, on_poll: &dyn Fn()) -> Result<()> {
         // This comes before the flush, because the flush triggers the next compaction.
         self.compactions.begin_closing();
-        if self.has_much_to_replay() && self.has_room_for_flush() {
+        // A large load leaves nothing in the WAL, whose later flush would make the next merges due.
+        let settles = self.compactions.state.lock().schedule.settles_at_close;
+        let ends_load = settles && self.has_new_tables();
+        if (ends_load || self.has_much_to_replay()) && self.has_room_for_flush() {
             self.flush()?;
         } else if !self.reader.superversion.load().immutables.is_empty()
             && self.has_room_for_flush()
@@ -73,11 +76,12 @@ impl StoreWriter {
             self.wait_for_flushes()?;
         }
 
-        let has_new_tables = self.reader.counters.flushes.get() > 0
-            || self.reader.superversion.load().version.last_seqno > self.reader.recovery.last_seqno;
+        let has_new_tables = self.has_new_tables();
         if !self.may_wait_for_compactions() || !(has_new_tables || self.suspects_garbage()?) {
             return Ok(());
         }
+        // A load that has added no SSTable is a short command.
+        self.compactions.state.lock().schedule.settles_at_close &= has_new_tables;
 
         // The jobs may take long, and the buffered writes must not wait for them.
         self.sync()?;
@@ -88,10 +92,18 @@ impl StoreWriter {
         }
     }
 
+    /// Whether this handle has flushed or ingested.
+    fn has_new_tables(&self) -> bool {
+        self.reader.counters.flushes.get() > 0
+            || self.reader.superversion.load().version.last_seqno > self.reader.recovery.last_seqno
+    }
+
     /// After a failed job, a closing handle leaves the compactions to the next handle instead of
     /// waiting for the retry.
     fn may_wait_for_compactions(&self) -> bool {
-        self.reader.counters.background_errors.get() == 0 && !self.compactions.is_cancelled()
+        self.reader.options.auto_compacts()
+            && self.reader.counters.background_errors.get() == 0
+            && !self.compactions.is_cancelled()
     }
 
     /// Runs the compactions of `close` for a dropped handle, if the store has too many sorted runs.
@@ -103,7 +115,9 @@ impl StoreWriter {
             && !runtime::is_panicking();
         let upto = self.reader.visible_seqno();
         let has_written = upto > self.reader.recovery.last_seqno;
-        if !may_wait || !has_written || !self.has_too_many_runs() {
+        let settles = self.compactions.state.lock().schedule.settles_at_close;
+        let has_work = || (settles && self.has_new_tables()) || self.has_too_many_runs();
+        if !may_wait || !has_written || !has_work() {
             return;
         }
 

@@ -279,7 +279,7 @@ impl<'a> IngestWriter<'a> {
     }
 
     fn create_table(&self) -> Result<(FileNumber, TableWriter)> {
-        let compression = self.store.reader.options.compression;
+        let compression = self.store.reader.options.block_compression();
         let options = WriterOptions { compression, ..WriterOptions::default() };
         // The SSTable's real level is chosen only at commit.
         self.store.reader.files.create_table((Origin::Ingest, self.job), Level(0), &[], options)

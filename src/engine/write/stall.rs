@@ -152,7 +152,10 @@ impl StoreWriter {
         let debt = self.reader.debt(&superversion.version);
         let left = debt.bytes.saturating_sub(self.compactions.progress());
         let before = self.throttle.is_slowing();
-        self.throttle.set_debt(left, debt.limit);
+        // Without automatic compactions, no delay would pay off the debt.
+        if self.reader.options.auto_compacts() {
+            self.throttle.set_debt(left, debt.limit);
+        }
 
         // One immutable memtable causes no pressure, a second one does.
         let waiting = superversion.immutables.iter().map(|it| it.memtable.size_bytes()).sum();

@@ -1,6 +1,6 @@
 //! The tagged fields of an edit. The tags are stored on disk and must never be reused.
 
-use super::{Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
+use super::{Cause, Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::format::table::TableMeta;
 use crate::format::timeline::Timeline;
@@ -23,7 +23,8 @@ const TABLE_REMOVED: u8 = 14;
 const LINEAGE: u8 = 15;
 const COUNTERS: u8 = 16;
 const TIMELINE: u8 = 128;
-// Tags 129 to 132 belong to `hints`.
+// Tags 129 to 133 belong to `hints`.
+const CAUSE: u8 = 134;
 
 /// The fields that every edit has.
 pub(super) const REQUIRED: [u8; 3] = [TIME, REASON, JOB];
@@ -78,6 +79,9 @@ pub(super) fn encode(edit: &Edit) -> Vec<u8> {
     if !edit.timeline.stretches().is_empty() {
         put_filled(out, TIMELINE, |out| edit.timeline.encode(out));
     }
+    if let Some(cause) = edit.cause {
+        put_filled(out, CAUSE, |out| out.extend(cause.encode()));
+    }
     fields
 }
 
@@ -125,8 +129,10 @@ pub(super) fn decode(edit: &mut Edit, tag: u8, bytes: &[u8]) -> Result<(), Strin
 /// Decodes a hint: an optional field that does not affect the store's state. A malformed hint is
 /// ignored.
 pub(super) fn decode_hint(edit: &mut Edit, tag: u8, bytes: &[u8]) {
-    if tag == TIMELINE {
-        edit.timeline = Timeline::decode(bytes).unwrap_or_default();
+    match tag {
+        TIMELINE => edit.timeline = Timeline::decode(bytes).unwrap_or_default(),
+        CAUSE => edit.cause = Cause::decode(bytes),
+        _ => {}
     }
 }
 

@@ -28,10 +28,11 @@ fn table() -> TableMeta {
     }
 }
 
-/// An edit that uses every field except the timeline.
+/// An edit that uses every field except the hints.
 fn full() -> Edit {
     Edit {
         timeline: Default::default(),
+        cause: None,
         time_ms: 1_700_000_000_000,
         reason: Reason::Compaction,
         job: 9,
@@ -224,4 +225,18 @@ proptest! {
         bytes.extend_from_slice(&tail);
         let _ = Edit::decode(&bytes);
     }
+}
+
+#[test]
+fn each_cause_is_read_back_and_an_unknown_one_is_skipped() {
+    let codes = (1..=11).map(|code| if code == 2 { vec![2, 5] } else { vec![code] });
+    for code in codes {
+        let cause = Cause::decode(&code).expect("a known cause");
+        assert_eq!(cause.encode(), code);
+        let edit = Edit { cause: Some(cause), ..full() };
+        assert_eq!(Edit::decode(&edit.encode()), Ok(edit));
+    }
+
+    let later = [&full().encode()[..], &[134, 1, 99]].concat();
+    assert_eq!(Edit::decode(&later), Ok(full()));
 }

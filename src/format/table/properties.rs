@@ -34,6 +34,21 @@ pub enum Origin {
     Repair = 4,
 }
 
+/// The settings for data blocks that a store had when it wrote an SSTable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlockSettings {
+    /// The target size of a block, in bytes.
+    pub size: u64,
+    /// Whether the store compressed blocks at all.
+    pub is_compressed: bool,
+}
+
+impl Default for BlockSettings {
+    fn default() -> BlockSettings {
+        BlockSettings { size: 4096, is_compressed: true }
+    }
+}
+
 /// The content of the properties block.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Properties {
@@ -94,6 +109,9 @@ pub struct Properties {
     /// When the entries were written, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub written: Option<Period>,
+    /// A manual compaction rewrites the SSTable if these settings have changed since.
+    #[serde(skip)]
+    pub block_settings: BlockSettings,
 }
 
 /// The tag of the field which says that the index has the whole key of each large data block.
@@ -139,6 +157,10 @@ impl Properties {
         if let Some(Period { from_ms, to_ms }) = self.written {
             coding::put_numbers(out, 25, &[from_ms, to_ms]);
         }
+        if self.block_settings != BlockSettings::default() {
+            let BlockSettings { size, is_compressed } = self.block_settings;
+            coding::put_numbers(out, 27, &[size, is_compressed.into()]);
+        }
     }
 
     /// Decodes the content of a properties block; unknown fields are skipped.
@@ -176,6 +198,10 @@ impl Properties {
             written: match fields.optional(25).and_then(coding::numbers).as_deref() {
                 Some(&[from_ms, to_ms]) => Some(Period { from_ms, to_ms }),
                 _ => None,
+            },
+            block_settings: match fields.optional(27).and_then(coding::numbers).as_deref() {
+                Some(&[size, flag]) => BlockSettings { size, is_compressed: flag != 0 },
+                _ => BlockSettings::default(),
             },
         };
 

@@ -32,6 +32,7 @@ fn properties() -> Properties {
         data_blocks: 8,
         data_bytes: 9,
         written: None,
+        block_settings: Default::default(),
         comparator: "bytewise".to_owned(),
         ranges: Default::default(),
         expiry: Default::default(),

@@ -8,7 +8,8 @@ use std::path::Path;
 use super::test_dir::tiny_options;
 use crate::format::batch::TIME_KEY;
 use crate::lab::model::oracle::{Pairs, Violation, content_of, expect_ok, owned};
-use crate::{Db, Iter, Keyspace, Options, Result, Snapshot, StoredKey, Value};
+use crate::lab::model::rng::SeededRng;
+use crate::{Compression, Db, Iter, Keyspace, Options, Result, Snapshot, StoredKey, Value};
 
 /// The keyspace of the workload in a copy. A store assigns its numbers from the other end.
 const WORKLOAD: Keyspace = Keyspace(Keyspace::NONEXISTENT.0 - 1);
@@ -26,6 +27,20 @@ impl StoreOrigin {
         match self {
             StoreOrigin::New => tiny_options(),
             StoreOrigin::Copied => Options::new(),
+        }
+    }
+
+    /// Like [`StoreOrigin::options`]. Some of a new store's workers get other settings than the one before.
+    pub(super) fn varied_options(self, seed: u64, epoch: u64) -> Options {
+        let options = self.options();
+        if self == StoreOrigin::Copied {
+            return options;
+        }
+        match SeededRng::new(seed, epoch).below(10) {
+            0 => options.auto_compact(false),
+            1 => options.block_size(1).compression(Compression::None),
+            2 => options.block_size(32 << 10),
+            _ => options,
         }
     }
 

@@ -135,7 +135,9 @@ fn follow_order(
     let test_dir = TestDir::new(&config.dir);
     let origin = test_dir.origin()?;
     let reporter = Arc::new(JobReporter(Arc::clone(send)));
-    let db = origin.options().vfs(vfs).listener(reporter).open(test_dir.store())?;
+    let options =
+        order.as_ref().map_or(origin.options(), |it| origin.varied_options(it.seed, it.epoch));
+    let db = options.vfs(vfs).listener(reporter).open(test_dir.store())?;
     if config.bank {
         bank::create_accounts(&db)?;
     }
@@ -400,6 +402,8 @@ impl StreamRunner {
             Maintenance::Sync => db.sync()?,
             Maintenance::Compact(from, Some(to)) => db.compact(from.as_str()..to.as_str())?,
             Maintenance::Compact(from, None) => db.compact(from.as_str()..)?,
+            Maintenance::CompactStep => drop(db.compact_step()?),
+            Maintenance::CompactLevel(level) => drop(db.compact_level(crate::Level(*level))?),
             Maintenance::Checkpoint => {
                 let slot = self.checkpoints;
                 let Some(dir) = self.context.checkpoints.get(slot) else {

@@ -45,6 +45,10 @@ pub(crate) enum Maintenance {
     Sync,
     /// Compact from the first key up to the second, or to the end if the second is `None`.
     Compact(String, Option<String>),
+    /// Run the next compaction job that is due.
+    CompactStep,
+    /// Merge this level into the next one.
+    CompactLevel(u8),
     /// Make a checkpoint.
     Checkpoint,
     /// Sleep for this many microseconds.
@@ -197,7 +201,7 @@ impl StreamOp {
             Task::Maintain(Maintenance::Flush | Maintenance::Sync | Maintenance::Compact(..)) => {
                 true
             }
-            Task::Maintain(Maintenance::Checkpoint | Maintenance::Sleep(_)) => false,
+            Task::Maintain(_) => false,
         }
     }
 }
@@ -316,6 +320,8 @@ fn random_maintenance(rng: &mut SeededRng) -> Maintenance {
             Maintenance::Compact(letter(space), Some(letter(space + 1)))
         }
         4..7 => Maintenance::Checkpoint,
+        7 => Maintenance::CompactStep,
+        8 => Maintenance::CompactLevel(rng.one_of(&[0, 0, 1, 1, 2, 3, 4, 5])),
         _ => Maintenance::Sleep(sleep_us),
     }
 }

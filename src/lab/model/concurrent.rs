@@ -248,6 +248,9 @@ impl HistoryThread {
             HistoryStep::Compact { from, to } => {
                 expect_ok("a compaction", runner::compact(db, from, to))?;
             }
+            HistoryStep::CompactStep | HistoryStep::CompactLevel { .. } => {
+                expect_ok("a single compaction job", runner::run_single_job(db, step))?;
+            }
             HistoryStep::Snapshot => self.held.push(db.snapshot()),
             HistoryStep::Release if !self.held.is_empty() => {
                 let held = self.held.remove(0);

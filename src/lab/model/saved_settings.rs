@@ -31,9 +31,13 @@ impl ExpectedSettings {
         ensure(found == expected, "the settings that were saved last", "other settings")?;
 
         let bloom_bits = self.rng.one_of(&[None, Some(0), Some(1), Some(32)]);
+        let auto_compact = self.rng.one_of(&[None, Some(true), Some(false)]);
+        let block_size = self.rng.one_of(&[None, None, Some(1), Some(200), Some(64 << 10)]);
         let change = |settings: &mut Settings| {
             shape.save_in(settings);
             settings.bloom_bits = bloom_bits;
+            settings.auto_compact = auto_compact;
+            settings.block_size = block_size;
         };
         expect_ok("saving the settings", db.save_settings(change))?;
         change(self.saved.get_or_insert_default());

@@ -282,6 +282,9 @@ impl<'s> FaultyRun<'s> {
             HistoryStep::Compact { from, to } => {
                 self.check_durable_call(compact(self.db()?, from, to))?
             }
+            HistoryStep::CompactStep | HistoryStep::CompactLevel { .. } => {
+                self.may_fail(crate::lab::model::runner::run_single_job(self.db()?, step))?;
+            }
             HistoryStep::WaitForCompactions => self.may_fail(self.db()?.wait_for_compactions())?,
             HistoryStep::Background => self.runtime.run_until_idle(),
             HistoryStep::BackgroundStep { worker } => {

@@ -23,7 +23,7 @@ impl TableWriter {
         let block = stored.block;
         let target = self.options.block_size;
         let size = block.size();
-        let good_size = block.count() == 1 || (target / 2..=target + target / 2).contains(&size);
+        let good_size = size >= target / 2 && (block.count() == 1 || size <= target + target / 2);
         let same_form = stored.compression == self.options.compression || stored.incompressible;
         if !good_size || !same_form || self.uses_zstd() {
             self.add_entries(block)?;

@@ -16,7 +16,7 @@ use crate::text::json::{ByteString, fields, line, object};
 use crate::vfs::sim::SimVfs;
 use crate::web_ui::live::practice::{
     self, DEMO_PREFIX, DEMO_REFUSED, ENTRIES, InitialContent, Ledger, SHOP, VALUE_SIZE_MAX,
-    practice_options,
+    VALUE_TOO_LARGE, parameter, practice_options,
 };
 use crate::web_ui::live::{EventFeed, FeedItem, ObserverState, ShownFiles, trace_line};
 use crate::{Db, Error, Key, Keyspace, Options, Result};
@@ -65,11 +65,6 @@ fn emit(line: &[u8]) {
 
 fn key_in(address: &str, path: &str) -> Option<Vec<u8>> {
     Some(percent_decode_str(address.split('?').next()?.strip_prefix(path)?).collect())
-}
-
-/// Returns a query parameter of `address`, still percent-encoded.
-fn parameter<'a>(address: &'a str, name: &str) -> Option<&'a str> {
-    address.split_once('?')?.1.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Returns the name of the keyspace that `address` selects.
@@ -197,9 +192,7 @@ impl PracticeStore {
         let (path, query) = address.split_once('?').unwrap_or((address, ""));
         let param = |name| parameter(address, name);
         if body.len() > VALUE_SIZE_MAX {
-            return Err(Error::InvalidArgument(format!(
-                "the value is too large: the practice store's limit is {VALUE_SIZE_MAX} bytes"
-            )));
+            return Err(Error::InvalidArgument(VALUE_TOO_LARGE.to_owned()));
         }
 
         let db = &self.process.db;

@@ -19,8 +19,7 @@ use crate::inspect::versions::{VersionQuery, Versions};
 use crate::inspect::view::StoreView;
 use crate::text::json::{ByteString, Nullable, fields, object};
 use crate::{
-    Attributes, Db, Event, FileNumber, Keyspace, Level, Result, Trace, TraceOutcome, TracePlace,
-    ValueKind,
+    Attributes, Db, Event, FileNumber, Keyspace, Level, Result, Trace, TraceOutcome, ValueKind,
 };
 
 /// A new SSTable's entries are listed individually only if there are at most this many. For a whole
@@ -180,6 +179,7 @@ impl ObserverState {
             name,
             seq: self.seqno,
             now_ms: db.now_ms(),
+            auto_compact: db.auto_compacts(),
             memtable: memtable,
             memtables: memtables(db),
             immutable: stats.immutable_memtables,
@@ -419,8 +419,6 @@ pub(crate) fn trace_line(
     trace: &Trace,
     answer: Option<Option<&[u8]>>,
 ) -> Vec<u8> {
-    let steps: Vec<_> =
-        trace.steps.iter().map(|step| step_fields(step, trace, answer.is_some())).collect();
     let last = trace.steps.last().map(|step| step.outcome);
     let is_found = matches!(last, Some(TraceOutcome::Found { kind, .. }) if !kind.is_some_and(ValueKind::is_tombstone));
     let is_expired = is_found && trace.deleted_by.is_none() && answer == Some(None);
@@ -430,71 +428,10 @@ pub(crate) fn trace_line(
         ..key,
         p: place,
         value: answer.flatten().map(value_preview),
+        value_size: answer.flatten().map(<[u8]>::len),
         expired: is_expired.then_some(true),
-        deleted_by: if answer.is_some() { trace.deleted_by } else { None },
-        seq: trace.seqno.0,
-        us: trace.ns as f64 / 1000.0,
-        steps,
+        ..trace
     ))
-}
-
-/// Returns the fields of one step of `trace`.
-fn step_fields(step: &crate::TraceStep, trace: &Trace, with_details: bool) -> impl Serialize {
-    let (place, n, level) = match &step.place {
-        TracePlace::Memtable => ("memtable", None, None),
-        TracePlace::Immutable(_) => ("immutable", None, None),
-        TracePlace::Table { level, number, .. } => ("table", Some(number.0), Some(level.0)),
-        TracePlace::Level(level, _) => ("level", None, Some(level.0)),
-    };
-    let outcome = match step.outcome {
-        TraceOutcome::OutOfRange => "range",
-        TraceOutcome::TooNew => "new",
-        TraceOutcome::FilterNegative => "filter",
-        TraceOutcome::FalsePositive => "maybe",
-        TraceOutcome::Absent => "absent",
-        TraceOutcome::Found { .. } => "found",
-        TraceOutcome::Failed => "failed",
-    };
-
-    let mut seq = None;
-    let mut size = None;
-    let mut deleted = None;
-    if let TraceOutcome::Found { seqno, value_size, kind } = step.outcome {
-        seq = Some(seqno.0);
-        size = Some(value_size);
-        deleted = Some(kind.is_some_and(ValueKind::is_tombstone) || trace.deleted_by.is_some());
-    }
-
-    let more = with_details.then(|| step_details(step));
-    fields!(
-        place,
-        n,
-        level,
-        outcome,
-        seq,
-        size,
-        deleted,
-        block: step.block.map(|block| block.position),
-        from: step.block.map(|block| if block.cached { "cache" } else { "disk" }),
-        opened: step.was_opened.then_some(true),
-        us: step.ns as f64 / 1000.0,
-        ..more
-    )
-}
-
-/// Returns the additional fields of a step that `beach explain get` shows.
-fn step_details(step: &crate::TraceStep) -> impl Serialize {
-    let (immutable, tables) = match step.place {
-        TracePlace::Immutable(number) => (Some(number), None),
-        TracePlace::Level(_, count) => (None, Some(count)),
-        TracePlace::Memtable | TracePlace::Table { .. } => (None, None),
-    };
-    let kind = match step.outcome {
-        TraceOutcome::Found { kind, .. } => kind,
-        _ => None,
-    };
-    let block = step.block.map(|block| fields!(block_offset: block.offset, block_size: block.size));
-    fields!(immutable, tables, kind, ..block, bytes_read: step.bytes_read)
 }
 
 /// Encodes a write whose record has `size` bytes at the offset `at` of the WAL with number `log`.

@@ -6,6 +6,8 @@ mod seed_data;
 
 use std::path::Path;
 
+#[cfg(feature = "browser")]
+pub(crate) use ledger::parameter;
 pub(crate) use ledger::{Ledger, Verdict};
 
 use crate::{Compression, Options, Result, Strategy};
@@ -15,6 +17,10 @@ pub(crate) const ENTRIES: u64 = crate::web_ui::page::PRACTICE_ENTRIES;
 
 /// The largest value that the page may put.
 pub(crate) const VALUE_SIZE_MAX: usize = 1 << 20;
+
+/// The answer to a put of a larger value.
+pub(crate) const VALUE_TOO_LARGE: &str =
+    "the value is too large: the practice store's limit is 1 MiB";
 
 /// The demo puts this before the paths of its requests.
 pub(crate) const DEMO_PREFIX: &str = "/demo";

@@ -2,6 +2,7 @@
 // write in slow motion is shown slower than it was.
 
 import {News, isCurrent, isThere, leader, seconds} from './news.js';
+import {CROWDED, StreamTurn} from './tabs.js';
 import {count, fill, html, time} from './words.js';
 
 const $ = (id) => document.getElementById(id);
@@ -197,8 +198,21 @@ function tell(words) {
   if (film) film.shown = film.steps.length;
 }
 
-const source = new EventSource('/v1/events');
-source.onmessage = ({data}) => {
+let source = null;
+const turn = new StreamTurn(() => {
+  source.close();
+  readUntil = Infinity;
+  say(`Not connected: ${CROWDED}.`);
+}, connect);
+
+function connect() {
+  if (turn.isLost) say('');
+  readUntil = 0;
+  turn.take();
+  source = Object.assign(new EventSource('/v1/events'), {onmessage: hear, onerror: end});
+}
+
+function hear({data}) {
   const state = JSON.parse(data);
   if (state.ms < now?.ms) return location.reload(); // another demo has begun at the same address
   now = state;
@@ -208,14 +222,17 @@ source.onmessage = ({data}) => {
   look(now.load.writes[0]);
   news.tell(now).forEach(tell);
   draw();
-};
-source.onerror = () => {
+}
+
+function end() {
   hasEnded = true;
   clearTimeout(film?.timer);
   if (film) film.shown = film.steps.length;
   say('The demo has ended.');
   draw();
-};
+}
+
+connect();
 
 $('rows').onclick = async ({target}) => {
   const {order} = target.dataset;

@@ -1,5 +1,6 @@
 // Updates the page to match a plan, and touches only what has changed. Sizes are read beforehand, so drawing never waits for them.
 
+import {sourceOf} from './state.js';
 import {TAG, heads, layout} from './scene.js';
 import {fill, html, name, prefixName, time, wholeName} from './words.js';
 
@@ -136,21 +137,21 @@ const BARS = (p, {zoom: [a, b]}) => html`<div id="legend"><span class="wide">Acr
 
 // ── A read is a line dropped at its key: it ends at the first version it meets ───────────────────
 
-const OUTCOMES = {range: 'key range: skipped', new: 'newer than this read: skipped', filter: 'Bloom filter: not here', absent: 'not there', maybe: 'Bloom filter said maybe: not there', failed: 'could not be read'};
+const OUTCOMES = {out_of_range: 'key range: skipped', too_new: 'newer than this read: skipped', filter_negative: 'Bloom filter: not here', absent: 'not there', false_positive: 'Bloom filter said maybe: not there', failed: 'could not be read'};
 
 function trace(p, view) {
   const {trace: t, trace: {steps}} = p.s, x = p.hasCells ? p.at(t.key) + p.cell / 2 : p.at(t.p), isLeft = x < p.left + p.width / 2, room = (isLeft ? view.width - x : x - p.left) - 10, gap = 6;
   let end = p.head;
   steps.forEach((step, i) => {
-    const item = step.n && p.items.find((it) => it.id === `t${step.n}`), goal = step.outcome === 'found' && p.items.find((it) => it.seq === step.seq);
-    const shelf = p.shelves[{memtable: 0, immutable: 1}[step.place]], row = item?.y ?? shelf ?? p.rows[step.level] ?? p.end;
+    const item = step.number && p.items.find((it) => it.id === `t${step.number}`), goal = step.outcome === 'found' && p.items.find((it) => it.seq === step.seqno);
+    const shelf = p.shelves[{memtable: 0, immutable: 1}[step.where]], row = item?.y ?? shelf ?? p.rows[step.level] ?? p.end;
     // Among cells, it has a line of its own above them.
     const y = p.hasCells ? row + TAG / 2 : row + (item?.h ?? p.u) / 2;
     end = goal ? goal.y : y;
     const found = step.outcome === 'found', words = found ? t.isFound ? `found ${t.found}` : t.expired ? 'found: expired' : t.isRangeDeleted ? 'found: hidden by a range delete' : 'tombstone: deleted' : OUTCOMES[step.outcome];
-    const spent = step.from ? ` · block ${step.block} from ${step.from}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? step.from ? ' with opening the SSTable' : ' to open the SSTable' : ''), isAbsent = i === steps.length - 1 && !found;
+    const spent = sourceOf(step) ? ` · block ${step.block} from ${sourceOf(step)}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? sourceOf(step) ? ' with opening the SSTable' : ' to open the SSTable' : ''), isAbsent = i === steps.length - 1 && !found;
     const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 8}px;max-width:${room}px`;
-    put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.n ? `SSTable ${step.n}` : step.place === 'level' ? `L${step.level}` : step.place}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
+    put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.number ? `SSTable ${step.number}` : step.where === 'level' ? `L${step.level}` : step.where}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
   });
   put(one(`read ${t.id}`), `left:${x - 1}px;top:${p.head - 4}px;height:${Math.max(0, end - p.head + 4)}px;--n:${steps.length}`, 'read', html``);
   one(`read ${t.id}`).title = `get ${name(t.key)}`;

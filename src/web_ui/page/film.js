@@ -65,7 +65,7 @@ export class Film {
   /** Continues; at the end, starts over. */
   goOn() {
     if (this.position === this.last) this.#show(0);
-    this.isFrozen = false;
+    this.isFrozen = this.last === 0;
   }
 
   #show(index) {

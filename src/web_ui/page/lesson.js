@@ -66,7 +66,7 @@ export class Lesson {
   get pathLengths() {
     const frames = this.steps.slice(0, this.position + 1).flatMap((step) => step.frames);
     const gets = frames.filter(({event}) => event.t === 'get');
-    return gets.map(({event}) => event.steps.filter((/** @type {{n?: number}} */ step) => step.n).length);
+    return gets.map(({event}) => event.steps.filter((/** @type {{number?: number}} */ step) => step.number).length);
   }
 
   /**

@@ -15,6 +15,7 @@ import {PLUG, plugPage} from './plug.js';
 import {Script, run} from './practice.js';
 import {TICKS_KEPT, contents, isListed, nextExpiry} from './state.js';
 import {again, demoStore, store} from './store.js';
+import {CROWDED, StreamTurn} from './tabs.js';
 import {showTimeline} from './timeline.js';
 import {linkTo, linkedKey, valuePage} from './values.js';
 import {bytesIn, cut, download, fill, html, inKeyspace, isInternal, keyspaceName, name, partsOf, time, useNames} from './words.js';
@@ -36,6 +37,9 @@ let chosen = null, opener = null, plan = null;
 
 /** The open lesson. It takes the place of the player, which gets no events meanwhile. */
 let lesson = null;
+
+/** An error, or another answer to the user. It takes the place of the captions until the user acts again. */
+let notice = null;
 
 /** A page that another page embeds must not scroll that page, take its focus or add to its history. */
 const isEmbedded = window.top !== window;
@@ -69,7 +73,7 @@ function show(motion = 0) {
   keyspace.show((isFilm ? s : player.state).keyspaces);
   $('held').hidden = !isHeld();
   plan = draw(s, view, motion);
-  const caption = lesson?.step.caption ?? s.say;
+  const caption = lesson?.step.caption ?? notice ?? s.say;
   if ($('say').textContent !== caption) $('say').textContent = caption;
   $('store').textContent = `${recorded ? 'a recording of ' : ''}${view.entries ? 'a practice store' : s.name}`;
   fill($('holds'), summary(s, view));
@@ -85,9 +89,14 @@ function show(motion = 0) {
   refresh();
 }
 
+function notify(words) {
+  notice = words;
+  show();
+}
+
 /** A get that has found something leads to the whole value. */
 function callLine(call, index) {
-  const words = html`<span>${call.text}</span><span>${call.waits ? 'fsync …' : call.answer}</span>`;
+  const words = html`<span>${call.text}</span>${call.result && html`<span class="result">${call.result}</span>`}<span>${call.waits ? 'fsync …' : call.answer}</span>`;
   return html`<li>${call.found !== undefined && view.canAsk ? html`<button type="button" data-call="${index}">${words}</button>` : words}</li>`;
 }
 
@@ -102,7 +111,7 @@ function refresh() {
 function read(name, query) {
   const s = withLiveGauges(), known = (lesson ? lesson.parts : parts)?.get(s, name, query);
   if (lesson) return known?.length ? known : lesson.isReady ? null : undefined;
-  if (known || isFilm || s.name !== player.state.name) return known ?? null;
+  if (known || isFilm || s.epoch !== player.state.epoch) return known ?? null;
   parts.read(s, name, query).then(refresh);
   return undefined;
 }
@@ -169,7 +178,7 @@ requestAnimationFrame(function frame(now) { // hidden pages get no frames, so th
   if (isPractice) practise(passed);
   if (!isFilm) followClock();
   if (played.length) redraw(played);
-  if (!isFilm && !player.isFrozen && hasEnded() && now > retry) connect();
+  if (!isFilm && !player.isFrozen && hasEnded() && !turn?.isLost && now > retry) connect();
 });
 
 // ── The store ────────────────────────────────────────────────────────────────────────────────────
@@ -193,18 +202,45 @@ function followClock() {
 function connect() {
   if (lesson) return;
   retry = performance.now() + RETRY_MS;
+  watching?.abort();
   watching = new AbortController();
-  hasEnded = store.watch(hear, (why) => {
-    if (why === silence) return;
-    silence = why;
-    if (isHeld()) player.goOn();
-    player.take({t: 'silent', why});
-  }, watching.signal);
+  turn?.take();
+  hasEnded = store.watch(hear, fallSilent, watching.signal);
+}
+
+function fallSilent(why) {
+  if (why === silence || lesson) return;
+  silence = why;
+  if (isHeld()) player.goOn();
+  player.take({t: 'silent', why});
+}
+
+/** A store in the browser needs no connection. */
+const turn = isFilm || DISK ? null : new StreamTurn(() => {
+  watching?.abort();
+  fallSilent(CROWDED);
+}, connect);
+
+/** The store's last sequence number when the value panel last followed it. */
+let followedSeq = null;
+
+/** Reads the value in the open panel again, because a write may have changed it. */
+async function followValue() {
+  const shown = chosen;
+  if (!shown || !('value' in shown)) return;
+  const request = shown.request = {}, result = await readValue(shown.key);
+  if (chosen !== shown || shown.request !== request) return;
+  Object.assign(shown, {failure: undefined}, result);
+  refresh();
 }
 
 function hear(event) {
   silence = null;
   if (event.t === 'hello') clockOffset = event.state.now_ms - Date.now();
+  if (event.t === 'hello' || event.t === 'tick' && event.seq !== followedSeq) {
+    followedSeq = event.seq;
+    followValue();
+  }
   const isTaken = player.take(event);
   if (!isHeld()) return isTaken;
   // Too many events are waiting. The page reconnects only while it plays, and the gauges would stop until then.
@@ -223,7 +259,7 @@ async function act(what) {
     const trace = await what();
     if (trace?.steps) player.take(trace);
   } catch (error) {
-    player.show({t: 'note', say: `That did not work: ${error.message}.`});
+    notify(`That did not work: ${error.message}.`);
   }
 }
 
@@ -231,17 +267,20 @@ async function act(what) {
 function get(key) {
   if (!view.canAsk) return isListed(withLiveGauges()) && choose({key});
   isBusy = false;
-  if (isInternal(key)) return act(() => player.show({t: 'note', say: `${name(key)} is the store's own metadata, which clients cannot get.`}));
+  if (isInternal(key)) return notify(`${name(key)} is the store's own metadata, which clients cannot get.`);
   return act(() => store.get(key, !isPractice));
 }
 
 /** The key whose value was asked for last. An earlier answer that arrives late is not shown. */
 let wantedKey = null;
 
-const showValue = (key) => act(async () => {
+const readValue = (key) => store.value(key).then((value) => ({value}), (error) => ({value: null, failure: error.message}));
+
+/** `origin` is the list of keys to which the browser's Back button returns. */
+const showValue = (key, origin = null) => act(async () => {
   wantedKey = key;
-  const result = await store.value(key).then((value) => ({value}), (error) => ({value: null, failure: error.message}));
-  if (wantedKey === key) choose({key, ...result});
+  const result = await readValue(key);
+  if (wantedKey === key) choose({key, origin, ...result});
 });
 
 /** Opens the lesson, or shows the value of the key, that the address names. */
@@ -249,7 +288,8 @@ function followLink() {
   const number = isPractice ? linkedLesson(location.hash) : null;
   if (number !== null || lesson) setLesson(number);
   const key = linkedKey(location.hash);
-  if (key !== null && view.canAsk) showValue(key);
+  if (key !== null && view.canAsk) showValue(key, chosen?.keys ? chosen : chosen?.origin);
+  else if (chosen && 'value' in chosen) choose(chosen.origin ?? null);
 }
 
 const listKeys = (query) => act(async () => choose({keys: await readKeys(query)}));
@@ -285,7 +325,8 @@ async function write(key, value) {
   // Only a practice store writes a tombstone for an absent key. If this get fails, the delete reports its own outcome.
   const isAbsent = value === null && !isPractice && await store.get(key, false).then((it) => bytesIn(it, 'value') === null, () => false);
   await (value === null ? store.remove(key) : store.put(key, value));
-  if (isAbsent) player.show({t: 'note', say: `${name(key)} is absent, so the server wrote no tombstone for it.`});
+  followValue();
+  if (isAbsent) notify(`${name(key)} is absent, so the server wrote no tombstone for it.`);
   // The picture of a large store does not show each write.
   else if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${value === null ? `delete ${name(key)}` : `put ${name(key)}=${cut(escape(value), 30)}`}.`});
 }
@@ -410,7 +451,7 @@ async function keep() {
   const page = new Blob([recording(emptyFilm, player.tape, {entries: view.entries, parts: parts.all})], {type: 'text/html'});
   const name = `beachdb-${isPractice ? 'practice' : s.name}.html`;
   download(page, name);
-  player.show({t: 'note', say: `Your browser saves ${name}: it plays all this again without a server, keys and values included.`});
+  notify(`Your browser saves ${name}: it plays all this again without a server, keys and values included.`);
 }
 
 // ── Controls ─────────────────────────────────────────────────────────────────────────────────────
@@ -444,8 +485,18 @@ $('step').onclick = () => {
   player.isFrozen = true;
   const played = player.step();
   if (played.length) redraw(played);
-  else if (isPractice && !isAsking) demonstrate(script.line()).then(() => { player.isFrozen = true; });
+  else if (isPractice && !isAsking) stepDemo();
+  if (!played.length) show();
 };
+
+/** Gives the next step something to show, unless the store has the user's own keys. */
+async function stepDemo() {
+  const isAllowed = !ownKeys.size && (DISK || await store.allowsDemo().catch(() => false));
+  if (!isAllowed) return notify('No event is waiting. Drag along the timeline to step through the earlier ones.');
+  await demonstrate(script.line());
+  player.isFrozen = true;
+  return show();
+}
 $('speed').onchange = (event) => {
   player.speed = +event.target.value;
   document.documentElement.style.setProperty('--t', `${.55 / player.speed}s`);
@@ -484,7 +535,9 @@ $('scene').onclick = (event) => {
   if (event.target.closest('[data-manifest]')) choose({manifest: true});
   else if (event.target.closest('[data-whole]')) zoomBy(Infinity);
   else if (job) { // what the manifest says, as it happened
-    const index = lesson ? -1 : player.tape.events.findIndex((e) => String(e.number ?? e.job) === job);
+    const {events} = player.tape, start = events.findLastIndex((e, i) => e.t === 'hello' && i <= (player.position ?? i));
+    const next = events.findIndex((e, i) => e.t === 'hello' && i > start), end = next < 0 ? events.length : next;
+    const index = lesson ? -1 : events.findIndex((e, i) => start < i && i < end && String(e.number ?? e.job) === job);
     if (index >= 0) goTo(index);
     else choose({manifest: true});
   } else if (what?.ask !== undefined) get(what.ask);
@@ -501,6 +554,16 @@ $('panel').onclick = (event) => {
   else if (button?.dataset.lesson) visitLesson(+button.dataset.lesson);
   else if (button && 'pull' in button.dataset) act(pullThePlug);
 };
+
+$('panel').onsubmit = (event) => {
+  event.preventDefault();
+  choose({block: [+event.target.dataset.blocks, +event.target.elements.block.value]});
+};
+
+// Selecting the text of a notice, or correcting a key, is no new action.
+for (const [action, controls] of [['click', 'button, a'], ['submit', 'form'], ['input', '#time']]) {
+  addEventListener(action, ({target}) => notice !== null && target.closest(controls) && notify(null), {capture: true});
+}
 
 /** `shift` moves the view to the right, by that part of its width. */
 function zoomBy(factor, middle = (view.zoom[0] + view.zoom[1]) / 2, shift = 0) {
@@ -538,7 +601,7 @@ for (const kind of DISK ? ['dragover', 'drop'] : []) {
   addEventListener(kind, (event) => {
     if (!event.dataTransfer.types.includes('Files')) return;
     event.preventDefault();
-    if (kind === 'drop') act(() => player.show({t: 'note', say: 'To look into your own files, go to Examine, at the top, and drop them there.'}));
+    if (kind === 'drop') notify('To look into your own files, go to Examine, at the top, and drop them there.');
   });
 }
 addEventListener('resize', () => {

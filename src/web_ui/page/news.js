@@ -70,7 +70,8 @@ export class News {
       const lost = this.#lost.get(old.node);
       const elected = `became a candidate, and a quorum's votes elected it leader for term ${term}.`;
       this.#lead = {node, term};
-      if (!old.term) told.push(`Server ${node} is the leader: it replicates its log to the followers.`);
+      const hasQuorum = isThere(lead) && now.servers.filter(isThere).length * 2 > now.servers.length;
+      if (!old.term) told.push(hasQuorum ? `Server ${node} is the leader: it replicates its log to the followers.` : `Server ${node} was elected last, but it reaches no quorum (a majority), so nothing can be committed.`);
       else if (lost && old.node !== node) told.push(`After ${seconds(now.ms - lost.ms)} without server ${old.node}, server ${node} ${elected}`);
       else told.push(`Server ${node} ${elected}`);
     }

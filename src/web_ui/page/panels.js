@@ -22,13 +22,17 @@ function list(entries) {
 const NUMBERING = `The levels are always numbered L0 to L${BOTTOM}. The oldest data lies in L${BOTTOM}, and the levels above it are used from the bottom up as the store grows. A store therefore never has to move all its data to make room for another level.`;
 
 /** Bytes of a file and what they mean, once they have arrived. */
-function hex(regions) {
+function hex(regions, gone = 'The file is gone by now.') {
   if (regions === null) return html`<p class="dim">These bytes were not recorded.</p>`;
   if (!regions) return html`<p class="dim">reading …</p>`;
-  if (!regions.length) return html`<p class="dim">The file is gone by now.</p>`;
-  const row = (r) => html`<span>${(r.hex.match(/../g) ?? []).slice(0, 8).join(' ')}${r.hex.length > 16 ? ' …' : ''}</span><i>${r.name}${r.value && `: ${r.value}`}</i>`;
-  return html`<div class="hex">${regions.map(row)}</div>`;
+  if (!regions.length) return html`<p class="dim">${gone}</p>`;
+  const row = (r) => html`<b>${r.offset.toString(16)}</b><span>${(r.hex.match(/../g) ?? []).slice(0, 8).join(' ')}${r.hex.length > 16 ? ' …' : ''}</span><i>${r.name}${r.value && `: ${r.value}`}</i>`;
+  const packed = regions.filter((r) => r.packed), content = packed.length > 0 && html`<h3>Its content, after decompression</h3><p class="dim">These bytes are not in the file. Their offsets count from the start of the content.</p><div class="hex">${packed.map(row)}</div>`;
+  return html`<div class="hex">${regions.filter((r) => !r.packed).map(row)}</div>${content}`;
 }
+
+/** Lets the user open any data block of an SSTable. */
+const blockForm = (n, block) => html`<form data-blocks="${n}"><label>Block <input name="block" type="number" min="0" value="${block}" required></label> <button>Open</button></form>`;
 
 /** The first entries of an SSTable. Those of a large SSTable are read from its file. */
 function firstEntries(t, read) {
@@ -52,8 +56,10 @@ const PAGES = {
       facts([['level', `L${level}${level === BOTTOM ? ', the bottom' : ''}`], ['size', `${bytes(t.size)} (${t.size.toLocaleString('en')} bytes)`],
         ['entries', `${t.entries.toLocaleString('en')}, including ${count(t.tombstones, 'tombstone')}`], ['keys', `${name(t.first)} … ${name(t.last)}`], t.from && ['made by', t.from]]),
       firstEntries(t, read),
-      read && html`<details><summary>Show the bytes</summary><h3>Block 0, byte by byte</h3>${hex(read(file(n), 'part=0'))}<h3>Footer, which says where the rest is</h3>${hex(read(file(n), 'part=footer'))}</details>`];
+      read && html`<details><summary>Show the bytes</summary><h3>Block 0, byte by byte</h3>${hex(read(file(n), 'part=0'))}<h3>Footer, which says where the rest is</h3>${hex(read(file(n), 'part=footer'))}${blockForm(n, 1)}</details>`];
   },
+  block: (s, [n, block], read) => [`Block ${block} of SSTable ${file(n)}`, 'A get reads one whole block, and searches its sorted entries. Each row begins with its offset, in hexadecimal.',
+    blockForm(n, block), hex(read(file(n), `part=${block}`), 'The SSTable has no such block, or it is gone by now.')],
   frame(s, seq, read) {
     const f = s.logs.flatMap((log) => log.frames ?? []).find((it) => it.seq === seq);
     if (!f) return [`WAL frame #${seq}`, 'This part of the WAL is gone: its entries are in an SSTable now.'];
@@ -111,7 +117,7 @@ export function summary(s, {entries: full, hasMemory, canAsk}) {
   // Its place stands for the key, since an attribute cannot hold every byte.
   const key = (end) => (canAsk ? html`<button data-ask="${end}" aria-label="get ${name(it[end])}">${name(it[end])}</button>` : html`<b>${name(it[end])}</b>`);
   if (!it.entries) return html`<b>${hasMemory ? 'No keys yet' : 'No SSTables'}</b>`;
-  const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'SSTable')} (${bytes(it.size)}${it.corrupt ? `, ${it.corrupt} corrupt` : ''})`;
+  const range = it.first === undefined ? it.last !== undefined && html` up to ${key('last')}` : it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')}${it.last !== undefined && html` to ${key('last')}`}`, disk = `${count(it.tables, 'SSTable')} (${bytes(it.size)}${it.corrupt ? `, ${it.corrupt} corrupt` : ''})`;
   const memory = `${it.tables ? it.inMemory.toLocaleString('en') : 'all'} in memory (memtable ${full ? percent(entriesOf(s.mem), full) : percent(s.mem.size, s.mem.full)} full)`;
   const where = !hasMemory || !it.inMemory ? `all in ${disk}` : it.tables ? `${memory}, the rest in ${disk}` : `${memory} and in the WAL`;
   return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b>${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;

@@ -2,8 +2,8 @@
 
 const KEPT_MAX = 400, RETRY_MS = 3000;
 
-/** Each practice store has a name of its own, and uses the same names for its files. */
-const idOf = (s, name, query) => `${s.name}/${name}?${query}`;
+/** After each new beginning of the events, a name may belong to another file. */
+const idOf = (s, name, query) => `${s.epoch}/${name}?${query}`;
 
 export class Parts {
   #known;

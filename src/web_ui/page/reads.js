@@ -1,12 +1,14 @@
 // Explains what a read of a key returns, from the entries that the page knows. It searches them in the engine's order.
 
-import {isDeleted, isExpired, newest} from './state.js';
+import {isDeleted, isExpired} from './state.js';
 import {file} from './words.js';
 
 /** @typedef {import('./lesson_steps.js').StoreState} StoreState */
-/** @typedef {{key: string, to: string | null, value: string | null, seq: number, expiresMs?: number}} Entry */
+/** @typedef {{key: string, to: string | null, value: string | null, seq: number, expiresMs?: number, synced?: boolean}} Entry */
 /** @typedef {{first: string, last: string}} KeyRange */
 /** @typedef {{where: string, n?: number, list: Entry[] | null, corrupt?: KeyRange[]}} Place A memtable or an SSTable. */
+
+const UNREPLAYED = 'WAL, not replayed yet';
 
 /**
  * Returns the memtables and SSTables in the order in which a read searches them.
@@ -16,7 +18,20 @@ import {file} from './words.js';
 function places(s) {
   const waiting = s.waiting.toReversed().map((/** @type {Place} */ memtable) => ({...memtable, where: 'immutable memtable'}));
   const levels = s.levels.map((/** @type {Place[]} */ tables, /** @type {number} */ level) => tables.map((table) => ({...table, where: `L${level}, SSTable ${table.n}`})));
-  return [{...s.mem, where: 'memtable'}, ...waiting, ...levels.flat()];
+  return [{where: UNREPLAYED, list: unreplayed(s)}, {...s.mem, where: 'memtable'}, ...waiting, ...levels.flat()];
+}
+
+/**
+ * Returns the durable writes that are only in the WAL, between a kill and the end of its replay.
+ * @param {StoreState} s
+ * @returns {Entry[]}
+ */
+function unreplayed(s) {
+  if (!s.down) return [];
+  const replayed = new Set(s.mem.list.map((/** @type {Entry} */ entry) => entry.seq));
+  /** @type {Entry[]} */
+  const frames = s.logs.flatMap((/** @type {{frames: Entry[] | null}} */ log) => log.frames ?? []);
+  return frames.filter((frame) => frame.synced && !replayed.has(frame.seq));
 }
 
 /**
@@ -54,9 +69,11 @@ export function explainRead(s, key) {
     return result(`${cause} A read fails if it needs the corrupt part. Get the key to find out.`, 'uncertain', 'uncertain');
   }
   if (found.length === 0) return result('No version of this key is left.', '');
-  if (!top || newest(s).get(key) > top.seq) return result('Deleted, with a whole range of keys: a read returns none of its versions.', 'hidden');
+  const ranges = searched.flatMap(({list}) => list ?? []).filter((entry) => entry.to && entry.key <= key && key < entry.to);
+  if (!top || ranges.some((range) => range.seq > top.seq)) return result('Deleted, with a whole range of keys: a read returns none of its versions.', 'hidden');
   if (isDeleted(top)) return result('Deleted: the newest version is a tombstone, which hides everything below it.', 'found');
   if (isExpired(s, top)) return result('Expired: the TTL of the newest version has ended, so a read returns nothing.', 'expired');
+  if (top.where === UNREPLAYED) return result(`The newest version, ${top.value}, is safe in the WAL. A read returns it once the WAL is replayed.`, 'awaits replay');
 
   const count = found.filter((entry) => !entry.to).length;
   if (count === 1) return result(`A read returns ${top.value}. No other version of the key is left.`, 'returned');

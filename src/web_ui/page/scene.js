@@ -27,7 +27,7 @@ export function layout(s, view) {
     at: (it) => (hasCells ? column.get(it) ?? left : left + (it - from) / (to - from) * width),
     span: (t) => (hasCells ? [left + cell * keys.filter((key) => key < t.first).length, left + cell * keys.filter((key) => key <= t.last).length] : [p.at(t.lo), p.at(t.hi)]),
     flush: s.jobs.find((j) => j.kind === 'flush'), merge: s.jobs.find((j) => j.kind === 'compaction'),
-    newest: newest(s), steps: new Map((s.trace?.steps ?? []).map((step) => [step.n ?? step.place, step])), hit: s.trace?.steps.at(-1),
+    newest: newest(s), steps: new Map((s.trace?.steps ?? []).map((step) => [step.number ?? step.where, step])), hit: s.trace?.steps.at(-1),
   };
   rows(p, view);
   if (p.hasMemory) memory(p);
@@ -102,7 +102,7 @@ function rows(p, {height, isTight}) {
 // ── Things ───────────────────────────────────────────────────────────────────────────────────────
 
 /** The top and the height of the cells in a row: a memtable, a table of L0, or a deeper level. In one that a get has visited, they leave room for what it says. */
-const inside = (p, row, y, height, edge) => (p.s.trace?.steps.some((step) => row === (step.level ? `L${step.level}` : step.n ?? step.place)) ? [y + TAG, height - TAG - 2] : [y + edge, height - 2 * edge]);
+const inside = (p, row, y, height, edge) => (p.s.trace?.steps.some((step) => row === (step.level ? `L${step.level}` : step.number ?? step.where)) ? [y + TAG, height - TAG - 2] : [y + edge, height - 2 * edge]);
 
 /** `writer` is the flush or compaction that wrote this copy of the version. A copy is a new item, so its original stays in its place. */
 function cell(p, v, [y, height], place, where, isOut = false, writer = undefined) {
@@ -110,7 +110,7 @@ function cell(p, v, [y, height], place, where, isOut = false, writer = undefined
   p.items.push({
     id: writer === undefined ? `v${v.seq}` : `v${v.seq} by ${writer}`, seq: v.seq, what: {key: v.key}, x: p.at(v.key) + gap, y, w: p.cell - 2 * gap, h: height, isAgain: v.again, isVersion: true,
     original: writer === undefined ? undefined : p.items.find((it) => it.seq === v.seq),
-    kind: ['v', place, dead && 'del', v.wait ? 'wait' : (isOld || expired) && 'old', isOut && v.key !== p.s.trace.key && 'out', p.hit?.seq === v.seq && 'hit'].filter(Boolean).join(' '),
+    kind: ['v', place, dead && 'del', v.wait ? 'wait' : (isOld || expired) && 'old', isOut && v.key !== p.s.trace.key && 'out', p.hit?.seqno === v.seq && 'hit'].filter(Boolean).join(' '),
     content: html`<span>${p.cell < 18 ? '' : words}</span>${height > 30 && html`<small>#${v.seq}</small>`}`,
     label: `${words} #${v.seq}: ${said(v)}, in ${where}${v.wait ? ', not fsynced yet' : isOld ? ', hidden by a newer version' : expired ? ', expired' : ''}`,
   });
@@ -175,7 +175,7 @@ function caption(p, t) {
 function disk(p) {
   const {s, u, step} = p, top = p.rows[0], flying = p.flush && p.hasCells && s.waiting[0]?.list.length ? 1 : 0, left = RUNS - s.levels[0].length - flying;
   for (let i = RUNS - left; i < p.runs; i++) {
-    const words = i === RUNS - left && p.hasCells ? html`<span>${count(left, left === RUNS ? 'SSTable' : 'more SSTable')} until L0 is compacted</span>` : undefined;
+    const words = i === RUNS - left && p.hasCells ? html`<span>${p.s.isManual ? 'auto-compact is off' : `${count(left, left === RUNS ? 'SSTable' : 'more SSTable')} until L0 is compacted`}</span>` : undefined;
     p.items.push({id: `free${i}`, x: p.left + 1, y: top + i * step, w: p.width - 2, h: step - 5, kind: 'bar free', content: words});
   }
   if (flying) {

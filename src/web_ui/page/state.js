@@ -13,7 +13,7 @@ const RUSH = 'Writes come too fast to be shown one by one, so they are only coun
 
 export const blank = () => ({
   seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [], keyspaces: {}, samples: [],
-  trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', nowMs: 0, say: '',
+  trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', nowMs: 0, say: '', isSilent: false, epoch: 0,
 });
 
 /** `list` is null if there are too many entries to list them; `entries` and a few `keys` stand for it then. */
@@ -27,6 +27,9 @@ export const said = (v) => (v.to ? `delete a range from ${name(v.key)}` : v.valu
 export const isDeleted = (v) => v.value === null;
 export const isExpired = (s, v) => v.expiresMs <= s.nowMs;
 export const isCorrupt = (t) => t.corrupt?.length > 0;
+
+/** Where a step of a get found its block, if it read one. */
+export const sourceOf = (step) => (step.block === undefined ? null : step.cached ? 'cache' : 'disk');
 
 /** Whether a flush or a compaction is running or due. */
 export const isWorking = (s) => s.jobs.length + s.waiting.length > 0;
@@ -122,7 +125,8 @@ const changes = {
     });
     const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? (made.length ? `flush to SSTable ${made.join(' ')}` : 'flush') : mergeText(gone, made)}));
     return {
-      ...blank(), name: h.name, nowMs: h.now_ms, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
+      // Each new beginning may be that of another store, whose files and jobs have the same numbers.
+      ...blank(), epoch: s.epoch + 1, isManual: h.auto_compact === false, name: h.name, nowMs: h.now_ms, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels.with(0, h.levels[0].toSorted(newestFirst)), jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
       slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
       say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? EMPTY : isSame && !s.isSilent ? s.say : GROUND,
     };
@@ -130,9 +134,9 @@ const changes = {
 
   write(s, e) {
     const v = {key: e.key, to: e.to, value: e.value, expiresMs: e.expiresMs, seq: e.seq, wait: true}, last = s.logs.at(-1);
-    const log = last && {...last, frames: last.frames && [...last.frames, {...v, at: e.at, size: e.size, log: e.log, synced: false}]};
+    const log = last && {...last, frames: last.frames && [...last.frames, {...v, wait: false, at: e.at, size: e.size, log: e.log, synced: false}]};
     return {
-      seq: e.seq, trace: null, mem: {...s.mem, list: s.mem.list && [...s.mem.list, v]}, logs: log ? [...s.logs.slice(0, -1), log] : s.logs, calls: call(s, {seq: e.seq, text: said(v), waits: true}),
+      seq: e.seq, trace: null, mem: {...s.mem, list: s.mem.list && [...s.mem.list, v]}, logs: log ? [...s.logs.slice(0, -1), log] : s.logs, calls: isInternal(v.key) ? s.calls : call(s, {seq: e.seq, text: said(v), waits: true}),
       say: isDeleted(v) ? `A delete is a write too: a tombstone for ${v.to ? 'a range from ' : ''}${name(v.key)} goes to the end of the WAL and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the WAL, and into the memtable.`,
     };
   },
@@ -235,13 +239,13 @@ const changes = {
 
   get(s, e) {
     if (!e.asked) return {slowest: {...e, beside: s.jobs.map((j) => j.kind)}};
-    const last = e.steps.at(-1), isThere = last?.outcome === 'found', isFound = isThere && !last.deleted && !e.expired;
-    const found = isFound ? (e.value === null ? bytes(last.size) : short(e.value)) : null;
-    const read = e.steps.filter((step) => step.from), passed = e.steps.filter((step) => ['range', 'filter'].includes(step.outcome)).length;
+    const last = e.steps.at(-1), isThere = last?.outcome === 'found', isFound = isThere && !['del', 'del_range'].includes(last.kind) && !e.deleted_by && !e.expired;
+    const found = isFound ? (e.value === null ? bytes(last.value_size) : short(e.value)) : null;
+    const read = e.steps.filter(sourceOf), passed = e.steps.filter((step) => ['out_of_range', 'filter_negative'].includes(step.outcome)).length;
     const us = time(e.us), isRangeDeleted = !!e.deleted_by || last?.kind === 'del_range';
     const answer = isFound ? `is ${found}` : e.expired ? 'has expired' : isRangeDeleted ? 'is absent: a range delete hides it' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
     return {
-      trace: {...e, isFound, isRangeDeleted, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)} → ${found ?? 'absent'}`, answer: us, found: isFound ? e.key : undefined}),
+      trace: {...e, isFound, isRangeDeleted, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)}`, result: ` → ${found ?? 'absent'}`, answer: us, found: isFound ? e.key : undefined}),
       say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. The get ${passed ? `ruled out ${count(passed, 'SSTable')} and ` : ''}read ${count(read.length, 'block')}${isListed(s) ? '' : `, in ${us}`}.`,
     };
   },
@@ -295,17 +299,19 @@ function exchanged(levels, {gone, tables: made, output}) {
 export function contents(s) {
   const memtables = [s.mem, ...s.waiting], inMemory = memtables.reduce((n, m) => n + entriesOf(m), 0), all = tables(s), top = isListed(s) && !all.some(isCorrupt) && newest(s);
   const keys = top ? [...new Set(versions(s).filter((v) => !isDeleted(v) && !isExpired(s, v) && !isInternal(v.key) && top.get(v.key) === v.seq).map((v) => v.key))] : [...memtables.flatMap(keysOf), ...all.flatMap((t) => [t.first, t.last])];
-  const [first, last] = keys.reduce(([a = keys[0], b = keys[0]], key) => [key < a ? key : a, key > b ? key : b], []);
+  // An SSTable that begins or ends with one of the store's own keys hides the first or the last key of its users.
+  const ends = keys.reduce(([a = keys[0], b = keys[0]], key) => [key < a ? key : a, key > b ? key : b], []);
+  const [first, last] = ends.map((key) => (isInternal(key) ? undefined : key));
   return {keys: top ? keys.length : null, first, last, inMemory, entries: all.reduce((n, t) => n + t.entries, inMemory), tables: all.length, corrupt: all.filter(isCorrupt).length, size: all.reduce((n, t) => n + t.size, 0)};
 }
 
 /** Where a slow read spent most of its time. */
 function cause({us, steps, beside = []}) {
-  const longest = steps.reduce((a, b) => (b.us > a.us ? b : a), {us: 0}), isMost = longest.us > us / 2, from = isMost ? longest.from : null, part = longest.us > us * .9 ? 'nearly all of it' : `${time(longest.us)} of it`;
+  const longest = steps.reduce((a, b) => (b.us > a.us ? b : a), {us: 0}), isMost = longest.us > us / 2, from = isMost ? sourceOf(longest) : null, part = longest.us > us * .9 ? 'nearly all of it' : `${time(longest.us)} of it`;
   const other = beside.length ? `, while a ${[...new Set(beside)].join(' and a ')} kept the disk busy` : '';
-  const more = steps.filter((step) => step.from === 'disk').length, wrong = steps.find((step) => step.outcome === 'maybe' && step.from === 'disk');
-  if (isMost && longest.opened) return `, ${part} to open SSTable ${longest.n}, whose Bloom filter and index were not in memory${other}`;
-  if (from === 'disk') return `, ${part} to read a block of SSTable ${longest.n} from the disk${longest === wrong ? ', which a Bloom filter had not ruled out' : ''}${other}`;
+  const more = steps.filter((step) => sourceOf(step) === 'disk').length, wrong = steps.find((step) => step.outcome === 'false_positive' && sourceOf(step) === 'disk');
+  if (isMost && longest.opened) return `, ${part} to open SSTable ${longest.number}, whose Bloom filter and index were not in memory${other}`;
+  if (from === 'disk') return `, ${part} to read a block of SSTable ${longest.number} from the disk${longest === wrong ? ', which a Bloom filter had not ruled out' : ''}${other}`;
   if (more > 1) return `: ${count(more, 'block')} came from the disk${wrong ? `, one of them because of a false positive of a Bloom filter in L${wrong.level}` : ''}${other}`;
   return ': hardly any of it was spent reading, so it probably waited for a CPU';
 }

@@ -16,7 +16,7 @@ let asked = 0;
 export const again = (trace) => ({...trace, asked: true, holds: true, id: ++asked});
 
 const objectsIn = async (answer) => (await answer.text()).trim().split('\n').map((line) => JSON.parse(line));
-const reasonIn = async (answer) => (await answer.json().catch(() => ({}))).error ?? `the server answered ${answer.status}`;
+const reasonIn = async (answer) => (answer.status === 401 ? REFUSALS[401] : (await answer.json().catch(() => ({}))).error?.replace(/\.$/, '')) ?? `the server answered ${answer.status}`;
 
 class Store {
   #reading = new AbortController();
@@ -29,7 +29,10 @@ class Store {
 
   async ask(address, options, mayBeMissing = false) {
     if (this.base.length + address.length > ADDRESS_SIZE_MAX) throw new Error('this key is too long for a URL, so the page sent nothing; use the command line for it');
-    const answer = await this.host.fetch(this.base + address, options);
+    const answer = await this.host.fetch(this.base + address, options).catch((error) => {
+      // This is how a browser reports a failed connection.
+      throw error instanceof TypeError ? new Error('the server does not answer') : error;
+    });
     if (answer.ok || mayBeMissing && answer.status === 404) return answer;
     throw new Error(await reasonIn(answer));
   }

@@ -200,6 +200,8 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         other.run(["put", "--enc", "hex", key, "ff"]).expect(0);
         other.run(["flush"]).expect(0);
         seen.extend(fields("lsm", &other.run(["lsm", "--json"]).expect(0)));
+        let merged = other.run(["compact", "--level", "0", "--json"]).expect(0);
+        seen.extend(fields("compact-step", &merged));
     }
     let tour = super::RunResult::of(super::bare().args(["tour", "--json"])).expect(0);
     seen.extend(fields("tour", &tour));

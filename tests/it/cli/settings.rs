@@ -11,8 +11,10 @@ const TINY: [&str; 4] = ["config", "memtable=4K", "table-size=8K", "strategy=lev
 
 const TINY_SHOWN: &str = "\
 strategy     leveled
+auto-compact on       (default)
 memtable     4 KiB
 table-size   8 KiB
+block-size   4 KiB    (default)
 bloom-bits   10       (default)
 compression  lz4      (default)
 old-logs     64 MiB   (default)
@@ -37,8 +39,8 @@ fn settings_are_shown_changed_and_removed() {
 
     place.run(["config", "memtable=default", "bloom-bits=0"]).expect(0).stderr_has("its default");
     let objects = place.run(["config", "--json"]).expect(0).objects();
-    assert_eq!((&objects[1]["name"], &objects[1]["saved"]), (&"memtable".into(), &false.into()));
-    assert_eq!((&objects[3]["value"], &objects[3]["saved"]), (&0.into(), &true.into()));
+    assert_eq!((&objects[2]["name"], &objects[2]["saved"]), (&"memtable".into(), &false.into()));
+    assert_eq!((&objects[5]["value"], &objects[5]["saved"]), (&0.into(), &true.into()));
 
     place.run(["config", "strategy=default", "table-size=default", "bloom-bits=default"]).expect(0);
     assert!(!place.db().join("SETTINGS").exists());
@@ -49,7 +51,9 @@ fn a_mistake_changes_nothing_and_the_error_lists_what_is_valid() {
     let place = tiny_store();
     let before = place.file_states();
     for (mistake, valid) in [
-        ("memtabel=4K", "strategy, memtable, table-size, bloom-bits, compression, old-logs"),
+        ("memtabel=4K", "auto-compact, memtable, table-size, block-size, bloom-bits, compression"),
+        ("auto-compact=no", "on or off"),
+        ("block-size=2M", "to 1M"),
         ("strategy=fifo", "hybrid, leveled or tiered"),
         ("strategy=", "hybrid, leveled or tiered"),
         ("memtable=0", "like 4K or 64M"),

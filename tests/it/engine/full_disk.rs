@@ -77,14 +77,15 @@ fn eventually(what: &str, mut attempt: impl FnMut() -> bool) {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writes_resume_after_the_data_of_a_full_disk_is_deleted_or_expires() -> Result<()> {
-    for memtable_size in [1 << 20, 9 << 20, 64 << 20] {
+    let settings = [(1 << 20, true), (1 << 20, false), (9 << 20, true), (64 << 20, true)];
+    for (memtable_size, auto_compact) in settings {
         for way in ["clear", "reopen and clear", "delete each key", "expire"] {
             let Some(disk) = SmallDisk::mount() else { return Ok(()) };
-            let case = format!("{way}, with a memtable of {memtable_size} bytes");
+            let case = format!("{way}, memtable {memtable_size}, auto-compact {auto_compact}");
             let options =
                 Options::new().memtable_size(memtable_size).compression(Compression::None);
             let clock = Arc::new(MovableClock::default());
-            let options = options.runtime(clock.clone());
+            let options = options.auto_compact(auto_compact).runtime(clock.clone());
             let mut db = options.clone().open(disk.store())?;
             let now_ms = clock.now_ms();
             let in_an_hour = Attributes::expiring(now_ms + 3_600_000);

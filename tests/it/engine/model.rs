@@ -60,6 +60,9 @@ fn step() -> impl Strategy<Value = HistoryStep> {
         2 => Just(HistoryStep::Background),
         2 => (0u8..2).prop_map(|worker| HistoryStep::BackgroundStep { worker }),
         2 => range.prop_map(|(from, to)| HistoryStep::Compact { from, to }),
+        1 => Just(HistoryStep::CompactStep),
+        2 => (0u8..6, prop::option::of(key()))
+            .prop_map(|(level, from)| HistoryStep::CompactLevel { level, from }),
         1 => Just(HistoryStep::WaitForCompactions),
         2 => Just(HistoryStep::Snapshot),
         1 => Just(HistoryStep::Iterate),
@@ -189,6 +192,9 @@ fn long_history(seed: u64) -> Vec<HistoryStep> {
             11 if dice.below(8) == 0 => HistoryStep::COMPACT_ALL,
             12 if dice.below(6) == 0 => HistoryStep::Reopen,
             13 if dice.below(6) == 0 => HistoryStep::Kill,
+            14 => {
+                HistoryStep::CompactLevel { level: dice.below(6) as u8, from: key(dice.below(30)) }
+            }
             _ => {
                 let changes = (0..1 + dice.below(3)).map(|_| {
                     let size = (dice.below(4) > 0).then(|| dice.one_of(&[3, 40, 300, 700]));

@@ -120,6 +120,22 @@ fn no_step_of_a_lesson_contradicts_its_picture() {
 }
 
 #[test]
+fn every_frame_of_every_lesson_explains_each_key_as_a_model_does() {
+    visit_practice_store("lessonModel");
+}
+
+#[test]
+fn a_practice_store_reports_no_false_loss_and_links_to_its_own_jobs() {
+    visit_practice_store("practiceTruth");
+}
+
+#[test]
+fn a_value_follows_the_store_an_error_stays_and_nine_tabs_work() {
+    let (home, server) = served(&["--http", "127.0.0.1:0", "--page", "write"]);
+    visit("present", &address_of(&server), home.path());
+}
+
+#[test]
 fn the_web_ui_tells_a_refusal_from_a_lost_connection() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");

@@ -139,19 +139,26 @@ struct TreeReport {
     tables: Vec<(Level, TableMeta)>,
     levels: Vec<LevelRow>,
     stats: Stats,
-    compression: BottomCompression,
+    compression: &'static str,
+    auto_compacts: bool,
 }
 
 impl TreeReport {
     fn of(db: &Db) -> TreeReport {
         let tables = db.tables();
-        let compression = db.bottom_compression();
-        TreeReport { levels: levels_of(&tables), tables, stats: db.stats(), compression }
+        TreeReport {
+            levels: levels_of(&tables),
+            tables,
+            stats: db.stats(),
+            compression: db.compression_name(),
+            auto_compacts: db.auto_compacts(),
+        }
     }
 
     fn print(&self, within: &RangeTables, out: &mut Output) -> CliResult<()> {
         if self.tables.is_empty() {
-            return out.line("no SSTables; everything is in the WAL");
+            out.line("no SSTables; everything is in the WAL")?;
+            return self.print_auto_compact(out);
         }
         print_level_rows(&self.levels, &self.tables, out)?;
         out.line("")?;
@@ -164,12 +171,20 @@ impl TreeReport {
             let tables = plural(within.tables.len() as u64, "SSTable");
             out.line(format_args!("the range: about {} in {tables}", size(within.bytes)))?;
         }
-        if self.compression != BottomCompression::default() {
-            out.line(format_args!("compression of the bottom level: {}", self.compression.name()))?;
+        if self.compression != BottomCompression::default().name() {
+            out.line(format_args!("compression of the bottom level: {}", self.compression))?;
         }
         out.line(RAW_RATIO_LEGEND)?;
         self.print_amplification(out)?;
-        self.print_work(out)
+        self.print_work(out)?;
+        self.print_auto_compact(out)
+    }
+
+    fn print_auto_compact(&self, out: &mut Output) -> CliResult<()> {
+        if !self.auto_compacts {
+            out.line("auto-compact is off; `beach compact --step` runs the next job that is due")?;
+        }
+        Ok(())
     }
 
     fn print_amplification(&self, out: &mut Output) -> CliResult<()> {
@@ -220,7 +235,8 @@ impl TreeReport {
             tombstones: all.tombstones,
             debt_bytes: self.stats.debt_bytes,
             ..costs: amplification(&self.stats),
-            compression: self.compression.name(),
+            compression: self.compression,
+            auto_compact: self.auto_compacts,
             range_tables: of_range(within.tables.len() as u64),
             range_bytes: of_range(within.bytes),
         ))

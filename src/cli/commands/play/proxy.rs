@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::channel::Sender;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1 as client;
 use hyper::header::HOST;
@@ -28,7 +28,7 @@ use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, fields};
 use crate::text::json;
 use crate::web_ui::live::practice::{
-    DEMO_REFUSED, InitialContent, Ledger, VALUE_SIZE_MAX, Verdict,
+    DEMO_REFUSED, InitialContent, Ledger, VALUE_SIZE_MAX, VALUE_TOO_LARGE, Verdict,
 };
 
 /// How long to wait before reconnecting to the store's process.
@@ -182,6 +182,9 @@ impl Practice {
     ) -> io::Result<Response<Body>> {
         let (head, body) = request.into_parts();
         let body = Limited::new(body, VALUE_SIZE_MAX).collect().await;
+        if body.as_ref().is_err_and(|error| error.is::<LengthLimitError>()) {
+            return Ok(error_response(StatusCode::PAYLOAD_TOO_LARGE, VALUE_TOO_LARGE.to_owned()));
+        }
         let body = body.map_err(io::Error::other)?.to_bytes();
         let key = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
         let written = (key, (head.method == Method::PUT).then(|| body.to_vec()));

@@ -107,6 +107,7 @@ fn content(edit: &Edit) -> impl Serialize {
         time_ms: edit.time_ms,
         time: utc(edit.time_ms),
         reason: edit.reason,
+        cause: edit.cause.map(<&str>::from),
         job: edit.job,
         store: &edit.store,
         lineage: edit.lineage,

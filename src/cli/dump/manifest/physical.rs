@@ -155,7 +155,7 @@ pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> 
 
 /// Describes the changes in an edit, except for added and removed SSTables.
 fn changes(edit: &Edit) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter(edit.cause.map(|cause| format!("cause: {cause}")));
     if let Some(store) = &edit.store {
         let id = store.id;
         let comparator = &store.comparator;

@@ -17,7 +17,7 @@ pub(crate) struct TableFacts {
     pub(crate) shadowed: u64,
     /// Whether the SSTable lacks the compression that is set for the bottom level.
     pub(crate) has_other_compression: bool,
-    /// Whether a rewrite would split the SSTable, or give it another Bloom filter.
+    /// Whether a rewrite would split the SSTable, or give it other blocks or another Bloom filter.
     pub(crate) has_other_settings: bool,
 }
 

@@ -60,7 +60,7 @@ pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
     if inputs.is_empty() {
         return None;
     }
-    Some(Job { cause: Cause::Runs, action: Action::Move, inputs, output: Level(BOTTOM as u8) })
+    Some(Job { cause: Cause::NoOverlap, action: Action::Move, inputs, output: Level(BOTTOM as u8) })
 }
 
 /// Returns whether an L0 SSTable is about as well compressed as the bottom level.

@@ -79,7 +79,7 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
     let output = (level + 1..=BOTTOM).take_while(|&below| is_empty(below)).last()?;
     let inputs = shape.levels[level].iter().map(|table| (Level(level as u8), table.number));
     Some(Job {
-        cause: Cause::LevelFull(Level(level as u8)),
+        cause: Cause::NoOverlap,
         action: Action::Move,
         inputs: inputs.collect(),
         output: Level(output as u8),
@@ -144,7 +144,7 @@ fn merge_slots(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let (level, output) = groups.max_by(|a, b| gain(a).total_cmp(&gain(b)))?;
 
     let slice = best_slice(shape, limits, level..level + 1, output)?;
-    Some(slice.job(Cause::LevelFull(Level(level as u8))))
+    Some(slice.job(Cause::TooManyLevels))
 }
 
 /// Merges one key range of all intermediate levels into the bottom level, if there is too much data
@@ -154,7 +154,7 @@ fn merge_to_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
         return None;
     }
     let slice = best_slice(shape, limits, 1..BOTTOM, BOTTOM)?;
-    Some(slice.job(Cause::LevelFull(Level(BOTTOM as u8 - 1))))
+    Some(slice.job(Cause::UpperLevelsFull))
 }
 
 /// Returns the slice with the highest gain, that is, bytes moved down per byte rewritten in

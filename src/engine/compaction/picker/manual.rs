@@ -16,7 +16,7 @@ use super::small_tables;
 use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::engine::read::horizon::ReaderHorizon;
 use crate::format::table::TableMeta;
-use crate::types::{FileNumber, SeqNo};
+use crate::types::{FileNumber, Level, SeqNo};
 
 /// The key range and sequence numbers that a manual compaction covers.
 #[derive(Clone, Copy, Debug)]
@@ -45,11 +45,33 @@ impl ManualTarget<'_> {
     }
 
     pub(super) fn includes(&self, table: &TableMeta) -> bool {
-        let KeySpan { from, to } = KeySpan::of(table);
-        table.min_seqno <= self.upto
-            && self.from.is_none_or(|bound| bound <= to)
-            && self.to.is_none_or(|bound| from < bound)
+        table.min_seqno <= self.upto && overlaps(table, self.from, self.to)
     }
+}
+
+/// Whether an SSTable may hold keys from `from` up to `to`, which is exclusive.
+fn overlaps(table: &TableMeta, from: Option<&[u8]>, to: Option<&[u8]>) -> bool {
+    let span = KeySpan::of(table);
+    from.is_none_or(|bound| bound <= span.to) && to.is_none_or(|bound| span.from < bound)
+}
+
+/// Picks one job that merges the SSTables of a level that overlap a key range into the next level.
+pub(crate) fn pick_merge_down(
+    shape: &TreeShape<'_>,
+    level: Level,
+    from: Option<&[u8]>,
+    to: Option<&[u8]>,
+) -> Option<Job> {
+    let level = usize::from(level.0);
+    let is_wanted = |table: &TableMeta| overlaps(table, from, to);
+    let first = shape.levels[level].iter().position(|table| is_wanted(table))?;
+    let last = shape.levels[level].iter().rposition(|table| is_wanted(table))?;
+
+    let slice = match level {
+        0 => Slice::of_l0(shape, shape.l0_with_older_overlaps(is_wanted), 1),
+        _ => Slice::of_run(shape, level, first..last + 1, level + 1),
+    };
+    Some(slice.job(Cause::Manual))
 }
 
 pub(crate) fn pick(

@@ -43,7 +43,14 @@ enum Fact {
     Manual,
     /// A caller waits for the writes up to this seqno.
     Waiter(u64),
+    AutoCompactOff,
+    /// A caller asks for the next job.
+    Step,
+    /// A caller asks for the merge of this level into the next.
+    MergeDown(u8),
     Closing,
+    /// The closing handle has loaded data.
+    Settles,
     /// The closing handle has rewritten as much as it may.
     BudgetUsed,
 
@@ -108,12 +115,30 @@ fn a_caller_waits_only_for_the_work_of_its_own_writes() {
 
 #[rustfmt::skip]
 #[test]
+fn without_automatic_compactions_only_requested_jobs_run() {
+    check(&[
+        ("no upkeep runs", &[AutoCompactOff, Runs(4), Planned, SmallTables, CheckIsDue, WrongCompression], &["rest"]),
+        ("a caller does not wait", &[AutoCompactOff, Waiter(200), Runs(4)], &["end wait"]),
+        ("a manual compaction runs", &[AutoCompactOff, Manual, Runs(4)], &["merge: manual"]),
+        ("a full disk is freed", &[AutoCompactOff, DiskWasFull], &["check"]),
+        ("a step is the next job", &[AutoCompactOff, Step, Runs(4), SmallTables], &["answer: runs in L0"]),
+        ("a step may need a check", &[AutoCompactOff, Step, CheckIsDue], &["check", "no job"]),
+        ("a step may reclaim", &[AutoCompactOff, Step, Planned], &["answer: deleted"]),
+        ("a level merges although it is not due", &[MergeDown(0), Runs(1)], &["answer: manual"]),
+        ("an empty level has no job", &[MergeDown(3), Runs(1)], &["no job"]),
+        ("FIFO merges no level", &[Fifo, MergeDown(0), Runs(1)], &["no job"]),
+    ]);
+}
+
+#[rustfmt::skip]
+#[test]
 fn a_closing_handle_does_a_limited_amount_of_work() {
     check(&[
         ("nothing runs until close waits", &[Closing, Runs(4), Planned, CheckIsDue], &["rest"]),
         ("except a manual compaction", &[Closing, Manual, Runs(4)], &["merge: manual"]),
         ("one merge runs", &[Closing, Waiter(200), Runs(4)], &["merge: runs in L0", "end wait"]),
         ("more run above eight runs", &[Closing, Waiter(200), Runs(8)], &["merge: runs in L0", "merge: runs in L0"]),
+        ("all run after a load", &[Closing, Settles, Waiter(200), Runs(4)], &["merge: runs in L0", "merge: runs in L0"]),
         ("a merge must fit on the disk", &[Closing, Waiter(200), Runs(8), FreeSpace(1)], &["end wait"]),
         ("a join too", &[Closing, Waiter(200), SmallTables, FreeSpace(1)], &["end wait"]),
         ("a rewrite need not", &[Closing, Waiter(200), Planned, FreeSpace(1)], &["merge: deleted"]),
@@ -165,6 +190,8 @@ fn describe(decision: &Decision) -> String {
         Decision::Run(Pick::CheckGarbage | Pick::SurveyFullDisk) => "check".to_owned(),
         Decision::Run(other) => format!("{other:?}"),
         Decision::EndFreeing => "end freeing".to_owned(),
+        Decision::Answer(Some(job)) => format!("answer: {}", job.cause),
+        Decision::Answer(None) => "no job".to_owned(),
         Decision::EndManual => "end manual".to_owned(),
         Decision::EndWait => "end wait".to_owned(),
         Decision::Postpone(us) => format!("postpone{}", length(us)),
@@ -182,6 +209,8 @@ struct Store {
     may_have_garbage: bool,
     is_paused: bool,
     has_manual: bool,
+    is_auto_compact_off: bool,
+    wanted: Option<WantedJob>,
     awaited_upto: Option<SeqNo>,
     free_space: u64,
     horizon: Option<ReaderHorizon>,
@@ -276,6 +305,13 @@ impl Store {
             Failed => schedule.retry_at_us = NOW_US + 5 * SECOND_US,
             Manual => self.has_manual = true,
             Waiter(upto) => self.awaited_upto = Some(SeqNo(upto)),
+            AutoCompactOff => self.is_auto_compact_off = true,
+            Step => self.wanted = Some(WantedJob::Next),
+            MergeDown(level) => {
+                self.wanted =
+                    Some(WantedJob::MergeDown { level: Level(level), from: None, to: None });
+            }
+            Settles => schedule.settles_at_close = true,
             Closing => {
                 schedule.closing = Some(ClosingWork { has_merged: false, reclaimed_bytes: 0 })
             }
@@ -322,6 +358,8 @@ impl Store {
                 is_awaited: false,
             },
             reclaims_space: true,
+            auto_compacts: !self.is_auto_compact_off,
+            wanted: self.wanted.as_ref(),
             is_paused: self.is_paused,
             manual: self.has_manual.then_some(manual),
             awaited_upto: self.awaited_upto,

@@ -241,7 +241,7 @@ impl StoreWriter {
         let memtable = &immutable.memtable;
         let has_large_values = memtable.raw_value_bytes() >= memtable.entries() * LARGE_VALUE_SIZE;
         if has_large_values || series.should_compress {
-            return self.reader.options.compression;
+            return self.reader.options.block_compression();
         }
 
         let mut entries = immutable.memtable.iter();
@@ -261,7 +261,7 @@ impl StoreWriter {
             &smallest,
             largest,
         ) {
-            self.reader.options.compression
+            self.reader.options.block_compression()
         } else {
             Compression::None
         }

@@ -49,7 +49,7 @@ impl StoreWriter {
 
         let mut state = self.compactions.state.lock();
         let is_quiet = state.schedule.garbage.checked_upto.replace(seqno) == Some(seqno);
-        let is_exact = state.schedule.closing.is_none() && (is_quiet || !state.waits.is_empty());
+        let is_exact = state.schedule.closing.is_none() && (is_quiet || state.is_awaited());
         let last = state.schedule.garbage.headroom.take();
         let has_much_expired = state.schedule.garbage.next_expiry_ms <= self.reader.now_ms();
         drop(state);
@@ -114,7 +114,7 @@ impl StoreWriter {
         state.schedule.garbage.next_expiry_ms = next_expiry_ms;
         state.schedule.garbage.needs_flush = needs_flush;
         // A waiting caller flushes the memtable itself.
-        let is_awaited = !state.waits.is_empty() || state.schedule.closing.is_some();
+        let is_awaited = state.is_awaited() || state.schedule.closing.is_some();
         drop(state);
 
         // A flush changes which SSTables are the worst, so the plan is made after it.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::compaction::job_range;
+use crate::engine::compaction::Job;
 use crate::engine::compaction::neighbours::UnflushedDeletes;
 use crate::engine::compaction::picker::Pick;
 use crate::engine::compaction::scheduler::{self, Decision, Observed};
-use crate::engine::compaction::state::CompactionState;
+use crate::engine::compaction::state::{CompactionState, JobRequest};
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
 use crate::runtime::Step;
@@ -15,6 +16,8 @@ use crate::types::SeqNo;
 /// The part of a decision that the worker carries out without the lock.
 pub(super) enum NextWork {
     Run(Work),
+    /// This job of this version answers a caller's request.
+    Answer(Arc<JobRequest>, Job, Arc<Version>),
     /// The worker has freed what it could in the SSTables of a full disk.
     EndFreeing,
     /// No job is due, and the worker returns this step.
@@ -43,7 +46,7 @@ impl StoreWriter {
         let version = Arc::clone(&self.reader.superversion.load().version);
         let sleep = |us: Option<u64>| NextWork::Wait(us.map_or(Step::Idle, Step::After));
 
-        // The scheduler decides again after a manual compaction has ended. The two decisions that other
+        // The scheduler decides again after a manual compaction has ended. The decisions that other
         // threads wait for leave the loop, so that those threads are woken without the lock.
         loop {
             match self.decide(&mut state, &version, deletes_upto, now_us) {
@@ -55,6 +58,15 @@ impl StoreWriter {
                     let unflushed =
                         attempt.map(|(deletes, upto)| UnflushedDeletes { upto, ..deletes });
                     return NextWork::Run(Work { pick, version, unflushed });
+                }
+                Decision::Answer(job) => {
+                    let request = Arc::clone(&state.requests[0]);
+                    let Some(job) = job else {
+                        state.end_request(&request, Ok(None));
+                        break;
+                    };
+                    state.running = Some(job_range(&job, &version));
+                    return NextWork::Answer(request, job, version);
                 }
                 Decision::EndFreeing => return NextWork::EndFreeing,
                 Decision::EndManual => state.end_manual(),
@@ -86,7 +98,8 @@ impl StoreWriter {
         deletes_upto: Option<SeqNo>,
         now_us: u64,
     ) -> Decision {
-        let CompactionState { manual, waits, pauses, stopped, facts, schedule, .. } = state;
+        let CompactionState { manual, requests, waits, pauses, stopped, facts, schedule, .. } =
+            state;
         let manual = manual.front();
         let manual_horizon = manual.map(|it| self.reader.horizon().no_later_than(it.now_ms));
         let horizon = schedule.garbage.headroom.map(|_| self.reader.horizon());
@@ -101,8 +114,10 @@ impl StoreWriter {
             strategy: self.reader.options.compaction_strategy(),
             limits: self.reader.picker_inputs(),
             reclaims_space: self.reader.options.reclaims_space(),
+            auto_compacts: self.reader.options.auto_compacts(),
             is_paused: *pauses > 0 || *stopped,
             manual: manual.zip(manual_horizon.as_ref()).map(|(it, horizon)| it.target(horizon)),
+            wanted: requests.front().map(|request| &request.wanted),
             awaited_upto: waits.front().map(|wait| wait.upto),
             deletes_upto,
             opened_at: self.reader.recovery.last_seqno,

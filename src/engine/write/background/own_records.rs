@@ -43,7 +43,7 @@ impl StoreWriter {
 
         let numbers: Vec<_> = inputs.iter().map(|file| file.meta.number).collect();
         let options = WriterOptions {
-            compression: self.reader.options.compression,
+            compression: self.reader.options.block_compression(),
             ..WriterOptions::default()
         };
         let (number, mut writer) = self.reader.files.create_table(

@@ -35,10 +35,11 @@ impl StoreWriter {
         let filter_size = bloom_filter::content_size(properties.distinct_keys, bloom_bits);
         let has_other_filter =
             u64::from(file.meta.filter.size) != filter_size + TRAILER_SIZE as u64;
+        let has_other_blocks = properties.block_settings != self.reader.options.block_settings();
         Ok(TableFacts {
             shadowed: older_versions(&properties),
             has_other_compression: has_other_compression(&properties, version.bottom_compression),
-            has_other_settings: has_other_filter || self.is_too_large(file)?,
+            has_other_settings: has_other_filter || has_other_blocks || self.is_too_large(file)?,
         })
     }
 

@@ -141,7 +141,7 @@ fn earlier_failure_error() -> Error {
 
 /// # Building SSTables
 impl Options {
-    /// Starts a standalone SSTable, using the compression and the file system of these options.
+    /// Starts a standalone SSTable, using the blocks and the file system of these options.
     ///
     /// # Errors
     /// As [`TableBuilder::create`].
@@ -155,12 +155,16 @@ impl Options {
             Origin::Ingest,
             &*self.runtime,
         );
-        let options = WriterOptions { compression: self.compression, ..WriterOptions::default() };
+        let compression = self.block_compression();
+        let block_size = self.block_size_max() as usize;
+        let options = WriterOptions { compression, block_size, ..WriterOptions::default() };
+        let mut writer = TableWriter::new(file, options, origin);
+        writer.record_settings(self.block_settings());
         Ok(TableBuilder {
             vfs: Arc::clone(&self.vfs),
             path,
             order: KeyOrderChecker::default(),
-            writer: Some(TableWriter::new(file, options, origin)),
+            writer: Some(writer),
             finished: false,
         })
     }

@@ -11,7 +11,7 @@ fn a_test_case_round_trips_through_json() {
         kinds.extend(setup.steps.iter().map(std::mem::discriminant));
         assert_eq!(serde_json::from_value::<TestCase>(json).unwrap(), setup);
     }
-    assert_eq!(kinds.len(), 18, "{kinds:?}");
+    assert_eq!(kinds.len(), 20, "{kinds:?}");
 
     let any: String = (0..=255u8).map(char::from).collect();
     let step = serde_json::json!(HistoryStep::put(&any, 1, true)).to_string();

@@ -125,7 +125,7 @@ fn any_key_fits_into_the_page() {
     db.close().expect("close");
     let page = page_of(&beach);
     let text = fs::read_to_string(&page).expect("UTF-8");
-    assert!(text.len() < 208 << 10, "{}", text.len());
+    assert!(text.len() < 216 << 10, "{}", text.len());
     assert_eq!(text.matches("</script>").count(), 2);
     let twice = beach.run(MANIFEST, &["html", "sand"]);
     assert_eq!(twice.out, text, "standard output has the same page");

@@ -23,8 +23,9 @@ use generator::{CommandLine, Generator, MARK};
 const OTHER_COMMANDS: &str = "stats lsm du find diff explain wal sst manifest backup restore \
     checkpoint check repair config serve cluster user cert tour play bench help man completions";
 
-/// The options that name another path, only set a wait, or never let the command end.
-const OTHER_OPTIONS: &str = "--db --out --with --undo-dir --wait --follow --help";
+/// The options that name another path, only set a wait, never let the command end, or have a status that
+/// depends on the store's own files.
+const OTHER_OPTIONS: &str = "--db --out --with --undo-dir --wait --follow --help --step";
 
 /// The documented differences: see "Using the command line while the server runs" in the manual.
 /// Besides these, a server has a lower size limit for keys, and applies it to a range delete's bounds too.
@@ -38,6 +39,47 @@ const VARYING_FIELDS: &str = "seq seq_max tables position crc32";
 const LOCAL_COMMANDS: [&[u8]; 4] = [b"flush", b"compact", b"rewind", b"changes"];
 
 const COMMANDS_PER_SEED: usize = 250;
+
+/// A follower runs a single job on its own files, as a single server does.
+#[test]
+fn a_tree_is_built_by_hand_beside_a_server_and_on_each_member() {
+    let home = tempfile::tempdir().expect("a directory");
+    let run = |dir: &Path, line: &str| {
+        let ran = Command::new("beach").arg("--db").arg(dir).args(line.split(' ')).output();
+        let ran = ran.expect("the program");
+        (ran.status.code(), String::from_utf8_lossy(&ran.stdout).into_owned())
+    };
+
+    let served = home.path().join("served");
+    run(&served, "config auto-compact=off");
+    let _server = ServerProcess::start(&served, &[]);
+    for line in ["put tide low", "flush", "put tide high", "flush"] {
+        assert_eq!(run(&served, line).0, Some(0), "{line}");
+    }
+    assert_eq!(run(&served, "compact --step"), (Some(1), "no compaction is due\n".to_owned()));
+    assert!(run(&served, "compact --level 0 --from u").1.starts_with("L0 has no SSTable"));
+    assert!(
+        run(&served, "compact --level 0 --dry-run").1.starts_with("next job: merge 2 SSTables")
+    );
+    assert!(run(&served, "compact --level 0").1.ends_with("1 older version, 0 tombstones\n"));
+    assert!(run(&served, "compact --step").1.contains("move 1 SSTable to L6"));
+
+    let cluster = TestCluster::stable(3);
+    assert_eq!(run(&cluster.dir(1), "put tide low").0, Some(0));
+    for number in 1..=3 {
+        let dir = cluster.dir(number);
+        crate::server::until("the member has flushed the put", || {
+            run(&dir, "flush");
+            run(&dir, "lsm").1.contains(".sst").then_some(())
+        });
+        for line in ["compact --level 0", "compact --step --dry-run", "compact --step"] {
+            assert!(matches!(run(&dir, line).0, Some(0 | 1)), "{line}");
+        }
+        let tables = run(&dir, "compact --level 0 --json").1;
+        assert!(tables.contains(r#""jobs":0"#), "{tables}");
+        assert_eq!(run(&dir, "get tide").1.trim_end(), "low");
+    }
+}
 
 /// One of the three stores.
 struct Route {

@@ -1,7 +1,7 @@
-//! Clients that increment a counter. Each reply contains the new total, so the clients can detect a
-//! lost acknowledged write.
+//! Clients that increment a counter. Each reply contains the new total, so a total that comes
+//! twice shows that the first of its two writes was lost.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
@@ -52,9 +52,29 @@ struct LoadStats {
     unanswered: u64,
     /// Acknowledged writes that are missing.
     lost: u64,
+    totals: Totals,
     /// When the most recent write was acknowledged.
     since: Instant,
     writes: VecDeque<TracedWrite>,
+}
+
+/// The totals that were acknowledged, as ranges from a first to a last total.
+#[derive(Clone, Debug, Default)]
+struct Totals(BTreeMap<i64, i64>);
+
+impl Totals {
+    /// Adds a total, and returns whether it is new.
+    fn insert(&mut self, total: i64) -> bool {
+        let before = self.0.range(..=total).next_back().map(|(first, last)| (*first, *last));
+        let first = match before {
+            Some((_, last)) if last >= total => return false,
+            Some((first, last)) if last + 1 == total => first,
+            _ => total,
+        };
+        let last = self.0.remove(&total.saturating_add(1)).unwrap_or(total);
+        self.0.insert(first, last);
+        true
+    }
 }
 
 /// A traced write. Times are in microseconds since it was sent.
@@ -84,6 +104,7 @@ impl Load {
             answered: 0,
             unanswered: 0,
             lost: 0,
+            totals: Totals::default(),
             since: waiting::now(),
             writes: VecDeque::new(),
         };
@@ -91,20 +112,17 @@ impl Load {
     }
 
     pub(super) fn state(&self) -> impl Serialize + use<> {
-        let LoadStats { answered, unanswered, lost, since, writes } = self.stats.lock().clone();
+        let LoadStats { answered, unanswered, lost, since, writes, .. } = self.stats.lock().clone();
         let waiting_ms = since.elapsed().as_millis() as u64;
         fields!(answered, unanswered, lost, waiting_ms, writes)
     }
 
-    /// Increments the counter and returns the new total, if the server replies. If the total is
-    /// less than the number of acknowledged writes including this one, the difference is recorded
-    /// as lost.
-    fn increment(&self, caller: &mut RespClient) -> Option<u64> {
-        let answered = self.stats.lock().answered;
+    /// Increments the counter and returns the new total, if the server replies.
+    fn increment(&self, caller: &mut RespClient) -> Option<i64> {
         let outcome = RequestOutcome::of(caller.call(&["INCR", KEY]));
         let mut stats = self.stats.lock();
         let count = match outcome {
-            RequestOutcome::Replied(RespValue::Number(count)) => u64::try_from(count).unwrap_or(0),
+            RequestOutcome::Replied(RespValue::Number(count)) => count,
             RequestOutcome::Refused => return None,
             _ => {
                 stats.unanswered += 1;
@@ -112,7 +130,7 @@ impl Load {
             }
         };
         stats.answered += 1;
-        stats.lost = stats.lost.max((answered + 1).saturating_sub(count));
+        stats.lost += u64::from(!stats.totals.insert(count));
         stats.since = waiting::now();
         Some(count)
     }
@@ -221,6 +239,15 @@ fn correct_quorum_time(servers: &mut [[Option<u64>; 3]], leader: usize, follower
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The totals 4 to 99 belong to writes without an answer, which must not hide the loss of two writes.
+    #[test]
+    fn each_total_that_comes_twice_is_a_lost_write() {
+        let mut totals = Totals::default();
+        let replies = [1, 3, 2, 100, 102, 101, 101, 102, 103];
+        assert_eq!(replies.into_iter().filter(|total| !totals.insert(*total)).count(), 2);
+        assert_eq!(totals.0, BTreeMap::from([(1, 3), (100, 103)]));
+    }
 
     /// The leader's events really happen before a follower's append and before the reply to the
     /// client. In this test, polling observed them later, so their times must be corrected.
