@@ -48,7 +48,7 @@ use strum::VariantNames as _;
 
 use crate::cli::output::terminal::preferred_width;
 use crate::cli::{CliResult, CommandError, Decoder, Encoding};
-use crate::inspect::foreign::merge::MergeKind;
+use crate::foreign::store::merge::MergeKind;
 use crate::text::{parse_duration, parse_size};
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::cli::output::{RED, YELLOW};
 use crate::cli::{CliResult, Output, Status, fields, plural};
-use crate::inspect::foreign::unverified;
+use crate::foreign::store::unverified;
 use crate::inspect::{Code, Finding, Severity};
 use crate::shell_command::{BEFORE_COMMAND, ShellCommand};
 use crate::{DEFAULT_NAME, SeqNo};

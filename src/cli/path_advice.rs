@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Error;
 use crate::cli::{Output, plural};
-use crate::inspect::foreign::nearby::{self, DataKind, NearbyData};
+use crate::foreign::store::nearby::{self, DataKind, NearbyData};
 use crate::shell_command::ShellCommand;
 use crate::vfs::Vfs;
 use crate::vfs::os::OsVfs;

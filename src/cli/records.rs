@@ -18,11 +18,11 @@ use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Session, Status, fields, plural,
 };
+use crate::foreign::chromium::browser_storage;
+use crate::foreign::chromium::browser_storage::DecodedJson;
+use crate::foreign::chromium::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
 use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_first};
-use crate::inspect::foreign::browser_storage;
-use crate::inspect::foreign::browser_storage::DecodedJson;
-use crate::inspect::foreign::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
-use crate::inspect::versions::{KeyRange, KeyVersion, Versions};
+use crate::inspect::versions::{KeyRange, KeyVersion};
 use crate::text::{glob, json};
 
 /// A store that is read as IndexedDB records.
@@ -158,7 +158,7 @@ impl RecordView {
         };
         let start = self.reader.keyspace.key(b"").into_stored();
         let all = KeyQuery::Prefix(&start);
-        let versions = Versions::of_foreign(&self.reader.store, all.query(0, /* values */ true))?;
+        let versions = self.reader.store.versions(all.query(0, /* values */ true))?;
 
         let mut inspection = Inspection::begin("find", /* streams */ true, out);
         let mut history = RecordHistory::default();

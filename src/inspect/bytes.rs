@@ -61,7 +61,7 @@ pub struct Sum {
 }
 
 impl Sum {
-    pub(super) fn add(&mut self, bytes: u64, count: u64) {
+    pub(crate) fn add(&mut self, bytes: u64, count: u64) {
         self.bytes += bytes;
         self.count += count;
     }
@@ -97,7 +97,7 @@ impl ByteSums {
             + (metadata as f64 * obsolete as f64 / entries as f64) as u64
     }
 
-    pub(super) fn add(&mut self, what: ByteUse, bytes: u64, count: u64) {
+    pub(crate) fn add(&mut self, what: ByteUse, bytes: u64, count: u64) {
         self.0[what as usize].add(bytes, count);
     }
 

@@ -10,8 +10,6 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::finding::Finding;
-#[cfg(feature = "cli")]
-use super::foreign::{ForeignStore, dialect_of};
 use super::versions::{DeadReason, KeyRange, Progress, VersionQuery, Versions};
 use super::view::StoreView;
 use crate::error::{Error, Result};
@@ -93,10 +91,6 @@ pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result
     let range = range.clone();
     if super::live_files::is_dir(vfs, path) {
         let query = VersionQuery { range, values: true, dead_files: false, now_ms };
-        #[cfg(feature = "cli")]
-        if dialect_of(vfs, path).is_some() {
-            return Versions::of_foreign(&ForeignStore::open(vfs, path)?, query);
-        }
         return Versions::of_store(vfs, &StoreView::take(vfs, path)?, query);
     }
     Versions::of_table(vfs.open(path, Access::Read)?, range)
@@ -123,19 +117,19 @@ pub fn diff<E: From<Error>>(
             (true, false) => Ordering::Less,
             (false, true) => Ordering::Greater,
             (true, true) if is_one_keyspace => {
-                Keyspace::split(&a.key).1.cmp(Keyspace::split(&b.key).1)
+                Keyspace::split(&a.pair.key).1.cmp(Keyspace::split(&b.pair.key).1)
             }
-            (true, true) => a.key.cmp(&b.key),
+            (true, true) => a.pair.key.cmp(&b.pair.key),
         };
 
-        let key = if order.is_le() { &a.key } else { &b.key };
-        let old = order.is_le().then_some((&*a.value, a.attributes));
-        let new = order.is_ge().then_some((&*b.value, b.attributes));
+        let key = if order.is_le() { &a.pair.key } else { &b.pair.key };
+        let old = order.is_le().then_some((&*a.pair.value, a.pair.attributes));
+        let new = order.is_ge().then_some((&*b.pair.value, b.pair.attributes));
         let either = |has: fn(&VisiblePairs) -> bool| {
             (order.is_le() && has(&a)) || (order.is_ge() && has(&b))
         };
-        let is_unmerged = either(|it| it.is_unmerged);
-        totals.left_out.wide += u64::from(either(|it| it.is_wide));
+        let is_unmerged = either(|it| it.pair.is_unmerged);
+        totals.left_out.wide += u64::from(either(|it| it.pair.is_wide));
 
         let count = match (old, new) {
             _ if is_unmerged => &mut totals.left_out.unmerged,
@@ -158,20 +152,26 @@ pub fn diff<E: From<Error>>(
     }
 }
 
-/// An iterator over the visible key-value pairs of one side.
-pub(crate) struct VisiblePairs {
-    pub(crate) versions: Versions,
-    /// The key of the current pair or, if there is no current pair, the last key seen.
+/// A key with the value that a read returns.
+#[derive(Debug, Default)]
+pub(crate) struct VisiblePair {
     pub(crate) key: Vec<u8>,
-    has_seen_key: bool,
     pub(crate) value: Vec<u8>,
+    pub(crate) attributes: Attributes,
     /// Whether `value` is only the newest merge operand.
     pub(crate) is_unmerged: bool,
     /// Whether the key has wide columns besides its value.
     pub(crate) is_wide: bool,
     /// The names of the last such columns.
     pub(crate) column_names: Vec<Vec<u8>>,
-    pub(crate) attributes: Attributes,
+}
+
+/// An iterator over the visible key-value pairs of one side.
+pub(crate) struct VisiblePairs {
+    pub(crate) versions: Versions,
+    /// The current pair. If there is none, its key is the last key seen.
+    pub(crate) pair: VisiblePair,
+    has_seen_key: bool,
     is_valid: bool,
     read: Progress,
 }
@@ -180,13 +180,8 @@ impl VisiblePairs {
     pub(crate) fn new(versions: Versions) -> VisiblePairs {
         VisiblePairs {
             versions,
-            key: Vec::new(),
+            pair: VisiblePair::default(),
             has_seen_key: false,
-            value: Vec::new(),
-            is_unmerged: false,
-            is_wide: false,
-            column_names: Vec::new(),
-            attributes: Attributes::default(),
             is_valid: false,
             read: Progress::default(),
         }
@@ -217,44 +212,30 @@ impl VisiblePairs {
         let is_foreign = self.versions.is_foreign();
         let is_readable = |dead: DeadReason| is_foreign && dead.is_read_if_foreign();
         while let Some(version) = self.versions.next()? {
-            let is_repeated = self.has_seen_key && self.key == version.key;
+            let is_repeated = self.has_seen_key && self.pair.key == version.key;
             if is_repeated || !version.dead.is_none_or(is_readable) {
                 continue;
             }
             self.has_seen_key = true;
-            self.key.clear();
-            self.key.extend_from_slice(version.key);
+            self.pair.key.clear();
+            self.pair.key.extend_from_slice(version.key);
 
             if !version.is_value() || Keyspace::split(version.key).0 == Keyspace::SYSTEM {
                 continue;
             }
-            self.attributes = version.attributes;
-            self.is_unmerged = version.detail.is_operand;
-            self.is_wide = !version.detail.columns.is_empty();
-            if self.is_wide {
-                self.column_names =
+            self.pair.attributes = version.attributes;
+            self.pair.is_unmerged = version.detail.is_operand;
+            self.pair.is_wide = !version.detail.columns.is_empty();
+            if self.pair.is_wide {
+                self.pair.column_names =
                     version.detail.columns.iter().map(|(name, _)| name.clone()).collect();
             }
-            self.value.clear();
-            self.value.extend_from_slice(version.value);
+            self.pair.value.clear();
+            self.pair.value.extend_from_slice(version.value);
 
-            #[cfg(feature = "cli")]
-            if self.is_unmerged
-                && let Some(merger) = self.versions.merge(&self.key)?
-            {
-                self.is_wide = merger.is_wide;
-                if let Some(value) = merger.finish() {
-                    self.value = value;
-                    self.is_unmerged = false;
-                }
+            if self.versions.resolve(&mut self.pair)? {
+                return Ok(true);
             }
-            #[cfg(feature = "cli")]
-            if !self.is_unmerged
-                && !self.versions.apply_ttl(&self.key, (&mut self.value, &mut self.attributes))
-            {
-                continue;
-            }
-            return Ok(true);
         }
         Ok(false)
     }

@@ -149,19 +149,8 @@ pub fn du<E: From<Error>>(
     with_versions(files, versions, by_prefix, visit)
 }
 
-/// Like [`du`], but for another engine's store.
-#[cfg(feature = "cli")]
-pub fn du_foreign<E: From<Error>>(
-    store: &super::foreign::ForeignStore,
-    by_prefix: Option<PrefixCut>,
-    visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
-) -> Result<Du, E> {
-    let versions = Versions::of_foreign(store, VersionQuery::default())?;
-    with_versions(store.files()?, versions, by_prefix, visit)
-}
-
 /// Adds the usage of the SSTables and WALs to `du`, which already covers the other files.
-fn with_versions<E: From<Error>>(
+pub(crate) fn with_versions<E: From<Error>>(
     du: Du,
     mut versions: Versions,
     by_prefix: Option<PrefixCut>,

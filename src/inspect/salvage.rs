@@ -93,7 +93,7 @@ pub fn salvage<E: From<Error>>(
 ///
 /// The file gets its final name last, so a crash never leaves a partial file under that name. An
 /// existing file is never replaced. The new file gets the permissions of `source`.
-pub(super) fn write_new<T, E: From<Error>>(
+pub(crate) fn write_new<T, E: From<Error>>(
     vfs: &dyn Vfs,
     path: &Path,
     source: &Path,

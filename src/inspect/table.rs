@@ -31,7 +31,6 @@ use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;
 
 #[cfg(feature = "cli")]
-pub(crate) use block::WindowReader;
 pub use footer::FooterReport;
 pub(super) use get::filter_of;
 pub use get::{FilterAnswer, GetItem, GetTotals, get};

@@ -120,7 +120,7 @@ fn value(bytes: &[u8]) {
 /// A JavaScript value becomes valid JSON, whose size is linear in the size of the input.
 #[cfg(feature = "cli")]
 fn javascript_value(bytes: &[u8]) {
-    use crate::inspect::foreign::javascript::{BlobInfo, deserialize, value_in};
+    use crate::foreign::chromium::javascript::{BlobInfo, deserialize, value_in};
     let with_header = deserialize(&[b"\xff\x14\xff\x0f", bytes].concat(), &[BlobInfo::default()]);
     for value in [value_in(bytes), with_header].into_iter().flatten() {
         let json = value.json;

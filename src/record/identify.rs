@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use crate::error::{Error, Result};
 use crate::format::filename;
-use crate::format::foreign;
 use crate::format::header::FileKind;
+use crate::format::signatures;
 use crate::format::table::{FOOTER_SIZE, Footer};
 use crate::types::FileNumber;
 use crate::vfs::{self, Access, File, Vfs};
@@ -102,14 +102,14 @@ pub fn no_dir(vfs: &dyn Vfs, dir: &Path, error: Error) -> Error {
 /// a database.
 fn database(vfs: &dyn Vfs, path: &Path) -> Option<&'static str> {
     let name = path.file_name()?.to_str()?;
-    if !foreign::may_identify_database(name) {
+    if !signatures::may_identify_database(name) {
         return None;
     }
     let file = vfs.open(path, Access::Read).ok()?;
     if is_go_record_file(&*file).ok()? {
         return Some(GO_STORE);
     }
-    foreign::database(&vfs::read_all(&*file, foreign::HEAD_SIZE).ok()?)
+    signatures::database(&vfs::read_all(&*file, signatures::HEAD_SIZE).ok()?)
 }
 
 const GO_STORE: &str = "a store of the BeachDB that is written in Go, which has another format";
@@ -164,11 +164,11 @@ pub(crate) fn lookalike(file: &dyn File) -> Result<Option<&'static str>> {
     let is_go_table = end.starts_with(b"BEACHSST") && end[36..] == crc32c(&end[..36]).to_be_bytes();
     Ok(if is_go_table || is_go_record_file(file)? {
         Some("a file of the BeachDB that is written in Go, which has another format")
-    } else if foreign::PEBBLE_BLOB_MAGIC.iter().any(|magic| end.ends_with(magic)) {
+    } else if signatures::PEBBLE_BLOB_MAGIC.iter().any(|magic| end.ends_with(magic)) {
         Some(
             "a blob file of Pebble; beach scan and beach check read its values as part of its store",
         )
-    } else if start == foreign::ROCKSDB_BLOB_MAGIC {
+    } else if start == signatures::ROCKSDB_BLOB_MAGIC {
         Some(
             "a blob file of RocksDB; beach scan and beach check read its values as part of its store",
         )

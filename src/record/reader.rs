@@ -68,7 +68,7 @@ pub enum ScanItem<'a> {
 /// header.
 #[derive(Debug)]
 pub struct Scanner<'f> {
-    window: FileWindow<'f>,
+    window: FileWindow<&'f dyn File>,
     id: FileId,
     offset: u64,
     /// Whether the last frame was a close or end frame. Only zeros or another frame may follow such

@@ -1,28 +1,47 @@
-//! The part of a file that a scanner has in memory.
+//! The part of a file that a reader has in memory.
+
+use std::ops::{Deref, RangeInclusive};
 
 use crate::error::Result;
 use crate::vfs::File;
 
-/// The number of bytes read at once. It is small, so that opening a small store does not spend its
-/// time on page faults. Scanning a long WAL takes one system call per window.
+/// The size of the window over a WAL or a manifest. It is small, so that opening a small store does not
+/// spend its time on page faults. Scanning a long WAL takes one system call per window.
 pub(super) const WINDOW_SIZE: usize = 32 << 10;
 
-/// A read buffer that slides over a file. It grows only when a caller requests more bytes than its
-/// usual size.
+/// The largest size of a window that grows.
+const GROWN_SIZE: usize = 1 << 20;
+
+/// A read buffer that slides over a file. It exceeds its largest size only when a caller requests more
+/// bytes at once.
 #[derive(Debug)]
-pub(super) struct FileWindow<'f> {
-    file: &'f dyn File,
+pub(crate) struct FileWindow<F> {
+    file: F,
     /// Nothing is read beyond this offset.
     end: u64,
+    /// The window has the smallest of these sizes after a jump, and doubles with each sequential read.
+    sizes: RangeInclusive<usize>,
     /// Offset of the buffer in the file.
     start: u64,
     buffer: Vec<u8>,
 }
 
-impl<'f> FileWindow<'f> {
-    /// A window over the file's first `end` bytes; `end` must not be larger than the file.
-    pub(super) fn new(file: &'f dyn File, end: u64) -> FileWindow<'f> {
-        FileWindow { file, end, start: 0, buffer: Vec::new() }
+impl<F: Deref<Target: File>> FileWindow<F> {
+    /// A window of a fixed size over the file's first `end` bytes.
+    pub(super) fn new(file: F, end: u64) -> FileWindow<F> {
+        FileWindow { sizes: WINDOW_SIZE..=WINDOW_SIZE, ..FileWindow::growing(file, end) }
+    }
+
+    /// A window for a reader that may jump. It reads ahead only while the reads are sequential.
+    pub(crate) fn growing(file: F, end: u64) -> FileWindow<F> {
+        FileWindow { file, end, sizes: 0..=GROWN_SIZE, start: 0, buffer: Vec::new() }
+    }
+
+    /// Returns `size` bytes from `offset` on, or fewer if the end comes first.
+    pub(crate) fn get(&mut self, offset: u64, size: u64) -> Result<&[u8]> {
+        let size = usize::try_from(size).unwrap_or(usize::MAX);
+        let bytes = self.from(offset, size)?;
+        Ok(&bytes[..size.min(bytes.len())])
     }
 
     /// The offset beyond which nothing is read.
@@ -69,7 +88,9 @@ impl<'f> FileWindow<'f> {
     /// Moves the window to `offset`, keeping the bytes that it already has from there on.
     fn fill(&mut self, offset: u64, size: usize) -> Result<()> {
         let buffer_end = self.start + self.buffer.len() as u64;
-        if (self.start..buffer_end).contains(&offset) {
+        let mut window_size = *self.sizes.start();
+        if (self.start..=buffer_end).contains(&offset) {
+            window_size = (2 * self.buffer.len()).clamp(window_size, *self.sizes.end());
             self.buffer.drain(..(offset - self.start) as usize);
         } else {
             self.buffer.clear();
@@ -77,8 +98,8 @@ impl<'f> FileWindow<'f> {
         self.start = offset;
 
         let left = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let target_size = size.max(WINDOW_SIZE).min(left);
-        self.buffer.shrink_to(target_size.max(WINDOW_SIZE));
+        let target_size = size.max(window_size).min(left);
+        self.buffer.shrink_to(target_size.max(*self.sizes.end()));
         let buffered_size = self.buffer.len();
         if target_size > buffered_size {
             self.buffer.resize(target_size, 0);

@@ -11,8 +11,8 @@ use serde_json::{Map, Value, json};
 
 use super::json::{compact, shown, shown_unquoted};
 use super::typed_key;
-use crate::inspect::foreign::browser_storage;
-use crate::inspect::foreign::browser_storage::local_storage;
+use crate::foreign::chromium::browser_storage;
+use crate::foreign::chromium::browser_storage::local_storage;
 use crate::inspect::utc;
 
 /// The format in which a program stored a key or value.

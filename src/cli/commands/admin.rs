@@ -17,7 +17,7 @@ use crate::cli::{
     Args, CliResult, CommandError, Nullable, Output, Session, Status, TextTable, fields, plural,
     size,
 };
-use crate::inspect::foreign::ForeignStore;
+use crate::foreign::store::ForeignStore;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Level, LevelStats, Stats};
 

@@ -11,10 +11,10 @@ use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::foreign;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, waiting};
+use crate::foreign::store::settings::ReadSettings;
+use crate::foreign::store::{ForeignStore, dialect_of};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
-use crate::inspect::foreign::settings::ReadSettings;
-use crate::inspect::foreign::{ForeignStore, dialect_of};
-use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
+use crate::inspect::versions::{KeyRange, VersionQuery};
 use crate::operation::stored_name;
 use crate::text::expiry;
 use crate::vfs::os::OsVfs;
@@ -55,10 +55,8 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
         None if range == KeyRange::default() => passes_for_all_keys(&catalogs)?,
         None => passes_for_range([&options.a, &options.b], &catalogs)?,
     };
-    let mut opened = [None, None];
-    if passes.len() > 1 {
-        opened = [open_if_foreign(&options.a)?, open_if_foreign(&options.b)?];
-    }
+    let open = |path| open_if_foreign(path, &settings, /* is_reused */ passes.len() > 1);
+    let opened = [open(&options.a)?, open(&options.b)?];
 
     for Pass { keyspaces, names } in passes {
         out.data.keyspaces = names;
@@ -67,14 +65,13 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
                 Some(keyspaces) => range::in_keyspace(keyspaces[at], range.clone()),
                 None => range.clone(),
             };
-            let versions = match &opened[at] {
+            match &opened[at] {
                 Some(store) => {
                     let query = VersionQuery { range, values: true, dead_files: false, now_ms };
-                    Versions::of_foreign(store, query)
+                    store.versions(query)
                 }
                 None => waiting::retry_while_moved(|| side(&OsVfs, path, &range, now_ms)),
-            };
-            versions.map(|versions| versions.with_settings(&settings))
+            }
         };
         let sides = (side(0, &options.a)?, side(1, &options.b)?);
         compare(sides, keyspaces.is_some(), &mut totals, &mut |item| {
@@ -95,12 +92,19 @@ fn loaded_name(name: &str) -> String {
 }
 
 /// Opens another engine's store, and reads its WALs once for all passes.
-fn open_if_foreign(path: &Path) -> CliResult<Option<ForeignStore>> {
+fn open_if_foreign(
+    path: &Path,
+    settings: &ReadSettings,
+    is_reused: bool,
+) -> CliResult<Option<ForeignStore>> {
     if dialect_of(&OsVfs, path).is_none() {
         return Ok(None);
     }
     let mut store = waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, path))?;
-    store.read_logs_once(|_| true)?;
+    store.settings.clone_from(settings);
+    if is_reused {
+        store.read_logs_once(|_| true)?;
+    }
     Ok(Some(store))
 }
 

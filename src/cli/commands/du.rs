@@ -12,12 +12,10 @@ use crate::cli::store::foreign;
 use crate::cli::{
     Args, CliResult, CommandError, KeyFields, Output, Session, TextTable, fields, plural, size,
 };
+use crate::foreign::store::ForeignStore;
 use crate::inspect::CLUSTER_LOG;
 use crate::inspect::bytes::ByteUse;
-use crate::inspect::du::{
-    Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign,
-};
-use crate::inspect::foreign::ForeignStore;
+use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count};
 use crate::inspect::versions::VersionQuery;
 use crate::inspect::view::StoreView;
 use crate::vfs::os::OsVfs;
@@ -68,7 +66,7 @@ pub(super) fn du(args: &Args, options: &DuArgs, session: &Session, out: &mut Out
         }
     };
     let total = match store {
-        CountedStore::Foreign(store) => du_foreign(&store, cut, &mut show)?,
+        CountedStore::Foreign(store) => store.du(cut, &mut show)?,
         CountedStore::Native(view) => count(&OsVfs, &view, cut, query, &mut show)?,
     };
     let status = inspection.end();

@@ -18,7 +18,7 @@ use crate::inspect::find::{
     FindItem, KeyQuery, Removal, TableProducer, VersionFate, find_first, past_versions,
 };
 use crate::inspect::log_history::LogHistory;
-use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPlace, Versions};
+use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPlace};
 use crate::inspect::{Period, Timeline, utc};
 use crate::text::glob;
 use crate::vfs::os::OsVfs;
@@ -130,7 +130,7 @@ pub(super) fn find(
     };
 
     let found = if let Some(store) = foreign {
-        let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
+        let versions = store.versions(key_query.query(now_ms, options.values))?;
         find_first(options.limit, versions, key_query, fits, &mut |item, removal| {
             show(item, removal, &Timeline::default(), out)
         })

@@ -1,7 +1,7 @@
 //! Describes other engines' wide columns and blob references for the terminal views.
 
 use crate::cli::{Output, plural};
-use crate::inspect::foreign::parts::{
+use crate::foreign::store::parts::{
     BlobHandle, ForeignKind, StoredColumn, blob_reference, stored_columns,
 };
 

@@ -3,8 +3,8 @@
 use crate::cli::args::ViewArgs;
 use crate::cli::view::wrapping;
 use crate::cli::{CliResult, Output};
+use crate::inspect::FileWindow;
 use crate::inspect::region::{Purpose, Region};
-use crate::inspect::table::WindowReader;
 use crate::vfs::File;
 
 /// A narrow terminal still gets this many columns for a label.
@@ -32,7 +32,7 @@ impl HexLayout {
     /// Prints a region of a file, whose bytes are read as they are needed.
     pub(super) fn print_from_file(
         self,
-        window: &mut WindowReader<&dyn File>,
+        window: &mut FileWindow<&dyn File>,
         region: &Region,
         out: &mut Output,
     ) -> CliResult<()> {

@@ -9,8 +9,8 @@ use crate::cli::args::{OpKind, SelectArgs};
 use crate::cli::range::KeyFilter;
 use crate::cli::store::Catalog;
 use crate::cli::{CliResult, CommandError, Common, Dump, view};
-use crate::inspect::foreign::journal::{ForeignKind, ForeignState};
-use crate::inspect::foreign::keyspace_of_family;
+use crate::foreign::store::journal::{ForeignKind, ForeignState};
+use crate::foreign::store::keyspace_of_family;
 use crate::inspect::selection::KeySelection;
 use crate::inspect::{is_one_key, live_files};
 

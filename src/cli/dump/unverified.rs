@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::cli::{
     ByteString, CliResult, CommandError, Dump, Output, Status, fields, finding, plural,
 };
-use crate::inspect::foreign::unverified::{self, PartialEntry, UnverifiedItem};
+use crate::foreign::store::unverified::{self, PartialEntry, UnverifiedItem};
 use crate::inspect::{FileKind, FileType, identify};
 use crate::vfs::{Access, File, Vfs};
 

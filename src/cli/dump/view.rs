@@ -9,7 +9,7 @@ mod physical;
 use std::path::Path;
 
 use crate::cli::{CliResult, Dump};
-use crate::inspect::foreign::journal::ForeignJournal;
+use crate::foreign::store::journal::ForeignJournal;
 use crate::inspect::frames::{FileHeader, Hole};
 
 pub(super) use json::JsonView;

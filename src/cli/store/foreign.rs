@@ -14,11 +14,11 @@ use crate::cli::{
     Args, ByteString, CliResult, Encoding, Output, Session, Status, fields, finding, plural,
     waiting,
 };
+use crate::foreign::chromium::indexeddb::IndexedDb;
+use crate::foreign::store::merge::MergeSettings;
+use crate::foreign::store::settings::{ReadSettings, ValueCounts};
+use crate::foreign::store::{ForeignStore, ForeignSurvey, INDEXEDDB_COMPARATOR};
 use crate::inspect::diff::{LeftOut, VisiblePairs};
-use crate::inspect::foreign::indexeddb::{self, IndexedDb};
-use crate::inspect::foreign::merge::MergeSettings;
-use crate::inspect::foreign::settings::{ReadSettings, ValueCounts};
-use crate::inspect::foreign::{ForeignStore, ForeignSurvey};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::inspect::{Code, Finding};
 use crate::shell_command::ShellCommand;
@@ -77,7 +77,7 @@ pub(crate) fn open(
         out.hint(format_args!(
             "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
         ));
-        if name == indexeddb::COMPARATOR && !out.data.decodes_browser_storage() {
+        if name == INDEXEDDB_COMPARATOR && !out.data.decodes_browser_storage() {
             out.hint("this is a browser's IndexedDB; `scan --records` shows its records as the web page sees them");
         }
     }
@@ -227,7 +227,7 @@ impl PairReader {
     fn versions(&self, range: KeyRange) -> CliResult<Versions> {
         let range = range::in_keyspace(self.keyspace, range);
         let query = VersionQuery { range, values: true, dead_files: false, now_ms: self.now_ms };
-        Ok(Versions::of_foreign(&self.store, query)?)
+        Ok(self.store.versions(query)?)
     }
 
     fn report_findings(&mut self, versions: &mut Versions, out: &mut Output) -> CliResult<()> {
@@ -264,8 +264,9 @@ impl PairReader {
         let mut pairs = VisiblePairs::new(self.versions(KeyRange::key(key))?);
         let is_found = pairs.seek()?;
         self.report_findings(&mut pairs.versions, out)?;
-        let has_operands = is_found && pairs.is_unmerged;
-        let value = (is_found && !has_operands).then_some((pairs.value, pairs.attributes));
+        let has_operands = is_found && pairs.pair.is_unmerged;
+        let value =
+            (is_found && !has_operands).then_some((pairs.pair.value, pairs.pair.attributes));
         Ok((value, has_operands))
     }
 
@@ -319,19 +320,19 @@ impl PairReader {
         loop {
             let is_found = pairs.seek()?;
             self.report_findings(&mut pairs.versions, out)?;
-            self.left_out.wide += u64::from(is_found && pairs.is_wide);
+            self.left_out.wide += u64::from(is_found && pairs.pair.is_wide);
             let room = COLUMN_NAMES_MAX.saturating_sub(self.column_names.len());
-            self.column_names.extend(pairs.column_names.drain(..).take(room));
+            self.column_names.extend(pairs.pair.column_names.drain(..).take(room));
 
             if !is_found {
                 return Ok(());
             }
-            if pairs.is_unmerged {
+            if pairs.pair.is_unmerged {
                 self.left_out.unmerged += 1;
                 continue;
             }
-            let (_, key) = Keyspace::split(&pairs.key);
-            if !visit(key, (&pairs.value, pairs.attributes), out)? {
+            let (_, key) = Keyspace::split(&pairs.pair.key);
+            if !visit(key, (&pairs.pair.value, pairs.pair.attributes), out)? {
                 return Ok(());
             }
         }
@@ -425,7 +426,7 @@ impl PairReader {
         let mut listed = ListedKeys::new(absent.iter().map(|key| key.to_vec()));
         let mut pairs = VisiblePairs::new(self.versions(KeyRange::default())?);
         while pairs.seek()? {
-            listed.observe(&pairs.key, out);
+            listed.observe(&pairs.pair.key, out);
         }
         for key in absent {
             listed.resolve(key)?;

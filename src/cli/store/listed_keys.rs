@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use crate::Keyspace;
 use crate::cli::{CliResult, CommandError, Output, range};
-use crate::inspect::foreign::ForeignStore;
-use crate::inspect::foreign::browser_storage::is_item;
-use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
+use crate::foreign::chromium::browser_storage::is_item;
+use crate::foreign::store::ForeignStore;
+use crate::inspect::versions::{KeyRange, VersionQuery};
 use crate::text::excerpt;
 
 /// Maps each wanted text to the user keys that are listed as that text.
@@ -57,7 +57,7 @@ pub(crate) fn resolve_among_all_versions(
 ) -> CliResult<()> {
     let range = range::in_keyspace(keyspace, KeyRange::default());
     let query = VersionQuery { range, dead_files: true, ..VersionQuery::default() };
-    let mut versions = Versions::of_foreign(store, query)?;
+    let mut versions = store.versions(query)?;
 
     let mut listed = ListedKeys::new([text.clone()]);
     while let Some(version) = versions.next()? {

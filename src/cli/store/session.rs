@@ -11,7 +11,7 @@ use super::remote::RemoteStore;
 use super::{closing, report_recovery};
 use crate::cli::command_table::{Foreign, Route, Row};
 use crate::cli::{Args, CliResult, CommandError, Output, waiting};
-use crate::inspect::foreign::dialect_of;
+use crate::foreign::store::dialect_of;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Durability, Error, Options, backup};
 

@@ -249,7 +249,7 @@ impl<'b> StoreBuilder<'b> {
     fn replay_logs(&mut self, plan: &BuildPlan) -> Result<SeqNo> {
         let logs = plan.logs.iter().map(|part| part.log.clone()).collect();
         let mut last = SeqNo::ZERO;
-        let mut versions = Versions::of_logs(logs, KeyRange::default())?;
+        let mut versions = Versions::of_logs(logs, Vec::new(), KeyRange::default())?;
         self.write_run(&mut versions, Level(0), Vec::new(), Vec::new(), &mut |version| {
             let is_in = |part: &&LogPart| part.log.file.path() == version.place.path;
             let part = plan.logs.iter().find(is_in);

@@ -61,7 +61,7 @@ impl<'a> KeyReader<'a> {
     ) -> Result<KeyReader<'a>> {
         let runs: Vec<_> = runs.collect();
         let logs = runs.iter().filter_map(|run| run.log.clone()).collect();
-        let logs = Versions::of_logs(logs, range)?.with_ingests(ingested.to_vec())?;
+        let logs = Versions::of_logs(logs, ingested.to_vec(), range)?;
         let sources = tables.into_iter().chain([logs]);
         let sources =
             sources.map(|versions| Source { versions, key: Vec::new(), head: None }).collect();

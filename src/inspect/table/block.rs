@@ -3,7 +3,6 @@
 //! A block with a single flipped bit is used with that bit corrected, but is still reported as
 //! corrupt.
 
-use std::ops::Deref;
 use std::path::Path;
 
 use super::dictionary::LazyDictionary;
@@ -147,44 +146,4 @@ pub(super) fn correct_flip(bytes: &mut [u8], offset: u64, flipped: Option<(u64, 
 /// Describes a flipped bit, as in `one flipped bit explains it: bit 3 at 0x1271`.
 pub(super) fn explain((offset, bit): (u64, u8)) -> String {
     format!("one flipped bit explains it: bit {bit} at {offset:#x}")
-}
-
-/// The maximum readahead size. A larger request is read without readahead.
-const WINDOW_SIZE: u64 = 1 << 20;
-
-/// A buffered file reader. Its buffer (the window) moves to cover each requested range.
-#[derive(Debug)]
-pub(crate) struct WindowReader<F> {
-    file: F,
-    bytes: Vec<u8>,
-    start: u64,
-    limit: u64,
-}
-
-impl<F: Deref<Target: File>> WindowReader<F> {
-    /// Creates a reader that never reads at or beyond `limit`.
-    pub(crate) fn new(file: F, limit: u64) -> WindowReader<F> {
-        WindowReader { file, bytes: Vec::new(), start: 0, limit }
-    }
-
-    /// Returns `size` bytes starting at `offset`, or fewer if the end of the file or the limit
-    /// comes first.
-    pub(crate) fn get(&mut self, offset: u64, size: u64) -> Result<&[u8]> {
-        let wanted = size.min(self.limit.saturating_sub(offset));
-        let end = self.start + self.bytes.len() as u64;
-        if offset < self.start || offset + wanted > end {
-            // Sequential reads double the readahead.
-            let is_sequential = (self.start..=end).contains(&offset);
-            let more =
-                if is_sequential { (2 * self.bytes.len() as u64).min(WINDOW_SIZE) } else { 0 };
-            let ahead = wanted.max(more).min(self.limit.saturating_sub(offset));
-            self.bytes.resize(ahead as usize, 0);
-            self.start = offset;
-            let read = self.file.read_at(&mut self.bytes, offset)?;
-            self.bytes.truncate(read);
-        }
-        let from = ((offset - self.start) as usize).min(self.bytes.len());
-        let upto = (from + wanted as usize).min(self.bytes.len());
-        Ok(&self.bytes[from..upto])
-    }
 }

@@ -3,7 +3,7 @@
 
 use std::ops::Deref;
 
-use super::block::{StoredBlock, WindowReader, explain};
+use super::block::{StoredBlock, explain};
 use super::dictionary::LazyDictionary;
 use super::parts::check_data_block;
 use crate::error::Result;
@@ -11,6 +11,7 @@ use crate::format::block::{Block, BlockKind, verify_kind};
 use crate::format::key::InternalKey;
 use crate::format::table::Handle;
 use crate::inspect::finding::{Code, Finding};
+use crate::record::FileWindow;
 use crate::table::Index;
 use crate::types::FileId;
 use crate::vfs::File;
@@ -19,7 +20,7 @@ use crate::vfs::File;
 #[derive(Debug)]
 pub(super) struct DataReader<F> {
     file: F,
-    window: WindowReader<F>,
+    window: FileWindow<F>,
     dictionary: LazyDictionary,
     id: FileId,
     /// A reused buffer for the next block's content.
@@ -38,7 +39,7 @@ pub(super) struct DataBlock {
 impl<'f, F: Deref<Target = dyn File + 'f> + Clone> DataReader<F> {
     /// A reader for the data blocks, which end at `limit`.
     pub(super) fn new(file: F, id: FileId, limit: u64) -> DataReader<F> {
-        let window = WindowReader::new(file.clone(), limit);
+        let window = FileWindow::growing(file.clone(), limit);
         DataReader { file, window, dictionary: LazyDictionary::default(), id, content: Vec::new() }
     }
 

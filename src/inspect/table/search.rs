@@ -4,7 +4,6 @@
 //! whole block. So only a few offsets can be a block's end, and the checksum identifies the right
 //! one. After a corrupt region, the search resumes at the end of each plausible trailer.
 
-use super::block::WindowReader;
 use super::data::{DataBlock, DataReader};
 use crate::error::Result;
 use crate::format::block::{
@@ -13,6 +12,7 @@ use crate::format::block::{
 use crate::format::coding::mix;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, IndexBuilder, IndexForm};
+use crate::record::FileWindow;
 use crate::table::Index;
 use crate::types::FileId;
 use crate::vfs::File;
@@ -64,7 +64,7 @@ pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
 /// the block's end offset.
 fn data_block_at(file: &dyn File, start: u64) -> Result<Option<(FileId, u64)>> {
     let size = (file.size()? - start).min(REACH_MAX);
-    let mut window = WindowReader::new(file, start + size);
+    let mut window = FileWindow::growing(file, start + size);
     let bytes = window.get(start, size)?;
     let mut ends = (1..bytes.len().saturating_sub(TRAILER_SIZE - 1)).filter(|&end| {
         trailer(&bytes[end..])
@@ -140,7 +140,7 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
 
 #[derive(Debug)]
 pub(super) struct BlockSearch<'f> {
-    window: WindowReader<&'f dyn File>,
+    window: FileWindow<&'f dyn File>,
     id: FileId,
     at: u64,
     /// The offset at which the search stops: the end of the file, or the end of the data blocks.
@@ -149,7 +149,7 @@ pub(super) struct BlockSearch<'f> {
 
 impl<'f> BlockSearch<'f> {
     pub(super) fn new(file: &'f dyn File, id: FileId, start: u64, limit: u64) -> BlockSearch<'f> {
-        BlockSearch { window: WindowReader::new(file, limit), id, at: start, limit }
+        BlockSearch { window: FileWindow::growing(file, limit), id, at: start, limit }
     }
 
     pub(super) fn next(&mut self) -> Result<Option<ScannedRegion>> {

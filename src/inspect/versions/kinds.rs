@@ -39,7 +39,7 @@ impl KeyRange {
         self.from.as_deref().is_none_or(|from| from <= key) && !self.is_passed(key)
     }
 
-    pub(in crate::inspect) fn is_passed(&self, key: &[u8]) -> bool {
+    pub(crate) fn is_passed(&self, key: &[u8]) -> bool {
         self.to.as_deref().is_some_and(|to| to <= key)
     }
 

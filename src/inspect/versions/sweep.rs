@@ -24,7 +24,7 @@ impl Deletion {
 /// Tracks range deletions during a scan in ascending key order. A deletion may be added at any time
 /// before the scan reaches its first key, and is dropped after its last key.
 #[derive(Debug, Default)]
-pub(in crate::inspect) struct DeletionSweep {
+pub(crate) struct DeletionSweep {
     /// The deletions that the scan has not reached yet, each with its first key, nearest first.
     ahead: BinaryHeap<Reverse<(Vec<u8>, Deletion)>>,
     /// The deletions whose first key the scan has reached, oldest first.
@@ -34,7 +34,7 @@ pub(in crate::inspect) struct DeletionSweep {
 impl DeletionSweep {
     /// Adds a deletion of another engine, which always has both ends.
     #[cfg(feature = "cli")]
-    pub(in crate::inspect) fn add(&mut self, range: KeyRange, seqno: SeqNo) {
+    pub(crate) fn add(&mut self, range: KeyRange, seqno: SeqNo) {
         if let Some(from) = range.from
             && let Some(to) = range.to
             && from < to
@@ -56,7 +56,7 @@ impl DeletionSweep {
 
     /// Returns the sequence number of the newest range deletion that covers this key.
     #[cfg(feature = "cli")]
-    pub(in crate::inspect) fn newest_covering(&mut self, key: &[u8]) -> Option<SeqNo> {
+    pub(crate) fn newest_covering(&mut self, key: &[u8]) -> Option<SeqNo> {
         self.move_to(key);
         while self.begun.last()?.ends_before(key) {
             self.begun.pop_last();
@@ -65,7 +65,7 @@ impl DeletionSweep {
     }
 
     /// Returns the sequence number of the first range deletion after `seqno` that covers this key.
-    pub(in crate::inspect) fn first_after(&mut self, key: &[u8], seqno: SeqNo) -> Option<SeqNo> {
+    pub(crate) fn first_after(&mut self, key: &[u8], seqno: SeqNo) -> Option<SeqNo> {
         self.move_to(key);
         let start = Deletion { seqno: SeqNo(seqno.0.saturating_add(1)), to: None };
         loop {

@@ -5,25 +5,25 @@
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
-pub(in crate::inspect) struct SortWindow<K, V> {
+pub(super) struct SortWindow<K, V> {
     /// The items in the window, each with its memory size in bytes.
     kept: BTreeMap<K, (V, u64)>,
     size: u64,
     budget: u64,
     /// The inclusive lower bound of this window. Smaller keys were in an earlier window. The
     /// exclusive upper bound is `limit`.
-    pub(in crate::inspect) floor: Option<K>,
-    pub(in crate::inspect) limit: Option<K>,
+    pub(super) floor: Option<K>,
+    pub(super) limit: Option<K>,
 }
 
 impl<K: Ord, V> SortWindow<K, V> {
-    pub(in crate::inspect) fn new(budget: u64) -> SortWindow<K, V> {
+    pub(super) fn new(budget: u64) -> SortWindow<K, V> {
         SortWindow { kept: BTreeMap::new(), size: 0, budget, floor: None, limit: None }
     }
 
     /// Keeps the item if its key belongs to the current window. `value` is called only in that
     /// case.
-    pub(in crate::inspect) fn offer(&mut self, key: K, size: u64, value: impl FnOnce() -> V) {
+    pub(super) fn offer(&mut self, key: K, size: u64, value: impl FnOnce() -> V) {
         let is_late = self.limit.as_ref().is_some_and(|limit| key >= *limit);
         if is_late || self.floor.as_ref().is_some_and(|floor| key < *floor) {
             return;
@@ -44,12 +44,12 @@ impl<K: Ord, V> SortWindow<K, V> {
         self.budget = self.budget.max(budget);
     }
 
-    pub(in crate::inspect) fn first(&self) -> Option<(&K, &V)> {
+    pub(super) fn first(&self) -> Option<(&K, &V)> {
         self.kept.first_key_value().map(|(key, (value, _))| (key, value))
     }
 
     /// Drops the first item, and returns whether the caller must offer all items again.
-    pub(in crate::inspect) fn advance(&mut self) -> bool {
+    pub(super) fn advance(&mut self) -> bool {
         self.kept.pop_first();
         let is_used_up = self.kept.is_empty() && self.limit.is_some();
         if is_used_up {

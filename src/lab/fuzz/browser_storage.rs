@@ -1,10 +1,10 @@
 //! Fuzzes the parsers for the rows of a browser's storage.
 
-use crate::format::foreign::indexeddb::RowKey;
-use crate::format::foreign::indexeddb::scope::{ScopeRow, ScopeState, ScopeTask};
-use crate::format::foreign::indexeddb::value::Attachment;
-use crate::inspect::foreign::browser_storage;
-use crate::inspect::foreign::indexeddb::RecordAge;
+use crate::foreign::chromium::browser_storage;
+use crate::foreign::chromium::indexeddb::RecordAge;
+use crate::foreign::chromium::rows::RowKey;
+use crate::foreign::chromium::rows::scope::{ScopeRow, ScopeState, ScopeTask};
+use crate::foreign::chromium::rows::value::Attachment;
 use crate::text::{Decoder, json};
 
 /// The prefixes of a record, an index entry, both kinds of metadata and an item of session storage.

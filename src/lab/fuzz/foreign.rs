@@ -4,25 +4,24 @@ use std::path::Path;
 
 use super::plan::{self, FuzzFiles};
 use super::{DIR, install_files};
+use crate::foreign::format::batch::ForeignBatch;
+use crate::foreign::format::dialect::Dialect;
+use crate::foreign::format::edit::{ForeignEdit, ForeignState};
+use crate::foreign::format::partial;
+use crate::foreign::format::pebble_blob::{BlobHandle, blob_footer};
+use crate::foreign::format::record::{self, masked};
+use crate::foreign::format::table::checksum::{BlockChecksum, ChecksumKind};
+use crate::foreign::format::table::columnar;
+use crate::foreign::format::table::entries::{ForeignEntries, IndexEncoding};
+use crate::foreign::format::table::properties::ForeignProperties;
+use crate::foreign::format::table::unpack::Unpacker;
+use crate::foreign::format::table::{ForeignFooter, ForeignFormat, ForeignHandle};
+use crate::foreign::format::value::{self, BLOB_HEADER_SIZE};
+use crate::foreign::store::journal::ForeignJournals;
+use crate::foreign::store::parts::{is_foreign_table, read_foreign_table};
+use crate::foreign::store::{ForeignStore, doctor};
 use crate::format::coding::ByteReader;
-use crate::format::foreign::batch::ForeignBatch;
-use crate::format::foreign::dialect::Dialect;
-use crate::format::foreign::edit::{ForeignEdit, ForeignState};
-use crate::format::foreign::partial;
-use crate::format::foreign::pebble_blob::{BlobHandle, blob_footer};
-use crate::format::foreign::record::{self, masked};
-use crate::format::foreign::table::checksum::{BlockChecksum, ChecksumKind};
-use crate::format::foreign::table::columnar;
-use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
-use crate::format::foreign::table::properties::ForeignProperties;
-use crate::format::foreign::table::unpack::Unpacker;
-use crate::format::foreign::table::{ForeignFooter, ForeignFormat, ForeignHandle};
-use crate::format::foreign::value::{self, BLOB_HEADER_SIZE};
-use crate::inspect::du::du_foreign;
-use crate::inspect::foreign::journal::ForeignJournals;
-use crate::inspect::foreign::parts::{is_foreign_table, read_foreign_table};
-use crate::inspect::foreign::{ForeignStore, doctor};
-use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
+use crate::inspect::versions::{KeyRange, VersionQuery};
 use crate::vfs::sim::SimVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Error, Result};
@@ -175,12 +174,12 @@ fn read_store(vfs: &SimVfs) -> Result<u64> {
     let mut range = KeyRange::default();
     for _ in 0..2 {
         let query = VersionQuery { range: range.clone(), values: true, ..VersionQuery::default() };
-        let mut versions = Versions::of_foreign(&store, query)?;
+        let mut versions = store.versions(query)?;
         while let Some(version) = versions.next()? {
             range = KeyRange::key(version.key);
         }
     }
-    Ok(du_foreign::<Error>(&store, None, &mut |_| Ok(()))?.sums.total())
+    Ok(store.du::<Error>(None, &mut |_| Ok(()))?.sums.total())
 }
 
 fn crc(bytes: &[u8]) -> [u8; 4] {

@@ -12,8 +12,8 @@ use crate::cli::{
     size,
 };
 use crate::cli::{range, store};
+use crate::foreign::store::ForeignStore;
 use crate::inspect::TableMeta;
-use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
 use crate::{BottomCompression, Db, Level, LevelStats, Result, Stats};
 

@@ -2,9 +2,9 @@
 
 use super::view::FindView;
 use crate::cli::{ByteString, CliResult, Output, fields};
+use crate::foreign::store::ForeignStore;
+use crate::foreign::store::merge::Merger;
 use crate::inspect::find::FindItem;
-use crate::inspect::foreign::ForeignStore;
-use crate::inspect::foreign::merge::Merger;
 use crate::inspect::versions::DeadReason;
 use crate::types::SeqNo;
 

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use crate::cli::args::TimeArgs;
 use crate::cli::dump::selection::Selection;
+use crate::foreign::store::journal::{ForeignEdit, ForeignState};
+use crate::foreign::store::{KeyOrder, keyspace_of_family};
 use crate::inspect::Edit;
-use crate::inspect::foreign::journal::{ForeignEdit, ForeignState};
-use crate::inspect::foreign::{KeyOrder, keyspace_of_family};
 use crate::inspect::selection::KeySelection;
 
 /// Applies a selection to the edits of a manifest, in their order.

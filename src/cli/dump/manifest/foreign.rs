@@ -3,8 +3,8 @@
 use super::view::{ForeignEditReport, ForeignVersion};
 use super::{EditCounts, EditDump, tree};
 use crate::cli::{CliResult, CommandError, Dump};
-use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
-use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
+use crate::foreign::store::journal::{ForeignEdit, ForeignJournal};
+use crate::foreign::store::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::HoleClass;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{Code, Finding};

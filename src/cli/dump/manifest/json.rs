@@ -7,7 +7,7 @@ use super::view::{ForeignEditReport, ForeignVersion, ManifestView, written};
 use crate::FileNumber;
 use crate::cli::dump::view::JsonView;
 use crate::cli::{ByteString, CliResult, Dump, fields, finding};
-use crate::inspect::foreign::journal::{BlobAmount, ForeignEdit, NamedTable};
+use crate::foreign::store::journal::{BlobAmount, ForeignEdit, NamedTable};
 use crate::inspect::manifest::ManifestEdit;
 use crate::inspect::{Edit, utc};
 

@@ -6,7 +6,7 @@ use crate::BottomCompression;
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::view::PhysicalView;
 use crate::cli::{CliResult, Dump, TextTable, plural, size};
-use crate::inspect::foreign::journal::{BlobAmount, ForeignEdit, NamedTable};
+use crate::foreign::store::journal::{BlobAmount, ForeignEdit, NamedTable};
 use crate::inspect::manifest::ManifestEdit;
 use crate::inspect::{Edit, Finding, State, TableMeta, utc};
 

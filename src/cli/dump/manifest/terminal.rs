@@ -13,7 +13,7 @@ use crate::cli::dump::view::FrameView;
 use crate::cli::output::{BOLD, DIM, PLAIN, Style};
 use crate::cli::view::{Rows, Width, keyspace_names, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
-use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
+use crate::foreign::store::journal::{ForeignEdit, ForeignJournal};
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::manifest::ManifestEdit;
 use crate::inspect::{Edit, Finding};

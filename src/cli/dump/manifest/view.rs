@@ -7,8 +7,8 @@ use super::tree::StoreVersion;
 use crate::SeqNo;
 use crate::cli::dump::view::{FrameView, JsonView, PhysicalView};
 use crate::cli::{CliResult, Dump, Output};
-use crate::inspect::foreign::journal::{ForeignEdit, ForeignState};
-use crate::inspect::foreign::records::ForeignRecord;
+use crate::foreign::store::journal::{ForeignEdit, ForeignState};
+use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::manifest::ManifestEdit;
 use crate::inspect::{Edit, Finding, Period};
 

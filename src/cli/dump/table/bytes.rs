@@ -6,8 +6,9 @@ use super::metadata;
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::hex_dump::HexLayout;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
+use crate::inspect::FileWindow;
 use crate::inspect::region::{Purpose, Region};
-use crate::inspect::table::{self, BytePlace, PartBytes, PartName, WindowReader};
+use crate::inspect::table::{self, BytePlace, PartBytes, PartName};
 use crate::vfs::{Access, Vfs};
 
 /// Lists every field of every SSTable. With `hex`, the list shows the bytes as they are stored.
@@ -24,7 +25,7 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf], hex: Option<HexLayou
         let mut part = String::new();
         let mut is_intact = true;
         header(dump, file.path(), file.size()?)?;
-        let mut window = WindowReader::new(file, file.size()?);
+        let mut window = FileWindow::growing(file, file.size()?);
         table::layout(file, /* unpack */ hex.is_none(), &mut |region| {
             if !region.is_packed {
                 regions += 1;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use super::metadata;
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural};
+use crate::foreign::store as foreign;
+use crate::inspect::live_files;
 use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::doctor::{self, Diagnosis};
-use crate::inspect::{foreign, live_files};
 use crate::vfs::File;
 
 /// Diagnoses corrupt SSTables. With `copy`, writes a fixed copy of a single SSTable.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::cli::dump::attributes_text;
 use crate::cli::output::push_number;
 use crate::cli::{ByteString, Output, fields};
-use crate::inspect::foreign::parts::{ForeignEntry, ForeignKind};
+use crate::foreign::store::parts::{ForeignEntry, ForeignKind};
 use crate::inspect::table::EntryReport;
 use crate::{Attributes, Keyspace, SeqNo, ValueKind};
 

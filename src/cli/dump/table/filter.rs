@@ -8,8 +8,8 @@ use std::sync::Arc;
 use crate::cli::args::OpKind;
 use crate::cli::dump::selection::Selection;
 use crate::cli::{CliResult, CommandError};
-use crate::inspect::foreign::keyspace_of_family;
-use crate::inspect::foreign::parts::{
+use crate::foreign::store::keyspace_of_family;
+use crate::foreign::store::parts::{
     ForeignHead, ForeignItem, ForeignVisitor, Wanted, read, read_with_compression,
 };
 use crate::inspect::selection::KeySelection;

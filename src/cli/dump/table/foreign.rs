@@ -11,11 +11,11 @@ use crate::cli::dump::OpenedFile;
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::recorded::TableRecord;
 use crate::cli::{ByteString, CliResult, Dump, Output, Status, fields, finding, plural, waiting};
-use crate::inspect::foreign::parts::{
+use crate::foreign::store::parts::{
     ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, is_foreign_table,
     read_foreign_table,
 };
-use crate::inspect::foreign::{ForeignStore, dialect_of};
+use crate::foreign::store::{ForeignStore, dialect_of};
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};
 use crate::inspect::{Finding, live_files};
 use crate::shell_command::ShellCommand;

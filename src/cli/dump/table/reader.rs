@@ -8,7 +8,7 @@ use super::foreign;
 use super::view::{FileTotals, Part, TableFile, TableView};
 use crate::cli::dump::selection::Selection;
 use crate::cli::{CliResult, Dump, fields};
-use crate::inspect::foreign::parts::ForeignItem;
+use crate::foreign::store::parts::ForeignItem;
 use crate::inspect::table::TableItem;
 
 /// Dumps the SSTables at the paths.

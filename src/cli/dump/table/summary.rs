@@ -6,7 +6,7 @@ use super::foreign::family_label;
 use super::view::Part;
 use crate::SeqNo;
 use crate::cli::{Output, plural};
-use crate::inspect::foreign::parts::{ForeignBlock, ForeignHandle, ForeignHead};
+use crate::foreign::store::parts::{ForeignBlock, ForeignHandle, ForeignHead};
 use crate::inspect::table::{TableItem, TableTotals};
 use crate::inspect::{Filter, Finding, Origin, Properties};
 use crate::text::datetime::format_with_zone;

@@ -5,9 +5,9 @@ use serde::Serialize;
 use super::FrameView;
 use crate::cli::dump::foreign_log::kind_of;
 use crate::cli::{ByteString, CliResult, Dump, fields, finding};
+use crate::foreign::store::journal::{Dialect, ForeignJournal};
+use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::Finding;
-use crate::inspect::foreign::journal::{Dialect, ForeignJournal};
-use crate::inspect::foreign::records::ForeignRecord;
 use crate::inspect::frames::{FileHeader, Hole};
 
 pub(in crate::cli::dump) struct JsonView;

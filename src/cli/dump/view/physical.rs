@@ -6,8 +6,8 @@ use super::FrameView;
 use crate::cli::dump::finding_text::{missing_ops, verdict};
 use crate::cli::dump::foreign_log::{engines, kind_of};
 use crate::cli::{CliResult, Dump};
-use crate::inspect::foreign::journal::ForeignJournal;
-use crate::inspect::foreign::records::ForeignRecord;
+use crate::foreign::store::journal::ForeignJournal;
+use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::{Finding, Header, utc};
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use crate::cli::dump::hex_dump::HexLayout;
 use crate::cli::{CliResult, Dump, Status};
 use crate::inspect::FileKind;
+use crate::inspect::FileWindow;
 use crate::inspect::frames::{self, FileExpectation};
-use crate::inspect::table::WindowReader;
 use crate::inspect::wal::read_log;
 use crate::vfs::File;
 
@@ -36,7 +36,7 @@ fn dump_log(
     })?;
 
     dump.out.line(format_args!("{}: WAL, {} bytes", file.path().display(), file.size()?))?;
-    let mut window = WindowReader::new(file, file.size()?);
+    let mut window = FileWindow::growing(file, file.size()?);
     let mut part = String::new();
     frames::layout(file, FileKind::Wal, &expect, &mut |region| {
         if part != region.part {

@@ -5,11 +5,11 @@ use super::reader::LogReader;
 use super::view::{ForeignContent, Marker};
 use crate::SeqNo;
 use crate::cli::{CliResult, CommandError, Dump, Output};
-use crate::inspect::foreign::journal::{
+use crate::foreign::store::journal::{
     self, BatchItem, ForeignBatch, ForeignJournal, ForeignState, PieceRole,
 };
-use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::foreign::resolve::{LogResolver, OpenTransactions, Resolved, ResolvedItem};
+use crate::foreign::store::records::{ForeignPart, ForeignRecord};
+use crate::foreign::store::resolve::{LogResolver, OpenTransactions, Resolved, ResolvedItem};
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::wal::LogTotals;
 

@@ -4,8 +4,8 @@ use super::keyspace_names::KeyspaceNames;
 use crate::cli::args::OpKind;
 #[cfg(all(feature = "server", unix))]
 use crate::cluster::record::RaftEntry;
+use crate::foreign::store::resolve::{ResolvedItem, ResolvedOp};
 use crate::inspect::Op;
-use crate::inspect::foreign::resolve::{ResolvedItem, ResolvedOp};
 use crate::inspect::wal::{LogFrame, LogRecord};
 use crate::{Attributes, Keyspace, SeqNo};
 

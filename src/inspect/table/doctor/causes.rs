@@ -10,8 +10,9 @@ use crate::format::bloom_filter::hash;
 use crate::format::coding::mix;
 use crate::format::key::Trailer;
 use crate::format::table::Handle;
-use crate::inspect::table::block::{WindowReader, read_part};
+use crate::inspect::table::block::read_part;
 use crate::inspect::table::parts::{PartName, Parts};
+use crate::record::FileWindow;
 use crate::types::FileId;
 use crate::vfs::File;
 
@@ -199,7 +200,7 @@ fn sectors(
     end: u64,
     visit: &mut dyn FnMut(u64, &[u8]),
 ) -> Result<()> {
-    let mut window = WindowReader::new(file, end);
+    let mut window = FileWindow::growing(file, end);
     while at + SECTOR_SIZE <= end {
         let sector = window.get(at, SECTOR_SIZE)?;
         if sector.len() as u64 == SECTOR_SIZE {

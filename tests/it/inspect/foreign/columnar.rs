@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use beachdb::inspect::foreign::parts::{ForeignItem, read_foreign_table};
+use beachdb::foreign::store::parts::{ForeignItem, read_foreign_table};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
@@ -94,7 +94,7 @@ fn an_unknown_key_schema_is_refused_by_name() {
     let start = usize::from_str_radix(&place[0][2..], 16).expect("an offset");
     let end = start + place[1].parse::<usize>().expect("a size") + 1;
     bytes[name] = b'd';
-    let sum = beachdb::format::foreign::record::masked(crc32c::crc32c(&bytes[start..end]));
+    let sum = beachdb::foreign::format::record::masked(crc32c::crc32c(&bytes[start..end]));
     bytes[end..end + 4].copy_from_slice(&sum.to_le_bytes());
     let error = read(&bytes).expect_err("a refusal").to_string();
     assert!(error.contains("key schema \"defaultKeySchema("), "{error}");

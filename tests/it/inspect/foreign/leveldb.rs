@@ -6,8 +6,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use beachdb::inspect::foreign::ForeignStore;
-use beachdb::inspect::versions::{VersionQuery, Versions};
+use beachdb::foreign::store::ForeignStore;
+use beachdb::inspect::versions::{VersionQuery};
 use beachdb::vfs::sim::SimVfs;
 use tempfile::TempDir;
 
@@ -290,8 +290,7 @@ fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, boo
     }
     let store = ForeignStore::open(&vfs, &fixture("small")).expect("a store");
     let wanted = VersionQuery { values: true, ..VersionQuery::default() };
-    let (mut versions, mut all) =
-        (Versions::of_foreign(&store, wanted).expect("versions"), BTreeSet::new());
+    let (mut versions, mut all) = (store.versions(wanted).expect("versions"), BTreeSet::new());
     while let Some(it) = versions.next().expect("a version") {
         all.insert((it.key.to_vec(), it.seqno.to_string(), it.value.to_vec()));
     }

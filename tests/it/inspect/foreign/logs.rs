@@ -5,10 +5,10 @@
 use std::fs;
 use std::path::Path;
 
+use beachdb::foreign::format::dialect::Dialect;
+use beachdb::foreign::format::record::{BLOCK_SIZE, masked};
+use beachdb::foreign::store::records::{ForeignPart, RecordFile};
 use beachdb::format::coding::{put_sized, put_varint};
-use beachdb::format::foreign::dialect::Dialect;
-use beachdb::format::foreign::record::{BLOCK_SIZE, masked};
-use beachdb::inspect::foreign::records::{ForeignPart, RecordFile};
 use beachdb::inspect::frames::HoleClass;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};

@@ -4,8 +4,8 @@
 
 use std::fs;
 
+use beachdb::foreign::format::record::masked;
 use beachdb::format::coding::{put_sized, put_varint};
-use beachdb::format::foreign::record::masked;
 use serde_json::Value;
 
 use super::leveldb::StoreCopy;

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use beachdb::format::foreign::dialect::Dialect;
-use beachdb::inspect::foreign::records::{ForeignPart, RecordFile};
+use beachdb::foreign::format::dialect::Dialect;
+use beachdb::foreign::store::records::{ForeignPart, RecordFile};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 use beachdb::{Error, Result};

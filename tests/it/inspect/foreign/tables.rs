@@ -7,10 +7,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use beachdb::foreign::format::record::masked;
+use beachdb::foreign::store::doctor;
+use beachdb::foreign::store::parts::{ForeignItem, is_foreign_table, read_foreign_table};
 use beachdb::format::coding::put_varint;
-use beachdb::format::foreign::record::masked;
-use beachdb::inspect::foreign::doctor;
-use beachdb::inspect::foreign::parts::{ForeignItem, is_foreign_table, read_foreign_table};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, File, Vfs};
 

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use beachdb::format::foreign::record::{BLOCK_SIZE, masked};
+use beachdb::foreign::format::record::{BLOCK_SIZE, masked};
 use serde_json::Value;
 
 use super::leveldb::StoreCopy;

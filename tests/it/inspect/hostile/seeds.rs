@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use beachdb::foreign::format::table::unpack::Unpacker;
+use beachdb::foreign::format::table::{ForeignFooter, ForeignHandle};
 use beachdb::format::block::{self, Block};
 use beachdb::format::edit::Edit;
-use beachdb::format::foreign::table::unpack::Unpacker;
-use beachdb::format::foreign::table::{ForeignFooter, ForeignHandle};
 use beachdb::format::frame::{self, BatchPayload, Decoded};
 use beachdb::format::header::{FileKind, HEADER_SIZE, Header};
 use beachdb::format::table::{FOOTER_SIZE, Footer, Handle};

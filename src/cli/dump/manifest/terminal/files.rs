@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::cli::plural;
-use crate::inspect::foreign::journal::ForeignEdit;
+use crate::foreign::store::journal::ForeignEdit;
 use crate::inspect::{Edit, Reason};
 
 /// The files that an edit adds, or the files that it removes.

@@ -7,7 +7,7 @@ use crate::cli::dump::manifest::view::ForeignVersion;
 use crate::cli::output::{BOLD, DIM, YELLOW};
 use crate::cli::view::{SstableRow, print_sstables, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
-use crate::inspect::foreign::KeyOrder;
+use crate::foreign::store::KeyOrder;
 
 /// A tree with more SSTables than this has one row per level.
 const TABLE_ROWS_MAX: usize = 20;

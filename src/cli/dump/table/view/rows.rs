@@ -11,7 +11,7 @@ use crate::cli::dump::table::foreign;
 use crate::cli::output::{BOLD, DIM, PLAIN};
 use crate::cli::view::{Column, Content, PagedTable, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
-use crate::inspect::foreign::parts::ForeignKind;
+use crate::foreign::store::parts::ForeignKind;
 use crate::text::datetime::{date_and_time, is_utc};
 
 /// The table of entries, which both terminal views have.

@@ -10,7 +10,7 @@ use crate::cli::dump::wal::operation::{Operation, Source};
 use crate::cli::{ByteString, CliResult, Dump, fields, finding};
 #[cfg(all(feature = "server", unix))]
 use crate::cluster::record::RaftRecord;
-use crate::inspect::foreign::records::ForeignRecord;
+use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::unclosed::LogEnd;
 use crate::inspect::wal::{LogFrame, LogRecord, LogTotals};

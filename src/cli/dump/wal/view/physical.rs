@@ -14,7 +14,7 @@ use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::{Operation, Source};
 use crate::cli::output::push_number;
 use crate::cli::{CliResult, Dump, Output, plural};
-use crate::inspect::foreign::records::ForeignRecord;
+use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::unclosed::LogEnd;
 use crate::inspect::utc;

@@ -1,0 +1,104 @@
+//! Checks that each live WAL of a foreign store continues the sequence numbers of the one before it.
+//!
+//! A crash can tear the end of a WAL. The engine then reuses the sequence numbers of the torn record
+//! in its next WAL. If the store skips those numbers instead, the record was once complete, and the
+//! WAL was cut afterwards.
+
+use super::{ForeignStore, finding};
+use crate::foreign::format::batch::ForeignBatch;
+use crate::foreign::format::dialect::Dialect;
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::view::StoreLog;
+use crate::types::SeqNo;
+
+/// Follows the sequence numbers through the WALs, oldest first.
+pub(super) struct WalChain<'s> {
+    store: &'s ForeignStore,
+    /// The sequence number after the last operation, if it is known.
+    next_seqno: Option<u64>,
+    /// The WAL that the next batch must continue.
+    previous: Option<EndedWal<'s>>,
+    findings: Vec<Finding>,
+}
+
+struct EndedWal<'s> {
+    log: &'s StoreLog,
+    is_torn: bool,
+}
+
+impl<'s> WalChain<'s> {
+    pub(super) fn new(store: &'s ForeignStore) -> WalChain<'s> {
+        WalChain { store, next_seqno: None, previous: None, findings: Vec::new() }
+    }
+
+    /// Records the start of a batch in `log`.
+    pub(super) fn begin_batch(&mut self, log: &StoreLog, batch: &ForeignBatch<'_>) {
+        let expected = self.next_seqno.replace(batch.first);
+        let Some(previous) = self.previous.take() else { return };
+        let has_gap = match expected {
+            Some(expected) => batch.first > expected,
+            // RocksDB begins with an empty batch when it has recovered from a torn tail.
+            None => previous.is_torn && batch.count > 0,
+        };
+        if !has_gap {
+            return;
+        }
+
+        if previous.is_torn || self.store.dialect == Dialect::LevelDb {
+            let evidence = format!("the next WAL begins at seqno {}", batch.first);
+            self.report_lost_end(previous.log, &evidence);
+        } else if self.store.options.lacks_transactions {
+            let what = "either the application ingested a file or wrote with disableWAL, or \
+                records before this WAL are missing";
+            self.findings.push(finding(Code::SeqnosSkipped, log.file.path(), what));
+        }
+    }
+
+    /// Records an operation that has taken effect.
+    pub(super) fn add_operation(&mut self, seqno: SeqNo) {
+        self.next_seqno = self.next_seqno.max(Some(seqno.0 + 1));
+    }
+
+    /// Records the end of a WAL. `findings` are the problems inside that WAL.
+    pub(super) fn end_log(&mut self, log: &'s StoreLog, findings: &[Finding]) {
+        let is_needed = self.store.families.values().any(|family| family.log <= log.number.0);
+        let is_reported = findings.iter().any(Finding::is_damage);
+        if !self.store.has_manifest() || !log.is_live || !is_needed || is_reported {
+            self.next_seqno = None;
+            self.previous = None;
+            return;
+        }
+
+        // A first WAL without any intact record would have continued the SSTables.
+        if self.next_seqno.is_none() && !self.was_flushed_in_part(log) {
+            self.next_seqno = self.store.last_seqno.map(|last| last.saturating_add(1));
+        }
+        // An empty WAL does not replace a torn one.
+        if self.previous.as_ref().is_none_or(|previous| !previous.is_torn) {
+            let is_torn = findings.iter().any(|found| found.code == Code::LogTorn);
+            self.previous = Some(EndedWal { log, is_torn });
+        }
+    }
+
+    /// Returns the findings about gaps.
+    pub(super) fn finish(mut self) -> Vec<Finding> {
+        if let Some(EndedWal { log, is_torn: true }) = self.previous
+            && self.was_flushed_in_part(log)
+            && let Some(flushed) = self.store.last_seqno
+            && self.next_seqno.is_none_or(|next| next <= flushed)
+        {
+            self.report_lost_end(log, &format!("the SSTables reach seqno {flushed}"));
+        }
+        self.findings
+    }
+
+    /// Whether any column family has flushed its operations in this WAL.
+    fn was_flushed_in_part(&self, log: &StoreLog) -> bool {
+        log.number.0 < self.store.newest_recorded_log()
+    }
+
+    fn report_lost_end(&mut self, log: &StoreLog, evidence: &str) {
+        let what = format!("operations after the last record of this WAL are lost: {evidence}");
+        self.findings.push(finding(Code::LogsGap, log.file.path(), what));
+    }
+}
