@@ -10,13 +10,16 @@
 mod finding_text;
 mod foreign_log;
 mod foreign_value;
+mod header;
 mod hex_dump;
 mod keyspace_legend;
 mod manifest;
+mod part;
 mod recorded;
 mod selection;
 mod store_option;
 mod table;
+mod table_files;
 mod unverified;
 mod view;
 mod wal;
@@ -35,14 +38,14 @@ use crate::cli::{
     CliResult, CommandError, KeyFields, Output, Status, fields, finding, path_advice, plural,
     run_program, waiting,
 };
+use crate::foreign::store::dialect_of;
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::open_files::FileOpener;
-use crate::inspect::view::StoreTable;
-use crate::inspect::{Code, Finding, InternalKey, TableMeta, identify, unfinished, utc};
+use crate::inspect::{Code, Finding, InternalKey, identify, unfinished, utc};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 use crate::{Attributes, Error, FileNumber, Level, Result};
-use recorded::{Recorded, StoreRecords, TableRecord};
+use recorded::{Recorded, StoreRecords};
 
 /// Runs `beach-walDump` with these arguments, the program's name first.
 pub fn wal(words: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -119,7 +122,7 @@ impl<'o> Dump<'o> {
     ) -> CliResult<()> {
         for path in paths {
             let targets = self.open_targets(path, &pick);
-            self.dump_files(path, targets, &mut dump_file)?;
+            self.dump_files(path, targets, |dump, file, extra| dump_file(dump, &**file, extra))?;
         }
         Ok(())
     }
@@ -129,7 +132,7 @@ impl<'o> Dump<'o> {
         &mut self,
         path: &Path,
         targets: Result<Vec<OpenedFile<X>>>,
-        mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, X) -> CliResult<bool>,
+        mut dump_file: impl FnMut(&mut Dump<'_>, &Arc<dyn File>, X) -> CliResult<bool>,
     ) -> CliResult<()> {
         let targets = match targets {
             Ok(targets) => targets,
@@ -145,7 +148,7 @@ impl<'o> Dump<'o> {
         let is_store = live_files::is_dir(&self.vfs, path) && !self.is_foreign_store(path);
         for (file, extra) in targets {
             let dumped = file.map_err(CommandError::from).and_then(|file| {
-                let dumped = dump_file(self, &*file, extra);
+                let dumped = dump_file(self, &file, extra);
                 if is_store { dumped.map_err(|error| blame_store(&*file, error)) } else { dumped }
             });
             match dumped {
@@ -160,64 +163,8 @@ impl<'o> Dump<'o> {
         Ok(())
     }
 
-    /// Dumps each SSTable at the paths, with its level if a manifest records it.
-    fn tables(
-        &mut self,
-        paths: &[PathBuf],
-        mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool>,
-    ) -> CliResult<()> {
-        for path in paths {
-            self.tables_if(path, |_| true, &mut dump_file)?;
-        }
-        Ok(())
-    }
-
-    /// Like [`Dump::tables`], but leaves out the SSTables of a BeachDB store whose records are not wanted.
-    fn tables_if(
-        &mut self,
-        path: &Path,
-        is_wanted: impl Fn(&TableMeta) -> bool,
-        dump_file: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool>,
-    ) -> CliResult<()> {
-        let pick = |live| {
-            let mut tables = TableRecord::all(live);
-            tables.retain(|(_, record)| record.meta.as_ref().is_none_or(&is_wanted));
-            Ok(tables)
-        };
-        let targets = if self.is_foreign_store(path) {
-            self.foreign_tables(path)
-        } else {
-            self.open_targets(path, &pick)
-        };
-        let targets = targets.map(|targets| self.compare_with_manifest(path, targets));
-        self.dump_files(path, targets, dump_file)
-    }
-
-    /// Reports the SSTables that differ from their records. The dump of a store leaves out a file that has
-    /// taken the place of one of its SSTables, because the keys in it are not the store's.
-    fn compare_with_manifest(
-        &mut self,
-        path: &Path,
-        targets: Vec<OpenedFile<TableRecord>>,
-    ) -> Vec<OpenedFile<Option<Level>>> {
-        let mut compare = |file: Arc<dyn File>, meta: Option<TableMeta>| {
-            let Some(meta) = meta else { return Ok(file) };
-            match StoreTable::mismatch(&file, &meta)? {
-                Some(found) if found.code == Code::TableForeign && file.path() != path => {
-                    return Err(Error::corruption(file.path(), None, found.detail()));
-                }
-                Some(found) => {
-                    self.mismatched = Some(found.path.clone());
-                    self.report_elsewhere(found, None);
-                }
-                None => {}
-            }
-            Ok(file)
-        };
-        let compared = targets.into_iter().map(|(file, TableRecord { level, meta })| {
-            (file.and_then(|file| compare(file, meta)), level)
-        });
-        compared.collect()
+    fn is_foreign_store(&self, path: &Path) -> bool {
+        live_files::is_dir(&self.vfs, path) && dialect_of(&self.vfs, path).is_some()
     }
 
     /// Opens the files that a path expands to. All files are opened before the first is read, so a
@@ -385,6 +332,15 @@ impl<'o> Dump<'o> {
     fn finding(&mut self, found: Option<&Finding>) -> CliResult<()> {
         let Some(found) = found else { return Ok(()) };
         finding::report(self.out, found)
+    }
+
+    /// Like [`Dump::finding`], for the findings in a part of an SSTable of this level.
+    fn table_findings(&mut self, findings: &[Finding], level: Option<Level>) -> CliResult<()> {
+        for found in findings {
+            self.note_recoverable(found);
+            self.finding(Some(&found.clone().in_level(level)))?;
+        }
+        Ok(())
     }
 }
 

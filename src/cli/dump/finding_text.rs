@@ -1,5 +1,6 @@
 //! The text of a finding in each view of the dump programs.
 
+use crate::cli::Dump;
 use crate::cli::output::{RED, Style, YELLOW};
 use crate::cli::{Output, finding, plural, size};
 use crate::inspect::Finding;
@@ -72,4 +73,14 @@ impl FindingText {
 
 fn sentence(label: &str, found: &Finding, place: &str, detail: &str) -> String {
     format!("{label} {}{place}: {detail}", found.code)
+}
+
+/// Formats the key range that a finding affects, or returns an empty string if it has none.
+pub(super) fn affected_keys(dump: &Dump<'_>, found: &Finding) -> String {
+    match &found.keys {
+        Some((first, last)) => {
+            format!(" [{} .. {}]", dump.quoted_key(first), dump.quoted_key(last))
+        }
+        None => String::new(),
+    }
 }

@@ -1,14 +1,18 @@
 //! Code shared by the dumps of other engines' WALs and manifests.
 
+use std::fmt;
 use std::path::Path;
 
+use serde::Serialize;
+
+use super::finding_text::verdict;
 use super::view::FrameView;
 use crate::Error;
 use crate::cli::store::foreign::hint_at_archive;
-use crate::cli::{CliResult, CommandError, Dump, finding};
+use crate::cli::{CliResult, CommandError, Dump, fields, finding};
 use crate::foreign::store::ForeignStore;
 use crate::foreign::store::journal::{ForeignJournal, ForeignJournals};
-use crate::foreign::store::records::ForeignPart;
+use crate::foreign::store::records::{ForeignPart, ForeignRecord};
 use crate::foreign::store::wal_dirs::{archive_beside, loose_logs};
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{FileKind, Finding, live_files};
@@ -37,6 +41,38 @@ pub(super) fn engines(journal: &ForeignJournal) -> String {
 
 pub(super) fn kind_of(journal: &ForeignJournal) -> FileKind {
     if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest }
+}
+
+/// Prints another engine's record as an object of the kind `t`.
+pub(super) fn print_record_json(
+    dump: &mut Dump<'_>,
+    t: &str,
+    record: &ForeignRecord<'_>,
+    content: impl Serialize,
+    damage: Option<&Finding>,
+) -> CliResult<()> {
+    dump.out.report(fields!(
+        t,
+        offset: record.offset,
+        size: record.size,
+        synced_upto: 0,
+        ..content,
+        skipped: record.is_skipped.then_some(true),
+        ..damage: finding::damage(damage),
+    ))
+}
+
+/// Prints the line of another engine's record.
+pub(super) fn print_record_text(
+    dump: &mut Dump<'_>,
+    record: &ForeignRecord<'_>,
+    content: fmt::Arguments<'_>,
+    damage: Option<&Finding>,
+) -> CliResult<()> {
+    let ForeignRecord { offset, size, is_skipped, .. } = *record;
+    let skipped = if is_skipped { "; its engine skips it after the damage" } else { "" };
+    let verdict = damage.map_or(String::new(), |found| format!("  {}", verdict(found)));
+    dump.out.line(format_args!("{offset:#010x} {size:>8} {content}{skipped}{verdict}"))
 }
 
 impl Dump<'_> {

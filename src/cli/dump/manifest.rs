@@ -2,11 +2,13 @@
 
 mod check;
 mod file_history;
+mod file_list;
 mod filter;
 mod foreign;
+mod foreign_parts;
 mod html;
-mod json;
-mod physical;
+mod native_parts;
+mod parts;
 mod summarize;
 mod terminal;
 mod tree;
@@ -362,8 +364,8 @@ impl<'s> EditDump<'s> {
             };
             if is_shown || item.finding().is_some() {
                 match &item {
-                    ManifestItem::Header(header) => self.view.header(dump, header)?,
-                    ManifestItem::Frame(edit) => self.view.edit(dump, edit)?,
+                    ManifestItem::Header(header) => self.view.header(dump, *header)?,
+                    ManifestItem::Frame(edit) => self.view.edit(dump, &**edit)?,
                     ManifestItem::Hole(hole) => self.view.hole(dump, hole)?,
                     ManifestItem::Unused { offset, size } => {
                         self.view.unused(dump, *offset, *size)?

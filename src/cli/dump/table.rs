@@ -4,11 +4,11 @@ mod bytes;
 mod doctor;
 mod entry;
 mod filter;
-mod foreign;
+mod foreign_parts;
 mod get;
 mod histogram;
 mod largest_values;
-mod metadata;
+mod native_parts;
 mod reader;
 mod size_bar;
 mod summary;
@@ -16,10 +16,11 @@ mod view;
 
 use super::Dump;
 use super::hex_dump::HexLayout;
+use super::view::{JsonView, PhysicalView};
 use crate::cli::args::{OpKind, TableArgs, TableVerb};
 use crate::cli::{CliResult, CommandError, Output};
 use crate::inspect::table::PartName;
-use view::{JsonView, Overview, PhysicalView, RowView, TableView};
+use view::{Overview, RowView, TableView};
 
 /// The work that the command line asks for, if it has no subcommand.
 enum Mode {
@@ -60,9 +61,9 @@ impl Mode {
 /// Returns the view that the command line selects.
 fn choose_view(args: &TableArgs, is_selection: bool, out: &Output) -> Box<dyn TableView> {
     if out.is_json() {
-        Box::new(JsonView::default())
+        Box::new(JsonView)
     } else if !args.view.is_pretty(out) {
-        Box::new(PhysicalView::default())
+        Box::new(PhysicalView)
     } else if args.entries || is_selection {
         Box::new(RowView::new(out, is_selection))
     } else {

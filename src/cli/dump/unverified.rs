@@ -3,12 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
+use super::table_files::TableFile;
 use crate::cli::{
     ByteString, CliResult, CommandError, Dump, Output, Status, fields, finding, plural,
 };
 use crate::foreign::store::unverified::{self, PartialEntry, UnverifiedItem};
 use crate::inspect::{FileKind, FileType, identify};
-use crate::vfs::{Access, File, Vfs};
+use crate::vfs::File;
 
 /// Prints the unverified operations of the WALs at the paths, including obsolete WALs.
 pub(super) fn logs(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
@@ -41,10 +42,9 @@ pub(super) fn logs(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
 /// Prints the unverified entries of the SSTables at the paths.
 pub(super) fn tables(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     let mut count = 0;
-    dump.tables(paths, |dump, file, _| {
-        reject_own(file)?;
-        let file = dump.vfs.open(file.path(), Access::Read)?;
-        unverified::read_table(&file, &mut |item| print(dump, file.path(), item, &mut count))
+    dump.tables(paths, |dump, TableFile { file, .. }| {
+        reject_own(&**file)?;
+        unverified::read_table(file, &mut |item| print(dump, file.path(), item, &mut count))
             .map(|()| true)
     })?;
     end(dump, count)

@@ -8,9 +8,9 @@ mod physical;
 
 use std::path::Path;
 
+use super::header::HeaderPart;
 use crate::cli::{CliResult, Dump};
-use crate::foreign::store::journal::ForeignJournal;
-use crate::inspect::frames::{FileHeader, Hole};
+use crate::inspect::frames::Hole;
 
 pub(super) use json::JsonView;
 pub(super) use physical::PhysicalView;
@@ -22,15 +22,7 @@ pub(super) trait FrameView {
         dump.load_legend(path);
     }
 
-    fn header(&mut self, dump: &mut Dump<'_>, header: &FileHeader) -> CliResult<()>;
-
-    /// Starts a file of LevelDB, RocksDB or Pebble, which has no header.
-    fn foreign_header(
-        &mut self,
-        dump: &mut Dump<'_>,
-        journal: &ForeignJournal,
-        size: u64,
-    ) -> CliResult<()>;
+    fn header(&mut self, dump: &mut Dump<'_>, header: &dyn HeaderPart) -> CliResult<()>;
 
     /// Prints an unreadable region, such as a torn tail.
     fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()>;

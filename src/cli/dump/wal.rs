@@ -4,6 +4,7 @@ mod bytes;
 mod filter;
 mod follow;
 mod foreign;
+mod frame;
 mod keyspace_names;
 mod last;
 mod operation;
@@ -205,7 +206,7 @@ fn dump_history(
         }
         let target = (Ok(past.log.file), past.log.expect);
         dump.dump_files(dir, Ok(vec![target]), |dump, file, expect| {
-            reader.log(dump, file, &expect)
+            reader.log(dump, &**file, &expect)
         })?;
     }
     reader.remaining_ingests(dump)?;

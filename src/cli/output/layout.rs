@@ -30,6 +30,11 @@ impl Output {
         self.is_unabridged = view.pretty && !has_width;
     }
 
+    /// Makes the terminal view unabridged, even on a terminal.
+    pub(crate) fn make_unabridged(&mut self) {
+        self.is_unabridged = true;
+    }
+
     /// Whether the terminal view shortens, wraps and leaves out nothing.
     pub(crate) fn is_unabridged(&self) -> bool {
         self.is_unabridged

@@ -106,7 +106,7 @@ fn the_programs_agree_about_a_zeroed_page() {
             for line in dumps.iter().chain(&["beach check", "beach scan"]) {
                 assert_eq!(shell(&place, line).code, 3, "{line}, for {name}");
             }
-            assert!(shell(&place, "beach repair").text().contains("this is a plan"), "{name}");
+            assert!(shell(&place, "beach repair").text().contains("This is a plan"), "{name}");
         }
         count += 1;
     }

@@ -72,13 +72,22 @@ fn keys_that_may_be_outdated_are_listed() {
 
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "again"]);
     assert!(text.out.contains("\nolder     ada#1: "), "{}", text.out);
-    assert!(text.out.trim_end().ends_with("1 loss; 3 keys may be outdated"), "{}", text.out);
+    assert!(
+        text.out.contains("1 loss\nkeys     3 older: may have been changed or deleted later\n"),
+        "{}",
+        text.out
+    );
 
     let scan = beach.run(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "ada\told\nbob\told\ndan\told\neve\told\nkate\tnewest\nzoe\told\n");
 
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "lean", "--leave-out-older"]);
-    assert!(text.out.trim_end().ends_with("1 loss; 3 keys left out"), "{}", text.out);
+    assert!(
+        text.out
+            .contains("3 older: may have been changed or deleted later (left out of the copy)\n"),
+        "{}",
+        text.out
+    );
     assert_eq!(
         beach.run(BEACH, &["--db", "lean", "scan"]).out,
         "eve\told\nkate\tnewest\nzoe\told\n"

@@ -88,10 +88,10 @@ fn may_be_lost(losses: &[Value], key: &[u8]) -> bool {
 fn an_intact_store_needs_no_repair_but_gets_its_copy() {
     let beach = Beach::busy();
     let ran = beach.run(BEACH, &["--db", "sand", "repair"]);
-    assert_eq!((ran.code, &*ran.out), (0, "sand is not damaged; there is nothing to do\n"));
+    assert_eq!((ran.code, &*ran.out), (0, "sand is not corrupt; there is nothing to do.\n"));
 
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
-    assert_eq!((ran.code, &*ran.out), (0, "sand is not damaged; new is a copy of it\n"));
+    assert_eq!((ran.code, &*ran.out), (0, "sand is not corrupt; new is a copy of it.\n"));
     let scan = |dir| beach.run(BEACH, &["--db", dir, "scan"]).out;
     assert!(!scan("sand").is_empty() && scan("new") == scan("sand"));
     assert_eq!(beach.run(BEACH, &["--db", "absent", "repair"]).code, 5);
@@ -460,7 +460,7 @@ fn a_repair_replaces_nothing() {
     }
     let dry = beach.run(BEACH, &["--db", "sand", "repair", "--dry-run", "-o", "new"]);
     assert_eq!(dry.code, 0, "{}", dry.err);
-    assert!(dry.out.contains("this is a plan"), "{}", dry.out);
+    assert!(dry.out.contains("This is a plan"), "{}", dry.out);
     assert!(!beach.home().join("new").exists());
 }
 

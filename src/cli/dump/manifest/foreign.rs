@@ -1,7 +1,8 @@
 //! Walks a manifest of LevelDB, RocksDB or Pebble, applies its edits, and reports them to the view.
 
-use super::view::{ForeignEditReport, ForeignVersion};
+use super::foreign_parts::{ForeignEditReport, ForeignVersion};
 use super::{EditCounts, EditDump, tree};
+use crate::cli::dump::header::ForeignHeader;
 use crate::cli::{CliResult, CommandError, Dump};
 use crate::foreign::store::journal::{ForeignEdit, ForeignJournal};
 use crate::foreign::store::records::{ForeignPart, ForeignRecord};
@@ -30,7 +31,7 @@ pub(super) fn dump(
     let file = &*journal.file;
     let size = file.size()?;
     edits.filter.begin_file();
-    edits.view.foreign_header(dump, journal, size)?;
+    edits.view.header(dump, &ForeignHeader { journal, size })?;
 
     let version = ForeignVersion::default();
     let totals = LogTotals::default();
@@ -61,7 +62,7 @@ pub(super) fn dump(
     }
 
     if edits.shows_tree() {
-        edits.view.foreign_version(dump, &version)?;
+        edits.view.version(dump, &version)?;
     }
     let LogTotals { frames, torn, damaged, .. } = totals;
     edits.end_of_file(dump, file.path(), EditCounts { edits: frames, torn, damaged })
@@ -102,10 +103,9 @@ impl ForeignManifestDump<'_, '_> {
         let damage = found.as_ref();
         let number = (!version.is_partial).then_some(version.edits);
         let is_listed = self.with_edits;
-        self.edits.view.foreign_edit(
-            dump,
-            ForeignEditReport { record, number, edit, family, damage, is_listed },
-        )?;
+        self.edits
+            .view
+            .edit(dump, &ForeignEditReport { record, number, edit, family, damage, is_listed })?;
         dump.finding(damage)
     }
 }

@@ -1,34 +1,22 @@
 //! The terminal view of a manifest: one row per edit, corruption in place, and then the tree.
 
-mod files;
 mod tree;
 
 use std::path::{Path, PathBuf};
 
-use super::tree::StoreVersion;
-use super::view::{ForeignEditReport, ForeignVersion, ManifestView};
+use super::parts::{EditPart, EditRow, EngineCell, Section, VersionPart};
+use super::view::ManifestView;
 use crate::cli::dump::finding_text::FindingText;
-use crate::cli::dump::foreign_log::engines;
+use crate::cli::dump::header::{FileFacts, HeaderPart};
 use crate::cli::dump::view::FrameView;
 use crate::cli::output::{BOLD, DIM, PLAIN, Style};
 use crate::cli::view::{Rows, Width, keyspace_names, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
-use crate::foreign::store::journal::{ForeignEdit, ForeignJournal};
-use crate::inspect::frames::{FileHeader, Hole};
-use crate::inspect::manifest::ManifestEdit;
-use crate::inspect::{Edit, Finding};
-use crate::text::datetime::{date_and_time, is_utc};
-use files::FileList;
+use crate::inspect::Finding;
+use crate::inspect::frames::Hole;
 
 /// The widest that a column of files or keys becomes, so that a wide terminal keeps a row together.
 const COLUMN_WIDTH_MAX: usize = 40;
-
-/// A column whose meaning depends on the engine, with its text in one row.
-struct EngineCell<'a> {
-    heading: &'static str,
-    width: usize,
-    text: &'a str,
-}
 
 struct Title {
     text: String,
@@ -47,7 +35,8 @@ pub(super) struct TerminalView {
     rows: Option<Rows>,
     /// The width of each of the two columns of files.
     files_width: usize,
-    time_width: usize,
+    /// The width of the first column that depends on the engine.
+    first_width: usize,
     /// Whether the text of a cell was cut.
     is_shortened: bool,
     /// Whether files were counted instead of named.
@@ -61,19 +50,13 @@ impl FrameView for TerminalView {
         dump.out.data.keyspaces = keyspace_names(path);
     }
 
-    fn header(&mut self, dump: &mut Dump<'_>, header: &FileHeader) -> CliResult<()> {
-        self.begin_file(&header.path, None, header.size);
-        self.finding(dump.out, header.damage.as_ref())
-    }
-
-    fn foreign_header(
-        &mut self,
-        _: &mut Dump<'_>,
-        journal: &ForeignJournal,
-        size: u64,
-    ) -> CliResult<()> {
-        self.begin_file(journal.file.path(), Some(&engines(journal)), size);
-        Ok(())
+    fn header(&mut self, dump: &mut Dump<'_>, header: &dyn HeaderPart) -> CliResult<()> {
+        let FileFacts { path, size: file_size, engines, damage, .. } = header.facts();
+        let engine = engines.as_deref().unwrap_or("BeachDB");
+        let text = format!("{}: manifest of {engine}, {}", path.display(), size(file_size));
+        self.title = Some(Title { text, is_foreign: engines.is_some() });
+        self.first_width = 0;
+        self.finding(dump.out, damage)
     }
 
     fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
@@ -84,38 +67,28 @@ impl FrameView for TerminalView {
 }
 
 impl ManifestView for TerminalView {
-    fn edit(&mut self, dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()> {
-        if let Some(edit) = &report.edit {
-            self.edit_row(dump.out, report.number, edit)?;
+    fn edit(&mut self, dump: &mut Dump<'_>, edit: &dyn EditPart) -> CliResult<()> {
+        if let Some(row) = edit.row() {
+            self.row(dump.out, row)?;
         }
-        self.finding(dump.out, report.damage.as_ref())
-    }
-
-    fn foreign_edit(
-        &mut self,
-        dump: &mut Dump<'_>,
-        report: ForeignEditReport<'_>,
-    ) -> CliResult<()> {
-        if report.is_listed
-            && let Some(edit) = report.edit
-        {
-            self.foreign_row(dump.out, report.number, edit, report.family)?;
-        }
-        self.finding(dump.out, report.damage)
+        self.finding(dump.out, edit.damage())
     }
 
     fn cut(&mut self, dump: &mut Dump<'_>, found: &Finding, size: u64) -> CliResult<()> {
         self.finding(dump.out, Some(&found.clone().at(size, 0)))
     }
 
-    fn version(&mut self, dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
+    fn version(&mut self, dump: &mut Dump<'_>, version: &dyn VersionPart) -> CliResult<()> {
         self.print_title(dump.out)?;
-        self.tree(dump.out, version)
-    }
-
-    fn foreign_version(&mut self, dump: &mut Dump<'_>, version: &ForeignVersion) -> CliResult<()> {
-        self.print_title(dump.out)?;
-        self.foreign_tree(dump.out, version)
+        for section in version.outline() {
+            match section {
+                Section::Tree { title, tables, keys } => {
+                    self.print_tree(dump.out, &title, tables, keys)?;
+                }
+                Section::Note(color, text) => print_wrapped(dump.out, color, &text)?,
+            }
+        }
+        Ok(())
     }
 
     fn end_of_file(
@@ -174,14 +147,6 @@ impl TerminalView {
         TerminalView { lists_whole_tree: true, ..TerminalView::default() }
     }
 
-    /// Starts a manifest. `engines` names its writer, unless that is BeachDB.
-    fn begin_file(&mut self, path: &Path, engines: Option<&str>, file_size: u64) {
-        let engine = engines.unwrap_or("BeachDB");
-        let text = format!("{}: manifest of {engine}, {}", path.display(), size(file_size));
-        self.title = Some(Title { text, is_foreign: engines.is_some() });
-        self.rows = None;
-    }
-
     fn print_title(&mut self, out: &mut Output) -> CliResult<()> {
         let Some(Title { text, is_foreign }) = self.title.take() else { return Ok(()) };
         if self.has_title {
@@ -207,49 +172,20 @@ impl TerminalView {
         print_wrapped(out, color, &text)
     }
 
-    /// Prints an edit of another engine. `family` is the name of its column family, if that is known.
-    fn foreign_row(
-        &mut self,
-        out: &mut Output,
-        number: Option<u64>,
-        edit: &ForeignEdit,
-        family: Option<String>,
-    ) -> CliResult<()> {
-        let family = edit.family_added.clone().or(family);
-        let family = family.unwrap_or_else(|| format!("#{}", edit.family));
-        let family = EngineCell { heading: "column family", width: 16, text: &family };
-        let cause = EngineCell { heading: "likely cause", width: 12, text: likely_cause(edit) };
-        if !out.is_unabridged() && !fits(family.text, family.width) {
-            self.is_shortened = true;
-        }
-        self.row(out, number, &[family, cause], &FileList::of_foreign(edit))
-    }
-
-    fn edit_row(&mut self, out: &mut Output, number: Option<u64>, edit: &Edit) -> CliResult<()> {
-        let text = &date_and_time(edit.time_ms);
-        if text.len() > self.time_width {
-            // A time with an offset needs a wider column, and therefore new headings.
-            self.time_width = text.len();
+    /// Prints the row of an edit, after the headings if it is the first row.
+    fn row(&mut self, out: &mut Output, row: EditRow) -> CliResult<()> {
+        let EditRow { number, cells: [first, second], files: [added, removed] } = &row;
+        // A time with an offset needs a wider column, and therefore new headings.
+        if first.width > self.first_width {
+            self.first_width = first.width;
             self.rows = None;
         }
-        let heading = if is_utc() { "time (UTC)" } else { "time (local)" };
-        let time = EngineCell { heading, width: self.time_width, text };
-        let cause = EngineCell { heading: "cause", width: 10, text: &edit.reason.to_string() };
-        self.row(out, number, &[time, cause], &FileList::of(edit))
-    }
+        self.is_shortened |= !out.is_unabridged() && !fits(&first.text, first.width);
 
-    /// Prints the row of an edit, after the headings if it is the first row.
-    fn row(
-        &mut self,
-        out: &mut Output,
-        number: Option<u64>,
-        engine_cells: &[EngineCell<'_>; 2],
-        [added, removed]: &[FileList; 2],
-    ) -> CliResult<()> {
         self.print_title(out)?;
         let rows = match self.rows.take() {
             Some(rows) => rows,
-            None => self.print_headings(out, engine_cells)?,
+            None => self.print_headings(out, &row.cells)?,
         };
 
         let number = number.map_or("?".to_owned(), |number| number.to_string());
@@ -261,8 +197,8 @@ impl TerminalView {
 
         let cells: [(Style, &str); 5] = [
             (PLAIN, &number),
-            (DIM, engine_cells[0].text),
-            (PLAIN, engine_cells[1].text),
+            (DIM, &first.text),
+            (PLAIN, &second.text),
             (PLAIN, &added),
             (PLAIN, &removed),
         ];
@@ -272,7 +208,7 @@ impl TerminalView {
     fn print_headings(
         &mut self,
         out: &mut Output,
-        [first, second]: &[EngineCell<'_>; 2],
+        [first, second]: &[EngineCell; 2],
     ) -> CliResult<Rows> {
         const NUMBER_WIDTH: usize = 5;
         self.files_width = half_of_rest(out, &[NUMBER_WIDTH, first.width, second.width]);
@@ -287,25 +223,6 @@ impl TerminalView {
         out.line("")?;
         rows.print_headings(out)?;
         Ok(rows)
-    }
-}
-
-/// Infers the cause of another engine's edit from its content.
-fn likely_cause(edit: &ForeignEdit) -> &'static str {
-    let is_move = match (&edit.tables_added[..], &edit.tables_removed[..]) {
-        ([((_, added), _)], [(_, removed)]) => added == removed,
-        _ => false,
-    };
-    match edit {
-        _ if edit.family_added.is_some() => "add family",
-        _ if edit.is_family_dropped => "drop family",
-        _ if is_move => "move",
-        _ if !edit.tables_removed.is_empty() => "compaction",
-        _ if edit.tables_added.is_empty() => "metadata",
-        // A new manifest begins by listing the files that already exist.
-        _ if edit.comparator.is_some() || edit.next_file.is_none() => "rollover",
-        _ if edit.log.is_some() => "flush",
-        _ => "ingest",
     }
 }
 

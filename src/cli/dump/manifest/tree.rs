@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::physical::version_rows;
+use super::native_parts::version_rows;
 use super::read_history;
 use super::terminal::TerminalView;
 use super::view::ManifestView;

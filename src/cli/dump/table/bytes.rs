@@ -2,26 +2,20 @@
 
 use std::path::{Path, PathBuf};
 
-use super::metadata;
-use crate::cli::dump::finding_text::verdict;
+use crate::cli::dump::finding_text::{affected_keys, verdict};
 use crate::cli::dump::hex_dump::HexLayout;
+use crate::cli::dump::table_files::TableFile;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
 use crate::inspect::FileWindow;
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::table::{self, BytePlace, PartBytes, PartName};
-use crate::vfs::{Access, Vfs};
 
 /// Lists every field of every SSTable. With `hex`, the list shows the bytes as they are stored.
 pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf], hex: Option<HexLayout>) -> CliResult {
     let mut regions = 0;
     let mut unexplained = 0;
-    dump.tables(paths, |dump, file, _level| {
-        super::foreign::reject_foreign(
-            dump,
-            file,
-            if hex.is_some() { "--hex" } else { "--layout" },
-        )?;
-
+    dump.tables(paths, |dump, table| {
+        let file = table.native(if hex.is_some() { "--hex" } else { "--layout" })?;
         let mut part = String::new();
         let mut is_intact = true;
         header(dump, file.path(), file.size()?)?;
@@ -84,8 +78,8 @@ pub(super) fn block(
     hex: Option<HexLayout>,
 ) -> CliResult {
     let mut missing = 0;
-    dump.tables(paths, |dump, file, _level| {
-        super::foreign::reject_foreign(dump, file, "--block")?;
+    dump.tables(paths, |dump, table| {
+        let file = table.native("--block")?;
         let Some(part) = table::part(file, name)? else {
             missing += 1;
             dump.out.error(format!("no {name} found in {}", file.path().display()));
@@ -159,9 +153,9 @@ fn region_text(
 
 /// Runs `beach-sstDump at`: shows the part and field that the byte at `offset` belongs to.
 pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> CliResult {
-    let file = dump.vfs.open(path, Access::Read)?;
-    super::foreign::reject_foreign(dump, &*file, "`at`")?;
-    let Some(place) = table::at(&*file, offset)? else {
+    let table = TableFile::open(path)?;
+    let file = table.native("`at`")?;
+    let Some(place) = table::at(file, offset)? else {
         let size = file.size()?;
         let text = format!(
             "offset {offset:#x} is past the end of {}, which has only {size} bytes",
@@ -236,7 +230,7 @@ fn place_text(dump: &mut Dump<'_>, path: &Path, place: &BytePlace) -> CliResult<
         dump.out.line(format!("  entry  {entry}, {key}"))?;
     }
     if let Some(found) = &place.finding {
-        let keys = metadata::keys(dump, found);
+        let keys = affected_keys(dump, found);
         dump.out.line(format!("  {}{keys}", verdict(found)))?;
     }
     Ok(())

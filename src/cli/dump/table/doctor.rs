@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::metadata;
-use crate::cli::dump::finding_text::verdict;
+use crate::cli::dump::finding_text::{affected_keys, verdict};
+use crate::cli::dump::table_files::TableFile;
 use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural};
 use crate::foreign::store as foreign;
 use crate::inspect::live_files;
@@ -22,19 +22,21 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     let mut damaged = 0;
     let mut fixable = 0;
     let mut written = None;
-    dump.tables(paths, |dump, file, level| {
+    dump.tables(paths, |dump, table| {
+        let file = &*table.file;
         let other_tables = others.iter().filter(|other| other.path() != file.path());
         let other_tables: Vec<&dyn File> = other_tables.map(|other| &**other).collect();
-        let mut diagnoses = match super::foreign::open(dump, file) {
-            Some(file) => foreign::doctor(file)?,
-            None => doctor::doctor(file, &other_tables)?,
+        let mut diagnoses = if table.is_foreign {
+            foreign::doctor(Arc::clone(&table.file))?
+        } else {
+            doctor::doctor(file, &other_tables)?
         };
 
         for notice in diagnoses.extract_if(.., |it| !it.finding.is_damage()) {
             dump.out.warn(&notice.finding);
         }
         for diagnosis in &mut diagnoses {
-            diagnosis.finding = diagnosis.finding.clone().in_level(level);
+            diagnosis.finding = diagnosis.finding.clone().in_level(table.level);
             if diagnosis.cure.is_none() {
                 dump.note_recoverable(&diagnosis.finding);
             }
@@ -52,7 +54,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
         })?;
 
         if let Some(copy) = copy {
-            written = write(dump, file, &diagnoses, copy)?;
+            written = write(dump, table, &diagnoses, copy)?;
             return Ok(diagnoses.is_empty() || written.is_some());
         }
         Ok(diagnoses.is_empty())
@@ -102,7 +104,7 @@ fn print_diagnosis(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> CliResult<()> 
         (Some(offset), Some(size)) => format!("{offset:#010x} {size:>8} "),
         _ => String::new(),
     };
-    dump.out.line(format!("{place}{}{}", verdict(finding), metadata::keys(dump, finding)))?;
+    dump.out.line(format!("{place}{}{}", verdict(finding), affected_keys(dump, finding)))?;
     for cause in causes {
         dump.out.line(format!("    cause: {cause}"))?;
     }
@@ -126,7 +128,7 @@ fn print_diagnosis(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> CliResult<()> 
 /// the copy.
 fn write(
     dump: &mut Dump<'_>,
-    file: &dyn File,
+    table: &TableFile,
     diagnoses: &[Diagnosis],
     copy: &Path,
 ) -> CliResult<Option<u64>> {
@@ -138,12 +140,8 @@ fn write(
         return Ok(None);
     }
 
-    let write_fixed = if super::foreign::open(dump, file).is_some() {
-        foreign::write_fixed
-    } else {
-        doctor::write_fixed
-    };
-    let left = write_fixed(&dump.vfs, file, &changes, copy)?;
+    let write_fixed = if table.is_foreign { foreign::write_fixed } else { doctor::write_fixed };
+    let left = write_fixed(&dump.vfs, &*table.file, &changes, copy)?;
     let copy = copy.display();
     match left {
         0 => dump.out.hint(format!("wrote {copy}; the copy is intact")),

@@ -1,18 +1,21 @@
 //! `beach-sstDump get`: looks up a key in SSTables.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::entry::Entry;
-use super::{foreign, metadata};
-use crate::cli::dump::finding_text::verdict;
+use super::foreign_parts::block_name;
+use crate::cli::dump::finding_text::{affected_keys, verdict};
 use crate::cli::dump::selection::unknown_keyspace;
+use crate::cli::dump::table_files::TableFile;
 use crate::cli::store::Catalog;
 use crate::cli::view::store_of;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, plural};
-use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
-use crate::inspect::{TableMeta, live_files};
+use crate::foreign::store::parts::{ForeignBlock, ForeignItem, read_foreign_table};
+use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals, TableTotals};
+use crate::inspect::{Finding, TableMeta, live_files};
 use crate::shell_command::ShellCommand;
-use crate::vfs::{Access, File, Vfs};
+use crate::vfs::File;
 use crate::{Error, Keyspace};
 
 /// Returns the keyspace of `--keyspace`. An SSTable has only numbers, so its store supplies the names.
@@ -23,11 +26,10 @@ pub(super) fn keyspace(dump: &Dump<'_>, path: &Path, name: Option<&str>) -> CliR
     }
 
     // Another engine's SSTable holds a single column family.
-    if let Ok(file) = dump.vfs.open(path, Access::Read)
-        && !live_files::is_dir(&dump.vfs, path)
-        && let Some(file) = foreign::open(dump, &*file)
+    if !live_files::is_dir(&dump.vfs, path)
+        && let Ok(TableFile { file, is_foreign: true, .. }) = TableFile::open(path)
     {
-        return match foreign::family_name(&file)? {
+        return match family_name(&file)? {
             Some(own) if own != name => Err(CommandError::Usage(format!(
                 "this SSTable belongs to the column family {own}, not to {name}"
             ))),
@@ -39,6 +41,18 @@ pub(super) fn keyspace(dump: &Dump<'_>, path: &Path, name: Option<&str>) -> CliR
     names
         .and_then(|names| names.get(name).copied())
         .ok_or_else(|| CommandError::Usage(unknown_keyspace(name)))
+}
+
+/// Returns the name of an SSTable's column family, if its properties have one.
+fn family_name(file: &Arc<dyn File>) -> CliResult<Option<String>> {
+    let mut name = None;
+    read_foreign_table(file, (Some(b""), true), &mut |item| -> CliResult<()> {
+        if let ForeignItem::Head(head, _) = item {
+            name = head.properties.family_name();
+        }
+        Ok(())
+    })?;
+    Ok(name)
 }
 
 /// Looks up a key in one SSTable, or in the SSTables of a store.
@@ -59,8 +73,7 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
     let totals = if live_files::is_dir(&dump.vfs, path) {
         in_store(&mut dump, path, user)?
     } else {
-        let file = dump.vfs.open(path, Access::Read)?;
-        in_table(&mut dump, &*file, user)?
+        in_table(&mut dump, &TableFile::open(path)?, user)?
     };
 
     let found = if totals.versions > 0 { Status::Done } else { Status::Negative };
@@ -78,11 +91,12 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
     };
 
     let mut all = GetTotals::default();
-    dump.tables_if(dir, may_hold, |dump, file, level| {
+    dump.tables_if(dir, may_hold, |dump, table| {
+        let TableFile { file, level, .. } = table;
         dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
         let level = level.map_or(String::new(), |level| format!(" {level}"));
         dump.out.line(format_args!("{}{level}", file.path().display()))?;
-        let totals = in_table(dump, file, user)?;
+        let totals = in_table(dump, table, user)?;
         all.versions += totals.versions;
         all.blocks += totals.blocks;
         all.damaged += totals.damaged;
@@ -96,10 +110,11 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
     Ok(all)
 }
 
-fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResult<GetTotals> {
-    let totals = match foreign::open(dump, file) {
-        Some(file) => foreign::get(dump, &file, Keyspace::split(user).1)?,
-        None => in_native_table(dump, file, user)?,
+fn in_table(dump: &mut Dump<'_>, table: &TableFile, user: &[u8]) -> CliResult<GetTotals> {
+    let totals = if table.is_foreign {
+        in_foreign_table(dump, &table.file, Keyspace::split(user).1)?
+    } else {
+        in_native_table(dump, &*table.file, user)?
     };
     if totals.false_positive {
         dump.out.line("the filter let the key pass: a false positive")?;
@@ -127,6 +142,41 @@ fn in_native_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResu
     Ok(totals)
 }
 
+/// Looks up a user key without consulting the Bloom filter.
+fn in_foreign_table(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliResult<GetTotals> {
+    let print_findings = |dump: &mut Dump<'_>, findings: &[Finding]| -> CliResult<()> {
+        for found in findings {
+            dump.note_recoverable(found);
+            dump.finding(Some(found))?;
+            dump.out.line(format!("{}{}", verdict(found), affected_keys(dump, found)))?;
+        }
+        Ok(())
+    };
+
+    let totals = read_foreign_table(file, (Some(key), true), &mut |item| match item {
+        ForeignItem::Head(head, findings) => {
+            dump.out.source.engine = head.engine().map(|it| it.id());
+            print_findings(dump, findings)
+        }
+        ForeignItem::Block(ForeignBlock { position, handle, entries, findings, .. }) => {
+            if *entries > 0 {
+                let t = if position.is_some() { "block" } else { "range_deletions" };
+                dump.out.report(fields!(t, block: position, ..handle, versions: entries))?;
+                let name = block_name(*position);
+                let versions = plural(*entries, "version");
+                dump.out.line(format!(
+                    "{name} at {:#x}, {} bytes: {versions}",
+                    handle.offset, handle.size
+                ))?;
+            }
+            print_findings(dump, findings)
+        }
+        ForeignItem::Entry(it) => print_version(dump, it.position, None, &Entry::from(it)),
+    })?;
+    let TableTotals { entries: versions, blocks, damaged, .. } = totals;
+    Ok(GetTotals { versions, blocks, damaged, false_positive: false })
+}
+
 fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
     match item {
         GetItem::Filter(answer) => {
@@ -150,13 +200,13 @@ fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
         }
         GetItem::Damage(found) => {
             dump.finding(Some(found))?;
-            dump.out.line(format!("{}{}", verdict(found), metadata::keys(dump, found)))
+            dump.out.line(format!("{}{}", verdict(found), affected_keys(dump, found)))
         }
     }
 }
 
 /// Prints the entry with this index in its block. `offset` is the place of its value in the file.
-pub(super) fn print_version(
+fn print_version(
     dump: &mut Dump<'_>,
     index: u64,
     offset: Option<u64>,

@@ -1,11 +1,13 @@
 //! `beach-sstDump histogram`: shows the distribution of sizes and key prefixes.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use super::foreign;
 use super::largest_values::{LargeValue, LargestValues};
 use crate::Level;
+use crate::cli::dump::table_files::TableFile;
 use crate::cli::{CliResult, Dump, KeyFields, TextTable, fields, plural, view};
+use crate::foreign::store::parts::{ForeignItem, read_foreign_table};
 use crate::inspect::table::{Histogram, Sizes, TableItem, TableTotals};
 use crate::shell_command::ShellCommand;
 use crate::vfs::File;
@@ -31,13 +33,9 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
     let mut largest = LargestValues::default();
     let mut entries = 0;
     let mut damaged = 0;
-    dump.tables(paths, |dump, file, level| {
-        let totals = match foreign::open(dump, file) {
-            Some(file) => {
-                foreign::count(dump, &file, level, &mut counts, &mut largest, prefix_size)?
-            }
-            None => count(dump, file, level, &mut counts, &mut largest, prefix_size)?,
-        };
+    dump.tables(paths, |dump, TableFile { file, level, is_foreign }| {
+        let count = if *is_foreign { count_foreign } else { count_native };
+        let totals = count(dump, file, *level, &mut counts, &mut largest, prefix_size)?;
         entries += totals.entries;
         damaged += totals.damaged;
         if totals.damaged > 0 {
@@ -67,15 +65,15 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
 }
 
 /// Counts the entries of a BeachDB SSTable.
-fn count(
+fn count_native(
     dump: &mut Dump<'_>,
-    file: &dyn File,
+    file: &Arc<dyn File>,
     level: Option<Level>,
     counts: &mut Histogram,
     largest: &mut LargestValues,
     prefix_size: usize,
 ) -> CliResult<TableTotals> {
-    counts.add(file, prefix_size, &mut |item| {
+    counts.add(&**file, prefix_size, &mut |item| {
         if let TableItem::Entry(entry) = &item
             && let Some(value) = entry.user_value()
         {
@@ -86,6 +84,44 @@ fn count(
         }
         let found = item.finding().map(|found| found.clone().in_level(level));
         dump.finding(found.as_ref())
+    })
+}
+
+/// Adds the entries of a foreign SSTable to the histogram.
+fn count_foreign(
+    dump: &mut Dump<'_>,
+    file: &Arc<dyn File>,
+    level: Option<Level>,
+    counts: &mut Histogram,
+    largest: &mut LargestValues,
+    prefix_size: usize,
+) -> CliResult<TableTotals> {
+    let mut family = None;
+    read_foreign_table(file, (None, true), &mut |item| match item {
+        ForeignItem::Head(head, findings) => {
+            family = head.properties.family_name().filter(|name| name != crate::DEFAULT_NAME);
+            dump.table_findings(findings, level)
+        }
+        ForeignItem::Block(block) => {
+            if block.position.is_some() && block.entries > 0 {
+                counts.blocks.add(block.entries);
+            }
+            dump.table_findings(&block.findings, level)
+        }
+        ForeignItem::Entry(entry) => {
+            counts.keys.add(entry.key.len() as u64);
+            if !entry.is_tombstone() {
+                counts.values.add(entry.value.len() as u64);
+                largest.offer(entry.value.len(), file.path(), || LargeValue {
+                    keyspace: family.clone(),
+                    key: entry.key.to_vec(),
+                    seqno: entry.seqno,
+                });
+            }
+            let prefix = &entry.key[..prefix_size.min(entry.key.len())];
+            counts.count(&crate::Key::stored(prefix), 1);
+            Ok(())
+        }
     })
 }
 

@@ -4,9 +4,11 @@ use std::path::PathBuf;
 
 use super::entry::Entry;
 use super::filter::EntryFilter;
-use super::foreign;
-use super::view::{FileTotals, Part, TableFile, TableView};
+use super::foreign_parts::{BlockPart, HeadPart};
+use super::native_parts::NativePart;
+use super::view::{FileTotals, TablePart, TableView};
 use crate::cli::dump::selection::Selection;
+use crate::cli::dump::table_files::TableFile;
 use crate::cli::{CliResult, Dump, fields};
 use crate::foreign::store::parts::ForeignItem;
 use crate::inspect::table::TableItem;
@@ -25,10 +27,9 @@ pub(super) fn dump(
         view.begin_path(&mut dump, path);
         let was_incomplete = std::mem::take(&mut dump.is_incomplete);
         let files_before = dump.files;
-        dump.tables(std::slice::from_ref(path), |dump, file, level| {
-            let table = TableFile { file, level };
-            let totals = read(dump, &table, &mut filter, view)?;
-            view.end_of_file(dump, &table, &totals)?;
+        dump.tables(std::slice::from_ref(path), |dump, table| {
+            let totals = read(dump, table, &mut filter, view)?;
+            view.end_of_file(dump, table, &totals)?;
             all.add(&totals);
             Ok(totals.read.damaged == 0)
         })?;
@@ -53,35 +54,39 @@ pub(super) fn dump(
 /// Reports the content of one SSTable, but not its end.
 pub(super) fn read(
     dump: &mut Dump<'_>,
-    table: &TableFile<'_>,
+    table: &TableFile,
     filter: &mut EntryFilter<'_>,
     view: &mut dyn TableView,
 ) -> CliResult<FileTotals> {
     let with_entries = view.begin_file(table)?;
-    let mut progress = dump.out.reading_bar("read", Some(table.file.size()?));
+    let size = table.file.size()?;
+    let mut progress = dump.out.reading_bar("read", Some(size));
     let shown_before = filter.shown;
     let unchecked_before = filter.unchecked;
 
-    let read = if let Some(file) = foreign::open(dump, table.file) {
-        filter.read_foreign(&file, with_entries, &mut |item, compression| match item {
+    let read = if table.is_foreign {
+        filter.read_foreign(&table.file, with_entries, &mut |item, compression| match item {
             ForeignItem::Entry(entry) => view.entry(dump, &Entry::from(entry)),
             ForeignItem::Head(head, findings) => {
-                report(dump, view, table, Part::ForeignHead(head, findings))
+                dump.out.source.engine = head.engine().map(|it| it.id());
+                let path = table.file.path();
+                report(dump, view, table, &HeadPart { path, size, head, findings })
             }
             ForeignItem::Block(block) => {
                 progress.set(block.handle.offset);
-                report(dump, view, table, Part::ForeignBlock(block, compression))
+                report(dump, view, table, &BlockPart { block, compression })
             }
         })
     } else {
-        filter.read(table.file, with_entries, &mut |item| match &item {
-            TableItem::Entry(entry) => view.entry(dump, &Entry::from(*entry)),
-            part => {
-                if let TableItem::Block(block) = part {
-                    progress.set(block.handle.offset);
-                }
-                report(dump, view, table, Part::BeachDb(part))
+        let mut last_damage_offset = None;
+        filter.read(&*table.file, with_entries, &mut |item| {
+            match &item {
+                TableItem::Entry(entry) => return view.entry(dump, &Entry::from(*entry)),
+                TableItem::Block(block) => progress.set(block.handle.offset),
+                TableItem::Damage(found) => last_damage_offset = found.offset,
+                _ => {}
             }
+            report(dump, view, table, &NativePart { item: &item, last_damage_offset })
         })
     };
     drop(progress);
@@ -95,8 +100,8 @@ pub(super) fn read(
 fn report(
     dump: &mut Dump<'_>,
     view: &mut dyn TableView,
-    table: &TableFile<'_>,
-    part: Part<'_>,
+    table: &TableFile,
+    part: &dyn TablePart,
 ) -> CliResult<()> {
     for found in part.findings() {
         dump.out.note_finding(found);

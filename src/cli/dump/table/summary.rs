@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::foreign::family_label;
-use super::view::Part;
+use super::view::TablePart;
 use crate::SeqNo;
 use crate::cli::{Output, plural};
 use crate::foreign::store::parts::{ForeignBlock, ForeignHandle, ForeignHead};
@@ -60,20 +59,14 @@ impl TableSummary {
         TableSummary { size, ..TableSummary::default() }
     }
 
-    pub(super) fn add_part(&mut self, out: &Output, part: Part<'_>) {
+    pub(super) fn add_part(&mut self, out: &Output, part: &dyn TablePart) {
         for found in part.findings() {
             self.add_finding(found);
         }
-        match part {
-            Part::BeachDb(item) => self.add_item(out, item),
-            Part::ForeignHead(head, _) => {
-                self.label = family_label(head);
-                self.foreign_head = Some(head.clone());
-            }
-            Part::ForeignBlock(block, compression) => {
-                self.add_foreign_block(out, block, compression)
-            }
+        if let Some(label) = part.key_label() {
+            self.label = label;
         }
+        part.add_to(self, out);
     }
 
     /// Completes the facts after the last part. Without entries, the properties give the seqnos.
@@ -91,7 +84,7 @@ impl TableSummary {
         }
     }
 
-    fn add_item(&mut self, out: &Output, item: &TableItem<'_>) {
+    pub(super) fn add_item(&mut self, out: &Output, item: &TableItem<'_>) {
         match item {
             TableItem::Footer(report) => {
                 self.format = "BeachDB SSTable".to_owned();
@@ -124,7 +117,16 @@ impl TableSummary {
         }
     }
 
-    fn add_foreign_block(&mut self, out: &Output, block: &ForeignBlock, compression: Option<&str>) {
+    pub(super) fn add_foreign_head(&mut self, head: &ForeignHead) {
+        self.foreign_head = Some(head.clone());
+    }
+
+    pub(super) fn add_foreign_block(
+        &mut self,
+        out: &Output,
+        block: &ForeignBlock,
+        compression: Option<&str>,
+    ) {
         if block.position.is_some() {
             let content = compression.zip(block.packing.map(|(_, size)| size as u64));
             self.add_block(block.handle.end() - block.handle.offset, content);

@@ -9,43 +9,31 @@ mod rows;
 use std::path::Path;
 
 use super::entry::Entry;
-use crate::Level;
+use super::summary::TableSummary;
+use crate::cli::dump::part::Part;
+use crate::cli::dump::table_files::TableFile;
 use crate::cli::output::Style;
 use crate::cli::{CliResult, Dump, Output, plural};
-use crate::foreign::store::parts::{ForeignBlock, ForeignHead};
 use crate::inspect::Finding;
-use crate::inspect::table::{TableItem, TableTotals};
+use crate::inspect::table::TableTotals;
 use crate::shell_command::ShellCommand;
-use crate::vfs::File;
 
 pub(super) use overview::Overview;
-pub(super) use parts::{JsonView, PhysicalView};
 pub(super) use rows::RowView;
 
-/// An SSTable, with its level if a manifest records it.
-pub(super) struct TableFile<'a> {
-    pub(super) file: &'a dyn File,
-    pub(super) level: Option<Level>,
-}
-
 /// A part of an SSTable that is not an entry.
-#[derive(Clone, Copy)]
-pub(super) enum Part<'a> {
-    BeachDb(&'a TableItem<'a>),
-    /// The metadata of another engine's SSTable, and the problems in it.
-    ForeignHead(&'a ForeignHead, &'a [Finding]),
-    /// A block of another engine, and the name of its compression.
-    ForeignBlock(&'a ForeignBlock, Option<&'a str>),
-}
+pub(super) trait TablePart: Part {
+    fn findings(&self) -> &[Finding];
 
-impl<'a> Part<'a> {
-    pub(super) fn findings(self) -> &'a [Finding] {
-        match self {
-            Part::BeachDb(item) => item.finding().map_or(&[], std::slice::from_ref),
-            Part::ForeignHead(_, findings) => findings,
-            Part::ForeignBlock(block, _) => &block.findings,
-        }
+    fn add_to(&self, summary: &mut TableSummary, out: &Output);
+
+    /// Returns the text that names the SSTable's column family before each key, if this part has it.
+    fn key_label(&self) -> Option<String> {
+        None
     }
+
+    /// Warns of entries that no view shows.
+    fn warn_of_omissions(&self, _: &mut Output) {}
 }
 
 /// The result of reading one SSTable, or the sum over several.
@@ -78,10 +66,16 @@ pub(super) trait TableView {
     }
 
     /// Starts a file, and returns whether the view wants its entries.
-    fn begin_file(&mut self, table: &TableFile<'_>) -> CliResult<bool>;
+    fn begin_file(&mut self, _: &TableFile) -> CliResult<bool> {
+        Ok(true)
+    }
 
-    fn part(&mut self, dump: &mut Dump<'_>, table: &TableFile<'_>, part: Part<'_>)
-    -> CliResult<()>;
+    fn part(
+        &mut self,
+        dump: &mut Dump<'_>,
+        table: &TableFile,
+        part: &dyn TablePart,
+    ) -> CliResult<()>;
 
     fn entry(&mut self, dump: &mut Dump<'_>, entry: &Entry<'_>) -> CliResult<()>;
 
@@ -93,7 +87,7 @@ pub(super) trait TableView {
     fn end_of_file(
         &mut self,
         dump: &mut Dump<'_>,
-        table: &TableFile<'_>,
+        table: &TableFile,
         totals: &FileTotals,
     ) -> CliResult<()> {
         dump.report_corrupt_file(table.file.path(), totals.read.damaged);

@@ -1,47 +1,15 @@
 //! The view of `--json`: an object for each part of a file.
 
-use serde::Serialize;
-
 use super::FrameView;
-use crate::cli::dump::foreign_log::kind_of;
-use crate::cli::{ByteString, CliResult, Dump, fields, finding};
-use crate::foreign::store::journal::{Dialect, ForeignJournal};
-use crate::foreign::store::records::ForeignRecord;
-use crate::inspect::Finding;
-use crate::inspect::frames::{FileHeader, Hole};
+use crate::cli::dump::header::HeaderPart;
+use crate::cli::{CliResult, Dump, fields};
+use crate::inspect::frames::Hole;
 
 pub(in crate::cli::dump) struct JsonView;
 
 impl FrameView for JsonView {
-    fn header(&mut self, dump: &mut Dump<'_>, header: &FileHeader) -> CliResult<()> {
-        dump.out.report(fields!(
-            "header",
-            path: ByteString::of(&header.path),
-            kind: header.kind,
-            size: header.size,
-            ..header: &header.header,
-            keyspace_names: dump.legend_field(),
-            ..damage: finding::damage(header.damage.as_ref()),
-        ))?;
-        dump.is_legend_due = false;
-        Ok(())
-    }
-
-    fn foreign_header(
-        &mut self,
-        dump: &mut Dump<'_>,
-        journal: &ForeignJournal,
-        size: u64,
-    ) -> CliResult<()> {
-        dump.out.report(fields!(
-            "header",
-            path: ByteString::of(journal.file.path()),
-            kind: kind_of(journal),
-            size,
-            number: journal.source.number,
-            engines: journal.engines.iter().copied().map(Dialect::id).collect::<Vec<_>>(),
-            old: (!journal.is_live).then_some(true),
-        ))
+    fn header(&mut self, dump: &mut Dump<'_>, header: &dyn HeaderPart) -> CliResult<()> {
+        header.print_json(dump)
     }
 
     fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
@@ -74,26 +42,5 @@ impl FrameView for JsonView {
         log: Option<u32>,
     ) -> CliResult<()> {
         dump.out.report(fields!("remains", offset, size, log))
-    }
-}
-
-impl JsonView {
-    /// Prints another engine's record as an object of the kind `t`.
-    pub(in crate::cli::dump) fn record(
-        dump: &mut Dump<'_>,
-        t: &str,
-        record: &ForeignRecord<'_>,
-        content: impl Serialize,
-        damage: Option<&Finding>,
-    ) -> CliResult<()> {
-        dump.out.report(fields!(
-            t,
-            offset: record.offset,
-            size: record.size,
-            synced_upto: 0,
-            ..content,
-            skipped: record.is_skipped.then_some(true),
-            ..damage: finding::damage(damage),
-        ))
     }
 }

@@ -1,9 +1,11 @@
 //! Walks a WAL of LevelDB, RocksDB or Pebble, and reports its selected parts to the view.
 
+use super::frame::{ForeignContent, ForeignFrame};
 use super::operation::Operation;
 use super::reader::LogReader;
-use super::view::{ForeignContent, Marker};
+use super::view::Marker;
 use crate::SeqNo;
+use crate::cli::dump::header::ForeignHeader;
 use crate::cli::{CliResult, CommandError, Dump, Output};
 use crate::foreign::store::journal::{
     self, BatchItem, ForeignBatch, ForeignJournal, ForeignState, PieceRole,
@@ -38,7 +40,7 @@ pub(super) fn dump(
     // This makes the keyspace known even if the WAL has no operations.
     reader.filter.criteria.selection.foreign_keys(state);
     let size = journal.file.size()?;
-    reader.view.foreign_header(dump, journal, size)?;
+    reader.view.header(dump, &ForeignHeader { journal, size })?;
 
     let totals = LogTotals::default();
     let mut log = ForeignLogDump { journal, state, reader, totals, hole: None, has_warned: false };
@@ -115,11 +117,8 @@ impl ForeignLogDump<'_> {
             PieceRole::End => ("end", "the log was closed".to_owned()),
             _ => ("setup", "of a later version, and may be skipped".to_owned()),
         };
-        self.reader.view.foreign_record(
-            dump,
-            record,
-            ForeignContent::Control { kind, detail: &detail },
-        )
+        let content = ForeignContent::Control { kind, detail: &detail };
+        self.reader.view.frame(dump, &ForeignFrame { record, content })
     }
 
     fn record(
@@ -136,7 +135,8 @@ impl ForeignLogDump<'_> {
         let Some(batch) = batch else {
             self.totals.damaged += 1;
             let found = journal.source.unreadable(&*journal.file, record);
-            self.reader.view.foreign_record(dump, record, ForeignContent::Unreadable(&found))?;
+            let content = ForeignContent::Unreadable(&found);
+            self.reader.view.frame(dump, &ForeignFrame { record, content })?;
             return dump.finding(Some(&found));
         };
         let ops = u64::from(batch.count);
@@ -147,7 +147,7 @@ impl ForeignLogDump<'_> {
         let mut unannounced = Some(ForeignContent::Batch { seqno: batch.first, ops });
         let mut announce = |dump: &mut Dump<'_>, reader: &mut LogReader| {
             let Some(content) = unannounced.take() else { return Ok(()) };
-            reader.view.foreign_record(dump, record, content)
+            reader.view.frame(dump, &ForeignFrame { record, content })
         };
         if !self.reader.filter.is_active() {
             announce(dump, self.reader)?;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use super::filter::{RecordFilter, Shown};
+use super::frame::Frame;
 use super::operation::{Operation, Source};
 use super::view::WalView;
 use crate::cli::{CliResult, Dump, waiting};
@@ -128,7 +129,7 @@ impl LogReader {
         match item {
             LogItem::Header(header) => {
                 dump.note_header(header.header);
-                self.view.header(dump, header)?;
+                self.view.header(dump, *header)?;
             }
             LogItem::Frame(frame) => self.frame(dump, frame, shown)?,
             LogItem::Hole(hole) => {
@@ -179,7 +180,7 @@ impl LogReader {
 
     /// Reports a frame without its operations.
     fn announce(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
-        self.view.frame(dump, frame, self.filter.is_active())
+        self.view.frame(dump, &Frame { frame, is_filtered: self.filter.is_active() })
     }
 
     /// Notes that the next WAL may not be the successor of the last one. The writes up to `upto` have

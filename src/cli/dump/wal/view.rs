@@ -12,6 +12,7 @@ mod terminal;
 use std::path::Path;
 
 use super::filter::RecordFilter;
+use super::frame::FramePart;
 use super::keyspace_names::KeyspaceNames;
 use super::operation::Operation;
 use super::stats::OpStats;
@@ -20,12 +21,10 @@ use crate::cli::args::WalArgs;
 use crate::cli::dump::view::{FrameView, JsonView, PhysicalView};
 use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
 use crate::cli::{CliResult, Dump, Output};
-use crate::foreign::store::records::ForeignRecord;
-use crate::inspect::Finding;
 use crate::inspect::frames::Hole;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::unclosed::LogEnd;
-use crate::inspect::wal::{LogFrame, LogTotals};
+use crate::inspect::wal::LogTotals;
 use terminal::TerminalView;
 
 /// Returns the view that the command line selects.
@@ -45,20 +44,6 @@ pub(super) fn choose(args: &WalArgs, filter: &RecordFilter, out: &Output) -> Box
 /// Returns JSON or the physical view.
 pub(super) fn for_programs(out: &Output) -> Box<dyn WalView> {
     if out.is_json() { Box::new(JsonView) } else { Box::new(PhysicalView) }
-}
-
-/// The content of a record in another engine's WAL.
-pub(super) enum ForeignContent<'a> {
-    Batch {
-        seqno: u64,
-        ops: u64,
-    },
-    /// A record that describes the WAL itself.
-    Control {
-        kind: &'static str,
-        detail: &'a str,
-    },
-    Unreadable(&'a Finding),
 }
 
 /// An item of another engine's batch that is not an operation, such as the commit of a transaction.
@@ -94,20 +79,7 @@ impl Summary<'_> {
 /// Prints the content of WALs. A view that omits a part keeps the default method.
 pub(super) trait WalView: FrameView {
     /// Prints a frame without its operations.
-    fn frame(
-        &mut self,
-        dump: &mut Dump<'_>,
-        frame: &LogFrame<'_>,
-        is_filtered: bool,
-    ) -> CliResult<()>;
-
-    /// Prints another engine's record without its operations.
-    fn foreign_record(
-        &mut self,
-        dump: &mut Dump<'_>,
-        record: &ForeignRecord<'_>,
-        content: ForeignContent<'_>,
-    ) -> CliResult<()>;
+    fn frame(&mut self, dump: &mut Dump<'_>, frame: &dyn FramePart) -> CliResult<()>;
 
     fn operation(
         &mut self,

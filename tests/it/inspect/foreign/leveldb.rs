@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use beachdb::foreign::store::ForeignStore;
-use beachdb::inspect::versions::{VersionQuery};
+use beachdb::inspect::versions::VersionQuery;
 use beachdb::vfs::sim::SimVfs;
 use tempfile::TempDir;
 

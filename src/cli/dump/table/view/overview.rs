@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::rows::{EntryTable, RowView};
 use super::{
-    FileTotals, INTACT, Part, TableFile, TableView, corruption_text, load_keyspace_names,
+    FileTotals, INTACT, TableFile, TablePart, TableView, corruption_text, load_keyspace_names,
     no_tables_message, verdict,
 };
 use crate::cli::dump::finding_text::FindingText;
@@ -67,14 +67,14 @@ impl TableView for Overview {
         });
     }
 
-    fn begin_file(&mut self, table: &TableFile<'_>) -> CliResult<bool> {
+    fn begin_file(&mut self, table: &TableFile) -> CliResult<bool> {
         self.summary = TableSummary::new(table.file.size()?);
         self.entries = None;
         self.entry_count = 0;
         Ok(self.store.is_none())
     }
 
-    fn part(&mut self, dump: &mut Dump<'_>, _: &TableFile<'_>, part: Part<'_>) -> CliResult<()> {
+    fn part(&mut self, dump: &mut Dump<'_>, _: &TableFile, part: &dyn TablePart) -> CliResult<()> {
         self.summary.add_part(dump.out, part);
         Ok(())
     }
@@ -94,7 +94,7 @@ impl TableView for Overview {
     fn end_of_file(
         &mut self,
         dump: &mut Dump<'_>,
-        table: &TableFile<'_>,
+        table: &TableFile,
         totals: &FileTotals,
     ) -> CliResult<()> {
         let mut summary = std::mem::take(&mut self.summary);
@@ -153,7 +153,7 @@ impl Overview {
     fn print_file(
         &mut self,
         dump: &mut Dump<'_>,
-        table: &TableFile<'_>,
+        table: &TableFile,
         summary: &TableSummary,
         notes: Vec<(Style, String)>,
     ) -> CliResult<()> {

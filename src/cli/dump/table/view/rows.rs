@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use super::{FileTotals, Part, TableFile, TableView, load_keyspace_names, verdict};
+use super::{FileTotals, TableFile, TablePart, TableView, load_keyspace_names, verdict};
 use crate::ValueKind;
 use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::foreign_value::describe;
 use crate::cli::dump::table::entry::{Entry, EntryKind};
-use crate::cli::dump::table::foreign;
 use crate::cli::output::{BOLD, DIM, PLAIN};
 use crate::cli::view::{Column, Content, PagedTable, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
@@ -114,16 +113,16 @@ impl TableView for RowView {
         load_keyspace_names(dump, path);
     }
 
-    fn begin_file(&mut self, table: &TableFile<'_>) -> CliResult<bool> {
+    fn begin_file(&mut self, table: &TableFile) -> CliResult<bool> {
         let level = table.level.map_or(String::new(), |level| format!(" ({level})"));
         self.title = self.has_titles.then(|| format!("{}{level}", table.file.path().display()));
         Ok(true)
     }
 
-    fn part(&mut self, dump: &mut Dump<'_>, _: &TableFile<'_>, part: Part<'_>) -> CliResult<()> {
-        if let Part::ForeignHead(head, _) = part {
-            foreign::warn_of_range_keys(dump.out, head);
-            self.table.label = foreign::family_label(head);
+    fn part(&mut self, dump: &mut Dump<'_>, _: &TableFile, part: &dyn TablePart) -> CliResult<()> {
+        part.warn_of_omissions(dump.out);
+        if let Some(label) = part.key_label() {
+            self.table.label = label;
         }
         for found in part.findings() {
             self.print_title(dump.out)?;

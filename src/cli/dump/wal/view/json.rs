@@ -2,80 +2,23 @@
 
 use std::path::Path;
 
-use super::{ForeignContent, Marker, WalView};
+use super::{Marker, WalView};
 use crate::Attributes;
 use crate::cli::dump::view::JsonView;
+use crate::cli::dump::wal::frame::FramePart;
 use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::{Operation, Source};
-use crate::cli::{ByteString, CliResult, Dump, fields, finding};
+use crate::cli::{ByteString, CliResult, Dump, fields};
 #[cfg(all(feature = "server", unix))]
 use crate::cluster::record::RaftRecord;
-use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::unclosed::LogEnd;
-use crate::inspect::wal::{LogFrame, LogRecord, LogTotals};
+use crate::inspect::wal::LogTotals;
 use crate::inspect::{Op, utc};
 
 impl WalView for JsonView {
-    fn frame(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>, _: bool) -> CliResult<()> {
-        let mut seqno = None;
-        let mut ops = None;
-        let mut log_end = None;
-        let mut gap = None;
-        let mut time_ms = None;
-        match &frame.content {
-            LogRecord::Batch(payload, count) => {
-                seqno = Some(payload.first);
-                ops = Some(count);
-            }
-            LogRecord::Close(close) => log_end = Some(close.log_end),
-            LogRecord::End(end) => log_end = Some(end.log_end),
-            LogRecord::Gap(missing) => gap = Some(missing),
-            LogRecord::Time(mark) => time_ms = Some(mark.time_ms),
-            LogRecord::Mark(_) | LogRecord::Nonsense => {}
-        }
-
-        let manifest = frame.content.manifest_promise();
-        dump.out.report(fields!(
-            "frame",
-            offset: frame.offset,
-            size: frame.size,
-            kind: frame.kind,
-            synced_upto: frame.synced_upto,
-            seqno,
-            ops,
-            written: frame.written,
-            time_ms,
-            time: time_ms.map(utc),
-            log_end,
-            manifest: manifest.map(|(number, _)| number),
-            manifest_synced: manifest.map(|(_, synced)| synced),
-            gap_offset: gap.map(|gap| gap.offset),
-            gap_size: gap.map(|gap| gap.size),
-            seqno_before: gap.and(frame.sides.0),
-            seqno_after: gap.and(frame.sides.1),
-            ops_missing: gap.and(frame.ops_missing()),
-            ..damage: finding::damage(frame.damage()),
-        ))
-    }
-
-    fn foreign_record(
-        &mut self,
-        dump: &mut Dump<'_>,
-        record: &ForeignRecord<'_>,
-        content: ForeignContent<'_>,
-    ) -> CliResult<()> {
-        match content {
-            ForeignContent::Batch { seqno, ops } => {
-                Self::record(dump, "frame", record, fields!(kind: "batch", seqno, ops), None)
-            }
-            ForeignContent::Control { kind, detail } => {
-                Self::record(dump, "frame", record, fields!(kind, detail), None)
-            }
-            ForeignContent::Unreadable(found) => {
-                Self::record(dump, "frame", record, fields!(kind: "batch"), Some(found))
-            }
-        }
+    fn frame(&mut self, dump: &mut Dump<'_>, frame: &dyn FramePart) -> CliResult<()> {
+        frame.print_json(dump)
     }
 
     fn operation(

@@ -1,52 +1,27 @@
 //! The physical view of a WAL: a line for each frame, and an indented line for each operation.
 
-use std::fmt;
 use std::io::Write;
 use std::path::Path;
 
-use super::{ForeignContent, Marker, WalView};
+use super::{Marker, WalView};
 use crate::Keyspace;
 use crate::cli::args::OpKind;
 use crate::cli::dump::attributes_text;
-use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::view::PhysicalView;
+use crate::cli::dump::wal::frame::FramePart;
 use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::{Operation, Source};
 use crate::cli::output::push_number;
 use crate::cli::{CliResult, Dump, Output, plural};
-use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::ingests::Ingest;
 use crate::inspect::unclosed::LogEnd;
 use crate::inspect::utc;
-use crate::inspect::wal::{LogFrame, LogRecord, LogTotals};
+use crate::inspect::wal::LogTotals;
 use crate::text::encode::printable;
 
 impl WalView for PhysicalView {
-    fn frame(
-        &mut self,
-        dump: &mut Dump<'_>,
-        frame: &LogFrame<'_>,
-        is_filtered: bool,
-    ) -> CliResult<()> {
-        dump.out.line(fmt::from_fn(|line| write_frame(line, frame, is_filtered)))
-    }
-
-    fn foreign_record(
-        &mut self,
-        dump: &mut Dump<'_>,
-        record: &ForeignRecord<'_>,
-        content: ForeignContent<'_>,
-    ) -> CliResult<()> {
-        let mut print = |text: fmt::Arguments<'_>, damage| Self::record(dump, record, text, damage);
-        match content {
-            ForeignContent::Batch { seqno, ops } => {
-                print(format_args!("batch ok  seqno {seqno}, {}", plural(ops, "op")), None)
-            }
-            ForeignContent::Control { kind, detail } => {
-                print(format_args!("{kind:<5} ok  {detail}"), None)
-            }
-            ForeignContent::Unreadable(found) => print(format_args!("batch"), Some(found)),
-        }
+    fn frame(&mut self, dump: &mut Dump<'_>, frame: &dyn FramePart) -> CliResult<()> {
+        frame.print_text(dump)
     }
 
     fn operation(
@@ -171,47 +146,6 @@ fn write_operation(
         let why =
             if resolved.family.is_some() { "already flushed" } else { "its family is dropped" };
         write!(line, " ({why})")?;
-    }
-    Ok(())
-}
-
-/// Formats a frame. If a filter is active, a batch's line includes its write time,
-/// because the frame that records that time may be far earlier in the WAL.
-fn write_frame(
-    line: &mut fmt::Formatter<'_>,
-    frame: &LogFrame<'_>,
-    is_filtered: bool,
-) -> fmt::Result {
-    let LogFrame { offset, size, kind, synced_upto, .. } = frame;
-    // Convert to a string first, because the kind's `Display` ignores the padding width.
-    write!(line, "{offset:#010x} {size:>8} {:<5} ok  ", kind.to_string())?;
-
-    match &frame.content {
-        LogRecord::Batch(payload, count) => {
-            let noun = if *count == 1 { "op" } else { "ops" };
-            write!(line, "seqno {}, {count} {noun}, ", payload.first)?;
-            if is_filtered && let Some(period) = frame.written {
-                write!(line, "{period}, ")?;
-            }
-        }
-        LogRecord::Mark(mark) => {
-            write!(line, "manifest {} is synced to {:#x}, ", mark.manifest, mark.manifest_synced)?
-        }
-        LogRecord::Close(close) => write!(
-            line,
-            "log ends at {:#x}, manifest {} is synced to {:#x}, ",
-            close.log_end, close.manifest, close.manifest_synced
-        )?,
-        LogRecord::End(end) => write!(line, "log ends at {:#x}, ", end.log_end)?,
-        LogRecord::Time(time) => {
-            write!(line, "{} from seqno {} on, ", utc(time.time_ms), time.first)?
-        }
-        LogRecord::Gap(_) | LogRecord::Nonsense => {}
-    }
-
-    write!(line, "synced_upto {synced_upto:#x}")?;
-    if let Some(finding) = &frame.finding {
-        write!(line, "  {}", verdict(finding))?;
     }
     Ok(())
 }

@@ -3,23 +3,22 @@
 use std::path::Path;
 
 use super::rows::{self, Clock, Row};
-use super::{ForeignContent, Marker, Summary, WalView};
+use super::{Marker, Summary, WalView};
 use crate::cli::dump::finding_text::{FindingText, missing_ops};
-use crate::cli::dump::foreign_log::engines;
+use crate::cli::dump::header::{FileFacts, HeaderPart};
 use crate::cli::dump::hex_dump;
 use crate::cli::dump::view::FrameView;
+use crate::cli::dump::wal::frame::FramePart;
 use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::Operation;
 use crate::cli::output::{BOLD, PLAIN, YELLOW};
 use crate::cli::view::{PagedTable, print_wrapped, unclosed_notice};
 use crate::cli::{CliResult, Dump, Output, Status, plural};
-use crate::foreign::store::journal::ForeignJournal;
-use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::Finding;
-use crate::inspect::frames::{FileHeader, Hole, HoleClass};
+use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::ingests::Ingest;
 use crate::inspect::unclosed::LogEnd;
-use crate::inspect::wal::{LogFrame, LogRecord, LogTotals};
+use crate::inspect::wal::LogTotals;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 
@@ -52,21 +51,14 @@ impl FrameView for TerminalView {
     /// The rows get the names of keyspaces as they need them.
     fn begin_path(&mut self, _: &mut Dump<'_>, _: &Path) {}
 
-    fn header(&mut self, dump: &mut Dump<'_>, header: &FileHeader) -> CliResult<()> {
-        self.begin_file(dump.out, header.path.display().to_string())?;
-        let Some(found) = &header.damage else { return Ok(()) };
-        self.finding(dump.out, found, "Notice", "")
-    }
+    fn header(&mut self, dump: &mut Dump<'_>, header: &dyn HeaderPart) -> CliResult<()> {
+        let FileFacts { path, engines, is_retained, damage, .. } = header.facts();
+        let retained = if is_retained { "retained " } else { "" };
+        let writer = engines.map_or_default(|engines| format!(" ({retained}WAL of {engines})"));
+        self.begin_file(dump.out, format!("{}{writer}", path.display()))?;
 
-    fn foreign_header(
-        &mut self,
-        dump: &mut Dump<'_>,
-        journal: &ForeignJournal,
-        _: u64,
-    ) -> CliResult<()> {
-        let path = journal.file.path().display();
-        let old = if journal.is_live { "" } else { "retained " };
-        self.begin_file(dump.out, format!("{path} ({old}WAL of {})", engines(journal)))
+        let Some(found) = damage else { return Ok(()) };
+        self.finding(dump.out, found, "Notice", "")
     }
 
     fn hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
@@ -79,21 +71,10 @@ impl FrameView for TerminalView {
 }
 
 impl WalView for TerminalView {
-    fn frame(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>, _: bool) -> CliResult<()> {
-        let Some(found) = &frame.finding else { return Ok(()) };
-        let label = if matches!(frame.content, LogRecord::Gap(_)) { "Gap" } else { "Notice" };
-        self.finding(dump.out, found, label, "")
-    }
-
-    fn foreign_record(
-        &mut self,
-        dump: &mut Dump<'_>,
-        record: &ForeignRecord<'_>,
-        content: ForeignContent<'_>,
-    ) -> CliResult<()> {
-        self.is_record_skipped = record.is_skipped;
-        let ForeignContent::Unreadable(found) = content else { return Ok(()) };
-        self.finding(dump.out, found, "Notice", "")
+    fn frame(&mut self, dump: &mut Dump<'_>, frame: &dyn FramePart) -> CliResult<()> {
+        self.is_record_skipped = frame.is_skipped();
+        let Some(found) = frame.finding() else { return Ok(()) };
+        self.finding(dump.out, found, if frame.is_gap() { "Gap" } else { "Notice" }, "")
     }
 
     fn operation(
