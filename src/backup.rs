@@ -110,7 +110,7 @@ impl BackupDir {
         }
 
         if !OsVfs.exists(dir)? {
-            expect_parent(dir)?;
+            crate::vfs::expect_parent(dir)?;
             let private = OsVfs.with_permissions_of(&store.join(filename::CURRENT));
             create_dir(private.as_deref().unwrap_or(&OsVfs), dir)?;
         } else if !dir.is_dir() {
@@ -437,18 +437,6 @@ pub(crate) fn doubt_about_newest(path: &Path) -> Result<Option<Doubt>> {
         _ => return Ok(None),
     };
     Ok(Some(Doubt { why, candidates }))
-}
-
-/// Fails if the parent directory of a new output is missing. Creating it would hide a misspelt path
-/// or a disk that is not mounted.
-pub(crate) fn expect_parent(path: &Path) -> Result<()> {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() && !parent.exists() => {
-            let why = format!("there is no directory {}", parent.display());
-            Err(Error::io("create", path, io::Error::new(io::ErrorKind::NotFound, why)))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Returns `path` if it is a backup, or else all backups in the directory `path`, oldest first.

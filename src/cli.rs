@@ -8,7 +8,6 @@
 pub(crate) mod args;
 mod atomic_file;
 pub(crate) mod bulk;
-mod command_table;
 pub(crate) mod commands;
 #[cfg(not(target_family = "wasm"))]
 pub mod crash;
@@ -28,15 +27,14 @@ pub(crate) mod progress;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod raft_log;
 mod range;
-mod records;
 pub(crate) mod scratch;
 #[cfg(all(feature = "server", unix))]
 mod server_program;
 pub(crate) mod signals;
 mod store;
+pub(crate) mod tables;
 mod text_table;
 pub(crate) mod undo_file;
-pub(crate) mod view;
 pub(crate) mod waiting;
 mod wildcards;
 
@@ -44,7 +42,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::runtime::limits;
-use command_table::IfClosed;
+use args::command_table::IfClosed;
 
 // Re-exports that nearly every command uses.
 pub(crate) use crate::text::json::{KeyFields, Nullable};

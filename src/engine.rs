@@ -47,6 +47,8 @@ pub(crate) use open::create_dir;
 #[cfg(feature = "lab")]
 pub(crate) use open::load::{Listing, ReadPlan};
 pub use options::{Clock, Options};
+#[cfg(feature = "cli")]
+pub(crate) use read::clock::ahead_ms_written;
 pub use read::cursor::Cursor;
 pub use read::iter::Iter;
 pub(crate) use read::new_keyspaces::NewKeyspace;

@@ -1,7 +1,6 @@
 //! The error type. The variants are grouped by what the caller can do next. Messages say what
 //! failed, where and why.
 
-use crate::shell_command::ShellCommand;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -84,12 +83,22 @@ pub enum Error {
 
     /// The store predates keyspaces, and has keys that would be mistaken for keyspace-prefixed
     /// keys. It can still be read.
-    #[error(
-        "{path} has keys that begin with ff ff, from before keyspaces existed, and is read-only; run: {beach} dump | beach --db NEW load -",
-        beach = ShellCommand::beach(path),
-        path = path.display()
-    )]
+    #[error("{} has keys that begin with ff ff, from before keyspaces existed, and is read-only", path.display())]
     Outdated {
+        /// The store's directory.
+        path: PathBuf,
+    },
+
+    /// The store is a backup in its directory of backups. It can be read and restored, but not written.
+    #[error("{} is a backup, so it is read-only", path.display())]
+    Backup {
+        /// The store's directory.
+        path: PathBuf,
+    },
+
+    /// The store belongs to a member of a cluster. It can be read, but only its server may write to it.
+    #[error("{} belongs to a cluster, so only its server may write to it", path.display())]
+    ClusterMember {
         /// The store's directory.
         path: PathBuf,
     },
@@ -144,7 +153,10 @@ impl Error {
     #[cfg(feature = "cli")]
     pub(crate) fn class(&self) -> ErrorClass {
         match self {
-            Error::InvalidArgument(_) | Error::Codec(_) => ErrorClass::Invalid,
+            Error::InvalidArgument(_)
+            | Error::Codec(_)
+            | Error::Backup { .. }
+            | Error::ClusterMember { .. } => ErrorClass::Invalid,
             Error::Corruption(_) => ErrorClass::Corruption,
             Error::Locked { .. } | Error::Moved { .. } | Error::BeginAgain(_) => {
                 ErrorClass::Conflict
@@ -200,7 +212,9 @@ impl From<Error> for io::Error {
     fn from(error: Error) -> io::Error {
         let kind = match &error {
             Error::Io { source, .. } => source.kind(),
-            Error::InvalidArgument(_) => io::ErrorKind::InvalidInput,
+            Error::InvalidArgument(_) | Error::Backup { .. } | Error::ClusterMember { .. } => {
+                io::ErrorKind::InvalidInput
+            }
             Error::Corruption(_) | Error::Codec(_) => io::ErrorKind::InvalidData,
             Error::NoStore { .. } => io::ErrorKind::NotFound,
             Error::Locked { .. } => io::ErrorKind::ResourceBusy,

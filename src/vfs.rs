@@ -285,6 +285,18 @@ pub(crate) fn is_desktop_metadata(name: &str) -> bool {
     name.starts_with("._") || [".DS_Store", "Thumbs.db", "desktop.ini"].iter().any(is_known)
 }
 
+/// Fails if the parent directory of a new output is missing. Creating it would hide a misspelt path
+/// or a disk that is not mounted.
+pub(crate) fn expect_parent(path: &Path) -> Result<()> {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() && !parent.exists() => {
+            let why = format!("there is no directory {}", parent.display());
+            Err(Error::io("create", path, io::Error::new(io::ErrorKind::NotFound, why)))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Opens a file for reading. Returns `None` if it does not exist, for example because a writer has
 /// just removed it.
 pub(crate) fn open_if_exists(vfs: &dyn Vfs, path: &Path) -> Result<Option<Arc<dyn File>>> {

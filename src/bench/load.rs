@@ -19,7 +19,7 @@ use mio::{Events, Interest, Poll, Token};
 use super::metrics::{Latency, Percentiles};
 use super::stream::{Values, lane_rng};
 use crate::runtime::Runtime;
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::text::parse_duration;
 
 /// The options of `bench` that apply only to a store in this process.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::workload::Workload;
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 
 /// The minimum key size: the eight bytes of the key's number.
 pub(crate) const KEY_SIZE_MIN: usize = 8;

@@ -4,20 +4,13 @@
 //! not be UTF-8, and are taken literally unless `--enc` is given. Each help text ends with
 //! examples, and a test runs every example.
 
-#[cfg(all(feature = "server", unix))]
-mod address;
 mod appearance;
 mod bulk;
-#[cfg(all(feature = "server", unix))]
-mod cluster;
+pub(crate) mod command_table;
 pub(crate) mod compression;
-#[cfg(all(feature = "server", unix))]
-pub(crate) mod config;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod crash;
 mod data;
-#[cfg(all(feature = "server", unix))]
-mod demo;
 mod dump_options;
 mod dump_programs;
 mod groups;
@@ -26,8 +19,6 @@ mod hyphens;
 pub(crate) mod ignored;
 mod manifest_dump;
 mod selectors;
-#[cfg(all(feature = "server", unix))]
-mod server;
 mod short_commands;
 mod single_job;
 mod spellings;
@@ -54,26 +45,34 @@ use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{BASE_VERSION, DEFAULT_NAME, FORMAT_VERSION, Keyspace};
 
-#[cfg(all(feature = "server", unix))]
-pub(crate) use address::parse_address;
 pub(crate) use appearance::{Color, ViewArgs};
 pub(crate) use bulk::{Format, SheetArgs};
-#[cfg(all(feature = "server", unix))]
-pub(crate) use cluster::{ClusterArgs, ClusterVerb};
 pub(crate) use compression::CompressionArgs;
 pub(crate) use data::*;
-#[cfg(all(feature = "server", unix))]
-pub(crate) use demo::{DemoServerArgs, PlayArgs};
 pub(crate) use dump_options::{SelectArgs, StoreOption};
 pub(crate) use dump_programs::DumpProgram;
 pub(crate) use manifest_dump::{ManifestArgs, ManifestVerb};
 pub(crate) use selectors::{KeyFilterArgs, RangeArgs, TimeArgs};
-#[cfg(all(feature = "server", unix))]
-pub(crate) use server::{CertArgs, LogFormat, ServeArgs, ServeDurability, ServePage, UserArgs};
 pub(crate) use single_job::SingleJobArgs;
 pub(crate) use table_dump::{TableArgs, TableVerb};
 pub(crate) use verbs::*;
 pub(crate) use wal_dump::{LogWindow, OpKind, WalArgs, WalVerb};
+
+cfg_select! {
+    all(feature = "server", unix) => {
+        mod address;
+        mod cluster;
+        pub(crate) mod config;
+        mod demo;
+        mod server;
+
+        pub(crate) use address::parse_address;
+        pub(crate) use cluster::{ClusterArgs, ClusterVerb};
+        pub(crate) use demo::{DemoServerArgs, PlayArgs};
+        pub(crate) use server::{CertArgs, LogFormat, ServeArgs, ServeDurability, ServePage, UserArgs};
+    }
+    _ => {}
+}
 
 type ClapResult<A> = Result<A, clap::Error>;
 

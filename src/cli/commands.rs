@@ -27,6 +27,7 @@ mod meta;
 mod play;
 #[cfg(not(target_family = "wasm"))]
 mod prompt;
+mod records;
 mod repair;
 mod rewind;
 mod scan;
@@ -38,8 +39,8 @@ mod tour;
 mod user;
 
 use crate::cli::args::Verb;
+use crate::cli::args::command_table::{Command, GlobalOption, Route, Row};
 use crate::cli::args::ignored::{self, IgnoredOption};
-use crate::cli::command_table::{Command, GlobalOption, Route, Row};
 use crate::cli::{Args, CliResult, CommandError, Output, Session, dump, store};
 
 /// Calls the function of a command: [`dispatch`] in `beach`, and `dispatch_to_server` in `beach-server`.

@@ -11,7 +11,7 @@
 use std::path::Path;
 use std::{fmt, io};
 
-use crate::cli::command_table;
+use crate::cli::args::command_table;
 use crate::error::ErrorClass;
 use crate::inspect::check;
 use crate::inspect::finding::Code;
@@ -238,6 +238,16 @@ impl CommandError {
             }
             Error::NoStore { path, .. } if is_vacant(path) => {
                 Some(format!("to create one, run: {} put KEY VALUE", ShellCommand::beach(path)))
+            }
+            Error::Outdated { path } => {
+                Some(format!("run: {} dump | beach --db NEW load -", ShellCommand::beach(path)))
+            }
+            Error::Backup { path } => {
+                let restore = ShellCommand::new("beach --db NEW restore").path(path);
+                Some(format!("to make a store from it, run: {restore}"))
+            }
+            Error::ClusterMember { .. } => {
+                Some("start the server, or see: beach cluster recover --help".to_owned())
             }
             _ => None,
         }

@@ -44,7 +44,7 @@ impl RegularFile {
         let mut file = match path.to_str() {
             Some("-") if session.is_script() => return None,
             #[cfg(not(target_family = "wasm"))]
-            Some("-") => crate::runtime::streams::unbuffered_stdin().ok()?,
+            Some("-") => crate::sys::streams::unbuffered_stdin().ok()?,
             // Opening a named pipe twice would lose its writer.
             _ if !path.is_file() => return None,
             _ => File::open(path).ok()?,
@@ -122,12 +122,12 @@ impl<R> LockReleasingReader<R> {
 }
 
 #[cfg(not(target_family = "wasm"))]
-impl<R: Read + crate::runtime::streams::AsStream> Read for LockReleasingReader<R> {
+impl<R: Read + crate::sys::streams::AsStream> Read for LockReleasingReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         use std::time::Duration;
 
         use crate::cli::signals;
-        use crate::runtime::streams::is_ready_within;
+        use crate::sys::streams::is_ready_within;
 
         let mut is_ready = self.pauses.wait_or_release(&self.input).map_err(io::Error::other)?;
         // The command defers signals and checks for them itself. A blocking `read` would prevent

@@ -33,7 +33,7 @@ use serde::Serialize;
 
 use crate::cli::args::Color;
 use crate::cli::{CliResult, CommandError, Common, Status, fields, waiting};
-use crate::runtime::streams::{self, is_deserted};
+use crate::sys::streams::{self, is_deserted};
 use crate::text::encode::printable;
 use crate::text::json;
 use closed_pipe::Stdout;

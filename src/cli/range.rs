@@ -3,10 +3,10 @@
 use std::ffi::{OsStr, OsString};
 use std::ops::Bound;
 
+use crate::KeyInterval;
 use crate::cli::args::{KeyFilterArgs, RangeArgs};
 use crate::cli::{Args, CliResult, CommandError, Common, Decoder, Output};
 use crate::inspect::TableMeta;
-use crate::inspect::versions::KeyRange;
 use crate::text::glob;
 use crate::{Keyspace, Listing, StoredKey};
 
@@ -14,7 +14,7 @@ use crate::{Keyspace, Listing, StoredKey};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyFilter {
     /// A range that contains every selected key.
-    pub(crate) range: KeyRange,
+    pub(crate) range: KeyInterval,
     /// A selected key matches all of these, as stored or as decoded.
     patterns: Vec<Vec<u8>>,
     decoder: Option<Decoder>,
@@ -48,7 +48,7 @@ impl KeyFilter {
             self.patterns.push(glob::literal(key, is_prefix));
             return;
         }
-        let range = if is_prefix { KeyRange::prefix(key) } else { KeyRange::key(key) };
+        let range = if is_prefix { KeyInterval::prefix(key) } else { KeyInterval::key(key) };
         self.range = intersect(std::mem::take(&mut self.range), range);
     }
 
@@ -63,7 +63,7 @@ impl KeyFilter {
     }
 
     pub(crate) fn selects_all(&self) -> bool {
-        self.is_only_a_range() && self.range == KeyRange::default()
+        self.is_only_a_range() && self.range == KeyInterval::default()
     }
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn of(
     common: &Common,
     options: &RangeArgs,
     prefix: Option<&OsString>,
-) -> CliResult<KeyRange> {
+) -> CliResult<KeyInterval> {
     let decode = |name: &str, argument: Option<&OsString>| {
         if argument.is_some() && common.key_decoder().is_some() && common.enc.is_none() {
             return Err(CommandError::Usage(format!(
@@ -84,14 +84,14 @@ pub(crate) fn of(
     };
     let from = decode("--from", options.from.as_ref())?;
     let to = decode("--to", options.to.as_ref())?;
-    let prefix = decode("--prefix", prefix)?.map(|prefix| KeyRange::prefix(&prefix));
-    Ok(intersect(KeyRange { from, to }, prefix.unwrap_or_default()))
+    let prefix = decode("--prefix", prefix)?.map(|prefix| KeyInterval::prefix(&prefix));
+    Ok(intersect(KeyInterval { from, to }, prefix.unwrap_or_default()))
 }
 
 /// A range that contains every key that matches a glob pattern.
-pub(crate) fn of_pattern(pattern: &[u8]) -> KeyRange {
+pub(crate) fn of_pattern(pattern: &[u8]) -> KeyInterval {
     let head = glob::literal_prefix(pattern);
-    if head.is_empty() { KeyRange::default() } else { KeyRange::prefix(&head) }
+    if head.is_empty() { KeyInterval::default() } else { KeyInterval::prefix(&head) }
 }
 
 /// Decodes the argument of `--match`, if there is one.
@@ -110,14 +110,14 @@ pub(crate) fn decode_pattern(common: &Common, name: &str, argument: &OsStr) -> C
 }
 
 /// The intersection of two ranges.
-pub(crate) fn intersect(a: KeyRange, b: KeyRange) -> KeyRange {
-    KeyRange { from: a.from.max(b.from), to: [a.to, b.to].into_iter().flatten().min() }
+pub(crate) fn intersect(a: KeyInterval, b: KeyInterval) -> KeyInterval {
+    KeyInterval { from: a.from.max(b.from), to: [a.to, b.to].into_iter().flatten().min() }
 }
 
 /// Converts a range of user keys in a keyspace to stored keys. An unbounded range without `--in`
 /// covers the whole store.
-pub(crate) fn within(args: &Args, keyspace: Keyspace, range: KeyRange) -> KeyRange {
-    if range == KeyRange::default() && args.store.keyspace.is_none() {
+pub(crate) fn within(args: &Args, keyspace: Keyspace, range: KeyInterval) -> KeyInterval {
+    if range == KeyInterval::default() && args.store.keyspace.is_none() {
         return range;
     }
     in_keyspace(keyspace, range)
@@ -125,15 +125,15 @@ pub(crate) fn within(args: &Args, keyspace: Keyspace, range: KeyRange) -> KeyRan
 
 /// Converts a range of user keys in a keyspace to stored keys. An unbounded range covers the whole
 /// keyspace.
-pub(crate) fn in_keyspace(keyspace: Keyspace, range: KeyRange) -> KeyRange {
+pub(crate) fn in_keyspace(keyspace: Keyspace, range: KeyInterval) -> KeyInterval {
     let stored = |key: Vec<u8>| keyspace.key(key).into_stored();
     let from = stored(range.from.unwrap_or_default());
     let to = range.to.map_or_else(|| keyspace.end(), stored);
-    KeyRange { from: Some(from), to: Some(to) }
+    KeyInterval { from: Some(from), to: Some(to) }
 }
 
 /// Converts a range of stored keys into the engine's bounds.
-pub(crate) fn bounds(range: &KeyRange) -> (Bound<StoredKey>, Bound<StoredKey>) {
+pub(crate) fn bounds(range: &KeyInterval) -> (Bound<StoredKey>, Bound<StoredKey>) {
     let stored = |key: &Vec<u8>| StoredKey::from_stored(&key[..]);
     (
         range.from.as_ref().map_or(Bound::Unbounded, |from| Bound::Included(stored(from))),
@@ -142,20 +142,20 @@ pub(crate) fn bounds(range: &KeyRange) -> (Bound<StoredKey>, Bound<StoredKey>) {
 }
 
 /// The first `count` pairs of a range of user keys, from either end.
-pub(crate) fn listing(range: &KeyRange, count: usize, is_reverse: bool) -> Listing<'_> {
+pub(crate) fn listing(range: &KeyInterval, count: usize, is_reverse: bool) -> Listing<'_> {
     let from = range.from.as_deref().unwrap_or_default();
     let to = range.to.as_deref();
     Listing { from, to, count, is_reverse }
 }
 
 /// Whether the range can contain no key.
-pub(crate) fn is_empty(range: &KeyRange) -> bool {
+pub(crate) fn is_empty(range: &KeyInterval) -> bool {
     let from = range.from.as_deref().unwrap_or_default();
     range.to.as_deref().is_some_and(|to| from >= to)
 }
 
 /// Prints a hint if the range can contain no key.
-pub(crate) fn hint_if_empty(range: &KeyRange, out: &mut Output) {
+pub(crate) fn hint_if_empty(range: &KeyInterval, out: &mut Output) {
     if is_empty(range) {
         out.hint("the range is empty, because it does not end after its start");
     }
@@ -174,7 +174,7 @@ pub(crate) fn refuse_empty(options: [(&str, &Option<OsString>); 3]) -> CliResult
 }
 
 /// Whether an SSTable may hold a key in the range.
-pub(crate) fn overlaps(range: &KeyRange, table: &TableMeta) -> bool {
+pub(crate) fn overlaps(range: &KeyInterval, table: &TableMeta) -> bool {
     range.overlaps(&table.smallest.user, &table.largest.user) && !is_empty(range)
 }
 
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
     use crate::cli::args;
 
-    fn range(words: &[&str]) -> KeyRange {
+    fn range(words: &[&str]) -> KeyInterval {
         let line = ["beach", "scan"].iter().chain(words).map(OsString::from);
         let args = args::parse_beach(line).unwrap();
         let Some(args::Verb::Scan(options)) = &args.verb else { panic!("not scan") };
@@ -195,13 +195,13 @@ mod tests {
     #[test]
     fn from_to_and_prefix_make_one_range() {
         let half_open =
-            |from: &str, to: &str| KeyRange { from: Some(from.into()), to: Some(to.into()) };
-        assert_eq!(range(&[]), KeyRange::default());
+            |from: &str, to: &str| KeyInterval { from: Some(from.into()), to: Some(to.into()) };
+        assert_eq!(range(&[]), KeyInterval::default());
         assert_eq!(bounds(&range(&[])), (Bound::Unbounded, Bound::Unbounded));
 
         let args = |words: &[&str]| args::parse_beach(words.iter().map(OsString::from)).unwrap();
         let users = within(&args(&["beach", "--in", "users", "scan"]), Keyspace(2), range(&[]));
-        assert_eq!(users, KeyRange::prefix(b"\xff\xff\x02"));
+        assert_eq!(users, KeyInterval::prefix(b"\xff\xff\x02"));
         assert_eq!(
             within(&args(&["beach", "scan"]), Keyspace::DEFAULT, half_open("a", "b")),
             half_open("a", "b")
@@ -221,11 +221,11 @@ mod tests {
 
         assert_eq!(
             range(&["--enc", "hex", "--prefix", "01ffff"]),
-            KeyRange { from: Some(vec![1, 0xff, 0xff]), to: Some(vec![2]) }
+            KeyInterval { from: Some(vec![1, 0xff, 0xff]), to: Some(vec![2]) }
         );
         assert_eq!(
             range(&["--enc", "hex", "--prefix", "ffff"]),
-            KeyRange { from: Some(vec![0xff, 0xff]), to: None }
+            KeyInterval { from: Some(vec![0xff, 0xff]), to: None }
         );
     }
 
@@ -236,7 +236,7 @@ mod tests {
         let keys = [&b"a"[..], b"b", b"c", b"d"];
         let ends = || std::iter::once(None).chain(keys.map(|key| Some(key.to_vec())));
         for (from, to) in ends().flat_map(|from| ends().map(move |to| (from.clone(), to))) {
-            let range = KeyRange { from: from.clone(), to: to.clone() };
+            let range = KeyInterval { from: from.clone(), to: to.clone() };
             // An SSTable may hold any key between its smallest and largest, not only the four in
             // `keys`.
             let within = |key: &[u8]| {

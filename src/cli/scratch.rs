@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-pub(crate) use crate::runtime::scratch::ScratchDir;
+pub(crate) use crate::sys::scratch::ScratchDir;
 
 /// Whether the directory exists and is not empty.
 pub(crate) fn is_non_empty(dir: &Path) -> bool {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use signal_hook::consts::SIGINT;
 
 use crate::cli::{CliResult, CommandError, ShutdownGuard, Status, signals, waiting};
-use crate::runtime::processes::{ChildProcess, ProcessSignal, exit_code, own_executable};
+use crate::sys::processes::{ChildProcess, ProcessSignal, exit_code, own_executable};
 
 /// How often a script looks whether `beach-server` has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

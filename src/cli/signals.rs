@@ -53,7 +53,7 @@ fn register_handlers() -> io::Result<()> {
     use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
     use signal_hook::flag;
 
-    use crate::runtime::signals::is_ignored;
+    use crate::sys::signals::is_ignored;
 
     // A signal that was ignored when this process started stays ignored.
     for signal in [SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)) {

@@ -11,7 +11,6 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::either::Either;
 
-use super::forward::relay_to_event_loop;
 use super::io_error;
 use super::messages::{AppendReply, PeerRequest, SnapshotReply, TransferReply, VoteReply};
 use super::shared::{ClusterEvent, NodeShared};
@@ -19,6 +18,7 @@ use super::snapshot_receiver::SnapshotReceiver;
 use super::transport::{
     ConnectionPurpose, ENFORCES_RIGHTS, Handshake, PeerConnection, PeerRejection, PeerStream,
 };
+use crate::sys::relay::relay_to_event_loop;
 
 /// How long a new connection may take to send its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

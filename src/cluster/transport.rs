@@ -22,7 +22,7 @@ use super::entry::ClusterNode;
 use super::io_error;
 use super::timing::Timing;
 use crate::VALUE_SIZE_MAX;
-use crate::runtime::sockets::keep_alive;
+use crate::sys::sockets::keep_alive;
 
 /// The protocol version. All servers of a cluster must use the same version.
 const PROTOCOL: u32 = 1;

@@ -29,9 +29,8 @@ mod retention;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use crate::engine::tree::shape::{Debt, TreeShape};
 pub use crate::format::edit::Cause;
-use crate::format::range_tombstone::RangeTombstones;
-use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
 
 /// The compaction strategy. Each open may choose a different one, and continues from the existing
@@ -68,17 +67,6 @@ impl Strategy {
     pub(crate) fn moves_tables(self) -> bool {
         matches!(self, Strategy::Hybrid | Strategy::Leveled)
     }
-}
-
-/// The SSTables of each level, as input to the picker. L0 is sorted newest first, and every other
-/// level by key.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct TreeShape<'a> {
-    pub(crate) levels: [Vec<&'a TableMeta>; Level::COUNT],
-    /// The range tombstones that still delete something.
-    pub(crate) ranges: Option<&'a RangeTombstones>,
-    /// The keys at which [`series`] grow, in ascending order. Merges end their outputs there.
-    pub(crate) growing_ends: &'a [Vec<u8>],
 }
 
 /// The settings and state that the picker considers besides the shape of the tree.
@@ -133,19 +121,4 @@ pub enum Action {
     Move,
     /// The inputs are dropped with their contents.
     Drop,
-}
-
-/// The compaction backlog, which determines how much writers are throttled.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Debt {
-    /// The compaction debt: the bytes that compactions must read to clear the backlog.
-    pub(crate) bytes: u64,
-    /// The debt, in bytes, at which the write pressure (the measure that controls throttling)
-    /// reaches 1. Writers are not throttled up to half of this limit.
-    pub(crate) limit: u64,
-}
-
-impl Debt {
-    /// The debt of a tree in which no job is due.
-    pub(crate) const NONE: Debt = Debt { bytes: 0, limit: 1 };
 }

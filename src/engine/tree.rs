@@ -7,6 +7,7 @@ pub(super) mod log_history;
 mod memory_budget;
 pub(super) mod obsolete;
 pub(crate) mod retained_wals;
+pub(crate) mod shape;
 pub(super) mod superversion;
 pub(super) mod table_cache;
 pub(super) mod version;

@@ -44,6 +44,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::foreign::format::content::ForeignDecodeError;
 use crate::foreign::format::dialect::Dialect;
@@ -53,9 +54,9 @@ use crate::format::keyspace::{DEFAULT_NAME, Keyspace};
 use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::du::{Du, DuItem, PrefixCut, with_versions};
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::inventory::StoreLog;
 use crate::inspect::live_files;
-use crate::inspect::versions::{KeyRange, VersionQuery};
-use crate::inspect::view::StoreLog;
+use crate::inspect::versions::VersionQuery;
 use crate::vfs::{File, Vfs};
 
 pub use check::ForeignSurvey;
@@ -109,7 +110,7 @@ struct PlacedTable {
     shape: KeyFormat,
     /// A key range that contains all keys of the SSTable. The SSTable's range deletions are clipped
     /// to this range. The range is unbounded as long as the column family is unknown.
-    span: KeyRange,
+    span: KeyInterval,
     /// Whether the keys, without their timestamps, are known to be in ascending bytewise order.
     is_ordered: bool,
 }
@@ -135,7 +136,7 @@ impl ForeignStore {
             if it.table.file.is_live && !it.is_ordered && it.shape.is_plain() {
                 store.findings.extend(it.table.find_order()?);
                 if let Some((first, last)) = &it.table.keys {
-                    it.span = KeyRange { from: Some(first.clone()), ..KeyRange::key(last) };
+                    it.span = KeyInterval { from: Some(first.clone()), ..KeyInterval::key(last) };
                     it.is_ordered = true;
                 }
             }
@@ -162,7 +163,7 @@ impl ForeignStore {
         // Fill in information that the manifest lacks from the files themselves.
         let mut tables = Arc::unwrap_or_clone(std::mem::take(&mut store.tables));
         let is_unplaced =
-            |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyRange::default();
+            |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyInterval::default();
         for it in tables.iter_mut().filter(is_unplaced) {
             if let Some((number, family)) = store.assign_family_from_properties(it)? {
                 store.families.entry(number).or_insert(family);

@@ -170,6 +170,10 @@ impl Keyspace {
 /// The name of the default keyspace.
 pub const DEFAULT_NAME: &str = "default";
 
+/// The name of the keyspace for a server's own keys.
+#[cfg(feature = "cli")]
+pub(crate) const SERVER_KEYSPACE: &str = "beach server";
+
 /// The maximum length of a keyspace name, in bytes.
 const NAME_SIZE_MAX: usize = 255;
 

@@ -10,8 +10,9 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::finding::Finding;
-use super::versions::{DeadReason, KeyRange, Progress, VersionQuery, Versions};
-use super::view::StoreView;
+use super::inventory::StoreView;
+use super::versions::{DeadReason, Progress, VersionQuery, Versions};
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keyspace::Keyspace;
@@ -87,7 +88,7 @@ pub type DiffVisitor<'v, E> = dyn FnMut(DiffItem<'_>) -> Result<(), E> + 'v;
 ///
 /// # Errors
 /// As [`StoreView::take`], and [`Error::NotOurs`] for a file that is not an SSTable.
-pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result<Versions> {
+pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyInterval, now_ms: u64) -> Result<Versions> {
     let range = range.clone();
     if super::live_files::is_dir(vfs, path) {
         let query = VersionQuery { range, values: true, dead_files: false, now_ms };

@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 
 use super::finding::{Code, Finding};
 use super::frames::{FileExpectation, of_kind};
+use super::inventory::StoreView;
 use super::live_files::{self, number_of};
 use super::manifest::read_totals;
 use super::rewind::UNDO_PREFIX;
-use super::view::StoreView;
 use crate::Settings;
 use crate::error::{Error, Result};
 use crate::format::filename::{

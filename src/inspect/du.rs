@@ -7,9 +7,9 @@
 
 use super::bytes::{ByteSums, ByteUse, Sum};
 use super::finding::Finding;
+use super::inventory::StoreView;
 use super::live_files;
 use super::versions::{DeadReason, KeyVersion, LastKey, Progress, VersionQuery, Versions};
-use super::view::StoreView;
 use crate::error::{Error, Result};
 use crate::format::filename::{FileName, RESERVE, SETTINGS, SETTINGS_TEMP, is_table_kept};
 use crate::format::keyspace::Keyspace;

@@ -51,9 +51,9 @@ use serde::Serialize;
 
 use super::check::{CheckOptions, CheckReport, check_one};
 use super::finding::Finding;
+use super::inventory::{StoreTable, StoreView};
 use super::live_files::number_of;
 use super::rewind::CopyRelation;
-use super::view::{StoreTable, StoreView};
 use crate::error::Result;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
@@ -186,7 +186,7 @@ struct BuildPlan {
     units: Vec<MergeUnit>,
     lost: Vec<lost_ranges::LostRange>,
     /// The view in which to search for the lost keys.
-    view: Option<super::view::StoreView>,
+    view: Option<super::inventory::StoreView>,
     logs: Vec<logs::LogPart>,
     /// All operations up to this sequence number are in SSTables.
     in_tables: SeqNo,

@@ -1,6 +1,6 @@
 //! A selection of keys, and the parts of a store that may hold them.
 
-use super::versions::KeyRange;
+use crate::KeyInterval;
 use crate::format::keyspace::Keyspace;
 use crate::format::table::TableMeta;
 
@@ -8,7 +8,7 @@ use crate::format::table::TableMeta;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeySelection<'a> {
     pub(crate) keyspace: Option<Keyspace>,
-    pub(crate) range: &'a KeyRange,
+    pub(crate) range: &'a KeyInterval,
 }
 
 impl KeySelection<'_> {

@@ -26,16 +26,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::model::runner::{StoreFiles, store_files};
+use crate::KeyInterval;
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::coverage::coverage;
 use crate::inspect::diff;
 use crate::inspect::du::{PrefixCut, du};
 use crate::inspect::find::{KeyQuery, find};
 use crate::inspect::frames::FileExpectation;
+use crate::inspect::inventory::StoreView;
 use crate::inspect::manifest::history::ManifestHistory;
 use crate::inspect::table::{self, doctor};
-use crate::inspect::versions::{KeyRange, VersionQuery};
-use crate::inspect::view::StoreView;
+use crate::inspect::versions::VersionQuery;
 use crate::inspect::wal::read_log;
 use crate::inspect::{FileType, identify, live_files, repair, salvage};
 use crate::runtime::inline::InlineRuntime;
@@ -217,7 +218,7 @@ fn inspect(vfs: &SimVfs) -> Result<()> {
         let _ = history.read(&mut |_| Ok::<(), Error>(()));
     }
 
-    let side = || diff::side(vfs, dir, &KeyRange::default(), 1 << 41);
+    let side = || diff::side(vfs, dir, &KeyInterval::default(), 1 << 41);
     if let Ok(a) = side()
         && let Ok(b) = side()
     {

@@ -2,11 +2,10 @@
 //! has survived.
 
 pub(crate) mod bank;
-pub mod concurrent_faults;
 pub(crate) mod controller;
 pub(crate) mod expected_state;
 pub(super) mod failpoints;
-mod protocol;
+pub(super) mod protocol;
 pub(crate) mod snapshots;
 mod store_origin;
 pub(crate) mod test_dir;

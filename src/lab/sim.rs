@@ -2,6 +2,7 @@
 //! tools that replay and minimize a failure.
 
 pub mod artifact;
+pub mod crowd;
 pub mod damage;
 pub mod faults;
 pub mod metamorphic;

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::execute::{self, PX, PXAT, TAG};
 use super::{AppendCounter, Operation, Record};
+use crate::KeyInterval;
 use crate::format::batch::BATCH_SIZE_MAX;
 use crate::format::coding::{ByteReader, put_sized, put_varint};
-use crate::inspect::versions::KeyRange;
 use crate::text::{ByteString, excerpt, fields};
 use crate::{Attributes, Keyspace};
 
@@ -158,7 +158,7 @@ impl PendingBatch {
         line: u64,
         name: &[u8],
         keyspace: Option<String>,
-        range: KeyRange,
+        range: KeyInterval,
     ) -> Result<(), String> {
         let mut words = vec![name, range.from.as_deref().unwrap_or_default()];
         words.extend(range.to.as_deref());

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use super::{AppendCounter, Commit, Operation, Record, check_sizes, field_names};
 use crate::Attributes;
-use crate::inspect::versions::KeyRange;
+use crate::KeyInterval;
 use crate::text::encode::decode_base64;
 use crate::text::json::{self, RawFields};
 use crate::text::parse_duration;
@@ -63,7 +63,7 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
             if from.is_none() && to.is_none() {
                 return Err("del_range needs \"from\", \"to\" or both".to_owned());
             }
-            Ok(Operation::DeleteRange(fields.text("keyspace")?, KeyRange { from, to }))
+            Ok(Operation::DeleteRange(fields.text("keyspace")?, KeyInterval { from, to }))
         }
         "commit" => commit(fields).map(Operation::Commit),
         other => unreachable!("the table of fields has no operation {other}"),

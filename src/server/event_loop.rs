@@ -46,7 +46,7 @@ use super::store::reopening::{Reopening, StateSlot};
 use crate::cluster::{CommitFailure, Replica};
 use crate::error::ErrorClass;
 use crate::runtime::Runtime;
-use crate::runtime::sockets::keep_alive;
+use crate::sys::sockets::keep_alive;
 use crate::{Durability, Error, Options, Result};
 
 const LISTENER: Token = Token(usize::MAX);

@@ -19,10 +19,10 @@ use super::clients::watches::Watches;
 use super::request_error::{RequestError, refuse};
 use super::scripts::Scripts;
 use super::store::databases::Databases;
+use crate::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::cluster::Replica;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
-use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::web_ui::live::EventFeed;
 use crate::{Db, Durability, Error, Key, KeyRef, Result, SeqNo, Transaction, Value};
 

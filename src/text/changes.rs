@@ -4,12 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::{ByteString, expiry, fields, json};
+use crate::SERVER_KEYSPACE;
 use crate::{
     Attributes, Change, ChangePosition, Changes, Db, Keyspace, Op, Result, SeqNo, Transaction,
 };
-
-/// The keyspace for a server's own keys.
-pub(crate) const SERVER_KEYSPACE: &str = "beach server";
 
 /// Turns each change into JSON lines: one for each operation, and then a `commit` line with the
 /// change feed position.
@@ -82,7 +80,7 @@ impl ChangeLines {
         // The system clock may be set back while the feed runs, so take the new clock offset from
         // any newer batch that records it.
         if change.position.is_some_and(|it| it.seqno() > self.ahead_as_of) {
-            self.ahead_ms = Db::ahead_ms_written(&change.batch).unwrap_or(self.ahead_ms);
+            self.ahead_ms = crate::ahead_ms_written(&change.batch).unwrap_or(self.ahead_ms);
         }
 
         let mut counters = Vec::new();

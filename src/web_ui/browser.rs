@@ -14,7 +14,7 @@ use std::process::ExitCode;
 
 use crate::Error;
 use crate::cli::{self, Status};
-use crate::runtime::streams::{stderr, stdout};
+use crate::sys::streams::{stderr, stdout};
 use crate::text::json::{fields, line};
 use practice::PracticeStore;
 

@@ -15,27 +15,23 @@
     allow(dead_code, reason = "only a live store has indexes to sample")
 )]
 mod axis;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-mod bytes;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-mod entries;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-mod feed;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-mod json;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-mod keyspaces;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-mod new_tables;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-pub(crate) mod practice;
 
 pub(crate) use axis::KeyAxis;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-pub(crate) use bytes::ShownFiles;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-pub use feed::EventFeed;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-pub(crate) use feed::FeedItem;
-#[cfg(any(all(feature = "server", unix), feature = "browser"))]
-pub(crate) use json::{ObserverState, trace_line};
+
+cfg_select! {
+    any(all(feature = "server", unix), feature = "browser") => {
+        mod bytes;
+        mod entries;
+        mod feed;
+        mod json;
+        mod keyspaces;
+        mod new_tables;
+        pub(crate) mod practice;
+
+        pub(crate) use bytes::ShownFiles;
+        pub use feed::EventFeed;
+        pub(crate) use feed::FeedItem;
+        pub(crate) use json::{ObserverState, trace_line};
+    }
+    _ => {}
+}

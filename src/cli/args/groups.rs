@@ -2,7 +2,7 @@
 
 use strum::VariantArray as _;
 
-use crate::cli::command_table::{self, GlobalOption};
+use crate::cli::args::command_table::{self, GlobalOption};
 
 /// A heading and the names of its commands.
 pub(super) type Group = (&'static str, Vec<&'static str>);

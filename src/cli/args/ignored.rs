@@ -6,7 +6,7 @@ use clap::ArgMatches;
 use strum::VariantArray as _;
 
 use super::{Args, Common, DEFAULT_WAIT, ExplainArgs, Verb, groups};
-use crate::cli::command_table::{Access, Command, GlobalOption, Route};
+use crate::cli::args::command_table::{Access, Command, GlobalOption, Route};
 use crate::cli::{Decoder, ValueDecoder};
 use crate::inspect::Code;
 use crate::text::parse_size;

@@ -8,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command};
 
 use super::hyphens::has_option_form;
-use crate::cli::command_table::{self, Access, Platform};
+use crate::cli::args::command_table::{self, Access, Platform};
 use crate::inspect::live_files;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;

@@ -12,7 +12,7 @@ use std::path::Path;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::InputRecord;
-use crate::runtime::scratch::ScratchFile;
+use crate::sys::scratch::ScratchFile;
 use crate::{Attributes, Result};
 
 /// The number of rows in a sorted run. They take 6 MiB.

@@ -46,7 +46,7 @@ pub(super) fn checkpoint(
     session: &Session,
     out: &mut Output,
 ) -> CliResult {
-    crate::backup::expect_parent(target)?;
+    crate::vfs::expect_parent(target)?;
     let checkpoint = store::read(args, session, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
 

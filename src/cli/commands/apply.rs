@@ -2,6 +2,7 @@
 
 use std::io::BufRead;
 
+use crate::KeyInterval;
 use crate::SeqNo;
 use crate::cli::args::ApplyArgs;
 use crate::cli::bulk::{InputError, Lines, Operation, parse_operation};
@@ -12,7 +13,6 @@ use crate::cli::store::executor::Executor;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Session, Status, fields, plural,
 };
-use crate::inspect::versions::KeyRange;
 use crate::operation::{BatchEnd, Conditions, PendingBatch};
 
 /// Runs operations in atomic batches.
@@ -224,5 +224,5 @@ fn undo_point_for(operation: &Operation) -> Option<Operation> {
         return None;
     }
     let keyspace = operation.keyspace().map(str::to_owned);
-    Some(Operation::DeleteRange(keyspace, KeyRange::key(key)))
+    Some(Operation::DeleteRange(keyspace, KeyInterval::key(key)))
 }

@@ -91,7 +91,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
     }
 
     let backup = backup::newest(from)?;
-    backup::expect_parent(target)?;
+    crate::vfs::expect_parent(target)?;
     let restored = check::with_progress(out.bytes_bar("restore", None), |options| {
         backup::restore(&backup, target, options)
     });

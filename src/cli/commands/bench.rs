@@ -100,7 +100,7 @@ fn choose_dir(args: &Args, settings: &Settings) -> CliResult<(PathBuf, Option<Sc
         return Ok((scratch.path().to_owned(), Some(scratch)));
     }
     let dir = args.store.dir()?;
-    crate::backup::expect_parent(dir)?;
+    crate::vfs::expect_parent(dir)?;
     if scratch::is_non_empty(dir) && !settings.use_existing {
         return Err(CommandError::Usage(format!(
             "{} is not empty; use a new directory, or --use-existing to write into this store",

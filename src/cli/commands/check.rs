@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::store::foreign;
-use crate::cli::view::{print_wrapped, unclosed_notice};
+use crate::cli::tables::{print_wrapped, unclosed_notice};
 use crate::cli::{
     Args, ByteString, CliResult, Output, ProgressBar, Session, Status, TextTable, counted, fields,
     finding, plural, size,

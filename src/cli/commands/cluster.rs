@@ -35,7 +35,7 @@ fn init(args: &Args, node: u64, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
     // The cluster may get a login, so no other user may open its first files.
     if !args.store.no_create && store::awaits_creation(dir) && !dir.exists() {
-        crate::backup::expect_parent(dir)?;
+        crate::vfs::expect_parent(dir)?;
         privacy::prepare_new_store(dir)?;
     }
     let db =

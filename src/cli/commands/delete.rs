@@ -5,6 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::ops::RangeInclusive;
 
 use super::kv::{self, end_conditional, key_to_write};
+use crate::KeyInterval;
 use crate::cli::args::{DelArgs, RangeArgs};
 use crate::cli::store::Catalog;
 use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
@@ -13,11 +14,10 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Session, Status, fields, plural,
     range, size, store, waiting,
 };
+use crate::inspect::inventory::StoreView;
 use crate::inspect::is_one_key;
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::only_range_delete;
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::StoreView;
 use crate::operation::Operation;
 use crate::shell_command::ShellCommand;
 use crate::text::glob;
@@ -35,7 +35,7 @@ enum Selection {
         keys: Vec<Vec<u8>>,
         old: Option<Vec<u8>>,
     },
-    Range(KeyRange),
+    Range(KeyInterval),
     Pattern(Vec<u8>),
 }
 
@@ -144,12 +144,12 @@ impl Selection {
     fn rewind_options(&self) -> Vec<RewindOption<'_>> {
         let options = match self {
             Selection::Keys { .. } => Vec::new(),
-            Selection::Range(range @ KeyRange { from: Some(prefix), .. })
-                if *range == KeyRange::prefix(prefix) =>
+            Selection::Range(range @ KeyInterval { from: Some(prefix), .. })
+                if *range == KeyInterval::prefix(prefix) =>
             {
                 vec![("--prefix", "with the prefix", Some(prefix))]
             }
-            Selection::Range(KeyRange { from, to }) => {
+            Selection::Range(KeyInterval { from, to }) => {
                 vec![("--from", "from", from.as_ref()), ("--to-key", "before", to.as_ref())]
             }
             Selection::Pattern(pattern) => vec![("--match", "matching", Some(pattern))],
@@ -201,7 +201,7 @@ fn list(args: &Args, selection: &Selection, session: &Session, out: &mut Output)
     let ranges = match selection {
         Selection::Keys { keys, old: expected } => {
             old = expected.as_deref();
-            BTreeSet::from_iter(keys).into_iter().map(|key| KeyRange::key(key)).collect()
+            BTreeSet::from_iter(keys).into_iter().map(|key| KeyInterval::key(key)).collect()
         }
         Selection::Range(range) => vec![range.clone()],
         Selection::Pattern(given) => {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use crate::KeyInterval;
 use crate::Keyspace;
 use crate::cli::args::{DiffArgs, ignored};
 use crate::cli::inspection::Inspection;
@@ -14,7 +15,7 @@ use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fiel
 use crate::foreign::store::settings::ReadSettings;
 use crate::foreign::store::{ForeignStore, dialect_of};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
-use crate::inspect::versions::{KeyRange, VersionQuery};
+use crate::inspect::versions::VersionQuery;
 use crate::operation::stored_name;
 use crate::text::expiry;
 use crate::vfs::os::OsVfs;
@@ -52,7 +53,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let mut totals = DiffTotals::default();
     let passes = match &selected {
         Some(name) => vec![Pass::of_keyspace(name, &catalogs)?],
-        None if range == KeyRange::default() => passes_for_all_keys(&catalogs)?,
+        None if range == KeyInterval::default() => passes_for_all_keys(&catalogs)?,
         None => passes_for_range([&options.a, &options.b], &catalogs)?,
     };
     let open = |path| open_if_foreign(path, &settings, /* is_reused */ passes.len() > 1);
@@ -153,7 +154,7 @@ fn passes_for_range(paths: [&Path; 2], catalogs: &[Catalog; 2]) -> CliResult<Vec
 /// Finds the keyspaces of a side whose names cannot be read, with one seek for each.
 fn keyspaces_with_versions(path: &Path) -> CliResult<Vec<Keyspace>> {
     let mut found = Vec::new();
-    let mut rest = KeyRange::default();
+    let mut rest = KeyInterval::default();
     while let Some(version) = side(&OsVfs, path, &rest, /* now_ms */ 0)?.next()? {
         let (keyspace, _) = Keyspace::split(version.key);
         if found.last() == Some(&keyspace) {

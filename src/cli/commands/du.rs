@@ -16,8 +16,8 @@ use crate::foreign::store::ForeignStore;
 use crate::inspect::CLUSTER_LOG;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count};
+use crate::inspect::inventory::StoreView;
 use crate::inspect::versions::VersionQuery;
-use crate::inspect::view::StoreView;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 

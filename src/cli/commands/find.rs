@@ -7,12 +7,13 @@ mod view;
 
 use serde_json::json;
 
+use super::records::RecordView;
 use crate::Keyspace;
 use crate::cli::args::FindArgs;
 use crate::cli::inspection::Inspection;
-use crate::cli::records::RecordView;
 use crate::cli::store;
 use crate::cli::store::{foreign, listed_keys};
+use crate::cli::tables::long_place;
 use crate::cli::{Args, ByteString, CliResult, Output, Session, Status, fields, plural};
 use crate::inspect::find::{
     FindItem, KeyQuery, Removal, TableProducer, VersionFate, find_first, past_versions,
@@ -24,8 +25,6 @@ use crate::text::glob;
 use crate::vfs::os::OsVfs;
 use merged_values::MergedValues;
 use view::FindView;
-
-pub(crate) use view::short_place;
 
 /// A build without the server cannot decode a Raft log.
 #[cfg(not(all(feature = "server", unix)))]
@@ -228,19 +227,6 @@ fn version_line(
         line += &format!("\tfirst deleted by range delete #{seqno}");
     }
     line
-}
-
-/// Formats the file of a version, and the version's exact position in that file.
-pub(crate) fn long_place(place: &VersionPlace<'_>) -> String {
-    let VersionPlace { offset, position, table, .. } = place;
-    let path = place.path.display();
-    match table {
-        None => format!("{path} record at {offset:#x} operation {position}"),
-        Some((table, block)) => {
-            let level = table.level.map_or(String::new(), |level| format!(" {level}"));
-            format!("{path}{level} block {block} at {offset:#x} entry {position}")
-        }
-    }
 }
 
 /// Names the newest range delete that hides a version, as in `by range delete #7 at …`.

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use crate::KeyInterval;
 use crate::Keyspace;
 use crate::cli::store;
 use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
 use crate::cli::store::foreign::{self, OpenedStore};
 use crate::cli::{Args, CliResult, CommandError, Output, Session, Status, fields};
-use crate::inspect::versions::KeyRange;
 use crate::operation::Operation;
 use crate::shell_command::ShellCommand;
 
@@ -60,7 +60,7 @@ pub(super) fn drop(args: &Args, name: &str, session: &Session, out: &mut Output)
         /* no_sync */ false,
         out,
         |executor, out| {
-            let all = KeyRange::default();
+            let all = KeyInterval::default();
             let operations = [Operation::AnyKey(all.clone()), Operation::DeleteRange(None, all)];
             match executor.transact(operations, out)? {
                 Outcome::Written(Some(0)) => Ok(None),

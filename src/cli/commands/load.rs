@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::io::{self, BufRead};
 
+use crate::SERVER_KEYSPACE;
 use crate::cli::args::LoadArgs;
 use crate::cli::bulk::{
     DumpReader, InputError, InputRecord, Operation, Record, RepeatFinder, Repeats, check_sizes,
@@ -19,7 +20,6 @@ use crate::cli::{
     plural,
 };
 use crate::operation::{BatchEnd, PendingBatch, stored_name};
-use crate::text::changes::SERVER_KEYSPACE;
 use crate::text::expiry;
 use crate::{Attributes, Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
 

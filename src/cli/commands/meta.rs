@@ -99,7 +99,7 @@ pub(super) fn man(command: Option<&str>, out: &mut Output) -> CliResult {
 /// Writes the manual pages of all binaries and their commands into a directory.
 #[allow(clippy::disallowed_methods, reason = "manual pages are not part of a store")]
 pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
-    crate::backup::expect_parent(dir)?;
+    crate::vfs::expect_parent(dir)?;
     std::fs::create_dir_all(dir).map_err(CommandError::file("create", dir))?;
     let mut left = Vec::from(all_programs().map(for_manual));
     let mut count = 0;

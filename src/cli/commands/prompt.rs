@@ -25,11 +25,11 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use signal_hook::consts::SIGINT;
 
 use crate::Db;
+use crate::KeyInterval;
 use crate::cli::args::{definition, help};
 use crate::cli::{Args, CliResult, CommandError, Output, Session, ShutdownGuard, Status, encode};
 use crate::cli::{input, range, store};
-use crate::inspect::versions::KeyRange;
-use crate::runtime::processes::own_executable;
+use crate::sys::processes::own_executable;
 use crate::text::charset;
 use crate::text::words::{WordError, split};
 use defaults::LineDefaults;
@@ -237,7 +237,7 @@ impl LineHelper {
     fn keys(&self, start: &str) -> CliResult<Vec<String>> {
         let db = Db::open_read_only(self.args.store.dir()?)?;
         let keyspace = store::keyspace(&self.args, &db)?;
-        let range = range::in_keyspace(keyspace, KeyRange::prefix(start.as_bytes()));
+        let range = range::in_keyspace(keyspace, KeyInterval::prefix(start.as_bytes()));
         let pairs = db.range(range::bounds(&range)).take(KEYS_MAX).map_while(Result::ok);
         let keys = pairs.filter_map(|(key, _)| String::from_utf8(key).ok());
         Ok(keys.filter(|key| encode::printable(key) == **key).collect())

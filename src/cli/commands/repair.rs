@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::args::RepairArgs;
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, store, waiting};
+use crate::inspect::inventory::StoreView;
 use crate::inspect::repair::{self, CopyTarget, FillOptions, Filled, RepairPlan, UncertainKey};
 use crate::inspect::rewind::CopyRelation;
-use crate::inspect::view::StoreView;
 use crate::inspect::{LOCK, live_files};
-use crate::runtime::scratch::ScratchDir;
 use crate::runtime::threads::ThreadRuntime;
 use crate::shell_command::{ShellCommand, with_suffix};
+use crate::sys::scratch::ScratchDir;
 use crate::vfs::os::OsVfs;
 use crate::{Error, backup};
 use json::JsonView;
@@ -44,7 +44,7 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     let target = if options.dry_run { None } else { options.out.as_deref() };
     let _writers_excluded = match target {
         Some(target) => {
-            backup::expect_parent(target)?;
+            crate::vfs::expect_parent(target)?;
             Some(exclude_writers(args)?)
         }
         None => None,

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::apply::apply_file;
+use crate::KeyInterval;
 use crate::cli::args::{ApplyArgs, RangeArgs, RewindArgs};
 use crate::cli::inspection::Inspection;
 use crate::cli::range;
@@ -18,10 +19,9 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Session, ShutdownGuard, Status, fields,
     plural, signals, waiting,
 };
+use crate::inspect::inventory::StoreView;
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{self, CopyRelation, RewindItem, RewindQuery, RewindTotals, Rewound};
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::StoreView;
 use crate::operation::Operation;
 use crate::space;
 use crate::text::{datetime, expiry, glob};
@@ -36,7 +36,7 @@ const LISTED_MAX: u64 = 10;
 
 /// The user keys that a command line selects.
 struct Selection {
-    keys: KeyRange,
+    keys: KeyInterval,
     pattern: Option<Vec<u8>>,
 }
 
@@ -168,7 +168,7 @@ fn ask_server_for_space(
     let key = undo_file.file_name().unwrap_or_default().as_encoded_bytes().to_vec();
     let operations = [
         Operation::Expect(None, key.clone(), None),
-        Operation::DeleteRange(None, KeyRange::key(&key)),
+        Operation::DeleteRange(None, KeyInterval::key(&key)),
     ];
     let mut executor = Executor::new(args, session, Durability::Sync)?;
     executor.transact(operations, out)?;
@@ -234,9 +234,9 @@ fn compare(
 }
 
 /// Returns the selected range of user keys.
-fn keys(args: &Args, options: &RewindArgs, pattern: Option<&[u8]>) -> CliResult<KeyRange> {
+fn keys(args: &Args, options: &RewindArgs, pattern: Option<&[u8]>) -> CliResult<KeyInterval> {
     if let Some(key) = &options.key {
-        return Ok(KeyRange::key(&args.common.decode("KEY", key)?));
+        return Ok(KeyInterval::key(&args.common.decode("KEY", key)?));
     }
     let RewindArgs { prefix, from, to_key, .. } = options;
     range::refuse_empty([("--prefix", prefix), ("--from", from), ("--to-key", to_key)])?;
@@ -244,11 +244,11 @@ fn keys(args: &Args, options: &RewindArgs, pattern: Option<&[u8]>) -> CliResult<
     let to = options.to_key.as_ref().map(|to| args.common.decode("--to-key", to)).transpose()?;
     let start = RangeArgs { from: options.from.clone(), to: None };
     let keys = range::of(&args.common, &start, options.prefix.as_ref())?;
-    let keys = range::intersect(keys, KeyRange { from: None, to });
+    let keys = range::intersect(keys, KeyInterval { from: None, to });
     let keys = range::intersect(keys, pattern.map(range::of_pattern).unwrap_or_default());
     let what = if range::is_empty(&keys) {
         "no keys selected: the range is empty"
-    } else if keys == KeyRange::default() && args.store.keyspace.is_none() && pattern.is_none() {
+    } else if keys == KeyInterval::default() && args.store.keyspace.is_none() && pattern.is_none() {
         "no keys selected; give a KEY, a --prefix, a range with --from and --to-key, or a whole keyspace, like --in default"
     } else {
         return Ok(keys);

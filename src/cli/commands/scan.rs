@@ -3,11 +3,12 @@
 mod level;
 
 use super::kv::hint_at_other_families;
+use super::records::RecordView;
+use crate::KeyInterval;
 use crate::cli::args::ScanArgs;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
 use crate::cli::range::KeyFilter;
-use crate::cli::records::RecordView;
 use crate::cli::store::pairs::PairSource;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::store::remote::RemoteStore;
@@ -19,7 +20,6 @@ use crate::cli::{
 use crate::cluster::record::RaftRecord;
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
-use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
 use crate::{Attributes, Cursor, Listing, ReadPlan};
 use level::Level;
@@ -55,7 +55,7 @@ pub(super) fn scan(
         .and_then(|it| it.try_into().ok());
     let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
     let is_export =
-        count.is_none() && range == KeyRange::default() && args.store.keyspace.is_none();
+        count.is_none() && range == KeyInterval::default() && args.store.keyspace.is_none();
     let is_plannable =
         !is_export && printer.level.is_none() && !session.is_foreign() && !range::is_empty(&range);
     if is_plannable {

@@ -121,7 +121,7 @@ pub(super) fn serve(
         cluster::check(None, dir, node)?;
     }
     if creates_store && options.requires_login() {
-        crate::backup::expect_parent(dir)?;
+        crate::vfs::expect_parent(dir)?;
         privacy::prepare_new_store(dir)?;
     }
     let db = store::lock_and_open(args, /* create */ true, set)?;
@@ -359,7 +359,7 @@ fn check(args: &Args, options: &ServerOptions, session: &Session, out: &mut Outp
 /// Checks that this user can create files in a directory. A missing directory would be created, so
 /// its parent must be writable.
 fn check_writable(dir: &Path) -> CliResult<()> {
-    crate::backup::expect_parent(dir)?;
+    crate::vfs::expect_parent(dir)?;
     let absolute = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
     Ok(OsVfs::check_writable(absolute.ancestors().find(|it| it.exists()).unwrap_or(&absolute))?)
 }

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use super::admin;
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{CliResult, CommandError, Output, Session, ShutdownGuard, Status, fields};
-use crate::runtime::streams::unbuffered_stdin;
 use crate::shell_command::{ShellCommand, quote};
+use crate::sys::streams::unbuffered_stdin;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Db, Durability, Options, WriteBatch};
 use guide::Guide;
@@ -45,7 +45,7 @@ pub(super) fn tour(
         return Err(CommandError::Usage(what.to_owned()));
     }
     if let Some(dir) = dir {
-        crate::backup::expect_parent(dir)?;
+        crate::vfs::expect_parent(dir)?;
     }
     if let Some(dir) = dir.filter(|dir| scratch::is_non_empty(dir)) {
         let what =

@@ -8,10 +8,10 @@ use indicatif::HumanCount;
 use super::campaign::{self, TaskResults};
 use crate::cli::args::crash::{CampaignArgs, ExtentArgs};
 use crate::cli::{CliResult, Output, TextTable, counted, fields};
-use crate::lab::kill::concurrent_faults::{self, CrowdCounts};
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::catch_panic;
 use crate::lab::sim::artifact::FaultScenario;
+use crate::lab::sim::crowd::{self, CrowdCounts};
 use crate::lab::sim::damage::{self, DamageAnswers, DamageCounts, extents};
 use crate::lab::sim::repair::{self, RepairCounts};
 use crate::runtime::Runtime;
@@ -140,7 +140,7 @@ pub(super) fn crowd(args: &ExtentArgs, out: &mut Output) -> CliResult {
     // Run the tests one at a time, because each starts its own threads.
     let TaskResults { sum, failure, .. } =
         campaign::run(args, out, &[("rounds", cycles)], 1, |number| {
-            catch_panic(|| concurrent_faults::run(seed, number, &runtime), |broken| broken)
+            catch_panic(|| crowd::run(seed, number, &runtime), |broken| broken)
         })?;
 
     let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = sum;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::cli::args::crash::KillArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, YELLOW};
-use crate::cli::view::{ELLIPSIS, Rows, Width, print_wrapped};
+use crate::cli::tables::{ELLIPSIS, Rows, Width, print_wrapped};
 use crate::cli::{CliResult, Output, ProgressBar, size};
 use crate::lab::evidence::{Evidence, Verdict};
 use crate::lab::program::criterion::Criterion;

@@ -23,8 +23,8 @@ use crate::cli::{
 };
 use crate::lab::model::oracle::NO_PANIC;
 use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, insert_mutants};
-use crate::runtime::processes::ChildProcess;
 use crate::shell_command::BEFORE_COMMAND;
+use crate::sys::processes::ChildProcess;
 
 /// With a mutant, a campaign may take this many times as long as it took without one. The limit is
 /// relative, because the same campaign takes longer on a slow machine.

@@ -1,27 +1,26 @@
 //! The four tests of the user's own program. Only `run` works on other systems than Linux.
 
-#[cfg(target_os = "linux")]
-mod disk_full;
-#[cfg(target_os = "linux")]
-mod fault_search;
-#[cfg(target_os = "linux")]
-mod fsync_fails;
-#[cfg(target_os = "linux")]
-mod power;
-#[cfg(target_os = "linux")]
-mod power_report;
 mod remarks;
 pub(super) mod replay;
 mod run;
-#[cfg(target_os = "linux")]
-mod shared;
-#[cfg(target_os = "linux")]
-mod time_limit;
 
 use crate::cli::args::crash::CrashVerb;
 use crate::cli::{CliResult, CommandError, Output};
 use crate::lab::program::saved_test::{Invocation, Origin};
 use crate::lab::tracer::guard::GuardLog;
+
+cfg_select! {
+    target_os = "linux" => {
+        mod disk_full;
+        mod fault_search;
+        mod fsync_fails;
+        mod power;
+        mod power_report;
+        mod shared;
+        mod time_limit;
+    }
+    _ => {}
+}
 
 /// Runs a test and prints its result. Returns `None` if the command tests no program of the user's.
 pub(super) fn test(verb: &CrashVerb, origin: Origin<'_>, out: &mut Output) -> Option<CliResult> {
@@ -62,7 +61,7 @@ fn mention_input(error: CommandError) -> CommandError {
 #[cfg(unix)]
 fn has_redirected_input() -> bool {
     let input = std::io::stdin();
-    !std::io::IsTerminal::is_terminal(&input) && crate::runtime::streams::has_unread_bytes(&input)
+    !std::io::IsTerminal::is_terminal(&input) && crate::sys::streams::has_unread_bytes(&input)
 }
 
 #[cfg(not(unix))]

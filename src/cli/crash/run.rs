@@ -19,8 +19,8 @@ use crate::lab::evidence::Evidence;
 use crate::lab::kill::controller;
 use crate::lab::{self, Config, Cycle, EarlyEnd, FAILPOINTS, Report, StreamKind, WorkerConfig};
 use crate::runtime::Runtime;
-use crate::runtime::processes::own_executable;
 use crate::runtime::threads::ThreadRuntime;
+use crate::sys::processes::own_executable;
 use crate::vfs::Lock;
 
 /// The number of threads that continuously check the bank's total.
@@ -70,7 +70,7 @@ pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliR
     let _shutdown = ShutdownGuard::begin();
     let place = match &args.dir {
         Some(dir) => {
-            backup::expect_parent(dir)?;
+            crate::vfs::expect_parent(dir)?;
             TestPlace::Named(dir)
         }
         None => TestPlace::Temporary(ScratchDir::create("crash")?),
@@ -103,7 +103,7 @@ fn copy_store(store: &Path, dir: &Path) -> CliResult<Box<dyn Lock>> {
 /// `bank`: like `run`, but the workers transfer money between accounts.
 pub(super) fn bank(args: &BankArgs, out: &mut Output) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
-    backup::expect_parent(&args.dir)?;
+    crate::vfs::expect_parent(&args.dir)?;
     let lock = controller::prepare(&args.dir, None)?;
     kill_and_verify(
         TestPlace::Named(&args.dir),

@@ -8,7 +8,7 @@ use crate::cli::args::crash::{ServerArgs, WithServerArgs};
 use crate::cli::bulk::{DumpReader, Record};
 use crate::cli::{CliResult, CommandError};
 use crate::lab::program::server::{ServerCommands, run_with_server};
-use crate::runtime::processes::{exit_code, shell_command};
+use crate::sys::processes::{exit_code, shell_command};
 
 impl ServerArgs {
     pub(super) fn commands(&self) -> Option<ServerCommands> {

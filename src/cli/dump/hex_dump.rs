@@ -1,7 +1,7 @@
 //! Prints the lines of an annotated hex dump.
 
 use crate::cli::args::ViewArgs;
-use crate::cli::view::wrapping;
+use crate::cli::tables::wrapping;
 use crate::cli::{CliResult, Output};
 use crate::inspect::FileWindow;
 use crate::inspect::region::{Purpose, Region};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::Dump;
-use crate::cli::{CliResult, view};
+use crate::cli::{CliResult, tables};
 use crate::inspect::{Header, Op, live_files};
 use crate::vfs::os::OsVfs;
 use crate::{Db, Keyspace};
@@ -23,7 +23,7 @@ impl Dump<'_> {
     /// Starts a path argument. If it is a BeachDB store, this looks up the names of its keyspaces.
     pub(super) fn load_legend(&mut self, path: &Path) {
         let is_store = live_files::is_dir(&self.vfs, path) && !self.is_foreign_store(path);
-        let mut names = if is_store { view::keyspace_names(path) } else { BTreeMap::new() };
+        let mut names = if is_store { tables::keyspace_names(path) } else { BTreeMap::new() };
         names.remove(&Keyspace::DEFAULT);
         self.is_legend_due = names.keys().any(|keyspace| *keyspace != Keyspace::SYSTEM);
         self.out.data.legend = names;
@@ -120,5 +120,5 @@ pub(super) fn names_for_file(
     if header.is_some_and(|header| header.store != store) {
         return None;
     }
-    Some(view::keyspace_names(dir))
+    Some(tables::keyspace_names(dir))
 }

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::Dump;
-use crate::cli::{view, waiting};
+use crate::cli::{tables, waiting};
 use crate::inspect::frames::FileExpectation;
+use crate::inspect::inventory::StoreView;
 use crate::inspect::live_files::{self, LiveFiles, number_of, table_identity};
 use crate::inspect::log_history::old_logs;
-use crate::inspect::view::StoreView;
 use crate::inspect::{Finding, Header, TableMeta, unfinished};
 use crate::types::{FileId, StoreId};
 use crate::vfs::File;
@@ -121,14 +121,14 @@ impl StoreRecords {
     }
 
     pub(super) fn keyspace_names(&self) -> &BTreeMap<Keyspace, String> {
-        self.names.get_or_init(|| view::keyspace_names(&self.dir))
+        self.names.get_or_init(|| tables::keyspace_names(&self.dir))
     }
 }
 
 impl Dump<'_> {
     /// Returns the records of the store that is, or contains, the path.
     pub(super) fn store_at(&mut self, path: &Path) -> Rc<StoreRecords> {
-        let dir = view::store_of(path);
+        let dir = tables::store_of(path);
         let known = self.store.take().filter(|store| store.dir == dir);
         Rc::clone(self.store.insert(known.unwrap_or_else(|| Rc::new(StoreRecords::read(dir)))))
     }

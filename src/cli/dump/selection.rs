@@ -8,7 +8,7 @@ use crate::Keyspace;
 use crate::cli::args::{OpKind, SelectArgs};
 use crate::cli::range::KeyFilter;
 use crate::cli::store::Catalog;
-use crate::cli::{CliResult, CommandError, Common, Dump, view};
+use crate::cli::{CliResult, CommandError, Common, Dump, tables};
 use crate::foreign::store::journal::{ForeignKind, ForeignState};
 use crate::foreign::store::keyspace_of_family;
 use crate::inspect::selection::KeySelection;
@@ -118,7 +118,7 @@ impl Selection {
     /// Returns the selected keys of the store that is, or contains, the path.
     pub(super) fn keys_at(&self, path: &Path) -> KeySelection<'_> {
         self.keys(|name| {
-            let names = view::keyspace_names(view::store_of(path));
+            let names = tables::keyspace_names(tables::store_of(path));
             names.into_iter().find(|(_, other)| other == name).map(|(keyspace, _)| keyspace)
         })
     }

@@ -8,7 +8,7 @@ use super::recorded::TableRecord;
 use crate::cli::{CliResult, Dump, Status, waiting};
 use crate::foreign::store::ForeignStore;
 use crate::foreign::store::parts::is_foreign_table;
-use crate::inspect::view::StoreTable;
+use crate::inspect::inventory::StoreTable;
 use crate::inspect::{Code, TableMeta};
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use super::Output;
 use crate::cli::Status;
-use crate::cli::command_table::IfClosed;
+use crate::cli::args::command_table::IfClosed;
 use crate::inspect::Finding;
 
 /// Standard output. For a command that finishes without a reader, a closed pipe discards the rest.

@@ -7,7 +7,7 @@ use std::fmt;
 use std::io::{self, Write};
 
 use super::{DIM, Output, RED, Style, YELLOW, terminal};
-use crate::runtime::streams;
+use crate::sys::streams;
 use crate::text::encode::printable;
 
 /// The maximum size of a message, in bytes. The middle of a longer message is removed.

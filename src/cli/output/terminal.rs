@@ -33,7 +33,7 @@ pub(crate) fn preferred_width() -> Option<usize> {
 
 /// Returns the width set in `COLUMNS`, or else that of the terminal on a standard stream.
 #[cfg(not(target_family = "wasm"))]
-pub(crate) fn width_of(stream: impl crate::runtime::streams::AsStream) -> Option<usize> {
+pub(crate) fn width_of(stream: impl crate::sys::streams::AsStream) -> Option<usize> {
     preferred_width().or_else(|| Some(terminal_size::terminal_size_of(stream)?.0.0.into()))
 }
 

@@ -5,8 +5,9 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::path::Path;
 use std::rc::Rc;
 
+use crate::KeyInterval;
 use crate::cli::args::Verb;
-use crate::cli::command_table::{self, Command, Foreign, GlobalOption, Route};
+use crate::cli::args::command_table::{self, Command, Foreign, GlobalOption, Route};
 use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::listed_keys::ListedKeys;
@@ -19,7 +20,7 @@ use crate::foreign::store::merge::MergeSettings;
 use crate::foreign::store::settings::{ReadSettings, ValueCounts};
 use crate::foreign::store::{ForeignStore, ForeignSurvey, INDEXEDDB_COMPARATOR};
 use crate::inspect::diff::{LeftOut, VisiblePairs};
-use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
+use crate::inspect::versions::{DeadReason, VersionQuery, Versions};
 use crate::inspect::{Code, Finding};
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
@@ -224,7 +225,7 @@ impl PairReader {
         }
     }
 
-    fn versions(&self, range: KeyRange) -> CliResult<Versions> {
+    fn versions(&self, range: KeyInterval) -> CliResult<Versions> {
         let range = range::in_keyspace(self.keyspace, range);
         let query = VersionQuery { range, values: true, dead_files: false, now_ms: self.now_ms };
         Ok(self.store.versions(query)?)
@@ -261,7 +262,7 @@ impl PairReader {
         key: &[u8],
         out: &mut Output,
     ) -> CliResult<(Option<ForeignValue>, bool)> {
-        let mut pairs = VisiblePairs::new(self.versions(KeyRange::key(key))?);
+        let mut pairs = VisiblePairs::new(self.versions(KeyInterval::key(key))?);
         let is_found = pairs.seek()?;
         self.report_findings(&mut pairs.versions, out)?;
         let has_operands = is_found && pairs.pair.is_unmerged;
@@ -279,7 +280,7 @@ impl PairReader {
         out: &mut Output,
     ) -> CliResult<()> {
         self.left_out.unmerged += 1;
-        let mut versions = self.versions(KeyRange::key(key))?;
+        let mut versions = self.versions(KeyInterval::key(key))?;
         let mut last_seqno = None;
         while let Some(version) = versions.next()? {
             if raw {
@@ -312,7 +313,7 @@ impl PairReader {
     /// Visits the pairs in a range of user keys.
     pub(crate) fn forwards(
         &mut self,
-        range: KeyRange,
+        range: KeyInterval,
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
     ) -> CliResult<()> {
@@ -341,7 +342,7 @@ impl PairReader {
     /// Visits the pairs in a range of user keys in reverse order.
     pub(crate) fn backwards(
         &mut self,
-        range: KeyRange,
+        range: KeyInterval,
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
     ) -> CliResult<()> {
@@ -357,7 +358,7 @@ impl PairReader {
     /// memory.
     fn backwards_in_passes(
         &mut self,
-        mut range: KeyRange,
+        mut range: KeyInterval,
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
     ) -> CliResult<()> {
@@ -424,7 +425,7 @@ impl PairReader {
         }
 
         let mut listed = ListedKeys::new(absent.iter().map(|key| key.to_vec()));
-        let mut pairs = VisiblePairs::new(self.versions(KeyRange::default())?);
+        let mut pairs = VisiblePairs::new(self.versions(KeyInterval::default())?);
         while pairs.seek()? {
             listed.observe(&pairs.pair.key, out);
         }

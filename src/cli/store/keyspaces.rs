@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::cli::args::Verb;
 use crate::cli::{Args, CliResult, CommandError, Output, waiting};
 use crate::foreign::store::{ForeignStore, dialect_of};
-use crate::inspect::view::StoreView;
+use crate::inspect::inventory::StoreView;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;

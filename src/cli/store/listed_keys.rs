@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use crate::KeyInterval;
 use crate::Keyspace;
 use crate::cli::{CliResult, CommandError, Output, range};
 use crate::foreign::chromium::browser_storage::is_item;
 use crate::foreign::store::ForeignStore;
-use crate::inspect::versions::{KeyRange, VersionQuery};
+use crate::inspect::versions::VersionQuery;
 use crate::text::excerpt;
 
 /// Maps each wanted text to the user keys that are listed as that text.
@@ -55,7 +56,7 @@ pub(crate) fn resolve_among_all_versions(
     text: &mut Vec<u8>,
     out: &mut Output,
 ) -> CliResult<()> {
-    let range = range::in_keyspace(keyspace, KeyRange::default());
+    let range = range::in_keyspace(keyspace, KeyInterval::default());
     let query = VersionQuery { range, dead_files: true, ..VersionQuery::default() };
     let mut versions = store.versions(query)?;
 

@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use super::foreign::PairReader;
 use super::reading::{read_with, single_pass_options};
+use crate::KeyInterval;
 use crate::cli::{Args, CliResult, Output, Session, Status, range};
-use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
 use crate::{Attributes, Db, Keyspace, Snapshot};
 
@@ -47,7 +47,7 @@ impl PairSource {
     pub(crate) fn visit_pairs(
         &mut self,
         keyspace: Keyspace,
-        range: KeyRange,
+        range: KeyInterval,
         is_reverse: bool,
         out: &mut Output,
         mut visit: impl FnMut(&[u8], &[u8], Attributes, &mut Output) -> CliResult<bool>,

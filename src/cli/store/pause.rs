@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cli::{CliResult, Session, waiting};
-use crate::runtime::streams::{AsStream, is_ready_within};
+use crate::sys::streams::{AsStream, is_ready_within};
 #[cfg(target_os = "linux")]
 use crate::vfs::os::read_watch::ReadWatch;
 

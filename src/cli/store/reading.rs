@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::keyspaces::{check_keyspace, check_keyspace_among};
 use super::{Session, is_served, report_dropped};
 use crate::cli::{Args, CliResult, Output, size, waiting};
-use crate::inspect::view::StoreView;
+use crate::inspect::inventory::StoreView;
 use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Keyspace, Options, PlannedRead, ReadPlan, Recovery, Result};

@@ -9,11 +9,11 @@ use super::foreign::{self, PairReader};
 #[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
 use super::{closing, report_recovery};
-use crate::cli::command_table::{Foreign, Route, Row};
+use crate::cli::args::command_table::{Foreign, Route, Row};
 use crate::cli::{Args, CliResult, CommandError, Output, waiting};
 use crate::foreign::store::dialect_of;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Durability, Error, Options, backup};
+use crate::{Db, Durability, Error, Options};
 
 /// The access of one command to its store. The commands of a script share the open store, and so does
 /// the reader of their input, which releases the store during a pause.
@@ -197,7 +197,7 @@ pub(crate) fn lock_and_open(
     let create = create && !args.store.no_create;
     if create {
         // The engine would create the parent too, and a misspelt path would become a new store.
-        backup::expect_parent(dir)?;
+        crate::vfs::expect_parent(dir)?;
     }
 
     let open = |vfs| {

@@ -9,7 +9,7 @@ use super::entry::{HEADER_SIZE, MemEntry};
 use super::node::{InnerNode, Node, NodeKeys};
 use super::tree::skip_between;
 use super::*;
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::support::by_tier;
 
 type Key = (Vec<u8>, Reverse<Trailer>);

@@ -9,7 +9,6 @@ use crate::engine::options::{Clock, Options};
 use crate::error::{Error, Result};
 use crate::format::backup_name::BackupName;
 use crate::format::filename::{CLUSTER_LOG, CURRENT, LOCK};
-use crate::shell_command::ShellCommand;
 use crate::vfs::Vfs;
 
 /// Fails if the store in `dir` is a backup in its directory of backups, or a member's Raft log.
@@ -27,11 +26,7 @@ pub(super) fn check_parent(dir: &Path, options: &Options) -> Result<()> {
     let real = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let name = real.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if BackupName::parse(name).is_some() {
-        let restore = ShellCommand::beach(Path::new("NEW")).words("restore").path(dir);
-        return Err(Error::InvalidArgument(format!(
-            "{} is a backup, so it is read-only; to make a store from it, run: {restore}",
-            dir.display()
-        )));
+        return Err(Error::Backup { path: dir.to_owned() });
     }
     if name == CLUSTER_LOG && options.vfs.exists(&parent.join(CURRENT))? {
         return expect_cluster(dir, options);
@@ -50,8 +45,5 @@ fn expect_cluster(dir: &Path, options: &Options) -> Result<()> {
     if options.clock == Clock::Written {
         return Ok(());
     }
-    Err(Error::InvalidArgument(format!(
-        "{} belongs to a cluster, so only its server may write to it; start the server, or see: beach cluster recover --help",
-        dir.display()
-    )))
+    Err(Error::ClusterMember { path: dir.to_owned() })
 }

@@ -214,16 +214,14 @@ impl StoreClock {
     }
 }
 
+/// If a batch writes the store's time, returns how many milliseconds that time was ahead of the
+/// system clock.
 #[cfg(feature = "cli")]
-impl crate::Db {
-    /// If a batch writes the store's time, returns how many milliseconds that time was ahead of the
-    /// system clock.
-    pub(crate) fn ahead_ms_written(batch: &WriteBatch) -> Option<u64> {
-        batch.time_ms()?;
-        let written = batch.ops().filter(|op| op.key() == AHEAD_KEY).last();
-        let ahead = written.and_then(|op| op.value().split(|byte| *byte == b' ').nth(1));
-        Some(ahead.and_then(read_time).unwrap_or(0))
-    }
+pub(crate) fn ahead_ms_written(batch: &WriteBatch) -> Option<u64> {
+    batch.time_ms()?;
+    let written = batch.ops().filter(|op| op.key() == AHEAD_KEY).last();
+    let ahead = written.and_then(|op| op.value().split(|byte| *byte == b' ').nth(1));
+    Some(ahead.and_then(read_time).unwrap_or(0))
 }
 
 fn read_written_time(superversion: &SuperVersion, seqno: SeqNo) -> Result<u64> {

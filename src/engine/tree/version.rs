@@ -7,8 +7,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use super::shape::{Debt, TreeShape};
 use super::table_cache::{TableCache, TableFile};
-use crate::engine::compaction::{Debt, TreeShape};
 use crate::engine::memtable::DEAD_RUNS_FROM;
 use crate::error::Result;
 use crate::format::BottomCompression;

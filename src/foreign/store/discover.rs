@@ -13,6 +13,7 @@ use super::options::{self, StoreOptions};
 use super::records::{self, ForeignPart, RecordFile};
 use super::table::ForeignTable;
 use super::{ForeignNotes, ForeignStore, PlacedTable, StoreBlobFile, finding, is_table};
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::foreign::format::batch::ForeignBatch;
 use crate::foreign::format::dialect::Dialect;
@@ -21,10 +22,9 @@ use crate::format::{filename, signatures};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
+use crate::inspect::inventory::{StoreLog, StoreTable};
 use crate::inspect::live_files;
 use crate::inspect::open_files::FileOpener;
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::{StoreLog, StoreTable};
 use crate::types::{FileNumber, Level};
 use crate::vfs::{self, File, Vfs, open_if_exists};
 
@@ -456,7 +456,7 @@ impl ForeignStore {
                 family_has_timestamps: Some(shape.has_timestamps),
                 ..ForeignTable::new(file)?
             };
-            Ok(PlacedTable { table, shape, span: KeyRange::default(), is_ordered: false })
+            Ok(PlacedTable { table, shape, span: KeyInterval::default(), is_ordered: false })
         };
 
         // Place the SSTables that the manifest lists, by level and then newest first.

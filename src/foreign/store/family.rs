@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::KeyInterval;
 use crate::format::keyspace::Keyspace;
-use crate::inspect::versions::KeyRange;
 
 /// The comparator of Chromium's IndexedDB.
 pub(crate) const INDEXEDDB_COMPARATOR: &str = "idb_cmp1";
@@ -110,20 +110,20 @@ impl KeyFormat {
 
     /// Converts a range of user keys in the comparator's order to a range of stored keys. Returns
     /// the whole keyspace if the order is unknown.
-    pub(super) fn range(self, first: &[u8], last: &[u8], has_last: bool) -> KeyRange {
+    pub(super) fn range(self, first: &[u8], last: &[u8], has_last: bool) -> KeyInterval {
         let end = |key, is_after: bool| {
             let key = [self.split(key).0, if is_after { &[0] } else { &[] }].concat();
             Some(self.keyspace.key(key).into_stored())
         };
         match self.order {
-            KeyOrder::Bytes => KeyRange { from: end(first, false), to: end(last, has_last) },
-            KeyOrder::Reversed => KeyRange { from: end(last, !has_last), to: end(first, true) },
+            KeyOrder::Bytes => KeyInterval { from: end(first, false), to: end(last, has_last) },
+            KeyOrder::Reversed => KeyInterval { from: end(last, !has_last), to: end(first, true) },
             KeyOrder::Rocksdict | KeyOrder::Unknown => self.all(),
         }
     }
 
     /// Returns the stored keys that a range deletion covers, or `None` if only the comparator can tell.
-    pub(super) fn deleted_range(self, first: &[u8], end: &[u8]) -> Option<KeyRange> {
+    pub(super) fn deleted_range(self, first: &[u8], end: &[u8]) -> Option<KeyInterval> {
         let has_integer = [first, end].iter().any(|key| key.first() == Some(&ROCKSDICT_INTEGER));
         let order = match self.order {
             KeyOrder::Rocksdict if !has_integer => KeyOrder::Bytes,
@@ -133,8 +133,11 @@ impl KeyFormat {
         Some(KeyFormat { order, ..self }.range(first, end, /* has_last */ false))
     }
 
-    pub(super) fn all(self) -> KeyRange {
-        KeyRange { from: Some(self.keyspace.key([]).into_stored()), to: Some(self.keyspace.end()) }
+    pub(super) fn all(self) -> KeyInterval {
+        KeyInterval {
+            from: Some(self.keyspace.key([]).into_stored()),
+            to: Some(self.keyspace.end()),
+        }
     }
 }
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::table::{ForeignTable, ForeignWalk};
 use super::{ForeignNotes, ForeignStore, KeyOrder, is_table};
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::foreign::format::table::unpack::ForeignCompression;
 use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Finding;
+use crate::inspect::inventory::StoreTable;
 use crate::inspect::selection::KeySelection;
 use crate::inspect::table::TableTotals;
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::StoreTable;
 use crate::inspect::{FileType, identify};
 use crate::record::identify::lookalike;
 use crate::types::{FileNumber, Level, SeqNo};
@@ -130,7 +130,7 @@ pub(crate) fn read_with_compression<E: From<Error>>(
     with_entries: bool,
     visit: &mut ForeignVisitor<'_, E>,
 ) -> Result<TableTotals, E> {
-    let range = key.map(KeyRange::key).unwrap_or_default();
+    let range = key.map(KeyInterval::key).unwrap_or_default();
     let has_key = |other: &[u8]| key.is_none_or(|key| key == other);
     let wanted =
         Wanted { range: &range, has_key: &has_key, is_done: &|| false, is_lookup: key.is_some() };
@@ -154,7 +154,7 @@ pub(crate) struct ReadSummary {
 #[derive(Clone, Copy)]
 pub(crate) struct Wanted<'a> {
     /// The range that contains them. If the keys are in bytewise order, no other block is read.
-    pub(crate) range: &'a KeyRange,
+    pub(crate) range: &'a KeyInterval,
     /// Whether a key, with or without its timestamp, is wanted.
     pub(crate) has_key: &'a dyn Fn(&[u8]) -> bool,
     /// Returns true to stop reading.
@@ -200,7 +200,7 @@ pub(crate) fn read<E: From<Error>>(
 
     // Visit the metadata.
     walk.read_index(notes)?;
-    let is_bounded = *range != KeyRange::default();
+    let is_bounded = *range != KeyInterval::default();
     if !is_bounded {
         walk.table.check_filters_of(&walk.head, notes)?;
     }

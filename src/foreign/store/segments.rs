@@ -10,7 +10,7 @@ use super::files::ForeignName;
 use super::finding;
 use crate::foreign::format::batch::ForeignBatch;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::view::StoreLog;
+use crate::inspect::inventory::StoreLog;
 
 /// Follows the sequence numbers through the WAL files of a store, oldest first.
 #[derive(Debug, Default)]

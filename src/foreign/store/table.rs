@@ -18,7 +18,7 @@ use crate::foreign::format::value;
 use crate::format::keyspace::Keyspace;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::view::StoreTable;
+use crate::inspect::inventory::StoreTable;
 use crate::types::SeqNo;
 
 pub(super) use blob_file::PebbleBlobFile;

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::foreign::format::batch::ForeignOp;
 use crate::foreign::format::dialect::{Dialect, ForeignKind};
 use crate::foreign::format::record::{self, PieceRole};
-use crate::inspect::view::StoreLog;
+use crate::inspect::inventory::StoreLog;
 use crate::vfs::Vfs;
 
 const TIMESTAMP_SIZE: usize = 8;

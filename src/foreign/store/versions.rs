@@ -18,6 +18,7 @@ use super::merge::Merger;
 use super::table::ForeignWalk;
 use super::values::ValueReader;
 use super::{ForeignNotes, ForeignStore, PlacedTable, finding, skip_if_obsolete};
+use crate::KeyInterval;
 use crate::error::Result;
 use crate::foreign::format::dialect::{Dialect, ForeignKind};
 use crate::format::attributes::Attributes;
@@ -26,8 +27,8 @@ use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::diff::VisiblePair;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::versions::{
-    DeadReason, DeletionSweep, KeyRange, KeyVersion, LastKey, VersionDetail, VersionObserver,
-    VersionPlace, VersionQuery, VersionSource, Versions,
+    DeadReason, DeletionSweep, KeyVersion, LastKey, VersionDetail, VersionObserver, VersionPlace,
+    VersionQuery, VersionSource, Versions,
 };
 use crate::types::{SeqNo, ValueKind};
 pub(super) use logs::SortedLogs;
@@ -135,7 +136,7 @@ impl TableVersions {
     fn open(file: usize, reading: &mut ScanContext) -> Result<TableVersions> {
         let ScanContext { store, deletions, notes, .. } = reading;
         let mut placed = store.tables[file].clone();
-        if placed.span == KeyRange::default() && store.dialect != Dialect::LevelDb {
+        if placed.span == KeyInterval::default() && store.dialect != Dialect::LevelDb {
             store.assign_family_from_properties(&mut placed)?;
         }
         let PlacedTable { table, shape, span, is_ordered } = placed;
@@ -149,7 +150,7 @@ impl TableVersions {
             for deletion in &ranges {
                 let (_, first) = Keyspace::split(&deletion.from);
                 let (_, end) = Keyspace::split(&deletion.to);
-                let Some(KeyRange { from, to }) = shape.deleted_range(first, end) else {
+                let Some(KeyInterval { from, to }) = shape.deleted_range(first, end) else {
                     unapplied_count += 1;
                     continue;
                 };
@@ -157,7 +158,7 @@ impl TableVersions {
                 // newer versions whose sequence numbers a compaction has set to 0.
                 let from = from.max(span.from.clone());
                 let to = to.into_iter().chain(span.to.clone()).min();
-                deletions.add(KeyRange { from, to }, deletion.trailer.seqno());
+                deletions.add(KeyInterval { from, to }, deletion.trailer.seqno());
             }
             if unapplied_count > 0 {
                 let path = walk.table.file.path();
@@ -212,7 +213,7 @@ impl TableVersions {
 
 /// Returns a finding for each column family in the range whose comparator may treat different keys as
 /// equal. Deleted and overwritten values would then look current.
-fn comparator_findings(store: &ForeignStore, range: &KeyRange) -> Vec<Finding> {
+fn comparator_findings(store: &ForeignStore, range: &KeyInterval) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (number, family) in &store.families {
         if store.settings.doubts_comparators
@@ -252,7 +253,7 @@ impl ForeignRun {
             let it = self.walk.insert(TableVersions::open(table, reading)?);
             // An index key that includes a timestamp may wrongly compare as past the end, so use no
             // upper bound then.
-            let KeyRange { from, to } = &reading.query.range;
+            let KeyInterval { from, to } = &reading.query.range;
             let to = if it.shape.has_timestamps { None } else { to.as_ref() };
             it.walk.set_bounds(from.as_ref(), to);
         }
@@ -270,9 +271,9 @@ fn needed_value<'v>(query: &VersionQuery, kind: ForeignKind, value: &'v [u8]) ->
 }
 
 /// Whether two ranges may have a key in common.
-fn overlaps(a: &KeyRange, b: &KeyRange) -> bool {
+fn overlaps(a: &KeyInterval, b: &KeyInterval) -> bool {
     let is_before =
-        |a: &KeyRange, b: &KeyRange| b.from.as_ref().is_some_and(|from| a.is_passed(from));
+        |a: &KeyInterval, b: &KeyInterval| b.from.as_ref().is_some_and(|from| a.is_passed(from));
     !is_before(a, b) && !is_before(b, a)
 }
 

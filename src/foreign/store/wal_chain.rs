@@ -8,7 +8,7 @@ use super::{ForeignStore, finding};
 use crate::foreign::format::batch::ForeignBatch;
 use crate::foreign::format::dialect::Dialect;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::view::StoreLog;
+use crate::inspect::inventory::StoreLog;
 use crate::types::SeqNo;
 
 /// Follows the sequence numbers through the WALs, oldest first.

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::types::{FileNumber, SeqNo};
 
 const ID: FileId = FileId(0x0123_4567_89ab_cdef);

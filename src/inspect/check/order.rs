@@ -10,11 +10,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::tables::TableFacts;
+use crate::KeyInterval;
 use crate::error::Result;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::versions::{KeyRange, Versions};
-use crate::inspect::view::{StoreTable, StoreView};
+use crate::inspect::inventory::{StoreTable, StoreView};
+use crate::inspect::versions::Versions;
 use crate::types::{Level, SeqNo};
 
 /// Finds SSTables that overlap within a level, and sequence numbers above the manifest's last
@@ -106,7 +107,7 @@ pub(super) fn inversions(view: &StoreView, facts: &[TableFacts]) -> Result<Vec<F
     let tables = undecided
         .filter(|(_, needs_check)| *needs_check)
         .map(|((table, facts), _)| with_observed_bounds(table, facts));
-    let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
+    let mut versions = Versions::of_tables(tables.collect(), KeyInterval::default())?;
 
     let mut key = Vec::new();
     // The current key's versions in each SSTable, in the order in which a read searches the

@@ -6,8 +6,8 @@ use crate::format::key::InternalKey;
 use crate::format::table::{Footer, Handle, Properties, TableMeta};
 use crate::inspect::Halt;
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::inventory::{StoreTable, StoreView};
 use crate::inspect::table::{FooterReport, TableItem, TableTotals, read_table};
-use crate::inspect::view::{StoreTable, StoreView};
 use crate::runtime::parallel::{self, ResultSink, Stopped};
 use crate::types::{SeqNo, StoreId};
 

@@ -9,6 +9,7 @@ use std::path::Path;
 use super::logs::LogPart;
 use super::survey::SurveyedTable;
 use super::{BuildPlan, MergeUnit, Repaired};
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
@@ -21,10 +22,10 @@ use crate::format::range_tombstone::RangeTombstone;
 use crate::format::state::State;
 use crate::format::table::{COMPARATOR, Origin, TableMeta};
 use crate::format::{BASE_VERSION, BottomCompression, ZSTD_VERSION};
+use crate::inspect::inventory::StoreTable;
 use crate::inspect::open_files::FileOpener;
 use crate::inspect::table::doctor::copy_checked;
-use crate::inspect::versions::{DeadReason, KeyRange, KeyVersion, Versions};
-use crate::inspect::view::StoreTable;
+use crate::inspect::versions::{DeadReason, KeyVersion, Versions};
 use crate::record::cleanup::clean_up_failed;
 use crate::record::none_if_damaged;
 use crate::runtime::Runtime;
@@ -222,7 +223,7 @@ impl<'b> StoreBuilder<'b> {
             ..table.clone()
         });
         let inputs = unit.tables.iter().map(|table| table.meta.number).collect();
-        let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
+        let mut versions = Versions::of_tables(tables.collect(), KeyInterval::default())?;
 
         // Take the range tombstones from the metadata too. Their entries may have been in a lost
         // block, and the keys that they deleted must not reappear.
@@ -249,7 +250,7 @@ impl<'b> StoreBuilder<'b> {
     fn replay_logs(&mut self, plan: &BuildPlan) -> Result<SeqNo> {
         let logs = plan.logs.iter().map(|part| part.log.clone()).collect();
         let mut last = SeqNo::ZERO;
-        let mut versions = Versions::of_logs(logs, Vec::new(), KeyRange::default())?;
+        let mut versions = Versions::of_logs(logs, Vec::new(), KeyInterval::default())?;
         self.write_run(&mut versions, Level(0), Vec::new(), Vec::new(), &mut |version| {
             let is_in = |part: &&LogPart| part.log.file.path() == version.place.path;
             let part = plan.logs.iter().find(is_in);

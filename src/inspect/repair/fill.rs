@@ -17,11 +17,11 @@ use super::build::{self, AmendmentWriter, CopyTarget};
 use super::lenient::LenientVfs;
 use super::lost_ranges::LostRange;
 use super::{Loss, RepairPlan, Repaired};
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
+use crate::inspect::inventory::{StoreTable, StoreView};
 use crate::inspect::rewind::{CopyRelation, KeyEvidence, PastSources, Witness};
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::{StoreTable, StoreView};
 use crate::runtime::Runtime;
 use crate::types::{FileId, Level, SeqNo};
 use crate::vfs::Vfs;
@@ -178,11 +178,10 @@ pub(super) fn is_in_wal(loss: &Loss) -> bool {
 }
 
 /// Returns a range that holds every key that can be filled, or `None` if there is no such key.
-fn span_of(gaps: &[Gap<'_>]) -> Option<KeyRange> {
+fn span_of(gaps: &[Gap<'_>]) -> Option<KeyInterval> {
     let fillable = gaps.iter().filter(|gap| gap.floor != SeqNo::MAX);
-    fillable.map(|gap| gap.range.map(LostRange::keys).unwrap_or_default()).reduce(|a, b| KeyRange {
-        from: a.from.min(b.from),
-        to: a.to.zip(b.to).map(|(a, b)| a.max(b)),
+    fillable.map(|gap| gap.range.map(LostRange::keys).unwrap_or_default()).reduce(|a, b| {
+        KeyInterval { from: a.from.min(b.from), to: a.to.zip(b.to).map(|(a, b)| a.max(b)) }
     })
 }
 

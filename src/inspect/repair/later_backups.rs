@@ -9,8 +9,8 @@ use super::{Loss, RepairPlan};
 use crate::error::Result;
 use crate::format::batch::TIME_KEY;
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::inventory::StoreView;
 use crate::inspect::rewind::{CopyRelation, relations_of_later_backups};
-use crate::inspect::view::StoreView;
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
 

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::format::header::Header;
 use crate::inspect::corrected_byte;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::view::StoreLog;
+use crate::inspect::inventory::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::record::{self, LogContinuity, LogEnding};
 use crate::types::SeqNo;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::RepairPlan;
+use crate::KeyInterval;
 use crate::format::bloom_filter::{self, Filter};
 use crate::format::state::State;
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::inventory::{StoreTable, StoreView};
 use crate::inspect::live_files::number_of;
 use crate::inspect::table::filter_of;
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::{StoreTable, StoreView};
 use crate::types::{FileId, Level, SeqNo};
 
 /// A key range in which an SSTable may have lost versions.
@@ -36,8 +36,8 @@ pub(super) struct LostRange {
 }
 
 impl LostRange {
-    pub(super) fn keys(&self) -> KeyRange {
-        KeyRange { from: Some(self.first.clone()), to: Some([&self.last, &[0][..]].concat()) }
+    pub(super) fn keys(&self) -> KeyInterval {
+        KeyInterval { from: Some(self.first.clone()), to: Some([&self.last, &[0][..]].concat()) }
     }
 
     /// Whether the SSTable may have contained `key`, which must be in the range.

@@ -10,9 +10,9 @@ use crate::format::table::{Origin, Properties, TableMeta};
 use crate::inspect::Halt;
 use crate::inspect::check::tables::{TableEvent, VerifiedTable, verify};
 use crate::inspect::finding::Finding;
+use crate::inspect::inventory::StoreTable;
 use crate::inspect::table::TableWalk;
 use crate::inspect::table::doctor::{changes, doctor};
-use crate::inspect::view::StoreTable;
 use crate::types::{FileNumber, SeqNo};
 
 /// An SSTable that is at least partly readable.

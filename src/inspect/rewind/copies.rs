@@ -10,11 +10,12 @@ use super::logs::TrustedLogs;
 use super::proof::TableSet;
 use super::reader::{KeyReader, SeenVersion};
 use super::{RewindItem, RewindVisitor};
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::key::key_successor;
 use crate::format::timeline::Timeline;
-use crate::inspect::versions::{KeyRange, Versions};
-use crate::inspect::view::{StoreTable, StoreView};
+use crate::inspect::inventory::{StoreTable, StoreView};
+use crate::inspect::versions::Versions;
 use crate::types::SeqNo;
 
 /// How a checkpoint or backup relates to the store's history.
@@ -141,7 +142,7 @@ fn compare_operations(
 ) -> Result<Option<bool>> {
     let metas = || tables.iter().filter_map(|table| table.meta.as_ref());
     let from = metas().map(|it| it.smallest.user.clone()).min();
-    let range = KeyRange { from, to: metas().map(|it| key_successor(&it.largest.user)).max() };
+    let range = KeyInterval { from, to: metas().map(|it| key_successor(&it.largest.user)).max() };
 
     let mut own = store.tables.clone();
     own.retain(|table| {

@@ -9,13 +9,14 @@ use super::logs::TrustedLogs;
 use super::marks::KeyMarks;
 use super::proof::{PastValue, TableSet};
 use super::reader::KeyReader;
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::timeline::Timeline;
+use crate::inspect::inventory::{StoreTable, StoreView};
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::manifest::history::ManifestHistory;
-use crate::inspect::versions::{KeyRange, Versions};
-use crate::inspect::view::{StoreTable, StoreView};
+use crate::inspect::versions::Versions;
 use crate::types::{FileId, SeqNo};
 use crate::vfs::Vfs;
 
@@ -68,7 +69,7 @@ impl OwnHistory {
         let tables = TableSet::of(view)?;
         let log_history = LogHistory::of(vfs, view)?;
         let trees = TreeHistory::read(&ManifestHistory::of_store(vfs, &view.dir)?, tables.edits)?;
-        let logs = TrustedLogs::read(vfs, view, &log_history, &trees, &KeyRange::default())?;
+        let logs = TrustedLogs::read(vfs, view, &log_history, &trees, &KeyInterval::default())?;
         Ok(OwnHistory { tables, trees, logs, timeline: log_history.timeline })
     }
 
@@ -163,7 +164,7 @@ impl PastSources {
 
     /// Returns the sequence number of the newest proven backup that was readable throughout a range,
     /// or 0. Call this after [`PastSources::read`].
-    pub(crate) fn backed_up_until(&self, range: &KeyRange) -> SeqNo {
+    pub(crate) fn backed_up_until(&self, range: &KeyInterval) -> SeqNo {
         let is_readable = |set: &&TableSet| {
             let steps = set.damaged.starts().filter(|key| range.contains(key));
             !steps.chain([range.from.as_deref().unwrap_or_default()]).any(|key| set.is_damaged(key))
@@ -176,7 +177,7 @@ impl PastSources {
     pub(crate) fn read<E: From<Error>>(
         &mut self,
         kept: Vec<StoreTable>,
-        range: &KeyRange,
+        range: &KeyInterval,
         visit: &mut dyn FnMut(KeyEvidence<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let metas = kept.iter().filter_map(|table| table.meta.as_ref());

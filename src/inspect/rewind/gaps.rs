@@ -16,13 +16,13 @@ use std::sync::Arc;
 use super::logs::{TrustedLogs, touches};
 use super::marks::KeyMarks;
 use super::proof::TableSet;
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::edit::{AppliedDeletes, PastTree, Reason, UndoHint};
 use crate::format::key::key_successor;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::table::TableMeta;
 use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, ManifestHistory};
-use crate::inspect::versions::KeyRange;
 use crate::types::{FileId, FileNumber, Level, SeqNo};
 
 /// The past states of a store's LSM tree.
@@ -122,7 +122,7 @@ pub(super) struct GapSearch<'a> {
     at: SeqNo,
     set: &'a TableSet,
     logs: &'a TrustedLogs,
-    range: &'a KeyRange,
+    range: &'a KeyInterval,
     pub(super) gaps: Gaps,
     /// The range tombstones in the tree, by table.
     tombstones: BTreeMap<FileId, Arc<[RangeTombstone]>>,
@@ -138,7 +138,7 @@ impl<'a> GapSearch<'a> {
         at: SeqNo,
         set: &'a TableSet,
         logs: &'a TrustedLogs,
-        range: &'a KeyRange,
+        range: &'a KeyInterval,
     ) -> GapSearch<'a> {
         GapSearch {
             at,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::gaps::TreeHistory;
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::batch::Op;
 use crate::format::frame::LogRecord;
@@ -18,9 +19,9 @@ use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
+use crate::inspect::inventory::{StoreLog, StoreTable, StoreView};
 use crate::inspect::log_history::{LogHistory, PastLog, retained_ingests};
-use crate::inspect::versions::{KeyRange, Versions};
-use crate::inspect::view::{StoreLog, StoreTable, StoreView};
+use crate::inspect::versions::Versions;
 use crate::inspect::wal::{LogItem, read_log};
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::Vfs;
@@ -57,7 +58,7 @@ impl TrustedLogs {
         view: &StoreView,
         log_history: &LogHistory,
         tree_history: &TreeHistory,
-        range: &KeyRange,
+        range: &KeyInterval,
     ) -> Result<TrustedLogs> {
         let last = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         let mut logs = TrustedLogs { last, ..TrustedLogs::default() };
@@ -90,7 +91,7 @@ impl TrustedLogs {
         seqno: SeqNo,
         tables: &[TableMeta],
         files: &BTreeMap<FileNumber, &StoreTable>,
-        range: &KeyRange,
+        range: &KeyInterval,
     ) -> Result<()> {
         let mut is_whole = true;
         for meta in tables {
@@ -131,7 +132,7 @@ impl TrustedLogs {
 
     /// Adds a WAL's operations up to `upto` or to the first problem. Returns whether the WAL is
     /// complete, so that the next WAL's operations can be trusted too.
-    fn add(&mut self, log: &StoreLog, upto: SeqNo, range: &KeyRange) -> Result<bool> {
+    fn add(&mut self, log: &StoreLog, upto: SeqNo, range: &KeyInterval) -> Result<bool> {
         let mut run: Option<(SeqNo, SeqNo)> = None;
         let mut end = 0;
         let mut is_broken = false;
@@ -192,14 +193,14 @@ impl TrustedLogs {
 }
 
 /// Whether a file is the SSTable that the manifest describes, and is readable throughout a range.
-fn is_intact(table: &StoreTable, range: &KeyRange) -> Result<bool> {
+fn is_intact(table: &StoreTable, range: &KeyInterval) -> Result<bool> {
     let mut versions = Versions::of_tables(vec![table.clone()], range.clone())?;
     while versions.next()?.is_some() {}
     Ok(!versions.take_findings().iter().any(Finding::is_damage))
 }
 
 /// Whether a range tombstone covers a key of the range.
-pub(super) fn touches(range: &KeyRange, tombstone: &RangeTombstone) -> bool {
+pub(super) fn touches(range: &KeyInterval, tombstone: &RangeTombstone) -> bool {
     let RangeTombstone { from, to, .. } = tombstone;
     range.to.as_ref().is_none_or(|end| from < end)
         && (to.is_empty() || range.from.as_ref().is_none_or(|start| start < to))

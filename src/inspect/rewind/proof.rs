@@ -15,15 +15,15 @@ use super::gaps::{GapSearch, Gaps};
 use super::logs::TrustedLogs;
 use super::marks::KeyMarks;
 use super::reader::SeenVersion;
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::key::key_successor;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::inventory::{StoreTable, StoreView};
 use crate::inspect::manifest::history::ManifestHistory;
-use crate::inspect::versions::KeyRange;
-use crate::inspect::view::{StoreTable, StoreView};
 use crate::types::SeqNo;
 
 /// The SSTables of the store or of a copy. Together they give the state at one sequence number.
@@ -148,7 +148,7 @@ impl RewindContext {
         history: &ManifestHistory,
         sets: &[TableSet],
         logs: &TrustedLogs,
-        range: &KeyRange,
+        range: &KeyInterval,
     ) -> Result<Vec<RewindContext>> {
         let mut searches = Vec::new();
         for &at in targets {

@@ -1,12 +1,13 @@
 //! Merges several sets of SSTables and the WALs, and returns the versions of one key at a time.
 
 use super::logs::LoggedRun;
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::Finding;
-use crate::inspect::versions::{KeyRange, KeyVersion, Progress, Versions};
-use crate::inspect::view::StoreTable;
+use crate::inspect::inventory::StoreTable;
+use crate::inspect::versions::{KeyVersion, Progress, Versions};
 use crate::types::{FileId, SeqNo, ValueKind};
 
 /// A value or a tombstone of a single key.
@@ -55,7 +56,7 @@ impl<'a> KeyReader<'a> {
         tables: Vec<Versions>,
         runs: impl Iterator<Item = &'a LoggedRun>,
         ingested: &[StoreTable],
-        range: KeyRange,
+        range: KeyInterval,
         early: SeqNo,
         late: SeqNo,
     ) -> Result<KeyReader<'a>> {

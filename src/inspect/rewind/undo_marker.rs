@@ -6,10 +6,11 @@
 use super::gaps::TreeHistory;
 use super::logs::TrustedLogs;
 use super::proof::TableSet;
+use crate::KeyInterval;
 use crate::error::Result;
 use crate::format::key::key_successor;
 use crate::format::range_tombstone::{RangeTombstone, shortened_end};
-use crate::inspect::versions::{KeyRange, Versions};
+use crate::inspect::versions::Versions;
 use crate::types::{SeqNo, ValueKind};
 
 /// Returns the two bounds of the target time for a rewind to `seqno`. They differ if the files do not
@@ -56,7 +57,7 @@ fn covers_only(tombstone: &RangeTombstone, key: &[u8]) -> bool {
 
 /// Whether the SSTables have a put or a delete of this key with this seqno.
 fn has_version(set: &TableSet, key: &[u8], seqno: SeqNo) -> Result<bool> {
-    let mut versions = Versions::of_tables(set.tables.clone(), KeyRange::key(key))?;
+    let mut versions = Versions::of_tables(set.tables.clone(), KeyInterval::key(key))?;
     while let Some(version) = versions.next()? {
         if version.seqno == seqno && version.kind != ValueKind::DeleteRange {
             return Ok(true);

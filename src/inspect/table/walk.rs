@@ -1,5 +1,4 @@
-//! Iterates over an SSTable's entries in order, skipping corrupt blocks. All tools that read data
-//! from SSTables use this iterator.
+//! Iterates over an SSTable's entries in order, skipping corrupt blocks. The tools that merge SSTables by key use it.
 //!
 //! The Bloom filter is not used. A block is used only if it is intact, sorted, and consistent with
 //! the index. Any other block yields a finding with the keys that it may hold. If all problems of
@@ -17,11 +16,11 @@ use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{FOOTER_SIZE, Footer, Handle, Properties, TableMeta};
 use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::inventory::StoreTable;
 use crate::inspect::table::data::{DataBlock, DataReader};
 use crate::inspect::table::footer;
 use crate::inspect::table::parts;
 use crate::inspect::table::search::{self, FoundBlocks};
-use crate::inspect::view::StoreTable;
 use crate::table::Index;
 use crate::types::FileId;
 use crate::vfs::File;

@@ -5,9 +5,10 @@
 
 use std::cmp::Reverse;
 
+use super::DeadReason;
 use super::run::VersionSearch;
 use super::window::SortWindow;
-use super::{DeadReason, KeyRange};
+use crate::KeyInterval;
 use crate::error::{Error, Result};
 use crate::format::attributes::ATTRIBUTES_SIZE;
 use crate::format::batch::Op;
@@ -18,8 +19,8 @@ use crate::format::key::Trailer;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::inventory::StoreLog;
 use crate::inspect::live_files::name_of;
-use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::record::{ScanItem, Scanner};
 use crate::types::{FileId, SeqNo, ValueKind};
@@ -37,7 +38,7 @@ const OP_SIZE: u64 = 160;
 #[derive(Debug)]
 pub(super) struct Logs {
     logs: Vec<StoreLog>,
-    range: KeyRange,
+    range: KeyInterval,
     with_values: bool,
     /// Operations up to this sequence number are in SSTables, so recovery skips them.
     in_tables: SeqNo,
@@ -75,7 +76,7 @@ pub(super) struct OpData {
 impl Logs {
     pub(super) fn new(
         logs: Vec<StoreLog>,
-        range: KeyRange,
+        range: KeyInterval,
         with_values: bool,
         in_tables: SeqNo,
         budget: u64,
@@ -317,7 +318,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::inspect::view::StoreView;
+    use crate::inspect::inventory::StoreView;
     use crate::runtime::inline::InlineRuntime;
     use crate::vfs::sim::SimVfs;
     use crate::{Durability, Options, WriteBatch};
@@ -338,7 +339,7 @@ mod tests {
 
             let view = StoreView::take(&vfs, Path::new("db"))?;
             let mut logs =
-                Logs::new(view.logs, KeyRange::default(), true, SeqNo::ZERO, 10 * OP_SIZE);
+                Logs::new(view.logs, KeyInterval::default(), true, SeqNo::ZERO, 10 * OP_SIZE);
             logs.read(&mut VersionSearch::default())?;
             let mut passes = 1;
             for number in 0..count {

@@ -2,14 +2,15 @@
 
 use std::collections::VecDeque;
 
-use super::{DeletionSweep, KeyRange};
+use super::DeletionSweep;
+use crate::KeyInterval;
 use crate::error::Result;
 use crate::format::key::Trailer;
 use crate::format::range_tombstone::RangeTombstones;
 use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::Finding;
+use crate::inspect::inventory::StoreTable;
 use crate::inspect::table::TableWalk;
-use crate::inspect::view::StoreTable;
 
 /// Non-overlapping SSTables, in key order.
 #[derive(Debug)]
@@ -22,7 +23,7 @@ pub(super) struct SortedRun {
 /// The key range of an iteration, and the findings and totals collected so far.
 #[derive(Debug, Default)]
 pub(super) struct VersionSearch {
-    pub(super) range: KeyRange,
+    pub(super) range: KeyInterval,
     pub(super) findings: Vec<Finding>,
     /// The number of bytes that hold no key versions, for each category of disk usage. An SSTable
     /// is included once it has been read to its end. The WALs are included too.
@@ -103,7 +104,7 @@ impl SortedRun {
 type Bounded = (Option<(Vec<u8>, Vec<u8>)>, StoreTable);
 
 /// Arranges the SSTables that overlap the range into as few runs as possible.
-pub(super) fn of(tables: Vec<StoreTable>, range: &KeyRange) -> Result<Vec<SortedRun>> {
+pub(super) fn of(tables: Vec<StoreTable>, range: &KeyInterval) -> Result<Vec<SortedRun>> {
     let mut bounded: Vec<Bounded> = Vec::new();
     for table in tables {
         let bounds = match &table.meta {

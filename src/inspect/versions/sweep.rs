@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
-use super::KeyRange;
+use crate::KeyInterval;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::types::SeqNo;
 
@@ -34,7 +34,7 @@ pub(crate) struct DeletionSweep {
 impl DeletionSweep {
     /// Adds a deletion of another engine, which always has both ends.
     #[cfg(feature = "cli")]
-    pub(crate) fn add(&mut self, range: KeyRange, seqno: SeqNo) {
+    pub(crate) fn add(&mut self, range: KeyInterval, seqno: SeqNo) {
         if let Some(from) = range.from
             && let Some(to) = range.to
             && from < to
@@ -44,7 +44,7 @@ impl DeletionSweep {
     }
 
     /// Adds a range tombstone, unless it lies outside the `scanned` keys.
-    pub(super) fn add_tombstone(&mut self, tombstone: RangeTombstone, scanned: &KeyRange) {
+    pub(super) fn add_tombstone(&mut self, tombstone: RangeTombstone, scanned: &KeyInterval) {
         let RangeTombstone { from, to, seqno } = tombstone;
         let deletion = Deletion { seqno, to: Some(to).filter(|to| !to.is_empty()) };
         let is_before = scanned.from.as_ref().is_some_and(|first| deletion.ends_before(first));

@@ -28,7 +28,7 @@ fn store_with_only_logs(count: u64) -> (Arc<SimVfs>, StoreView) {
 fn read_through_window(
     view: &StoreView,
     budget: u64,
-    range: &KeyRange,
+    range: &KeyInterval,
 ) -> Vec<(Vec<u8>, SeqNo, Vec<u8>)> {
     let mut logs = Logs::new(view.logs.clone(), range.clone(), true, SeqNo::ZERO, budget);
     let mut search = VersionSearch::default();
@@ -47,17 +47,17 @@ fn read_through_window(
 #[test]
 fn the_window_size_does_not_change_the_result() {
     let (_vfs, view) = store_with_only_logs(120);
-    let all = read_through_window(&view, u64::MAX, &KeyRange::default());
+    let all = read_through_window(&view, u64::MAX, &KeyInterval::default());
     assert_eq!(all.len(), 240);
     let place =
         |(key, seqno, _): &(Vec<u8>, SeqNo, Vec<u8>)| (key.clone(), std::cmp::Reverse(*seqno));
     assert!(all.iter().map(place).is_sorted());
 
     for budget in [0, 1000, 5000, 20_000] {
-        assert!(read_through_window(&view, budget, &KeyRange::default()) == all, "{budget}");
+        assert!(read_through_window(&view, budget, &KeyInterval::default()) == all, "{budget}");
     }
 
-    let range = KeyRange { from: Some(b"key010".to_vec()), to: Some(b"key020".to_vec()) };
+    let range = KeyInterval { from: Some(b"key010".to_vec()), to: Some(b"key020".to_vec()) };
     let within: Vec<_> = all.into_iter().filter(|(key, ..)| range.contains(key)).collect();
     assert!(!within.is_empty());
     assert_eq!(read_through_window(&view, 2000, &range), within);
@@ -67,13 +67,13 @@ fn the_window_size_does_not_change_the_result() {
 #[test]
 fn a_prefix_range_contains_exactly_the_keys_with_that_prefix() {
     for prefix in [&b""[..], b"a", b"a\xff", b"\xff\xff"] {
-        let range = KeyRange::prefix(prefix);
+        let range = KeyInterval::prefix(prefix);
         for key in [&b"a"[..], b"b", b"a\xff", b"a\xff\x01", b"\xff", b"\xff\xff", b"\xff\xff\x07"]
         {
             assert_eq!(range.contains(key), key.starts_with(prefix), "{prefix:?} {key:?}");
         }
     }
-    assert!(KeyRange::key(b"a").contains(b"a") && !KeyRange::key(b"a").contains(b"a\0"));
+    assert!(KeyInterval::key(b"a").contains(b"a") && !KeyInterval::key(b"a").contains(b"a\0"));
 }
 
 /// SSTables from an ascending fill do not overlap, so they form one run with one SSTable open at a
@@ -92,7 +92,7 @@ fn tables_that_do_not_overlap_are_one_run() {
 
     let runs = || {
         let view = StoreView::take(&*vfs, dir).unwrap();
-        run::of(view.tables, &KeyRange::default()).unwrap().len()
+        run::of(view.tables, &KeyInterval::default()).unwrap().len()
     };
     assert_eq!(runs(), 1);
     db.put("key1", "y").unwrap();

@@ -7,7 +7,6 @@ use std::time::Duration;
 use strum::VariantArray;
 
 use super::clients::ClientWorkload;
-use super::local::{LocalCluster, ServerCondition};
 use super::network::ServerNetworks;
 use super::reports::{expect_health, leader, status, wait_until};
 use super::scenarios::replace_server;
@@ -15,9 +14,10 @@ use super::servers::{MachineFault, corrupt_tables, set_fault};
 use super::{ClusterTestError, InjectedFaults};
 use crate::cluster::Impairment;
 use crate::lab::SeededRng;
-use crate::runtime::processes::ProcessSignal;
 use crate::runtime::waiting;
 use crate::server::RespValue;
+use crate::server::local_cluster::{LocalCluster, ServerCondition};
+use crate::sys::processes::ProcessSignal;
 
 /// How long the leader's disk stays slow. The change feed of several servers is read in this time.
 const SLOW_LEADER_TIME: Duration = Duration::from_secs(6);

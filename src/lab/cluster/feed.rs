@@ -7,10 +7,10 @@ use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
 use super::clients::{ClientWorkload, RoundKey};
-use super::local::LocalCluster;
 use super::reports::send_get;
 use super::servers::http_address;
 use crate::runtime::waiting;
+use crate::server::local_cluster::LocalCluster;
 
 /// How long the consumer stays with one server.
 const TURN: Duration = Duration::from_secs(2);

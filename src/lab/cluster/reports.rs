@@ -9,12 +9,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use super::ClusterTestError;
-use super::local::LocalCluster;
 use super::servers::http_address;
 use crate::cluster::ClusterStatus;
 use crate::runtime::waiting;
 use crate::server::RespClient;
 use crate::server::cluster_client::{query_status, status_from_leader};
+use crate::server::local_cluster::LocalCluster;
 
 /// How long a server may take to report a fault or a recovery.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);

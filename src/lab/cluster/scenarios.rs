@@ -2,11 +2,11 @@
 //! needs a snapshot, a write that commits late, and the replacement of a server.
 
 use super::clients::ClientWorkload;
-use super::local::{LocalCluster, ServerCondition};
 use super::reports::{expect_health, expect_outage, leader, status, wait_until};
 use super::servers::{MachineFault, last_purged_index, set_fault};
 use super::{ClusterTestError, RECOVERY_TIMEOUT, databases, sleep_random_ms};
 use crate::lab::SeededRng;
+use crate::server::local_cluster::{LocalCluster, ServerCondition};
 
 /// The size of the values that are written to fill the Raft log.
 const FILLER_SIZE: usize = 16 << 10;

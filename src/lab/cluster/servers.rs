@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::local::{LocalCluster, free_addresses};
 use super::network::ServerNetworks;
 use super::{ClusterTest, ClusterTestError, Scope};
 use crate::cluster::NodeOptions;
@@ -19,6 +18,7 @@ use crate::lab::tiny_options;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::wrong_clock::WrongClock;
 use crate::runtime::{Runtime, waiting};
+use crate::server::local_cluster::{LocalCluster, free_addresses};
 use crate::server::{Server, ServerOptions};
 use crate::vfs::fault::{FaultVfs, OpKind};
 use crate::vfs::os::OsVfs;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::plan::{self, FuzzFiles};
 use super::{DIR, install_files};
+use crate::KeyInterval;
 use crate::foreign::format::batch::ForeignBatch;
 use crate::foreign::format::dialect::Dialect;
 use crate::foreign::format::edit::{ForeignEdit, ForeignState};
@@ -21,7 +22,7 @@ use crate::foreign::store::journal::ForeignJournals;
 use crate::foreign::store::parts::{is_foreign_table, read_foreign_table};
 use crate::foreign::store::{ForeignStore, doctor};
 use crate::format::coding::ByteReader;
-use crate::inspect::versions::{KeyRange, VersionQuery};
+use crate::inspect::versions::VersionQuery;
 use crate::vfs::sim::SimVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Error, Result};
@@ -171,12 +172,12 @@ fn read_store(vfs: &SimVfs) -> Result<u64> {
     let _ = store.keyspaces();
     let _ = store.survey(&mut |_, _| {});
 
-    let mut range = KeyRange::default();
+    let mut range = KeyInterval::default();
     for _ in 0..2 {
         let query = VersionQuery { range: range.clone(), values: true, ..VersionQuery::default() };
         let mut versions = store.versions(query)?;
         while let Some(version) = versions.next()? {
-            range = KeyRange::key(version.key);
+            range = KeyInterval::key(version.key);
         }
     }
     Ok(store.du::<Error>(None, &mut |_| Ok(()))?.sums.total())

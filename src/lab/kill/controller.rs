@@ -19,7 +19,7 @@ use crate::lab::model::oracle::{Violation, ensure, expect_ok};
 use crate::lab::model::rng::SeededRng;
 use crate::lab::model::tool_checks;
 use crate::runtime::Runtime;
-use crate::runtime::processes::was_killed;
+use crate::sys::processes::was_killed;
 use crate::vfs::Lock;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Error, Result};

@@ -61,7 +61,7 @@ impl ExpectedState {
 
     /// Checks a store recovered after a crash. It must hold every acknowledged operation up to
     /// sequence number `kept`. Returns how many unacknowledged operations it holds.
-    pub(super) fn check_recovered(
+    pub(crate) fn check_recovered(
         &mut self,
         db: &Db,
         acked: &[AckedOp],

@@ -81,9 +81,9 @@ pub(crate) struct WorkerReport {
     /// The call at which the worker killed itself while opening.
     pub(super) fatal_call: Option<String>,
     /// The acknowledged operations, in output order.
-    pub(super) acked: Vec<AckedOp>,
+    pub(crate) acked: Vec<AckedOp>,
     /// The number of snapshots that passed their check.
-    pub(super) snapshots_checked: u64,
+    pub(crate) snapshots_checked: u64,
     /// The errors that the store returned.
     pub(crate) errors: Vec<String>,
     /// The last violation that the worker reported.

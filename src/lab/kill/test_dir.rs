@@ -74,7 +74,7 @@ impl TestDir {
     pub(super) fn import(&self, source: &Db) -> Result<()> {
         // The store may be private, and each of the later copies shows its data.
         #[cfg(all(feature = "cli", not(target_family = "wasm")))]
-        crate::runtime::scratch::make_private(&self.dir)
+        crate::sys::scratch::make_private(&self.dir)
             .map_err(|error| Error::io("change the permissions of", &self.dir, error))?;
         source.checkpoint_without_links(&self.original())?;
         Db::open_read_only(self.original())?.checkpoint(self.store())?;

@@ -245,7 +245,7 @@ impl WriterThreads {
     }
 
     /// Whether any stream has operations left.
-    pub(super) fn are_running(&self) -> bool {
+    pub(crate) fn are_running(&self) -> bool {
         self.unfinished.load(Ordering::Acquire) > 0
     }
 

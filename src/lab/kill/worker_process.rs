@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use super::protocol::{self, WorkOrder, WorkerReport};
-use crate::runtime::processes::ChildProcess;
 use crate::runtime::{Priority, Runtime, Step, Worker};
+use crate::sys::processes::ChildProcess;
 
 /// The maximum time between calls to `stopping`, in microseconds.
 const POLL_INTERVAL_US: u64 = 20_000;

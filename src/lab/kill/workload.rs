@@ -13,10 +13,10 @@ use crate::lab::model::rng::SeededRng;
 use crate::{Attributes, Keyspace, StoredKey, WriteBatch};
 
 /// Number of writing streams.
-pub(super) const WRITERS: u64 = 4;
+pub(crate) const WRITERS: u64 = 4;
 
 /// The number of the maintenance stream.
-pub(super) const MAINTENANCE_STREAM: u64 = WRITERS;
+pub(crate) const MAINTENANCE_STREAM: u64 = WRITERS;
 
 /// The number of keys per writer and key prefix.
 const KEYS: u64 = 50;
@@ -195,7 +195,7 @@ impl StreamOp {
     /// Whether this operation syncs. If so, all writes up to the sequence number that it returns
     /// are durable afterwards.
     #[must_use]
-    pub(super) fn is_durable(&self) -> bool {
+    pub(crate) fn is_durable(&self) -> bool {
         match &self.task {
             Task::Write { .. } | Task::Transfer { .. } => self.via != WriteVia::Buffered,
             Task::Maintain(Maintenance::Flush | Maintenance::Sync | Maintenance::Compact(..)) => {

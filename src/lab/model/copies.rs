@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use super::oracle::Violation;
 use crate::error::FOREIGN_POSITION;
-use crate::runtime::inline::{InlineRuntime, SplitMix64};
+use crate::runtime::inline::InlineRuntime;
+use crate::runtime::random::SplitMix64;
 use crate::runtime::{Priority, Runtime, StepFn, Worker};
 use crate::vfs::Vfs;
 use crate::vfs::sim::SimVfs;

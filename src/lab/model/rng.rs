@@ -1,6 +1,6 @@
 //! Reproducible random choices.
 
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 
 /// A deterministic random number generator.
 #[derive(Clone, Debug)]

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::oracle::{Pairs, Violation, ensure, expect_ok, first_difference};
+use crate::KeyInterval;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff, side};
 use crate::inspect::du::du;
 use crate::inspect::find::{FindItem, KeyQuery, VersionFate, find};
-use crate::inspect::versions::{KeyRange, VersionQuery};
-use crate::inspect::view::StoreView;
+use crate::inspect::inventory::StoreView;
+use crate::inspect::versions::VersionQuery;
 use crate::vfs::Vfs;
 use crate::{Error, Keyspace};
 
@@ -74,9 +75,9 @@ pub(super) fn check_tools(
 /// # Errors
 /// When `diff` fails or finds corruption.
 pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Violation> {
-    let none = KeyRange { from: Some(Vec::new()), to: Some(Vec::new()) };
+    let none = KeyInterval { from: Some(Vec::new()), to: Some(Vec::new()) };
     let of = |range| expect_ok("`diff`", side(vfs, dir, range, now_ms));
-    let sides = (of(&KeyRange::default())?, of(&none)?);
+    let sides = (of(&KeyInterval::default())?, of(&none)?);
     let mut pairs = Pairs::new();
     let mut totals = DiffTotals::default();
     let done = diff(sides, /* is_one_keyspace */ false, &mut totals, &mut |item| {

@@ -19,9 +19,9 @@ use crate::lab::error::{Interrupt, TestError, TestResult};
 use crate::lab::tracer::Supervisor;
 use crate::lab::tracer::boundary::Boundary;
 use crate::lab::tracer::guard::Guard;
-use crate::runtime::processes::{own_executable, shell_command};
-use crate::runtime::scratch::ScratchDir;
 use crate::runtime::waiting;
+use crate::sys::processes::{own_executable, shell_command};
+use crate::sys::scratch::ScratchDir;
 
 /// The pause after a wait that brought no output. It prevents a busy loop on a closed pipe.
 const IDLE_PAUSE: Duration = Duration::from_micros(50);

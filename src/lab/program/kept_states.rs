@@ -23,8 +23,9 @@ use super::saved_test::SavedTest;
 use super::snapshot::copy_contents;
 use super::tree;
 use crate::lab::error::{TestError, TestResult};
+use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
-use crate::runtime::{Runtime, scratch};
+use crate::sys::scratch;
 
 const INDEX_HEADER: &str = "beach-crash power replaces the results that have these fingerprints:\n";
 

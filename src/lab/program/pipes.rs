@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::excerpt::Excerpt;
-use crate::runtime::streams::{await_any, nonblocking_pipe};
+use crate::sys::streams::{await_any, nonblocking_pipe};
 
 /// How often to check for signals and timeouts.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -7,7 +7,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use crate::lab::error::{TestError, TestResult};
-use crate::runtime::scratch::ScratchDir;
+use crate::sys::scratch::ScratchDir;
 
 pub(super) struct PrintedFile {
     /// The absolute path, because the commands run in another directory.

@@ -8,7 +8,7 @@ use super::recorder::{CallId, ChosenCall, Disk, Recorded};
 use super::trial::{RunLimits, Trial};
 use crate::lab::error::TestResult;
 use crate::lab::power_loss::{DiskState, Record};
-use crate::runtime::processes::exit_code;
+use crate::sys::processes::exit_code;
 
 /// A run with a fault counts as a hang after this many calls more than the first run made.
 const EXTRA_CALLS_MAX: usize = 100_000;

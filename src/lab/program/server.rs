@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use super::excerpt::Excerpt;
 use crate::lab::error::{TestError, TestResult};
-use crate::runtime::processes::{own_executable, shell_command};
 use crate::runtime::waiting;
+use crate::sys::processes::{own_executable, shell_command};
 
 /// The start of the message for a server that did not come up.
 pub(crate) const SERVER_DOWN: &str = "the server did not come up";

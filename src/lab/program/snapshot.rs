@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::tree;
 use crate::lab::error::{TestError, TestResult};
-use crate::runtime::scratch::ScratchDir;
+use crate::sys::scratch::ScratchDir;
 
 /// A private copy of a directory, which is removed on drop.
 pub(super) struct Snapshot {
@@ -111,7 +111,7 @@ fn copy_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
 
     let mut offset = 0;
     while offset < metadata.len()
-        && let Some(data) = crate::runtime::inodes::next_data(&source, offset)
+        && let Some(data) = crate::sys::inodes::next_data(&source, offset)
     {
         source.seek(SeekFrom::Start(data.start))?;
         copy.seek(SeekFrom::Start(data.start))?;
@@ -143,7 +143,7 @@ fn copy_special_file(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<
     }
     cfg_select! {
         target_os = "linux" => {
-            use crate::runtime::inodes::{create_fifo, create_stale_socket};
+            use crate::sys::inodes::{create_fifo, create_stale_socket};
             if is_fifo { create_fifo(to) } else { create_stale_socket(to) }.map(|()| true)
         }
         // A socket's file holds no data, so a link serves as a copy wherever one can be made.
@@ -165,7 +165,7 @@ fn copy_special_file(_: &Path, _: &Path, _: &Metadata) -> io::Result<bool> {
 fn copy_attributes(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
     cfg_select! {
         target_os = "linux" => {
-            crate::runtime::inodes::copy_extended_attributes(from, to);
+            crate::sys::inodes::copy_extended_attributes(from, to);
             tree::attributes::set(to, tree::attributes::of(metadata))
         }
         _ => {

@@ -28,8 +28,8 @@ use super::snapshot::Snapshot;
 use super::tree;
 use super::workspace::{Workspace, sibling};
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::runtime::scratch::ScratchDir;
 use crate::shell_command::quote;
+use crate::sys::scratch::ScratchDir;
 pub(super) use check_control::{FinishedRun, have_same_contents};
 #[cfg(target_os = "linux")]
 pub(crate) use recording::RunLimits;

@@ -19,13 +19,12 @@ use super::snapshot::{Snapshot, copy_contents};
 #[cfg(target_os = "linux")]
 use super::tree::writer::TreeWriter;
 use super::tree::{self, change_time, identity};
-use crate::backup;
 use crate::lab::error::{TestError, TestResult};
 #[cfg(target_os = "linux")]
 use crate::lab::power_loss::DiskState;
 use crate::vfs::os::OsVfs;
 
-const MARKER_HEADER: &str = "beach-crash power is using the directory ";
+const MARKER_HEADER: &str = "beach-crash is using the directory ";
 
 /// How often a running test updates the change time of its marker.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
@@ -148,7 +147,7 @@ fn resolve(named: &Path, start_dir: &Path) -> TestResult<PathBuf> {
         return Err(refusal(named, "does not end with a name"));
     };
 
-    backup::expect_parent(&whole)?;
+    crate::vfs::expect_parent(&whole)?;
     let parent = tree::canonical(parent).map_err(TestError::file("create", named))?;
     Ok(parent.join(name))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mlua::{Function, Lua};
 
 use super::{Exhausted, ScriptBudget, install};
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::support::by_tier;
 
 const MEMORY_MAX: usize = 8 << 20;

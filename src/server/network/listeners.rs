@@ -23,15 +23,15 @@ use super::body_memory::MemoryAccount;
 use super::client_socket::{ClientHandle, ClientSocket, Reading};
 use super::listener_state::ListenerState;
 use super::tls::TlsConfig;
-use crate::cluster::relay_to_event_loop;
 use crate::runtime::free_memory::{self, Demand};
-use crate::runtime::sockets::keep_alive;
 use crate::server::execution::worker_pool::LoopNotifier;
 use crate::server::http::HttpClient;
 use crate::server::limits::IDLE_TIMEOUT;
 use crate::server::request_error::TOO_MANY_CLIENTS;
 use crate::server::state::count;
 use crate::server::store::reopening::StateSlot;
+use crate::sys::relay::relay_to_event_loop;
+use crate::sys::sockets::keep_alive;
 use crate::{Error, Result};
 
 /// How long a TLS handshake may take.

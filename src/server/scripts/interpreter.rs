@@ -10,7 +10,7 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, 
 use super::replies::ReplyFields;
 use super::{LuaScript, ScriptName, host};
 use crate::runtime::free_memory::{self, Demand};
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::server::lua::{
     self, Exhausted, NativeCall, NativeError, READ_ONLY_FIELD, ScriptBudget, SharedJsonSettings,
     memory_reporter, native,

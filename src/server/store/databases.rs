@@ -11,9 +11,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use crate::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::server::number::parse_integer;
 use crate::server::request_error::{RequestError, over_limit};
-use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::{Db, Keyspace, Result};
 
 /// The databases 0 to 15 have these places in the table. A higher number is the name of a keyspace, and gets

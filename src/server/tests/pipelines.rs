@@ -1,8 +1,8 @@
 //! Tests that the values which are prefetched for a pipeline are the values that gets would return.
 
 use super::*;
-use crate::runtime::inline::SplitMix64;
 use crate::runtime::probe::Probe;
+use crate::runtime::random::SplitMix64;
 use crate::server::execution::dispatch::process_requests;
 use crate::server::execution::prefetch::prefetch_more;
 use crate::server::store::dataset::Dataset;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::*;
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::server::execution::dispatch::{COLD_TRIES_MAX, process_requests};
 use crate::server::store::dataset::Dataset;
 use crate::support::by_tier;

@@ -2,7 +2,7 @@
 //! One long random test checks the general rule: synced data is never lost under any crash plan.
 
 use super::*;
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::support::by_tier;
 use crate::vfs::read_all;
 

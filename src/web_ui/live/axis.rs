@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::format::table::TableMeta;
-use crate::inspect::view::StoreView;
+use crate::inspect::inventory::StoreView;
 use crate::text::json::ByteString;
 use crate::{Keyspace, Level};
 

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::entries::Listing;
+use crate::KeyInterval;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
 use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::region::Region;
 use crate::inspect::table;
-use crate::inspect::versions::{KeyRange, Versions};
+use crate::inspect::versions::Versions;
 use crate::text::fields;
 use crate::text::json::line;
 use crate::vfs::os::OsVfs;
@@ -104,7 +105,7 @@ fn table_part(file: &dyn File, name: table::PartName) -> Result<Vec<u8>> {
 
 fn first_entries(file: Arc<dyn File>) -> Result<Vec<u8>> {
     let path = file.path().to_owned();
-    let listing = Listing::read(Versions::of_table(file, KeyRange::default())?, ENTRIES_MAX)?;
+    let listing = Listing::read(Versions::of_table(file, KeyInterval::default())?, ENTRIES_MAX)?;
     let mut lines = Vec::new();
     for entry in listing.entries_up_to(&path, u64::MAX) {
         lines.extend(line(&fields!("entry", ..entry)));

@@ -15,8 +15,8 @@ use super::new_tables::ListedTable;
 use crate::format::batch::Op;
 use crate::format::filename;
 use crate::format::table::TableMeta;
+use crate::inspect::inventory::StoreView;
 use crate::inspect::versions::{VersionQuery, Versions};
-use crate::inspect::view::StoreView;
 use crate::text::json::{ByteString, Nullable, fields, object};
 use crate::{
     Attributes, Db, Event, FileNumber, Keyspace, Level, Result, Trace, TraceOutcome, ValueKind,

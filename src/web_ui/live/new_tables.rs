@@ -6,8 +6,9 @@
 use super::bytes::ShownFiles;
 use super::entries::{EntryFields, Listing};
 use super::json::{LISTED_MAX, LISTED_SIZE_MAX};
+use crate::KeyInterval;
 use crate::format::filename;
-use crate::inspect::versions::{KeyRange, Versions};
+use crate::inspect::versions::Versions;
 use crate::table::Table;
 use crate::{Event, FileNumber, TableMeta};
 
@@ -46,7 +47,7 @@ fn list_table(files: &ShownFiles, number: FileNumber) -> Option<ListedTable> {
         return None;
     }
 
-    let versions = Versions::of_table(file, KeyRange::default()).ok()?;
+    let versions = Versions::of_table(file, KeyInterval::default()).ok()?;
     let listing = Listing::read(versions, u64::MAX).ok()?;
     if !listing.corruption.is_empty() {
         return None;

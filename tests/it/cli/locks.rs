@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use beachdb::runtime::processes::{ProcessSignal, signal_process};
+use beachdb::sys::processes::{ProcessSignal, signal_process};
 use rustix::process::Signal;
 
 use super::disk::with_mounts;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use beachdb::Options;
 use beachdb::runtime::Runtime;
-use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::runtime::random::SplitMix64;
 
 use super::TestDir;
 use super::bad_day::shell;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::{Db, Durability, Options, Result, WriteBatch};
 use serde_json::Value;
 

@@ -323,7 +323,7 @@ fn the_marks_of_many_jobs_fit_in_the_preallocated_wal() {
 fn a_wait_for_compactions_merges_more_than_a_pause() {
     use beachdb::runtime::Runtime;
     let store = Store::with(TINY, |it| it.memtable_size(16 << 10).table_size(32 << 10));
-    let (mut dice, db) = (beachdb::runtime::inline::SplitMix64::new(1), &store.db);
+    let (mut dice, db) = (beachdb::runtime::random::SplitMix64::new(1), &store.db);
 
     let above = || {
         store.runtime.run_until_idle();

@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
+use beachdb::inspect::inventory::StoreView;
 use beachdb::inspect::log_history::LogHistory;
-use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::{LogItem, LogRecord, read_log};
 use beachdb::runtime::Runtime;
-use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::sim::{CrashPlan, SimVfs};

@@ -178,7 +178,7 @@ fn the_last_zstandard_block_carries_the_dictionary_whatever_follows_it() {
     // 2 MiB of the file, so that only the search from the end can find their copies.
     let huge = vec![7; 2 << 20];
     let repetitive = vec![0; 1 << 20];
-    let mut random = beachdb::runtime::inline::SplitMix64::new(1);
+    let mut random = beachdb::runtime::random::SplitMix64::new(1);
     let noise: Vec<u8> = (0..3 << 17).flat_map(|_| random.next_u64().to_le_bytes()).collect();
 
     let cases = [

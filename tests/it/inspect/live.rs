@@ -11,9 +11,9 @@ use std::thread;
 
 use beachdb::inspect::check::{CheckOptions, check};
 use beachdb::inspect::coverage::coverage;
+use beachdb::inspect::inventory::StoreView;
 use beachdb::inspect::manifest::read_manifest;
 use beachdb::inspect::table::read_table;
-use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::read_log;
 use beachdb::inspect::{Code, Finding, live_files};
 use beachdb::vfs::os::OsVfs;

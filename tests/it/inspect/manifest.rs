@@ -9,7 +9,8 @@ use std::fs;
 use std::sync::Arc;
 
 use beachdb::format::edit::{Edit, Lineage, StoreInfo};
-use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::types::{FileNumber, Level, StoreId};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Options};

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Options, WriteBatch};
 use serde_json::Value;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use beachdb::KeyInterval;
+use beachdb::inspect::inventory::StoreView;
 use beachdb::inspect::log_history::LogHistory;
 use beachdb::inspect::rewind::{RewindItem, RewindQuery, RewindTotals, rewind};
-use beachdb::inspect::versions::KeyRange;
-use beachdb::inspect::view::StoreView;
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
@@ -212,7 +212,7 @@ impl ModelledStore {
         }
     }
 
-    fn rewind(&self, range: KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> RewindOutput {
+    fn rewind(&self, range: KeyInterval, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> RewindOutput {
         self.run(&RewindQuery { range, upto, delete_end: None, now_ms: self.db().now_ms() }, copies)
     }
 
@@ -240,7 +240,7 @@ impl ModelledStore {
 
     /// Checks a rewind against every state in the interval `upto`. Returns how many keys differ
     /// between the start of the interval and now, and how many of those the rewind recovered.
-    fn check(&self, range: &KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> [usize; 2] {
+    fn check(&self, range: &KeyInterval, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> [usize; 2] {
         let output = self.rewind(range.clone(), upto, copies);
         let went_back = self.lookalikes.contains(&upto.0) && output.totals.seq_max < upto.0;
         let upto = if went_back { (output.totals.seq, output.totals.seq_max) } else { upto };
@@ -284,8 +284,8 @@ impl ModelledStore {
     }
 }
 
-fn all_keys() -> KeyRange {
-    KeyRange::prefix(b"k")
+fn all_keys() -> KeyInterval {
+    KeyInterval::prefix(b"k")
 }
 
 /// Runs random histories with everything that drops versions or makes them ambiguous: snapshots,
@@ -313,7 +313,7 @@ fn every_key_is_rewound_correctly_or_listed_as_unknown() {
             for round in 0..6 {
                 let at = last - store.rng.below(last.min([20, 80, 400][round % 3]) + 1);
                 let unsure = if round == 4 { store.rng.below(9) } else { 0 };
-                let range = if round == 3 { KeyRange::prefix(b"k1") } else { all_keys() };
+                let range = if round == 3 { KeyInterval::prefix(b"k1") } else { all_keys() };
                 for (with, copies) in [&[][..], &store.copies].into_iter().enumerate() {
                     let found = store.check(&range, (SeqNo(at), SeqNo(at + unsure)), copies);
                     for (count, more) in counts[kept][with].iter_mut().zip(found) {
@@ -398,7 +398,7 @@ fn a_rewind_to_a_marker_gives_the_state_before_its_batch() {
                 store.step(&mut false);
             }
 
-            let first_key = KeyRange::key(&key(number));
+            let first_key = KeyInterval::key(&key(number));
             recovered_count += store.check(&first_key, (marker, marker), &[])[1];
             store.check(&all_keys(), (marker, marker), &store.copies);
         }
@@ -431,7 +431,7 @@ fn a_rewind_to_a_real_range_delete_gives_the_state_after_it() {
             }
 
             for at in [wide, narrow] {
-                store.check(&KeyRange::key(&key(number)), (at, at), &[]);
+                store.check(&KeyInterval::key(&key(number)), (at, at), &[]);
                 recovered_count += store.check(&all_keys(), (at, at), &store.copies)[1];
             }
         }

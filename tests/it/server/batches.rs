@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 use serde_json::{Value, json};
 
 use super::http::{HTTP, http_call};

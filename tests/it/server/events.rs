@@ -180,7 +180,7 @@ fn the_tree_rebuilt_from_events_matches_the_store() {
     other.call(&["SELECT", "5"]);
 
     // Random values keep the flushed SSTables large enough for a compaction to report its progress.
-    let mut random = beachdb::runtime::inline::SplitMix64::new(1);
+    let mut random = beachdb::runtime::random::SplitMix64::new(1);
     let value: String = (0..250).map(|_| format!("{:016x}", random.next_u64())).collect();
     let sand = home.path().join("sand");
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::{Db, Options, Strategy};
 
 use super::{Connection, ServerProcess, request, served};

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 
 use super::http::http_call;
 use super::{Connection, ServerProcess, request, until};

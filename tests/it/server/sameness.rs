@@ -10,7 +10,7 @@ mod scripts;
 use std::path::Path;
 
 use beachdb::runtime::Runtime;
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::runtime::threads::ThreadRuntime;
 
 use super::cluster::TestCluster;

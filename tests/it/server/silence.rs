@@ -5,7 +5,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use beachdb::runtime::processes::{ProcessSignal, signal_process};
+use beachdb::sys::processes::{ProcessSignal, signal_process};
 use rustix::process::Signal;
 
 use super::served;

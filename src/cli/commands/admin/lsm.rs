@@ -3,10 +3,11 @@
 use textwrap::core::display_width;
 
 use super::amplification;
+use crate::KeyInterval;
 use crate::Keyspace;
 use crate::cli::args::{RangeArgs, ViewArgs};
 use crate::cli::store::foreign;
-use crate::cli::view::{SstableRow, print_sstables};
+use crate::cli::tables::{SstableRow, print_sstables};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Session, Status, TextTable, fields, plural,
     size,
@@ -14,7 +15,6 @@ use crate::cli::{
 use crate::cli::{range, store};
 use crate::foreign::store::ForeignStore;
 use crate::inspect::TableMeta;
-use crate::inspect::versions::KeyRange;
 use crate::{BottomCompression, Db, Level, LevelStats, Result, Stats};
 
 /// Width of the longest bar, in terminal cells.
@@ -27,7 +27,7 @@ const RAW_RATIO_LEGEND: &str =
 
 /// The SSTables that overlap a key range, and the estimated size of the keys in that range.
 struct RangeTables {
-    range: KeyRange,
+    range: KeyInterval,
     tables: Vec<(Level, TableMeta)>,
     bytes: u64,
 }
@@ -65,7 +65,7 @@ pub(in crate::cli::commands) fn lsm(
 
 /// Shows the tree of another engine's store. Its manifest has no entry counts, so all SSTables are
 /// read.
-fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> CliResult {
+fn foreign_lsm(store: &ForeignStore, range: &KeyInterval, out: &mut Output) -> CliResult {
     let survey = foreign::survey(store, out)?;
     let status = foreign::report_damage(&survey.findings, out)?;
     if !store.has_manifest() {
@@ -121,7 +121,7 @@ fn l0_runs_in_custom_order(store: &ForeignStore, tables: &[(Level, TableMeta)]) 
     counts.max().unwrap_or(0) as u64
 }
 
-fn tables_in_range(db: &Db, range: KeyRange) -> Result<RangeTables> {
+fn tables_in_range(db: &Db, range: KeyInterval) -> Result<RangeTables> {
     let tables = db.tables().into_iter();
     let tables: Vec<_> = tables.filter(|(_, table)| range::overlaps(&range, table)).collect();
     let is_empty = range::is_empty(&range);
@@ -167,7 +167,7 @@ impl TreeReport {
             out.line("")?;
         }
 
-        if within.range != KeyRange::default() {
+        if within.range != KeyInterval::default() {
             let tables = plural(within.tables.len() as u64, "SSTable");
             out.line(format_args!("the range: about {} in {tables}", size(within.bytes)))?;
         }
@@ -226,7 +226,7 @@ impl TreeReport {
         report_levels(&self.levels, out)?;
         print_tables(&within.tables, out)?;
         let all = total(&self.tables);
-        let of_range = |number| (within.range != KeyRange::default()).then_some(number);
+        let of_range = |number| (within.range != KeyInterval::default()).then_some(number);
         out.summary(fields!(
             tables: all.tables,
             bytes: all.bytes,

@@ -1,12 +1,12 @@
 //! `compact --step` and `compact --level`: run one compaction job, and explain it.
 
 use super::compact;
+use crate::KeyInterval;
 use crate::cli::args::{RangeArgs, SingleJobArgs};
 use crate::cli::{
     Args, ByteString, CliResult, Output, Session, ShutdownGuard, Status, TextTable, fields, plural,
     range, size, store,
 };
-use crate::inspect::versions::KeyRange;
 use crate::{Action, Cause, JobReport, JobTable, Level};
 
 /// Runs or predicts the job, and prints it.
@@ -23,7 +23,7 @@ pub(in crate::cli::commands) fn run_single_job(
     }
     let range = range::of(&args.common, range_options, None)?;
     range::hint_if_empty(&range, out);
-    let is_partial = args.store.keyspace.is_some() || range != KeyRange::default();
+    let is_partial = args.store.keyspace.is_some() || range != KeyInterval::default();
     let range = is_partial.then_some(range);
 
     let names = store::read(args, session, out, |db| Ok(db.snapshot().keyspace_names()))?;
@@ -51,7 +51,7 @@ pub(in crate::cli::commands) fn run_single_job(
 fn request(
     args: &Args,
     options: SingleJobArgs,
-    range: Option<KeyRange>,
+    range: Option<KeyInterval>,
     session: &Session,
     out: &mut Output,
 ) -> CliResult<Option<JobReport>> {
@@ -67,7 +67,7 @@ fn request(
         store::check_keyspace(args, &db, out)?;
         let range = match range {
             Some(range) => range::in_keyspace(store::existing_keyspace(args, &db)?, range),
-            None => KeyRange::default(),
+            None => KeyInterval::default(),
         };
         let db: &crate::Db = &db;
         let level = options.level.map(Level);
@@ -86,7 +86,7 @@ fn request(
 fn request_from_server(
     args: &Args,
     options: SingleJobArgs,
-    range: Option<&KeyRange>,
+    range: Option<&KeyInterval>,
 ) -> CliResult<Option<JobReport>> {
     let level = options.level.map(|level| level.to_string());
     let mut words: Vec<&[u8]> = Vec::new();
@@ -94,7 +94,7 @@ fn request_from_server(
         words.push(b"DRYRUN");
     }
     words.extend(level.as_ref().map(String::as_bytes));
-    if let Some(KeyRange { from, to }) = range {
+    if let Some(KeyInterval { from, to }) = range {
         words.push(args.store.keyspace_name().as_bytes());
         words.push(from.as_deref().unwrap_or_default());
         words.push(to.as_deref().unwrap_or_default());

@@ -29,7 +29,7 @@ impl TraceFile {
                 format!("{} is in a store's directory; write the trace elsewhere", path.display());
             return Err(CommandError::Usage(what));
         }
-        Ok(crate::backup::expect_parent(path)?)
+        Ok(crate::vfs::expect_parent(path)?)
     }
 
     #[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]

@@ -25,9 +25,9 @@ use crate::cli::demo_server::{
 };
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, Output, fields, waiting};
-use crate::lab::cluster::local::{LocalCluster, ServerCondition, free_addresses};
-use crate::runtime::processes::ProcessSignal;
+use crate::server::local_cluster::{LocalCluster, ServerCondition, free_addresses};
 use crate::server::{RespClient, RespValue};
+use crate::sys::processes::ProcessSignal;
 use crate::web_ui::page::PageMode;
 use load::Load;
 use status::ClusterMonitor;

@@ -3,11 +3,11 @@
 use super::{PrintContext, details, written};
 use crate::cli::args::FindArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED, Style};
-use crate::cli::view::{Column, PagedRow, PagedTable, print_wrapped};
+use crate::cli::tables::{Column, PagedRow, PagedTable, print_wrapped, short_place};
 use crate::cli::{CliResult, Output, plural, size};
 use crate::inspect::Period;
 use crate::inspect::find::{FindTotals, Removal, VersionFate};
-use crate::inspect::versions::{DeadReason, KeyVersion, VersionPlace};
+use crate::inspect::versions::{DeadReason, KeyVersion};
 use crate::text::datetime::{date_and_time, is_utc};
 use crate::{Keyspace, ValueKind};
 
@@ -152,11 +152,4 @@ fn status(state: VersionFate) -> (Style, &'static str) {
         VersionFate::Dead(DeadReason::OldLog) => (DIM, "old WAL"),
         VersionFate::Dead(_) => (DIM, "dead"),
     }
-}
-
-/// Formats the level, the file, and the offset of the block or record: `L6 000007.sst@0x1271`.
-pub(crate) fn short_place(place: &VersionPlace<'_>) -> String {
-    let level = place.level().map_or(String::new(), |level| format!("{level} "));
-    let name = place.path.file_name().unwrap_or_default().to_string_lossy();
-    format!("{level}{name}@{:#x}", place.offset)
 }

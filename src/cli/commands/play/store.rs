@@ -11,8 +11,8 @@ use std::time::Instant;
 use crate::Options;
 use crate::cli::commands::serve::stop_on_stdin_eof;
 use crate::cli::{CliResult, CommandError, Output, Status, fields};
-use crate::runtime::processes::{ChildProcess, own_executable, was_killed};
 use crate::server::{Server, ServerOptions};
+use crate::sys::processes::{ChildProcess, own_executable, was_killed};
 use crate::web_ui::live::practice::{ENTRIES, InitialContent, practice_options};
 
 /// Serves the store until it is killed or the process that started it exits.

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::ffi::OsString;
 
 use crate::Keyspace;
+use crate::cli::args::command_table::{Command, GlobalOption};
 use crate::cli::args::ignored::IgnoredOption;
 use crate::cli::args::{self, definition, help};
-use crate::cli::command_table::{Command, GlobalOption};
 use crate::cli::{Args, CliResult, CommandError, Output};
 
 /// The spellings of the option that selects a keyspace.

@@ -13,7 +13,7 @@ use crate::Db;
 use crate::cli::args::RepairArgs;
 use crate::cli::commands::keyspaces;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style, YELLOW};
-use crate::cli::view::{print_labelled, print_wrapped};
+use crate::cli::tables::{print_labelled, print_wrapped};
 use crate::cli::{CliResult, Output, finding, plural, size};
 use crate::inspect::repair::{
     Filled, Loss, RepairAction, RepairPlan, RepairStep, Repaired, UncertainKey,

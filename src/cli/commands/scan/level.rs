@@ -5,9 +5,9 @@
 
 use std::ops::Bound;
 
+use crate::KeyInterval;
 use crate::cli::args::ScanArgs;
 use crate::cli::{CliResult, CommandError, Common, range};
-use crate::inspect::versions::KeyRange;
 use crate::text::glob;
 use crate::{Cursor, Keyspace, Snapshot};
 
@@ -58,7 +58,7 @@ impl Level {
     pub(super) fn start(
         snapshot: &Snapshot,
         keyspace: Keyspace,
-        range: &KeyRange,
+        range: &KeyInterval,
         is_reverse: bool,
     ) -> CliResult<Cursor> {
         let from = Bound::Included(keyspace.key(range.from.as_deref().unwrap_or_default()));
@@ -77,7 +77,7 @@ impl Level {
         {
             if is_reverse {
                 cursor.seek_back(folder)?;
-            } else if let Some(after) = KeyRange::prefix(folder).to {
+            } else if let Some(after) = KeyInterval::prefix(folder).to {
                 cursor.seek(after)?;
             } else {
                 return Ok(false);

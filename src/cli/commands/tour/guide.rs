@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::cli::view::wrapping;
+use crate::cli::tables::wrapping;
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, fields};
-use crate::runtime::processes::own_executable;
-use crate::runtime::streams::is_ready;
+use crate::sys::processes::own_executable;
+use crate::sys::streams::is_ready;
 
 /// The tour fits this many columns, even on a wider terminal and in a pipe.
 const WIDTH_MAX: usize = 80;

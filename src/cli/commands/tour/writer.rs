@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::Db;
 use crate::cli::{CliResult, CommandError, ShutdownGuard};
-use crate::runtime::processes::{ChildProcess, own_executable};
+use crate::sys::processes::{ChildProcess, own_executable};
 
 /// Sends writes to a second process one at a time, and kills the process once it has acknowledged
 /// `count` writes.

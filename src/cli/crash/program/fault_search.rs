@@ -12,7 +12,7 @@ use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::kept_states::KeptState;
 use crate::lab::program::recorder::{CallId, Recorded};
 use crate::lab::program::rerun::{Failure, Outcome, Reruns};
-use crate::runtime::processes::exit_code;
+use crate::sys::processes::exit_code;
 
 /// The advice of a test that could not make a selected call fail.
 const SAME_CALLS: &str = "the search is incomplete; let the program make the same calls in each run, or leave the files that vary out with --ignore";

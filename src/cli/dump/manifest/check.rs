@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use super::open;
 use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::directory::check_directory;
+use crate::inspect::inventory::StoreView;
 use crate::inspect::manifest::history::HistoryEvent;
-use crate::inspect::view::StoreView;
 use crate::inspect::{Finding, live_files};
 
 /// Runs `beach-manifest check`.

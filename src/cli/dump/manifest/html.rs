@@ -8,7 +8,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::{gap_text, read_history};
-use crate::cli::view::{keyspace_names, store_of};
+use crate::cli::tables::{keyspace_names, store_of};
 use crate::cli::{CliResult, CommandError, Dump, fields, plural};
 use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, MissingEdits};
 use crate::inspect::{Edit, State, TableMeta};

@@ -10,7 +10,7 @@ use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::header::{FileFacts, HeaderPart};
 use crate::cli::dump::view::FrameView;
 use crate::cli::output::{BOLD, DIM, PLAIN, Style};
-use crate::cli::view::{Rows, Width, keyspace_names, print_wrapped};
+use crate::cli::tables::{Rows, Width, keyspace_names, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
 use crate::inspect::Finding;
 use crate::inspect::frames::Hole;

@@ -9,7 +9,7 @@ use crate::cli::dump::finding_text::{affected_keys, verdict};
 use crate::cli::dump::selection::unknown_keyspace;
 use crate::cli::dump::table_files::TableFile;
 use crate::cli::store::Catalog;
-use crate::cli::view::store_of;
+use crate::cli::tables::store_of;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, plural};
 use crate::foreign::store::parts::{ForeignBlock, ForeignItem, read_foreign_table};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals, TableTotals};

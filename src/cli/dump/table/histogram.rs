@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::largest_values::{LargeValue, LargestValues};
 use crate::Level;
 use crate::cli::dump::table_files::TableFile;
-use crate::cli::{CliResult, Dump, KeyFields, TextTable, fields, plural, view};
+use crate::cli::{CliResult, Dump, KeyFields, TextTable, fields, plural, tables};
 use crate::foreign::store::parts::{ForeignItem, read_foreign_table};
 use crate::inspect::table::{Histogram, Sizes, TableItem, TableTotals};
 use crate::shell_command::ShellCommand;
@@ -21,12 +21,12 @@ const PREFIXES_SHOWN: usize = 64;
 /// Counts sizes and prefixes over all given SSTables.
 pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usize) -> CliResult {
     // JSON has the numbers of keyspaces. So does a histogram of several stores, whose names may differ.
-    let mut stores: Vec<_> = paths.iter().map(|path| view::store_of(path)).collect();
+    let mut stores: Vec<_> = paths.iter().map(|path| tables::store_of(path)).collect();
     stores.dedup();
     if let [store] = stores[..]
         && !dump.out.is_json()
     {
-        dump.out.data.keyspaces = view::keyspace_names(store);
+        dump.out.data.keyspaces = tables::keyspace_names(store);
     }
 
     let mut counts = Histogram::default();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::cli::dump::keyspace_legend::names_for_file;
-use crate::cli::view;
+use crate::cli::tables;
 use crate::inspect::frames::FileHeader;
 use crate::inspect::{Header, Op};
 use crate::{Db, Keyspace};
@@ -51,8 +51,8 @@ impl KeyspaceNames {
         if keyspace == Keyspace::DEFAULT {
             return None;
         }
-        if keyspace == Keyspace::SYSTEM && self.number_of(view::INTERNAL) == Some(keyspace) {
-            return Some(view::INTERNAL.to_owned());
+        if keyspace == Keyspace::SYSTEM && self.number_of(tables::INTERNAL) == Some(keyspace) {
+            return Some(tables::INTERNAL.to_owned());
         }
         if !self.names.contains_key(&keyspace) {
             self.read_store_once();
@@ -70,7 +70,7 @@ impl KeyspaceNames {
             return Some(keyspace);
         }
         self.read_store_once();
-        find(&self.names).or((name == view::INTERNAL).then_some(Keyspace::SYSTEM))
+        find(&self.names).or((name == tables::INTERNAL).then_some(Keyspace::SYSTEM))
     }
 
     /// Whether this operation belongs to a Raft log. A user's store may have a key `vote` too, so the

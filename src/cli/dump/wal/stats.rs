@@ -9,7 +9,7 @@ use crate::DEFAULT_NAME;
 use crate::Keyspace;
 use crate::cli::args::OpKind;
 use crate::cli::output::DIM;
-use crate::cli::view::print_wrapped;
+use crate::cli::tables::print_wrapped;
 use crate::cli::{ByteString, CliResult, Output, TextTable, fields, plural, size};
 use crate::inspect::ingests::Ingest;
 

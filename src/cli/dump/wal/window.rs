@@ -8,8 +8,8 @@ use crate::SeqNo;
 use crate::cli::args::LogWindow;
 use crate::cli::{CliResult, Dump, Output, finding, waiting};
 use crate::inspect::ingests::Ingest;
+use crate::inspect::inventory::StoreView;
 use crate::inspect::log_history::{LogHistory, PastLog};
-use crate::inspect::view::StoreView;
 use crate::inspect::{Period, Timeline, utc};
 use crate::vfs::os::OsVfs;
 

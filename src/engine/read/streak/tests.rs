@@ -3,7 +3,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::runtime::inline::{InlineRuntime, SplitMix64};
+use crate::runtime::inline::InlineRuntime;
+use crate::runtime::random::SplitMix64;
 use crate::support::by_tier;
 use crate::vfs::sim::SimVfs;
 use crate::{Attributes, Clock, Db, Durability, Error, Iter, Options, Result, WriteBatch};

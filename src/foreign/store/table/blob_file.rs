@@ -12,7 +12,7 @@ use crate::foreign::format::table::checksum::BlockChecksum;
 use crate::foreign::format::table::{ForeignFormat, ForeignHandle, TRAILER_SIZE, columnar};
 use crate::foreign::store::{ForeignNotes, read};
 use crate::inspect::finding::Code;
-use crate::inspect::view::StoreTable;
+use crate::inspect::inventory::StoreTable;
 use crate::types::FileNumber;
 use crate::vfs::File;
 
@@ -94,9 +94,9 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::foreign::format::PEBBLE_BLOB_MAGIC;
     use crate::foreign::format::record::masked;
     use crate::foreign::format::table::unpack::MINLZ;
+    use crate::format::signatures::PEBBLE_BLOB_MAGIC;
     use crate::vfs::sim::SimVfs;
     use crate::vfs::{Access, Vfs};
 

@@ -9,10 +9,11 @@ use super::{
     RUN_SIZE, ScanContext, VersionAge, VersionMeta, needed_value, overlaps,
     unapplied_deletions_finding,
 };
+use crate::KeyInterval;
 use crate::error::Result;
 use crate::foreign::format::dialect::ForeignKind;
 use crate::foreign::store::{ForeignNotes, ForeignStore};
-use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery};
+use crate::inspect::versions::{DeadReason, VersionQuery};
 use crate::types::SeqNo;
 
 /// The content of a store's WALs.
@@ -26,7 +27,7 @@ pub(in crate::foreign::store) struct SortedLogs {
 /// A range deletion in a WAL.
 #[derive(Debug)]
 struct LoggedDeletion {
-    range: KeyRange,
+    range: KeyInterval,
     seqno: SeqNo,
     /// Whether the deletion covers exactly `range`. Otherwise that is the whole column family.
     is_exact: bool,

@@ -12,11 +12,12 @@ use std::sync::Arc;
 use strum::VariantArray as _;
 
 use super::{VERSION_SIZE, VersionAge, VersionContent, VersionMeta, VersionOrder};
+use crate::KeyInterval;
 use crate::error::Result;
 use crate::foreign::format::dialect::ForeignKind;
 use crate::format::coding::{ByteReader, put_sized, put_varint};
-use crate::inspect::versions::{DeadReason, KeyRange};
-use crate::runtime::scratch::ScratchFile;
+use crate::inspect::versions::DeadReason;
+use crate::sys::scratch::ScratchFile;
 use crate::types::SeqNo;
 
 /// A block has about this many bytes. A larger version has a block to itself.
@@ -115,14 +116,14 @@ impl VersionSorter {
 #[derive(Debug, Default)]
 pub(super) struct SortedCursor {
     sorted: Arc<SortedVersions>,
-    range: KeyRange,
+    range: KeyInterval,
     /// The indexes of the blocks that overlap the range and are not loaded yet.
     unloaded: VecDeque<usize>,
     loaded: BTreeMap<VersionOrder, VersionContent>,
 }
 
 impl SortedCursor {
-    pub(super) fn new(sorted: Arc<SortedVersions>, range: KeyRange) -> Result<SortedCursor> {
+    pub(super) fn new(sorted: Arc<SortedVersions>, range: KeyInterval) -> Result<SortedCursor> {
         let mut unloaded = VecDeque::new();
         for (index, SortedBlock { first: (first_key, _), last_key, .. }) in
             sorted.blocks.iter().enumerate()
@@ -239,7 +240,8 @@ mod tests {
         let in_memory: usize = sorted.blocks.iter().map(|block| block.bytes.len()).sum();
         assert!(in_memory < 2 << 20, "{in_memory} bytes are in memory");
 
-        for range in [KeyRange::default(), KeyRange::prefix(b"07"), KeyRange::key(b"1499")] {
+        for range in [KeyInterval::default(), KeyInterval::prefix(b"07"), KeyInterval::key(b"1499")]
+        {
             let mut cursor = SortedCursor::new(Arc::clone(&sorted), range.clone())?;
             for expected in model.iter().filter(|((key, _), _)| range.contains(key)) {
                 assert_eq!(cursor.first(), Some(expected));

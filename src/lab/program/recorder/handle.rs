@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use crate::lab::power_loss::{Node, NodeKind};
 use crate::lab::program::tree::attributes;
 use crate::lab::tracer::tracee::Tracee;
-use crate::runtime::inodes::{next_data, open_inode};
+use crate::sys::inodes::{next_data, open_inode};
 use crate::vfs::sim::FileContent;
 
 /// The unit in which files are compared. It divides every page size in use.

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 
 use crate::lab::power_loss::Attributes;
-use crate::runtime::inodes::set_times;
+use crate::sys::inodes::set_times;
 
 const PERMISSION_BITS: u32 = 0o7777;
 

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use super::{Stamp, attributes, children, grant_access, inspect, remove};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Attributes, DiskEntry, DiskState, EntryKind, NodeId};
-use crate::runtime::inodes::create_fifo;
+use crate::sys::inodes::create_fifo;
 use crate::vfs::sim::FileContent;
 
 /// A write changes a file's modification time unless that time is this close to the present.

@@ -9,7 +9,8 @@ use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::contents::has_store;
 use crate::lab::program::criterion::Criterion;
 use crate::lab::program::tree;
-use crate::runtime::{scratch, waiting};
+use crate::runtime::waiting;
+use crate::sys::scratch;
 
 /// The name of the store that `BEACH_DB` selects, unless `--db` names another.
 pub(crate) const DEFAULT_STORE: &str = "store";

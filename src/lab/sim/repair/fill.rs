@@ -8,8 +8,8 @@ use std::path::Path;
 
 use super::{DiskImage, OUT, is_reported, value_mismatch};
 use crate::format::batch::TIME_KEY;
+use crate::inspect::inventory::StoreView;
 use crate::inspect::repair::{self, CopyTarget, FillOptions, UncertainKey};
-use crate::inspect::view::StoreView;
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::{Pairs, Violation, content_of, ensure, expect_ok};
 use crate::lab::model::runner::{DIR, HistoryRunner};

@@ -1,7 +1,7 @@
 use std::os::unix::fs::{FileExt, MetadataExt};
 
 use super::*;
-use crate::runtime::inline::SplitMix64;
+use crate::runtime::random::SplitMix64;
 use crate::support::skips::{Need, require};
 
 /// Returns a temporary directory and an open file of `size` zeros in it.

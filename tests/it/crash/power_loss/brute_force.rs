@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 
 use super::{SCRIPTS, Trial, can_trace};
 use crate::support::skips::{Need, has};

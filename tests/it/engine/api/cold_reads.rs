@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::vfs::fault::FaultVfs;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Advice, File, Fill, Lock, Vfs};

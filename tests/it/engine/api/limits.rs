@@ -28,7 +28,7 @@ fn a_transaction_reads_a_value_that_the_cache_has_no_room_for() -> Result<()> {
 #[test]
 #[cfg(unix)]
 fn a_store_with_more_sstables_than_open_files_works() -> Result<()> {
-    use beachdb::runtime::inline::SplitMix64;
+    use beachdb::runtime::random::SplitMix64;
 
     use crate::support::process::Command;
 

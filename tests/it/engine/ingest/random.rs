@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::table::Compression;
 use beachdb::vfs::fault::{FaultVfs, OpKind};
 use beachdb::vfs::sim::SimVfs;

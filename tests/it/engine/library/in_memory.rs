@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use beachdb::backup::BackupDir;
-use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::sim::SimVfs;

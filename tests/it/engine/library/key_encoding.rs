@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use beachdb::format::tuple::elements;
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::{EncodeKey, TypedKey};
 
 use crate::support::by_tier;

@@ -6,7 +6,7 @@ use std::path::Path;
 use beachdb::format::edit::{Edit, Reason};
 use beachdb::format::frame::{self, FrameKind};
 use beachdb::format::header::FileKind;
-use beachdb::inspect::view::StoreView;
+use beachdb::inspect::inventory::StoreView;
 use beachdb::inspect::{Code, Finding};
 use beachdb::record;
 use beachdb::types::{Level, SeqNo};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use beachdb::inspect::check::{CheckOptions, check};
+use beachdb::inspect::inventory::StoreView;
 use beachdb::inspect::live_files;
 use beachdb::inspect::manifest::history::ManifestHistory;
-use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::read_log;
 use beachdb::inspect::{Code, Finding};
 use beachdb::runtime::inline::InlineRuntime;

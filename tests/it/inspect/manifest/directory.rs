@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use beachdb::inspect::directory::check_directory;
-use beachdb::inspect::view::StoreView;
+use beachdb::inspect::inventory::StoreView;
 use beachdb::inspect::{Code, Finding};
 use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Options};

@@ -1,6 +1,6 @@
 //! The command line behaves the same alone, beside a server and on any member of a cluster.
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 
 use super::*;
 use crate::support::by_tier;
@@ -226,7 +226,7 @@ fn each_member_has_its_own_settings() {
 /// The member's files may lack writes that the cluster has acknowledged.
 #[test]
 fn a_get_does_not_read_the_files_of_a_suspended_member() {
-    use beachdb::runtime::processes::{ProcessSignal, signal_process};
+    use beachdb::sys::processes::{ProcessSignal, signal_process};
 
     let cluster = TestCluster::stable(1);
     cluster.call(1, &["SET", "tide", "low"]);

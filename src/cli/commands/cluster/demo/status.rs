@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use super::{ClusterDemo, SERVERS};
 use crate::cli::{fields, waiting};
 use crate::cluster::{ClusterStatus, RaftRole};
-use crate::lab::cluster::local::{LocalCluster, ServerCondition};
 use crate::server::RespClient;
 use crate::server::cluster_client::query_status;
+use crate::server::local_cluster::{LocalCluster, ServerCondition};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

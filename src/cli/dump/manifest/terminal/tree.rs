@@ -3,7 +3,7 @@
 use super::TerminalView;
 use crate::cli::dump::manifest::parts::{KeyKind, TreeRow};
 use crate::cli::output::BOLD;
-use crate::cli::view::{SstableRow, print_sstables, print_wrapped};
+use crate::cli::tables::{SstableRow, print_sstables, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
 
 /// A tree with more SSTables than this has one row per level.

@@ -15,7 +15,7 @@ use crate::cli::dump::table::filter::EntryFilter;
 use crate::cli::dump::table::summary::TableSummary;
 use crate::cli::dump::table::{reader, size_bar};
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, Style};
-use crate::cli::view::{
+use crate::cli::tables::{
     KeyRoom, KeyShortener, SstableRow, print_labelled, print_sstables, print_wrapped,
 };
 use crate::cli::{CliResult, Dump, Output, Status, finding, plural, size};

@@ -8,7 +8,7 @@ use crate::cli::dump::finding_text::FindingText;
 use crate::cli::dump::foreign_value::describe;
 use crate::cli::dump::table::entry::{Entry, EntryKind};
 use crate::cli::output::{BOLD, DIM, PLAIN};
-use crate::cli::view::{Column, Content, PagedTable, print_wrapped};
+use crate::cli::tables::{Column, Content, PagedTable, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
 use crate::foreign::store::parts::ForeignKind;
 use crate::text::datetime::{date_and_time, is_utc};

@@ -4,7 +4,7 @@ use super::rows::{split_date, time_column};
 use crate::cli::Output;
 use crate::cli::output::{DIM, PLAIN, Style, YELLOW};
 use crate::cli::raft_log::{describe_members, describe_ops};
-use crate::cli::view::{Column, PagedRow, PagedTable};
+use crate::cli::tables::{Column, PagedRow, PagedTable};
 use crate::cluster::record::{EntryContent, RaftEntry, RaftRecord, index_of};
 use crate::inspect::Op;
 use crate::{Keyspace, WriteBatch};

@@ -6,7 +6,7 @@ use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::{Operation, Source};
 use crate::cli::dump::{attributes_text, foreign_value};
 use crate::cli::output::{DIM, PLAIN, YELLOW};
-use crate::cli::view::{Column, Content, PagedTable};
+use crate::cli::tables::{Column, Content, PagedTable};
 use crate::cli::{CliResult, Output, plural};
 use crate::inspect::ingests::Ingest;
 use crate::text::datetime::{date_and_time, is_utc};
@@ -56,7 +56,7 @@ pub(super) struct Row<'a> {
     keyspace: Option<String>,
     key: Content<'a>,
     value: Content<'a>,
-    /// See [`crate::cli::view::PagedRow::range_end`].
+    /// See [`crate::cli::tables::PagedRow::range_end`].
     range_end: Option<(&'static str, Content<'a>)>,
     ttl: String,
     /// The reason why recovery does not apply the operation as it stands, if there is one.

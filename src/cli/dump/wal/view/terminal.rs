@@ -12,7 +12,7 @@ use crate::cli::dump::wal::frame::FramePart;
 use crate::cli::dump::wal::keyspace_names::KeyspaceNames;
 use crate::cli::dump::wal::operation::Operation;
 use crate::cli::output::{BOLD, PLAIN, YELLOW};
-use crate::cli::view::{PagedTable, print_wrapped, unclosed_notice};
+use crate::cli::tables::{PagedTable, print_wrapped, unclosed_notice};
 use crate::cli::{CliResult, Dump, Output, Status, plural};
 use crate::inspect::Finding;
 use crate::inspect::frames::{Hole, HoleClass};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::random::SplitMix64;
 use beachdb::{Attributes, Db, Keyspace, Strategy, WriteBatch};
 
 use crate::engine::history::STRATEGIES;

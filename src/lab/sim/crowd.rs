@@ -14,11 +14,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::expected_state::ExpectedState;
-use super::protocol::{AckedOp, WorkerReport};
-use super::worker::{WorkerContext, WriterThreads};
-use super::workload::{MAINTENANCE_STREAM, StreamKind, Streams, WRITERS};
 use crate::Options;
+use crate::lab::kill::expected_state::ExpectedState;
+use crate::lab::kill::protocol::{AckedOp, WorkerReport};
+use crate::lab::kill::worker::{WorkerContext, WriterThreads};
+use crate::lab::kill::workload::{MAINTENANCE_STREAM, StreamKind, Streams, WRITERS};
 use crate::lab::model::counts::counts;
 use crate::lab::model::oracle::{Violation, expect_ok};
 use crate::lab::model::runner::DIR;

@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::cluster::ClusterStatus;
-use crate::runtime::processes::{ChildProcess, ProcessSignal};
 use crate::runtime::waiting;
 use crate::server::RespClient;
 use crate::server::cluster_client::query_status;
+use crate::sys::processes::{ChildProcess, ProcessSignal};
 
 /// The state of a server's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -101,7 +101,7 @@ impl LocalCluster {
     }
 
     /// Starts one server that belongs to no cluster.
-    pub(super) fn start_without_raft(
+    pub(crate) fn start_without_raft(
         dir: &Path,
         program: &Path,
         command: ServerCommand,
@@ -164,7 +164,7 @@ impl LocalCluster {
         self.members[(number as usize + 1) % self.members.len()].peer_listen.to_string()
     }
 
-    pub(super) fn has_raft(&self) -> bool {
+    pub(crate) fn has_raft(&self) -> bool {
         self.has_raft
     }
 
@@ -288,7 +288,7 @@ impl LocalCluster {
 
     /// Kills a server, empties its directory, and starts it under its old number, with or without
     /// `--join`. Returns whether it has begun to serve clients. It is down afterwards.
-    pub(super) fn serves_after_wipe(&self, number: u64, joins: bool) -> io::Result<bool> {
+    pub(crate) fn serves_after_wipe(&self, number: u64, joins: bool) -> io::Result<bool> {
         self.kill(number);
         fs::remove_dir_all(self.dir(number))?;
         fs::create_dir(self.dir(number))?;

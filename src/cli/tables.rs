@@ -1,4 +1,4 @@
-//! The terminal view of the dump programs: when it is used, and its rows.
+//! The tables of the terminal views, and when those views are used.
 //!
 //! A dump may have millions of rows, so [`Rows`] prints each row at once, in columns whose widths
 //! are fixed beforehand, and [`PagedTable`] measures one page at a time.
@@ -6,6 +6,7 @@
 
 mod keys;
 mod paged;
+mod places;
 mod sstables;
 mod unclosed;
 
@@ -27,6 +28,7 @@ use crate::{DEFAULT_NAME, Keyspace, Options, ReadPlan};
 
 pub(crate) use keys::{KeyRoom, KeyShortener};
 pub(crate) use paged::{Column, Content, PagedRow, PagedTable};
+pub(crate) use places::{long_place, short_place};
 pub(crate) use sstables::{SstableRow, print_sstables};
 pub(crate) use unclosed::unclosed_notice;
 

@@ -235,10 +235,11 @@ impl StoreView {
         &self,
         vfs: &dyn Vfs,
     ) -> Result<BTreeMap<crate::Keyspace, String>> {
-        use super::versions::{KeyRange, VersionQuery, Versions};
+        use super::versions::{VersionQuery, Versions};
+        use crate::KeyInterval;
         use crate::{Db, Keyspace, Op};
 
-        let range = KeyRange::prefix(&Keyspace::SYSTEM.key("").into_stored());
+        let range = KeyInterval::prefix(&Keyspace::SYSTEM.key("").into_stored());
         let query = VersionQuery { range, values: true, ..VersionQuery::default() };
         let mut versions = Versions::of_store(vfs, self, query)?;
         let mut last_key = super::versions::LastKey::default();

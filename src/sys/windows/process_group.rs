@@ -17,7 +17,7 @@ use windows_sys::Win32::System::Threading::{
     TerminateProcess,
 };
 
-use super::KILLED;
+use crate::runtime::KILLED;
 
 /// A process and all its descendants.
 pub(crate) struct ProcessGroup(OwnedHandle);

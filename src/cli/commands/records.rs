@@ -6,15 +6,16 @@ use std::rc::Rc;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::inspection::Inspection;
-use super::store::{Catalog, nearest};
+use crate::KeyInterval;
 use crate::Keyspace;
 use crate::cli::args::{FindArgs, ScanArgs};
-use crate::cli::commands::find::{long_place, short_place};
+use crate::cli::inspection::Inspection;
 use crate::cli::output::{BOLD, DIM, PLAIN};
 use crate::cli::store::foreign;
 use crate::cli::store::foreign::PairReader;
 use crate::cli::store::pairs::PairSource;
+use crate::cli::store::{Catalog, nearest};
+use crate::cli::tables::{long_place, short_place};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Session, Status, fields, plural,
 };
@@ -22,7 +23,7 @@ use crate::foreign::chromium::browser_storage;
 use crate::foreign::chromium::browser_storage::DecodedJson;
 use crate::foreign::chromium::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
 use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_first};
-use crate::inspect::versions::{KeyRange, KeyVersion};
+use crate::inspect::versions::KeyVersion;
 use crate::text::{glob, json};
 
 /// A store that is read as IndexedDB records.
@@ -131,7 +132,7 @@ impl RecordView {
         let next = || if is_reverse { restored.next_back() } else { restored.next() };
         let mut restored = std::iter::from_fn(next).peekable();
         let read = if is_reverse { PairReader::backwards } else { PairReader::forwards };
-        read(&mut self.reader, KeyRange::default(), out, &mut |key, (value, _), out| {
+        read(&mut self.reader, KeyInterval::default(), out, &mut |key, (value, _), out| {
             let is_due = |other: &[u8]| if is_reverse { other >= key } else { other <= key };
             while let Some((key, value)) = restored.next_if(|(other, _)| is_due(other)) {
                 offer(key, value.as_deref(), out)?;
