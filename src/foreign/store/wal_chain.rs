@@ -2,7 +2,8 @@
 //!
 //! A crash can tear the end of a WAL. The engine then reuses the sequence numbers of the torn record
 //! in its next WAL. If the store skips those numbers instead, the record was once complete, and the
-//! WAL was cut afterwards.
+//! WAL was cut afterwards. If a WAL repeats the numbers of an intact one, they come from two copies of
+//! the store.
 
 use super::{ForeignStore, finding};
 use crate::foreign::format::batch::ForeignBatch;
@@ -18,6 +19,9 @@ pub(super) struct WalChain<'s> {
     next_seqno: Option<u64>,
     /// The WAL that the next batch must continue.
     previous: Option<EndedWal<'s>>,
+    /// The last operation in the WALs so far, while none of them is torn or corrupt.
+    last_intact: Option<SeqNo>,
+    has_lost_records: bool,
     findings: Vec<Finding>,
 }
 
@@ -28,13 +32,32 @@ struct EndedWal<'s> {
 
 impl<'s> WalChain<'s> {
     pub(super) fn new(store: &'s ForeignStore) -> WalChain<'s> {
-        WalChain { store, next_seqno: None, previous: None, findings: Vec::new() }
+        WalChain {
+            store,
+            next_seqno: None,
+            previous: None,
+            last_intact: None,
+            has_lost_records: false,
+            findings: Vec::new(),
+        }
     }
 
     /// Records the start of a batch in `log`.
     pub(super) fn begin_batch(&mut self, log: &StoreLog, batch: &ForeignBatch<'_>) {
         let expected = self.next_seqno.replace(batch.first);
         let Some(previous) = self.previous.take() else { return };
+        // Transactions can write before they commit, so their numbers need not ascend.
+        let is_ascending =
+            self.store.dialect == Dialect::LevelDb || self.store.options.lacks_transactions;
+        if is_ascending && batch.count > 0 && self.last_intact >= Some(SeqNo(batch.first)) {
+            let what = format!(
+                "it begins at seqno {}, which an earlier WAL has used; these files come from two copies of the store",
+                batch.first
+            );
+            self.findings.push(finding(Code::RecordOutOfOrder, log.file.path(), what));
+            return;
+        }
+
         let has_gap = match expected {
             Some(expected) => batch.first > expected,
             // RocksDB begins with an empty batch when it has recovered from a torn tail.
@@ -57,12 +80,20 @@ impl<'s> WalChain<'s> {
     /// Records an operation that has taken effect.
     pub(super) fn add_operation(&mut self, seqno: SeqNo) {
         self.next_seqno = self.next_seqno.max(Some(seqno.0 + 1));
+        if !self.has_lost_records {
+            self.last_intact = self.last_intact.max(Some(seqno));
+        }
     }
 
     /// Records the end of a WAL. `findings` are the problems inside that WAL.
     pub(super) fn end_log(&mut self, log: &'s StoreLog, findings: &[Finding]) {
         let is_needed = self.store.families.values().any(|family| family.log <= log.number.0);
         let is_reported = findings.iter().any(Finding::is_damage);
+        let is_torn = findings.iter().any(|found| found.code == Code::LogTorn);
+        self.has_lost_records |= is_torn || is_reported;
+        if self.has_lost_records || !log.is_live || !is_needed {
+            self.last_intact = None;
+        }
         if !self.store.has_manifest() || !log.is_live || !is_needed || is_reported {
             self.next_seqno = None;
             self.previous = None;
@@ -75,12 +106,11 @@ impl<'s> WalChain<'s> {
         }
         // An empty WAL does not replace a torn one.
         if self.previous.as_ref().is_none_or(|previous| !previous.is_torn) {
-            let is_torn = findings.iter().any(|found| found.code == Code::LogTorn);
             self.previous = Some(EndedWal { log, is_torn });
         }
     }
 
-    /// Returns the findings about gaps.
+    /// Returns the findings about gaps and overlaps.
     pub(super) fn finish(mut self) -> Vec<Finding> {
         if let Some(EndedWal { log, is_torn: true }) = self.previous
             && self.was_flushed_in_part(log)

@@ -3,18 +3,23 @@
 use super::{FileExpectation, FileHeader, foreign_mix, of_kind};
 use crate::error::{Error, Result};
 use crate::format::coding::mix;
-use crate::format::frame::FrameKind;
+use crate::format::frame::{FRAME_ALIGN, FrameKind, MAGIC};
 use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
 use crate::format::identity;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::{FileType, identify, with_a_bit_flipped, wrong_kind};
 use crate::record::identify::lookalike;
-use crate::record::{ScanItem, Scanner};
+use crate::record::{FileWindow, ScanItem, Scanner};
 use crate::types::FileId;
 use crate::vfs::File;
 
+/// The search for a whole frame ends after this many bytes, or this many failed attempts. A large file
+/// of another kind is therefore refused quickly.
+const SEARCH_SIZE_MAX: u64 = 16 << 20;
+const ATTEMPTS_MAX: u32 = 256;
+
 /// Reads the header. If it is corrupt, tries to correct a flipped bit or to derive the file id from
-/// the first frame.
+/// the frames.
 pub(in crate::inspect) fn read_header(
     file: &dyn File,
     kind: FileKind,
@@ -92,16 +97,45 @@ fn is_truncated_header(bytes: &[u8], kind: FileKind) -> bool {
 
 /// Finds an id that verifies the frames of a file whose header is lost.
 ///
-/// Checksums are mixed with 32 bits of the id, and those can be derived from an intact first frame.
+/// Checksums are mixed with 32 bits of the id, and those can be derived from any whole frame. If the
+/// first frame is lost too, the next one may be a part of its value. All whole frames must then agree.
 fn guess_id(file: &dyn File, kind: FileKind) -> Result<Option<FileId>> {
-    let start = HEADER_SIZE as u64;
-    let Some(mixed) = foreign_mix(file, start, file.size()?)? else { return Ok(None) };
-    let id = FileId(u64::from(mixed ^ mix(FileId(0), start)));
+    let Some((start, id)) = next_whole_frame(file, HEADER_SIZE as u64, file.size()?)? else {
+        return Ok(None);
+    };
     let mut scanner = Scanner::new(file, id, start, None)?;
-    Ok(match scanner.next()? {
-        Some(ScanItem::Frame { kind: found, .. }) => {
-            ((found == FrameKind::Edit) == (kind == FileKind::Manifest)).then_some(id)
+    let Some(ScanItem::Frame { kind: found, .. }) = scanner.next()? else { return Ok(None) };
+    if (found == FrameKind::Edit) != (kind == FileKind::Manifest) {
+        return Ok(None);
+    }
+
+    while start > HEADER_SIZE as u64
+        && let Some(item) = scanner.next()?
+    {
+        if let ScanItem::Bad { offset, end, .. } = item
+            && next_whole_frame(file, offset, end)?.is_some()
+        {
+            return Ok(None);
         }
-        _ => None,
-    })
+    }
+    Ok(Some(id))
+}
+
+/// Returns the first frame between two offsets that some id verifies, with that id.
+fn next_whole_frame(file: &dyn File, from: u64, end: u64) -> Result<Option<(u64, FileId)>> {
+    let mut window = FileWindow::growing(file, end);
+    let mut attempts = 0;
+    for offset in (from..end.min(from + SEARCH_SIZE_MAX)).step_by(FRAME_ALIGN) {
+        if window.get(offset, MAGIC.len() as u64)? != MAGIC {
+            continue;
+        }
+        if let Some(mixed) = foreign_mix(file, offset, end)? {
+            return Ok(Some((offset, FileId(u64::from(mixed ^ mix(FileId(0), offset))))));
+        }
+        attempts += 1;
+        if attempts == ATTEMPTS_MAX {
+            break;
+        }
+    }
+    Ok(None)
 }

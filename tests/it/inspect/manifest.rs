@@ -255,6 +255,23 @@ fn gaps_in_the_history_are_reported() {
     assert_eq!(gone.code, 2, "{}", gone.err);
 }
 
+/// A crash can explain the loss of one edit, but not of two.
+#[test]
+fn an_older_manifest_that_was_cut_between_two_edits_is_reported() {
+    for (lost_count, status, code) in [(1, 0, "BM011"), (2, 3, "BM007")] {
+        let beach = on_disk(&store_with_history(40, 4 << 10));
+        let oldest = beach.names("MANIFEST").remove(0);
+        let edits = beach.run(MANIFEST, &["--json", &format!("sand/{oldest}")]).of_kind("edit");
+        let end = edits[edits.len() - lost_count]["offset"].as_u64().expect("an offset");
+        beach.damage(&oldest, |bytes| bytes.truncate(end as usize));
+
+        let ran = beach.run(MANIFEST, &["check", "sand"]);
+        let line = ran.out.lines().find(|line| line.contains(&oldest));
+        assert!(line.is_some_and(|line| line.starts_with(code)), "{}", ran.out);
+        assert_eq!(ran.code, status, "{}", ran.out);
+    }
+}
+
 /// An append whose fsync failed has an unknown outcome, and the next rollover discards it. So an
 /// older manifest with one extra edit, or half of one, gives the same history.
 #[test]

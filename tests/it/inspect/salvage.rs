@@ -206,3 +206,22 @@ fn a_store_does_not_open_with_a_gap() {
         assert!(ran.err.contains("gap"), "{}", ran.err);
     }
 }
+
+/// Only the header and the manifest have the id that verifies the frames, and a loose WAL has lost both.
+#[test]
+fn a_loose_wal_without_its_first_sector_keeps_the_later_writes() {
+    let beach = Beach::log_of(200);
+    let mut bytes = std::fs::read(beach.path(&log(&beach))).expect("the WAL");
+    bytes[..512].fill(0);
+    std::fs::write(beach.home().join("loose.wal"), bytes).expect("a copy");
+    let whole = beach.run(WAL, &["--json", &format!("sand/{}", log(&beach))]).of_kind("frame");
+    let is_kept = |frame: &&serde_json::Value| {
+        frame["kind"] == "batch" && frame["offset"].as_u64() >= Some(512)
+    };
+
+    let ran = beach.run(WAL, &["salvage", "loose.wal", "-o", "good.wal"]);
+    assert_eq!(ran.code, 6, "{}{}", ran.out, ran.err);
+    let kept = beach.run(WAL, &["--json", "good.wal"]).of_kind("op");
+    assert_eq!(kept.len(), whole.iter().filter(is_kept).count());
+    assert!(kept.len() > 190);
+}

@@ -481,3 +481,28 @@ fn an_excise_in_a_closed_wal_of_pebble_is_refused() {
     bytes.extend([0, 0, 0, 0, 0, 0, 5, 12, 0, 0, 0]);
     assert_output(run_dump_on_bytes("beach-walDump", "", &bytes), 5, &["excised"]);
 }
+
+#[test]
+fn two_wals_with_the_same_sequence_numbers_are_corruption() {
+    for (second_seqno, expected) in [(2, 0), (1, 3)] {
+        let store = StoreCopy::of("small");
+        for file in store.files().collect::<Vec<_>>() {
+            fs::remove_file(file).expect("a file");
+        }
+        let log = |seqno| encode_log(PLAIN, 0, &[batch(seqno, 1, "1 price low")]);
+        for (name, bytes) in [
+            ("CURRENT", b"MANIFEST-000002\n".to_vec()),
+            ("MANIFEST-000002", manifest(&["1 leveldb.BytewiseComparator 2 3 3 4 4 0"])),
+            ("000003.log", log(1)),
+            ("000007.log", log(second_seqno)),
+        ] {
+            fs::write(store.path(name), bytes).expect("a file");
+        }
+
+        for command in ["check", "scan", "wal"] {
+            let (status, out, err) = store.beach(command);
+            assert_eq!(status, expected, "{command}: {out}{err}");
+            assert_eq!((out + &err).contains("two copies"), expected == 3, "{command}");
+        }
+    }
+}
