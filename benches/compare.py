@@ -74,7 +74,7 @@ def measure_lives() -> Figures:
 
 def measure_dumps() -> Figures:
     figures = {}
-    dumps.write_beach_files(list(dumps.generated_orders(ORDERS)))
+    dumps.write_beach_files(dumps.orders_by_id("orders", list(dumps.generated_orders(ORDERS))))
     for path, commands in [("beach.sst", dumps.SSTABLE_DUMPS), ("beach.wal", dumps.WAL_DUMPS)]:
         for command in commands:
             instructions = count_instructions([*command.split(), path])

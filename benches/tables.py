@@ -3,11 +3,10 @@
 
 usage: benches/tables.py [NAME...]     (all tables by default)
 
-Each table gets a caption with its command, the date, the commit and the processor. The header of each
+Each table gets a caption with its command and the commit. The header of each
 benchmark's script names the programs that it needs. Nothing else should run on the machine meanwhile.
 """
 
-import datetime
 import os
 import re
 import subprocess
@@ -62,9 +61,7 @@ def current_commit() -> str:
 
 
 def caption(table: Table, commit: str) -> str:
-    processor = first_match(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text()).replace("(R)", "")
-    machine = f"{len(os.sched_getaffinity(0))} cores ({processor})"
-    text = f"`{table.command}` measured commit {commit} on {datetime.datetime.now(datetime.UTC).date()}, on {machine}."
+    text = f"`{table.command}` measured commit {commit}."
     if table.peer:
         version = first_match(r"(\d+\.\d+\.\d+)", output_of(table.peer, "--version"))
         text += f" The peer was `{table.peer}` {version}."

@@ -27,6 +27,9 @@ pub(crate) struct ProgressBar {
     templates: Templates,
     is_delayed: bool,
     began: Instant,
+    /// The position is updated only when it has moved this far, because an update reads the clock.
+    step: u64,
+    position: u64,
 }
 
 impl Output {
@@ -53,7 +56,10 @@ impl Output {
     /// Starts a bar that counts the bytes read from a file being dumped. The bar is hidden if
     /// standard output is a terminal.
     pub(crate) fn reading_bar(&self, label: &'static str, total: Option<u64>) -> ProgressBar {
-        ProgressBar::begin(label, BYTES, total, !self.is_quiet() && !self.is_terminal())
+        let mut bar =
+            ProgressBar::begin(label, BYTES, total, !self.is_quiet() && !self.is_terminal());
+        bar.step = 64 << 10;
+        bar
     }
 }
 
@@ -73,7 +79,8 @@ impl ProgressBar {
         bar.set_style(style(templates[1]));
         bar.set_prefix(label);
         let is_delayed = is_enabled && std::io::stderr().is_terminal();
-        let mut progress = ProgressBar { bar, templates, is_delayed, began: waiting::now() };
+        let mut progress =
+            ProgressBar { bar, templates, is_delayed, began: waiting::now(), step: 0, position: 0 };
         progress.reach(0, total);
         progress
     }
@@ -89,6 +96,10 @@ impl ProgressBar {
 
     /// Updates the position.
     pub(crate) fn set(&mut self, position: u64) {
+        if position.abs_diff(self.position) < self.step {
+            return;
+        }
+        self.position = position;
         if self.is_delayed && self.began.elapsed() >= SHOW_DELAY {
             self.is_delayed = false;
             self.bar.set_draw_target(ProgressDrawTarget::stderr());

@@ -12,6 +12,30 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::shell_command::is_printable;
 
+/// The number of bytes that are escaped together.
+const GROUP_SIZE: usize = 16;
+
+/// The size of the longest escape, `\xNN`.
+const ESCAPE_SIZE_MAX: usize = 4;
+
+/// The escaped form of each byte that is not part of a multi-byte character, and the size of that form.
+static ESCAPES: [([u8; ESCAPE_SIZE_MAX], u8); 256] = {
+    let mut table = [([0; ESCAPE_SIZE_MAX], 0); 256];
+    let mut index = 0;
+    while index < table.len() {
+        let [high, low] = hex_digits(index as u8);
+        table[index] = match index as u8 {
+            b'\\' => (*br"\\  ", 2),
+            b'\t' => (*br"\t  ", 2),
+            b'\n' => (*br"\n  ", 2),
+            byte @ b' '..=b'~' => ([byte; ESCAPE_SIZE_MAX], 1),
+            _ => ([b'\\', b'x', high, low], 4),
+        };
+        index += 1;
+    }
+    table
+};
+
 /// How byte strings are written on the command line and in text output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Encoding {
@@ -36,13 +60,17 @@ impl Encoding {
         }
     }
 
-    /// Like [`Encoding::encode`], but appends to `out`. Plain text, the usual case, needs no
-    /// intermediate string.
+    /// Like [`Encoding::encode`], but appends to `out`.
     pub fn encode_into(self, out: &mut Vec<u8>, bytes: &[u8]) {
         match self {
             Encoding::Escape => escape_into(out, bytes),
             Encoding::Hex => out.extend(bytes.iter().flat_map(|byte| hex_digits(*byte))),
-            Encoding::Base64 => out.extend_from_slice(self.encode(bytes).as_bytes()),
+            Encoding::Base64 => {
+                let start = out.len();
+                out.resize(start + bytes.len().div_ceil(3) * 4, 0);
+                // The slice has exactly the size of the result.
+                let _ = STANDARD.encode_slice(bytes, &mut out[start..]);
+            }
         }
     }
 
@@ -127,53 +155,64 @@ fn escape(bytes: &[u8]) -> String {
     String::from_utf8(out).unwrap_or_default()
 }
 
-/// Copies runs of plain ASCII, the usual case, and takes the slow path for the rest. Multi-byte
-/// characters contain no ASCII bytes, so none is split.
+/// Copies groups of plain ASCII, the usual case, and escapes the other groups byte by byte.
 fn escape_into(out: &mut Vec<u8>, mut bytes: &[u8]) {
-    // The compiler checks sixteen bytes at a time only if these closures have no branches. A pattern
-    // with two ranges would give it a branch for each byte.
-    let is_plain = |byte: &u8| (b' '..=b'~').contains(byte) & (*byte != b'\\');
-    let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, it| all & is_plain(it));
-
+    // The compiler checks many bytes at a time only if this closure has no branches.
+    let are_plain = |group: &[u8]| {
+        group.iter().fold(true, |all, byte| all & (b' '..=b'~').contains(byte) & (*byte != b'\\'))
+    };
     while !bytes.is_empty() {
-        let size = 16 * bytes.as_chunks().0.iter().take_while(are_plain).count();
-        if bytes.len() - size < 16 && bytes.last_chunk().as_ref().is_some_and(are_plain) {
-            out.extend_from_slice(bytes);
-            return;
-        }
-        let size = size + bytes[size..].iter().take_while(|it| is_plain(it)).count();
+        let groups = bytes.as_chunks::<GROUP_SIZE>().0;
+        let size = GROUP_SIZE * groups.iter().take_while(|group| are_plain(*group)).count();
         let (plain, rest) = bytes.split_at(size);
-        out.extend_from_slice(plain);
+        let last = bytes.last_chunk::<GROUP_SIZE>();
+        if rest.len() < GROUP_SIZE && last.map_or_else(|| are_plain(rest), |it| are_plain(it)) {
+            return out.extend_from_slice(bytes);
+        }
+        if size > 0 {
+            out.extend_from_slice(plain);
+        }
+        bytes = escape_group(out, rest);
+    }
+}
 
-        let run_size = rest.iter().position(is_plain).unwrap_or(rest.len());
-        let run = &rest[..run_size];
-        bytes = &rest[run_size..];
-        for chunk in run.utf8_chunks() {
-            for c in chunk.valid().chars() {
-                match c {
-                    '\\' => out.extend_from_slice(b"\\\\"),
-                    '\t' => out.extend_from_slice(b"\\t"),
-                    '\n' => out.extend_from_slice(b"\\n"),
-                    c if is_printable(c) => {
-                        out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes())
-                    }
-                    c => push_hex(out, c.encode_utf8(&mut [0; 4]).as_bytes()),
-                }
-            }
-            push_hex(out, chunk.invalid());
+/// Escapes the characters that begin in the first group of `bytes`, and returns the other bytes.
+///
+/// Binary data would mispredict a branch on each byte, so every byte is looked up in a table. Only the
+/// start of a multi-byte character takes another path.
+fn escape_group<'b>(out: &mut Vec<u8>, bytes: &'b [u8]) -> &'b [u8] {
+    let mut text = [0; ESCAPE_SIZE_MAX * GROUP_SIZE];
+    let mut size = 0;
+    let mut at = 0;
+    while at < bytes.len().min(GROUP_SIZE) {
+        let next = bytes.get(at + 1).copied().unwrap_or_default();
+        let may_be_character = (bytes[at] >= 0xc2) & (next & 0xc0 == 0x80);
+        if may_be_character
+            && let Some(c) = first_char(&bytes[at..])
+            && is_printable(c)
+        {
+            size += c.encode_utf8(&mut text[size..]).len();
+            at += c.len_utf8();
+        } else {
+            let (escape, escape_size) = ESCAPES[usize::from(bytes[at])];
+            text[size..size + ESCAPE_SIZE_MAX].copy_from_slice(&escape);
+            size += usize::from(escape_size);
+            at += 1;
         }
     }
+    out.extend_from_slice(&text[..size]);
+    &bytes[at..]
 }
 
-fn push_hex(out: &mut Vec<u8>, bytes: &[u8]) {
-    for byte in bytes {
-        let [high, low] = hex_digits(*byte);
-        out.extend_from_slice(&[b'\\', b'x', high, low]);
-    }
+/// Returns the character at the start of `bytes`, if there is a valid one.
+pub(crate) fn first_char(bytes: &[u8]) -> Option<char> {
+    let size = bytes.first()?.leading_ones().max(1) as usize;
+    str::from_utf8(bytes.get(..size)?).ok()?.chars().next()
 }
 
-fn hex_digits(byte: u8) -> [u8; 2] {
-    [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)])
+const fn hex_digits(byte: u8) -> [u8; 2] {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    [DIGITS[byte as usize >> 4], DIGITS[byte as usize & 15]]
 }
 
 fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
@@ -263,6 +302,34 @@ mod tests {
                     prop_assert!(is_text(shown.as_bytes()) && !shown.contains(['\n', '\t']));
                 }
             }
+        }
+    }
+
+    proptest! {
+        /// The model escapes one character at a time. Pieces of text and of binary data are mixed, so
+        /// that characters cross the ends of groups.
+        #[test]
+        fn escaping_in_groups_equals_escaping_each_character(
+            pieces in prop::collection::vec(("[ -~]{0,40}", any::<String>(), any::<[u8; 3]>()), 0..4),
+        ) {
+            let mut bytes = Vec::new();
+            for (plain, text, binary) in pieces {
+                bytes.extend([plain.as_bytes(), text.as_bytes(), &binary].concat());
+            }
+
+            let hex = |bytes: &[u8]| bytes.iter().map(|it| format!("\\x{it:02x}")).collect::<String>();
+            let mut expected = String::new();
+            for chunk in bytes.utf8_chunks() {
+                for c in chunk.valid().chars() {
+                    match c {
+                        '\\' | '\t' | '\n' => expected.extend(c.escape_default()),
+                        _ if is_printable(c) => expected.push(c),
+                        _ => expected += &hex(c.to_string().as_bytes()),
+                    }
+                }
+                expected += &hex(chunk.invalid());
+            }
+            prop_assert_eq!(escape(&bytes), expected);
         }
     }
 

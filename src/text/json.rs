@@ -307,7 +307,7 @@ impl serde_json::ser::Formatter for OmittingFormatter<'_> {
 
     fn write_byte_array<W: ?Sized + Write>(&mut self, _: &mut W, bytes: &[u8]) -> io::Result<()> {
         let mut line = self.line.borrow_mut();
-        if let Ok(text) = str::from_utf8(bytes) {
+        if let Ok(text) = simdutf8::basic::from_utf8(bytes) {
             if text.len() > SIMD_SIZE_MAX {
                 return Ok(serde_json::to_writer(&mut *line, text)?);
             }

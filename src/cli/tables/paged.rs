@@ -10,7 +10,8 @@ use std::ops::Range;
 use super::{GAP, KeyRoom, KeyShortener, Rows, Width, print_labelled, print_wrapped, width_of};
 use crate::cli::output::{DIM, PLAIN, Style, push_number};
 use crate::cli::{CliResult, Output};
-use crate::text::encode::printable;
+use crate::shell_command::is_printable;
+use crate::text::encode::{cut, first_char, printable};
 use crate::{DEFAULT_NAME, Keyspace};
 
 /// A page has at most this many lines, and about this many bytes.
@@ -218,12 +219,19 @@ impl PagedTable {
     }
 
     /// Appends a cell to the buffer, with its control characters escaped.
+    #[inline(always)]
     fn cell(&mut self, out: &Output, color: Style, content: &Content<'_>, column: Column) -> Cell {
         let buffer = &mut self.buffer;
         let start = buffer.len();
         match content {
+            Content::Text(text) if text.is_empty() => {
+                return Cell { color, text: start..start, width: 0 };
+            }
             Content::Text(text) => buffer.extend_from_slice(text.as_bytes()),
-            Content::Number(number) => push_number(buffer, *number),
+            Content::Number(number) => {
+                push_number(buffer, *number);
+                return Cell { color, text: start..buffer.len(), width: buffer.len() - start };
+            }
             Content::Key(key) => out.data.compact_user_key_into(buffer, key),
             Content::KeyIn(keyspace, key) => out.data.compact_key_into(buffer, *keyspace, key),
             Content::Value(value) => out.data.value_into(buffer, value),
@@ -231,24 +239,16 @@ impl PagedTable {
 
         // Only keys are kept in full. The rest of another cell lies far beyond the end of a line.
         let size_max = if column == Column::Key { usize::MAX } else { 8 * self.width };
-        let bytes = &buffer[start..];
-        let mut width = bytes.len().min(size_max);
-        // Unlike `all`, a fold has no branch for each byte, so it checks many bytes at a time.
-        if bytes.iter().fold(true, |all, byte| all & matches!(byte, b' '..=b'~')) {
-            buffer.truncate(start + width);
-            return Cell { color, text: start..buffer.len(), width };
+        if buffer.len() - start > size_max {
+            let size = cut(&buffer[start..], size_max).len();
+            buffer.truncate(start + size);
         }
-
-        let text = str::from_utf8(bytes).unwrap_or_default();
-        let text = escape(&text[..text.floor_char_boundary(size_max)]);
-        width = width_of(&text);
-        match text {
-            Cow::Borrowed(kept) => {
-                let size = kept.len();
-                buffer.truncate(start + size);
-            }
-            Cow::Owned(escaped) => drop(buffer.splice(start.., escaped.into_bytes())),
-        }
+        let width = printable_width(&buffer[start..]).unwrap_or_else(|| {
+            let text = String::from_utf8_lossy(&buffer[start..]);
+            let escaped = printable(&text).replace('\t', r"\t");
+            buffer.splice(start.., escaped.bytes());
+            width_of(&escaped)
+        });
         Cell { color, text: start..buffer.len(), width }
     }
 
@@ -278,9 +278,10 @@ impl PagedTable {
 
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut cells = std::mem::take(&mut self.cells);
-        let text = str::from_utf8(&buffer).unwrap_or_default();
+        let text = simdutf8::basic::from_utf8(&buffer).unwrap_or_default();
         let shown = |cell: &Cell| (cell.color, &text[cell.text.clone()], cell.width);
         let mut rest = cells.chunks(self.columns.len());
+        let visible: Vec<usize> = (0..widths.len()).filter(|at| widths[*at] > 0).collect();
         let mut row = Vec::new();
         for line in page.drain(..) {
             match line {
@@ -291,12 +292,19 @@ impl PagedTable {
                         print_wrapped(out, DIM, &line)?;
                     }
                     self.print_headings(out, &rows, &widths, &text[caption])?;
+                    let cells = rest.next().unwrap_or_default();
+                    self.is_shortened =
+                        self.is_shortened || !out.is_unabridged() && self.is_cut(cells, &widths);
                     row.clear();
-                    row.extend(rest.next().unwrap_or_default().iter().map(shown));
+                    row.extend(visible.iter().map(|at| shown(&cells[*at])));
                     match range_end {
-                        None => self.print_row(out, &rows, &widths, &mut row)?,
+                        None => rows.print_measured(out, &row)?,
                         Some((words, end)) => {
-                            self.print_range(out, &rows, &widths, &row, words, shown(&end).1)?;
+                            let end = (words, shown(&end).1);
+                            let free_at = self
+                                .position(Column::Value)
+                                .filter(|at| cells[*at].text.is_empty());
+                            self.print_range(out, &rows, &widths, &row, free_at, end)?;
                         }
                     }
                 }
@@ -421,53 +429,57 @@ impl PagedTable {
         Ok(())
     }
 
-    /// Prints a row with the end of its range. That replaces an empty value if it fits, and otherwise gets
-    /// a line of its own.
+    /// Prints the visible cells of a row with the end of its range. That end takes the empty column
+    /// `free_at` if it fits, and otherwise gets a line of its own.
     fn print_range(
-        &mut self,
+        &self,
         out: &mut Output,
         rows: &Rows,
         widths: &[usize],
         cells: &[(Style, &str, usize)],
-        words: &str,
-        end: &str,
+        free_at: Option<usize>,
+        (words, end): (&str, &str),
     ) -> CliResult<()> {
         let text = format!("{words} {end}");
         let width = width_of(&text);
-        let mut cells = cells.to_vec();
-        let is_free =
-            |at: &usize| cells[*at].1.is_empty() && (out.is_unabridged() || width <= widths[*at]);
-        if let Some(at) = self.position(Column::Value).filter(is_free) {
-            cells[at] = (cells[at].0, &text, width);
-            return self.print_row(out, rows, widths, &mut cells);
+        if let Some(at) = free_at.filter(|at| widths[*at] > 0)
+            && (out.is_unabridged() || width <= widths[at])
+        {
+            let visible_at = widths[..at].iter().filter(|width| **width > 0).count();
+            let mut cells = cells.to_vec();
+            cells[visible_at] = (cells[visible_at].0, &text, width);
+            return rows.print_measured(out, &cells);
         }
 
-        self.print_row(out, rows, widths, &mut cells)?;
+        rows.print_measured(out, cells)?;
         let key = self.position(Column::Key).map_or(0, |at| total_width(&widths[..at]));
         out.line(format_args!("{:1$}{text}", "", key.saturating_sub(words.len() + 1)))
     }
 
-    fn print_row(
-        &mut self,
-        out: &mut Output,
-        rows: &Rows,
-        widths: &[usize],
-        cells: &mut Vec<(Style, &str, usize)>,
-    ) -> CliResult<()> {
-        let mut columns = widths.iter().zip(&self.needed);
-        cells.retain(|(_, _, text_width)| {
-            let (&width, &needed) = columns.next().unwrap_or((&0, &0));
-            self.is_shortened |= needed > 0 && *text_width > width && !out.is_unabridged();
-            width > 0
-        });
-        rows.print_measured(out, cells)
+    /// Whether columns of these widths shorten or hide a cell of a row.
+    fn is_cut(&self, cells: &[Cell], widths: &[usize]) -> bool {
+        let mut columns = cells.iter().zip(widths).zip(&self.needed);
+        columns.any(|((cell, width), needed)| *needed > 0 && cell.width > *width)
     }
 }
 
-/// Escapes control characters, including tabs.
-fn escape(text: &str) -> Cow<'_, str> {
-    let text = printable(text);
-    if text.contains('\t') { text.replace('\t', r"\t").into() } else { text }
+/// Returns the number of terminal columns that UTF-8 text takes, unless it has a control character.
+fn printable_width(mut text: &[u8]) -> Option<usize> {
+    let is_plain = |byte: &u8| (b' '..=b'~').contains(byte);
+    // Unlike `all`, a fold has no branch for each byte, so it checks many bytes at a time.
+    let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, byte| all & is_plain(byte));
+    let mut width = 0;
+    loop {
+        let size = 16 * text.as_chunks().0.iter().take_while(are_plain).count();
+        let size = size + text[size..].iter().take_while(|byte| is_plain(byte)).count();
+        width += size;
+        if size == text.len() {
+            return Some(width);
+        }
+        let character = first_char(&text[size..]).filter(|it| is_printable(*it))?;
+        width += width_of(character.encode_utf8(&mut [0; 4]));
+        text = &text[size + character.len_utf8()..];
+    }
 }
 
 /// Returns the width of the shown columns, each with the gap that follows it.

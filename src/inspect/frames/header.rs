@@ -126,7 +126,7 @@ fn next_whole_frame(file: &dyn File, from: u64, end: u64) -> Result<Option<(u64,
     let mut window = FileWindow::growing(file, end);
     let mut attempts = 0;
     for offset in (from..end.min(from + SEARCH_SIZE_MAX)).step_by(FRAME_ALIGN) {
-        if window.get(offset, MAGIC.len() as u64)? != MAGIC {
+        if !window.get(offset, FRAME_ALIGN as u64)?.starts_with(&MAGIC) {
             continue;
         }
         if let Some(mixed) = foreign_mix(file, offset, end)? {

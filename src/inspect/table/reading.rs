@@ -11,6 +11,7 @@ use crate::format::key::InternalKey;
 use crate::format::table::{Footer, Handle, Properties};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::selection::KeySelection;
+use crate::runtime::cpu_cache;
 use crate::vfs::File;
 
 /// Reads an SSTable, calling `visit` with each part and, if `with_entries` is set, with each entry.
@@ -45,6 +46,7 @@ pub(crate) fn read_selected<E: From<Error>>(
         totals,
         data: DataReader::new(file, id, parts.data_end()),
         user: Vec::new(),
+        hashes: Vec::new(),
         first: None,
         last: None,
         is_partial: report.footer.is_none(),
@@ -119,6 +121,8 @@ struct TableReader<'r, 'f, 'v, E> {
     data: DataReader<&'f dyn File>,
     /// A reused buffer for a key.
     user: Vec<u8>,
+    /// A reused buffer for the hashes of a block's keys.
+    hashes: Vec<u64>,
     /// The first key read.
     first: Option<InternalKey>,
     /// The last key read.
@@ -221,20 +225,22 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
     /// key.
     fn false_negatives(&mut self, block: &Block) -> Option<(u64, String)> {
         let filter = self.parts.filter.value.as_ref()?;
-        let mut hidden: Option<(u64, String)> = None;
+
+        // A large filter does not fit into the CPU's cache, so all of its lines are requested first.
+        self.hashes.clear();
         for entry in 0..block.count() {
-            let suffix = block.suffix(entry);
-            if entry > 0 && suffix == block.suffix(entry - 1) {
-                continue;
-            }
             block.user_key_into(entry, &mut self.user);
-            if !filter.may_contain(bloom_filter::hash(&self.user)) {
-                let user = &self.user;
-                let (count, _) = hidden.get_or_insert_with(|| (0, user.escape_ascii().to_string()));
-                *count += 1;
-            }
+            let hash = bloom_filter::hash(&self.user);
+            cpu_cache::prefetch(filter.line_address(hash));
+            self.hashes.push(hash);
         }
-        hidden
+
+        let is_new_key =
+            |entry: &usize| *entry == 0 || block.suffix(*entry) != block.suffix(entry - 1);
+        let excluded = (0..block.count()).filter(|entry| !filter.may_contain(self.hashes[*entry]));
+        let mut excluded = excluded.filter(is_new_key);
+        let first = block.user_key(excluded.next()?);
+        Some((1 + excluded.count() as u64, first.escape_ascii().to_string()))
     }
 
     /// Counts the entries of a block, and visits them if requested.

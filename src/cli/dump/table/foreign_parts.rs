@@ -54,7 +54,8 @@ impl Part for HeadPart<'_> {
     fn print_text(&self, dump: &mut Dump<'_>) -> CliResult<()> {
         let HeadPart { path, size, head, findings } = *self;
         let engine = head.engine().map_or("LevelDB, RocksDB or Pebble", |it| it.name());
-        let version = head.footer.map_or_default(|it| format!(", format {}", it.format.version));
+        let version =
+            head.footer.map_or(String::new(), |it| format!(", format {}", it.format.version));
         let checksum = head.format.checksum.kind;
         dump.out.line(format!(
             "{}: table of {engine}{version}, checksum {checksum}, {size} bytes",
@@ -73,7 +74,7 @@ impl Part for HeadPart<'_> {
         }
 
         for found in findings {
-            let offset = found.offset.map_or_default(|it| format!("{it:#010x} "));
+            let offset = found.offset.map_or(String::new(), |it| format!("{it:#010x} "));
             dump.out.line(format!("{offset}{}{}", verdict(found), affected_keys(dump, found)))?;
         }
         self.explain(dump.out);
@@ -92,7 +93,7 @@ impl TablePart for HeadPart<'_> {
 
     fn key_label(&self) -> Option<String> {
         let family = self.head.properties.family_name().filter(|name| name != DEFAULT_NAME);
-        Some(family.map_or_default(|name| format!("[{name}] ")))
+        Some(family.map_or(String::new(), |name| format!("[{name}] ")))
     }
 
     fn warn_of_omissions(&self, out: &mut Output) {

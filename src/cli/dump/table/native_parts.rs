@@ -122,7 +122,7 @@ impl NativePart<'_> {
 
 fn print_footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
     let FooterReport { path, size, offset, footer, .. } = report;
-    let what = footer.map_or_default(|it| format!(", format {}, id {}", it.version, it.id));
+    let what = footer.map_or(String::new(), |it| format!(", format {}, id {}", it.version, it.id));
     dump.out.line(format!("{}: table{what}, {size} bytes", path.display()))?;
     dump.print_legend()?;
 

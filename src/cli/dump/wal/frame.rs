@@ -1,14 +1,20 @@
 //! A frame in a WAL of any engine, without its operations, as the views get it.
 
+use std::cell::RefCell;
 use std::fmt;
+use std::io::{self, Write};
+
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::cli::dump::finding_text::verdict;
 use crate::cli::dump::foreign_log::{print_record_json, print_record_text};
 use crate::cli::dump::part::Part;
+use crate::cli::output::push_number;
 use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::foreign::store::records::ForeignRecord;
 use crate::inspect::wal::{LogFrame, LogRecord};
-use crate::inspect::{Finding, utc};
+use crate::inspect::{Finding, FrameKind, Period, utc};
+use crate::text::encode::printable;
 
 pub(super) trait FramePart: Part {
     fn finding(&self) -> Option<&Finding>;
@@ -28,7 +34,13 @@ pub(super) struct Frame<'a> {
     pub(super) frame: &'a LogFrame<'a>,
     /// Whether the dump leaves out other frames.
     pub(super) is_filtered: bool,
+    pub(super) last_period: &'a LastPeriod,
 }
+
+/// The JSON of the last period in which a frame was written. All frames of one second have the same
+/// period, and formatting it would take a third of their time.
+#[derive(Default)]
+pub(super) struct LastPeriod(RefCell<Option<(Period, Box<RawValue>)>>);
 
 pub(super) struct ForeignFrame<'a> {
     pub(super) record: &'a ForeignRecord<'a>,
@@ -53,49 +65,56 @@ pub(super) enum ForeignContent<'a> {
 impl Part for Frame<'_> {
     fn print_json(&self, dump: &mut Dump<'_>) -> CliResult<()> {
         let frame = self.frame;
-        let mut seqno = None;
-        let mut ops = None;
+        let mut batch = None;
+        let mut time = None;
         let mut log_end = None;
         let mut gap = None;
-        let mut time_ms = None;
         match &frame.content {
             LogRecord::Batch(payload, count) => {
-                seqno = Some(payload.first);
-                ops = Some(count);
+                batch = Some(fields!(seqno: payload.first, ops: count))
             }
             LogRecord::Close(close) => log_end = Some(close.log_end),
             LogRecord::End(end) => log_end = Some(end.log_end),
-            LogRecord::Gap(missing) => gap = Some(missing),
-            LogRecord::Time(mark) => time_ms = Some(mark.time_ms),
+            LogRecord::Gap(missing) => {
+                gap = Some(fields!(
+                    gap_offset: missing.offset,
+                    gap_size: missing.size,
+                    seqno_before: frame.sides.0,
+                    seqno_after: frame.sides.1,
+                    ops_missing: frame.ops_missing(),
+                ));
+            }
+            LogRecord::Time(mark) => {
+                time = Some(fields!(time_ms: mark.time_ms, time: utc(mark.time_ms)))
+            }
             LogRecord::Mark(_) | LogRecord::Nonsense => {}
         }
 
-        let manifest = frame.content.manifest_promise();
+        let mut last = self.last_period.0.borrow_mut();
+        if frame.written != last.as_ref().map(|(period, _)| *period) {
+            *last = frame.written.map(|it| (it, to_raw_value(&it).unwrap_or_default()));
+        }
+
+        let promise = frame.content.manifest_promise();
         dump.out.report(fields!(
             "frame",
             offset: frame.offset,
             size: frame.size,
             kind: frame.kind,
             synced_upto: frame.synced_upto,
-            seqno,
-            ops,
-            written: frame.written,
-            time_ms,
-            time: time_ms.map(utc),
-            log_end,
-            manifest: manifest.map(|(number, _)| number),
-            manifest_synced: manifest.map(|(_, synced)| synced),
-            gap_offset: gap.map(|gap| gap.offset),
-            gap_size: gap.map(|gap| gap.size),
-            seqno_before: gap.and(frame.sides.0),
-            seqno_after: gap.and(frame.sides.1),
-            ops_missing: gap.and(frame.ops_missing()),
+            ..batch,
+            written: last.as_ref().map(|(_, json)| json),
+            ..time,
+            ..end: log_end.map(|log_end| fields!(log_end)),
+            ..promise: promise.map(|(manifest, manifest_synced)| fields!(manifest, manifest_synced)),
+            ..gap,
             ..damage: finding::damage(frame.damage()),
         ))
     }
 
     fn print_text(&self, dump: &mut Dump<'_>) -> CliResult<()> {
-        dump.out.line(fmt::from_fn(|line| write_frame(line, self.frame, self.is_filtered)))
+        // Writing to memory cannot fail.
+        dump.out.encoded_line_with(|line, _| _ = write_frame(line, self.frame, self.is_filtered))
     }
 }
 
@@ -154,19 +173,29 @@ impl FramePart for ForeignFrame<'_> {
 
 /// Formats a frame. If a filter is active, a batch's line includes its write time,
 /// because the frame that records that time may be far earlier in the WAL.
-fn write_frame(
-    line: &mut fmt::Formatter<'_>,
-    frame: &LogFrame<'_>,
-    is_filtered: bool,
-) -> fmt::Result {
+///
+/// There may be millions of batches, so their line is built without `write!`, which is several times
+/// slower.
+fn write_frame(line: &mut Vec<u8>, frame: &LogFrame<'_>, is_filtered: bool) -> io::Result<()> {
     let LogFrame { offset, size, kind, synced_upto, .. } = frame;
-    // Convert to a string first, because the kind's `Display` ignores the padding width.
-    write!(line, "{offset:#010x} {size:>8} {:<5} ok  ", kind.to_string())?;
+    push_hex(line, *offset, 8);
+    let digit_count = size.checked_ilog10().unwrap_or(0) as usize + 1;
+    line.resize(line.len() + 1 + 8_usize.saturating_sub(digit_count), b' ');
+    push_number(line, *size);
+    if *kind == FrameKind::Batch {
+        line.extend_from_slice(b" batch ok  ");
+    } else {
+        // Convert to a string first, because the kind's `Display` ignores the padding width.
+        write!(line, " {:<5} ok  ", kind.to_string())?;
+    }
 
     match &frame.content {
         LogRecord::Batch(payload, count) => {
-            let noun = if *count == 1 { "op" } else { "ops" };
-            write!(line, "seqno {}, {count} {noun}, ", payload.first)?;
+            line.extend_from_slice(b"seqno ");
+            push_number(line, payload.first.0);
+            line.extend_from_slice(b", ");
+            push_number(line, *count);
+            line.extend_from_slice(if *count == 1 { b" op, " } else { b" ops, " });
             if is_filtered && let Some(period) = frame.written {
                 write!(line, "{period}, ")?;
             }
@@ -186,9 +215,20 @@ fn write_frame(
         LogRecord::Gap(_) | LogRecord::Nonsense => {}
     }
 
-    write!(line, "synced_upto {synced_upto:#x}")?;
+    line.extend_from_slice(b"synced_upto ");
+    push_hex(line, *synced_upto, 1);
     if let Some(finding) = &frame.finding {
-        write!(line, "  {}", verdict(finding))?;
+        write!(line, "  {}", printable(&verdict(finding)))?;
     }
     Ok(())
+}
+
+/// Appends `0x` and at least `digits_min` hexadecimal digits.
+fn push_hex(line: &mut Vec<u8>, number: u64, digits_min: usize) {
+    let mut digits = [0; 16];
+    // The array has exactly the size of the result.
+    let _ = hex::encode_to_slice(number.to_be_bytes(), &mut digits);
+    let zero_count = number.leading_zeros() as usize / 4;
+    line.extend_from_slice(b"0x");
+    line.extend_from_slice(&digits[zero_count.min(digits.len() - digits_min)..]);
 }

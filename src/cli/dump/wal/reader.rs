@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use super::filter::{RecordFilter, Shown};
-use super::frame::Frame;
+use super::frame::{Frame, LastPeriod};
 use super::operation::{Operation, Source};
 use super::view::WalView;
 use crate::cli::{CliResult, Dump, waiting};
@@ -33,6 +33,7 @@ pub(super) struct LogReader {
     next_seqno: SeqNo,
     /// Whether WALs may have been removed between the last batch and the next.
     may_have_missed_logs: bool,
+    last_period: LastPeriod,
 }
 
 /// The store whose WALs are being followed.
@@ -56,6 +57,7 @@ impl LogReader {
             followed: None,
             next_seqno: SeqNo::ZERO,
             may_have_missed_logs: false,
+            last_period: LastPeriod::default(),
         }
     }
 
@@ -180,7 +182,8 @@ impl LogReader {
 
     /// Reports a frame without its operations.
     fn announce(&mut self, dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
-        self.view.frame(dump, &Frame { frame, is_filtered: self.filter.is_active() })
+        let is_filtered = self.filter.is_active();
+        self.view.frame(dump, &Frame { frame, is_filtered, last_period: &self.last_period })
     }
 
     /// Notes that the next WAL may not be the successor of the last one. The writes up to `upto` have

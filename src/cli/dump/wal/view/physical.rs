@@ -4,7 +4,6 @@ use std::io::Write;
 use std::path::Path;
 
 use super::{Marker, WalView};
-use crate::Keyspace;
 use crate::cli::args::OpKind;
 use crate::cli::dump::attributes_text;
 use crate::cli::dump::view::PhysicalView;
@@ -18,6 +17,7 @@ use crate::inspect::unclosed::LogEnd;
 use crate::inspect::utc;
 use crate::inspect::wal::LogTotals;
 use crate::text::encode::printable;
+use crate::{Attributes, Keyspace};
 
 impl WalView for PhysicalView {
     fn frame(&mut self, dump: &mut Dump<'_>, frame: &dyn FramePart) -> CliResult<()> {
@@ -133,7 +133,9 @@ fn write_operation(
             Source::Foreign(_) => out.data.value_of_into(line, op.key, value),
         }
         line.push(b'"');
-        line.extend_from_slice(attributes_text(op.attributes).as_bytes());
+        if op.attributes != Attributes::default() {
+            line.extend_from_slice(attributes_text(op.attributes).as_bytes());
+        }
     } else if let Some(end) = op.end {
         write!(line, " up to \"{}\"", printable(&out.data.user_key(end)))?;
     } else if op.kind == OpKind::DelRange {

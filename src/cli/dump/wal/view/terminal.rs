@@ -54,7 +54,8 @@ impl FrameView for TerminalView {
     fn header(&mut self, dump: &mut Dump<'_>, header: &dyn HeaderPart) -> CliResult<()> {
         let FileFacts { path, engines, is_retained, damage, .. } = header.facts();
         let retained = if is_retained { "retained " } else { "" };
-        let writer = engines.map_or_default(|engines| format!(" ({retained}WAL of {engines})"));
+        let writer =
+            engines.map_or(String::new(), |engines| format!(" ({retained}WAL of {engines})"));
         self.begin_file(dump.out, format!("{}{writer}", path.display()))?;
 
         let Some(found) = damage else { return Ok(()) };
