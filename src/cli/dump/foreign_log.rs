@@ -158,15 +158,15 @@ impl Dump<'_> {
         Ok(true)
     }
 
-    /// Reports the operations that a store has lost between its WALs. No single WAL shows that loss.
-    pub(super) fn report_gaps_between_logs(&mut self, path: &Path) -> CliResult<()> {
+    /// Reports the gaps and overlaps between a store's WALs, which no single WAL shows.
+    pub(super) fn report_findings_between_logs(&mut self, path: &Path) -> CliResult<()> {
         if !live_files::is_dir(&self.vfs, path) || loose_logs(&self.vfs, path).is_some() {
             return Ok(());
         }
         let store = ForeignStore::open_without_scan(&self.vfs, path);
         // The dump has already reported the WALs that it cannot read.
-        let gaps = store.and_then(|store| store.gaps_between_logs()).unwrap_or_default();
-        for found in &gaps {
+        let findings = store.and_then(|store| store.findings_between_logs()).unwrap_or_default();
+        for found in &findings {
             self.add_status(finding::status(found));
             self.out.error(found);
             self.finding(Some(found))?;

@@ -152,7 +152,7 @@ fn list(args: &WalArgs, paths: &[PathBuf], out: &mut Output) -> CliResult {
                 foreign::dump(dump, log, store.state.as_ref(), &mut reader, &mut open)
             })?;
         if is_foreign {
-            dump.report_gaps_between_logs(path)?;
+            dump.report_findings_between_logs(path)?;
             continue;
         }
 

@@ -103,13 +103,14 @@ impl ForeignStore {
         Ok(replay.total)
     }
 
-    /// Reads the live WALs, and returns the findings about operations that are lost between them.
-    pub(crate) fn gaps_between_logs(&self) -> Result<Vec<Finding>> {
+    /// Reads the live WALs, and returns the findings that only their order reveals: operations
+    /// that are lost between two WALs, and sequence numbers that two WALs share.
+    pub(crate) fn findings_between_logs(&self) -> Result<Vec<Finding>> {
         let mut notes = ForeignNotes::default();
         if self.logs.iter().filter(|log| log.is_live).count() > 1 {
             self.replay(/* all */ false, &mut notes, &mut |_, _, _| {})?;
         }
-        notes.findings.retain(|found| found.code == Code::LogsGap);
+        notes.findings.retain(|found| matches!(found.code, Code::LogsGap | Code::RecordOutOfOrder));
         Ok(notes.findings)
     }
 }
