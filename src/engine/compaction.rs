@@ -24,6 +24,7 @@ pub(crate) mod scheduler;
 pub(crate) mod series;
 pub(crate) mod state;
 
+mod inputs;
 mod merge;
 mod retention;
 

@@ -17,7 +17,6 @@ use super::new_keyspaces::NewKeyspaces;
 use super::snapshot::SnapshotList;
 use super::transaction_scope;
 use super::undo::UndoPoints;
-use crate::engine::compaction::{Debt, PickerInputs, picker};
 use crate::engine::counters::HandleCounters;
 use crate::engine::events::Event;
 use crate::engine::options::Options;
@@ -25,7 +24,6 @@ use crate::engine::stats::Recovery;
 use crate::engine::tree::files::FileManager;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableCache;
-use crate::engine::tree::version::Version;
 use crate::error::{Error, LockHolder, Result};
 use crate::format::edit;
 use crate::format::keyspace::{Key, KeyBounds};
@@ -229,31 +227,9 @@ impl StoreReader {
         self.tree_changed.notify_all();
     }
 
-    /// The compaction debt of a version.
-    pub(crate) fn debt(&self, version: &Version) -> Debt {
-        // The debt can be cached, since it depends only on the tree's shape and the options.
-        let debt = || {
-            picker::debt(
-                self.options.compaction_strategy(),
-                &version.shape(),
-                &self.picker_inputs(),
-            )
-        };
-        *version.debt.get_or_init(debt)
-    }
-
     /// Returns the sequence numbers of the readers and the undo points, in ascending order.
     pub(crate) fn kept_seqnos(&self) -> Vec<SeqNo> {
         self.snapshots.horizon(&self.undo_seqnos(), || 0).seqnos()
-    }
-
-    pub(crate) fn picker_inputs(&self) -> PickerInputs {
-        PickerInputs {
-            memtable_size: self.options.level_unit.unwrap_or(self.options.memtable_size_max()),
-            table_size: self.options.table_size_max(),
-            oldest_snapshot: self.kept_seqnos().first().copied().unwrap_or(SeqNo::MAX),
-            is_awaited: false,
-        }
     }
 
     pub(crate) fn report(&self, event: &Event) {
