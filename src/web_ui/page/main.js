@@ -160,6 +160,8 @@ function redraw(played) {
   if (view.slim && !chosen && !isBusy && played.some((e) => e.asked)) [...$('scene').querySelectorAll('.tag')].at(-1)?.scrollIntoView({block: 'nearest'});
   if (played.some((e) => e.t === 'synced')) answer(plan, player.current.seq, player.speed);
   if (isFilm || !trace?.holds || !played.some((e) => e.holds)) return;
+  // A page that connects again must not wait with its outdated picture.
+  if (player.current.isSilent) return;
   player.isFrozen = true;
   show();
 }
