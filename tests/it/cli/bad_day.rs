@@ -300,7 +300,7 @@ fn a_backup_is_read_only_until_it_is_moved_out_of_its_directory() {
     let entries = fs::read_dir(place.path("b")).expect("backups");
     let backup = entries.map(|it| it.expect("an entry").path()).find(|it| it.is_dir());
     let opened = beachdb::Db::open(backup.expect("a backup"));
-    assert!(matches!(opened, Err(beachdb::Error::InvalidArgument(_))));
+    assert!(matches!(opened, Err(beachdb::Error::Backup { .. })));
     shell(&place, "diff -r b before; beach --db b/2* get a").expect(0).prints("1\n");
 
     shell(&place, "mv b/2* moved; beach --db moved incr a").expect(0).prints("2\n");

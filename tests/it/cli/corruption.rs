@@ -152,7 +152,7 @@ fn repair_on_a_terminal_summarizes_before_it_lists_keys() {
     let count = piped.text().lines().filter(|line| line.starts_with("missing ")).count();
     let shown = pretty(&place, &["repair"]).expect(6);
     let text = shown.text();
-    let summary = format!("\nmissing  {count} keys");
+    let summary = format!("\nkeys     {count} missing");
     let parts = [summary.as_str(), "\nnext  ", "\nMissing keys\n  k0000  k0001"];
     let offsets = parts.map(|part| text.find(part).unwrap_or_else(|| panic!("{part}: {text}")));
     assert!(offsets.is_sorted(), "{text}");

@@ -110,7 +110,7 @@ fn the_commands_for_a_corrupt_sstable_lead_to_a_complete_copy() {
     let viewed = store.beach(&["repair", "--pretty"]).expect(0);
     assert!(store.paste(&viewed, "run:").text().contains("BT005"));
     let plan = store.paste(&checked, "without writing anything:").expect(0);
-    store.paste(&plan, "\nrun:").expect(0);
+    store.paste(&plan, "Write a repaired copy:").expect(0);
     let copy = format!("{STORE}-repaired");
     store.run("beach", &["--db", &copy, "get", "it's:1", "it's:2"]).prints("a\nb\n");
 }
@@ -135,7 +135,7 @@ fn the_command_for_a_corrupt_wal_saves_its_intact_records() {
     store.corrupt("wal", "birch");
     let checked = store.beach(&["check"]).expect(3);
     let plan = store.paste(&checked, "run:").expect(6);
-    store.paste(&plan, "\nrun:").expect(6);
+    store.paste(&plan, "Write a repaired copy:").expect(6);
 
     let saved = store.run("beach", &["--db", &format!("{STORE}-repaired"), "scan"]).expect(0);
     let has_value = ["alder", "sandh", "cedar"].map(|value| saved.text().contains(value));
@@ -227,7 +227,7 @@ fn the_commands_for_a_corrupt_manifest_and_a_long_wal_work() {
     let checked = store.paste(&store.beach(&["scan"]).expect(3), "run:").expect(3);
     assert!(checked.text().contains("CURRENT"), "{}", checked.text());
     let plan = store.paste(&checked, "run:").expect(0);
-    store.paste(&plan, "\nrun:").expect(0);
+    store.paste(&plan, "Write a repaired copy:").expect(0);
     store.run("beach", &["--db", &format!("{STORE}-repaired"), "exists", "large"]).expect(0);
 }
 

@@ -71,7 +71,7 @@ fn keys_that_may_be_outdated_are_listed() {
     assert_eq!((&older[0]["seqno"], &ran.of_kind("summary")[0]["older"]), (&1.into(), &3.into()));
 
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "again"]);
-    assert!(text.out.contains("\nolder     ada#1: "), "{}", text.out);
+    assert!(text.out.starts_with("older     ada#1: "), "{}", text.out);
     assert!(
         text.out.contains("1 loss\nkeys     3 older: may have been changed or deleted later\n"),
         "{}",

@@ -289,7 +289,7 @@ fn a_corrupt_wal_loses_only_the_corrupt_record() {
     let offset = frame.expect("a frame")["offset"].as_u64().expect("an offset") as usize;
     beach.damage(&name, |bytes| bytes[offset + 40] ^= 1);
     let mended = beach.run(BEACH, &["--db", "sand", "repair", "-o", "mended"]);
-    assert!(mended.code == 0 && mended.out.starts_with("BW002"), "{}", mended.out);
+    assert!(mended.code == 0 && mended.out.contains("\nFindings\nBW002"), "{}", mended.out);
     assert_eq!(beach.run(BEACH, &["--db", "mended", "scan", "--count"]).out, "300\n");
     beach.damage(&name, |bytes| bytes[offset + 41] ^= 1);
     let (ran, after) = run_repair(&beach);
