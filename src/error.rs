@@ -207,7 +207,7 @@ impl Error {
     }
 }
 
-/// The result has the closest kind, and [`io::Error::downcast`] returns the original error.
+/// The result has the closest kind, and `io::Error::downcast` returns the original error.
 impl From<Error> for io::Error {
     fn from(error: Error) -> io::Error {
         let kind = match &error {

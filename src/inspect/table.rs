@@ -30,7 +30,6 @@ use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;
 
-#[cfg(feature = "cli")]
 pub use footer::FooterReport;
 pub(super) use get::filter_of;
 pub use get::{FilterAnswer, GetItem, GetTotals, get};

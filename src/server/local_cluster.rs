@@ -1,6 +1,8 @@
 //! Runs a cluster on this machine, with each server in a child process. The servers exit when the
 //! parent process does.
 
+#![allow(clippy::disallowed_methods, reason = "the child processes use real directories")]
+
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

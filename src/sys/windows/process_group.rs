@@ -90,7 +90,7 @@ fn resume(process: u32) -> io::Result<()> {
 }
 
 /// Kills a child, unless it has exited.
-pub(in crate::runtime) fn kill(child: &mut Child) -> io::Result<()> {
+pub(crate) fn kill(child: &mut Child) -> io::Result<()> {
     // `Child::kill` gives the status 1, which a child may also return by itself.
     // SAFETY: the handle is open.
     match unsafe { TerminateProcess(child.as_raw_handle(), KILLED) } {
