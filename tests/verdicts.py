@@ -5,7 +5,7 @@ usage: tests/verdicts.py leveldb|rocksdb [--is-installed]
 
 The engine's shared library writes small stores. The script cuts, extends, removes and corrupts each of
 their files in turn, and lets both the engine and `beach` read a copy. It prints every disagreement that
-docs/reference/other-databases.md does not explain, and then exits with 1. It needs `beach` on PATH.
+docs/other-databases.md does not explain, and then exits with 1. It needs `beach` on PATH.
 """
 
 import collections

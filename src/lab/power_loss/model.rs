@@ -1,4 +1,4 @@
-//! The two disk models, which `docs/reference/crash-tests.md` describes for users.
+//! The two disk models, which `docs/disk-faults.md` describes for users.
 //!
 //! A model answers two questions about each change: after which call it is certainly on the disk,
 //! and which earlier changes must be on the disk if this one is.

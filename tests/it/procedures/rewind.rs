@@ -1,4 +1,4 @@
-//! The point-in-time recovery of `docs/backup.md`, and the removal of data from the history.
+//! The point-in-time recovery of `docs/undo.md`, and the removal of data from the history.
 
 use beachdb::{Attributes, Db};
 

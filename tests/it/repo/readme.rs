@@ -7,6 +7,9 @@
 //! `<!-- needs NEED: COMMAND -->`, and is skipped if one of these commands fails. In a session with
 //! the comment `<!-- numbers vary -->`, any number in the output may differ from the page.
 //!
+//! A page starts a server as a user would, with `beach -q … serve … &` and the default ports. The test gives that
+//! server free ports instead, and waits for it.
+//!
 //! A page can abridge an output. A line that is only `…` stands for any number of lines, and `…`
 //! within a line stands for any text. The programs print `…` too, where they shorten a key. Within a
 //! line, the page must show each such `…` in its place.
@@ -105,10 +108,33 @@ fn exchanges(page: &str) -> Vec<Exchange> {
     done
 }
 
+/// Returns the shell code for a command, with free ports in place of the server's default ports.
+fn with_free_ports(command: &str) -> String {
+    let in_background = command.strip_suffix(" &\n");
+    let Some(server) = in_background.filter(|it| it.starts_with("beach") && it.contains(" serve"))
+    else {
+        return command.replace("-p 7379", "-p $port").replace(":7380/", ":$http_port/");
+    };
+
+    let address_count = if server.contains(" --http") { 2 } else { 1 };
+    let server = server.replace(" --http", " --http 0");
+    format!(
+        r#"addresses=$(mktemp)
+{server} --listen 0 > "$addresses" &
+until [ "$(wc -l < "$addresses")" -ge {address_count} ]; do sleep 0.1; done
+port=$(sed -n '1s/.*://p' "$addresses")
+http_port=$(sed -n '2s/.*://p' "$addresses")
+sed '1s/[0-9]*$/7379/; 2s/[0-9]*$/7380/' "$addresses"
+"#
+    )
+}
+
 /// Runs all commands in one shell in `dir`, and returns the output of each. The shell's temporary
 /// files go to `scratch`.
 fn printed(exchanges: &[Exchange], dir: &Path, scratch: &Path) -> Vec<String> {
-    let commands = exchanges.iter().map(|exchange| format!("{}printf '\\036'\n", exchange.command));
+    let commands = exchanges
+        .iter()
+        .map(|exchange| format!("{}printf '\\036'\n", with_free_ports(&exchange.command)));
     let script = scratch.join("script");
     fs::write(&script, format!("exec 2>&1\n{}", commands.collect::<String>())).expect("a file");
 
@@ -119,7 +145,7 @@ fn printed(exchanges: &[Exchange], dir: &Path, scratch: &Path) -> Vec<String> {
     }
     shell.arg(&script).current_dir(dir);
     // The sessions show what a terminal of this width displays.
-    shell.env("COLUMNS", "80");
+    shell.env("COLUMNS", "80").env("no_proxy", "127.0.0.1");
     shell.env("TMPDIR", scratch).env("REPO", env!("CARGO_MANIFEST_DIR"));
     let output = shell.output().expect("a shell");
     let text = String::from_utf8(output.stdout).expect("text");
@@ -441,10 +467,10 @@ fn a_session_leaves_only_the_corrupt_stores_that_it_names() {
     assert!(wrong[1].contains("check good ended"), "{wrong:?}");
 }
 
-/// The first column of the guide's tables must equal the public methods of all `impl Options`
-/// blocks, so a new option needs a row, and a row cannot outlive its option.
+/// The guide's table of methods and the table of settings must together name the public methods of
+/// all `impl Options` blocks, so a new option needs a row, and a row cannot outlive its option.
 #[test]
-fn the_library_guide_lists_every_method_of_options() {
+fn the_manual_lists_every_method_of_options() {
     let tree = Tree::repository();
     let blocks = tree.under("src/").flat_map(|(_, text)| text.split("\nimpl Options {").skip(1));
     let mut methods: Vec<&str> = blocks
@@ -456,6 +482,14 @@ fn the_library_guide_lists_every_method_of_options() {
     let section = guide.split("\n## ").find(|it| it.starts_with("Options\n")).expect("a section");
     let mut rows: Vec<&str> =
         section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+
+    let tuning = include_str!("../../../docs/reference/tuning.md");
+    let (_, settings) = tuning.split_once("| In `Options` |").expect("the table of settings");
+    let settings = settings.lines().skip(1).take_while(|line| line.starts_with('|'));
+    let cells = settings.filter_map(|row| row.split('|').nth(2));
+    let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+    rows.extend(names.filter(|name| name.starts_with(char::is_lowercase)));
+
     methods.sort_unstable();
     rows.sort_unstable();
     assert_eq!(rows, methods);
