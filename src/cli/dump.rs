@@ -294,8 +294,11 @@ impl<'o> Dump<'o> {
 
     /// Prints the last line about a file in the physical view.
     fn end_of_file(&mut self, path: &Path, counts: &str, damaged: u64) -> CliResult<()> {
-        let damage =
-            if damaged == 0 { "no damage".to_owned() } else { plural(damaged, "damaged place") };
+        let damage = if damaged == 0 {
+            "no corruption".to_owned()
+        } else {
+            plural(damaged, "corrupt place")
+        };
         self.out.line(format!("{}: {counts}, {damage}", path.display()))?;
         self.report_corrupt_file(path, damaged);
         Ok(())

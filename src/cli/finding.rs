@@ -55,34 +55,15 @@ pub(crate) fn damage(found: Option<&Finding>) -> Option<impl Serialize + use<>> 
     found.map(|found| fields!(damage: found.detail(), code: found.code.id()))
 }
 
-/// Formats a finding as one line, for people and `grep`: `BT005 damage L1
+/// Formats a finding as one line, for people and `grep`: `BT005 corruption L1
 /// db/000013.sst@0x1271+4096: … ["a" .. "c"]; run: …`.
-fn line(out: &Output, found: &Finding) -> String {
-    line_with(out, found, &found.severity().to_string(), &found.detail())
-}
-
-/// Like [`line`], for a message or a terminal view, which say "corrupt" and not "damaged".
-pub(crate) fn message(out: &Output, found: &Finding) -> String {
-    let label = if found.is_damage() { "corruption" } else { "notice" };
-    line_with(out, found, label, &reworded(&found.detail()))
-}
-
-/// Rewords the few phrases of the library that say "damaged". Piped text and JSON keep them, because
-/// scripts may match them.
-pub(crate) fn reworded(text: &str) -> String {
-    text.replace("of the damaged WAL", "of the corrupt WAL")
-        .replace("in the damaged log", "in the corrupt WAL")
-        .replace("file are damaged", "file are corrupt")
-        .replace("after damage", "after corruption")
-}
-
-fn line_with(out: &Output, found: &Finding, label: &str, detail: &str) -> String {
+pub(crate) fn line(out: &Output, found: &Finding) -> String {
     out.note_finding(found);
-    let mut line = format!("{} {label} ", found.code);
+    let mut line = format!("{} {} ", found.code, found.severity());
     if let Some(level) = found.level {
         line += &format!("{level} ");
     }
-    line += &format!("{}: {detail}", place(&found.path, found.offset, found.size));
+    line += &format!("{}: {}", place(&found.path, found.offset, found.size), found.detail());
     if let Some((first, last)) = &found.keys {
         line += &format!(" [\"{}\" .. \"{}\"]", out.data.key(first), out.data.key(last));
     }
@@ -114,7 +95,7 @@ pub(crate) fn missing(sides: (Option<SeqNo>, Option<SeqNo>), ops: Option<u64>) -
 /// Prints a finding on standard output.
 pub(crate) fn print(out: &mut Output, found: &Finding) -> CliResult<()> {
     report(out, found)?;
-    let line = if out.is_terminal() { message(out, found) } else { line(out, found) };
+    let line = line(out, found);
     // The code and the label are the first two words.
     let head_size = line.match_indices(' ').nth(1).map_or(0, |(index, _)| index);
     let (head, rest) = line.split_at(head_size);

@@ -36,7 +36,7 @@ impl Inspection {
         if out.is_json() {
             return finding::report(out, found);
         }
-        let line = finding::message(out, found);
+        let line = finding::line(out, found);
         if found.is_damage() {
             out.error(line);
         } else if finding::status(found) != Status::Done {

@@ -202,6 +202,7 @@ pub enum Severity {
     /// Unusual but explained: no data is lost, no invariant is broken.
     Notice,
     /// Data or an invariant is broken.
+    #[strum(to_string = "corruption")]
     Damage,
 }
 

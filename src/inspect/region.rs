@@ -105,7 +105,7 @@ impl<'v, E> RegionWriter<'v, E> {
 
     /// Marks the next `size` bytes as unexplained, with the reason.
     pub(super) fn damaged(&mut self, size: u64, reason: &str) -> Result<(), E> {
-        self.put(size, Purpose::Unexplained, "damaged", reason)
+        self.put(size, Purpose::Unexplained, "corrupt", reason)
     }
 
     /// Emits the regions of all tagged fields in `bytes`. `describe` returns the name and value of

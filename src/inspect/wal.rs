@@ -304,8 +304,8 @@ fn gap_finding(
     after: Option<SeqNo>,
 ) -> Finding {
     let what = match gap.size {
-        0 => format!("operations were missing at {:#x} of the damaged WAL", gap.offset),
-        size => format!("{size} bytes were left out at {:#x} of the damaged WAL", gap.offset),
+        0 => format!("operations were missing at {:#x} of the corrupt WAL", gap.offset),
+        size => format!("{size} bytes were left out at {:#x} of the corrupt WAL", gap.offset),
     };
     let why = match (frames::between(before, after), before, after) {
         (Some(missing), Some(before), Some(after)) => {

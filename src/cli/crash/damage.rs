@@ -69,7 +69,7 @@ pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
 /// Prints the counts for each kind of corruption in each kind of file.
 fn print_rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new(
-        "file\tdamage\ttimes\tmust refuse\trefused\ton reading\tas tail\tharmless\tearlier",
+        "file\tcorruption\ttimes\tmust refuse\trefused\ton reading\tas tail\tharmless\tearlier",
     );
     for (file, damage, found) in tally.rows() {
         out.report(fields!("damage", file, damage, ..found))?;

@@ -6,9 +6,9 @@ use crate::cli::{Output, finding, plural, size};
 use crate::inspect::Finding;
 use crate::inspect::frames::Hole;
 
-/// Formats a finding for the physical view, as in `DAMAGED BW002: checksum mismatch`.
+/// Formats a finding for the physical view, as in `CORRUPT BW002: checksum mismatch`.
 pub(super) fn verdict(found: &Finding) -> String {
-    let label = if found.is_damage() { "DAMAGED" } else { "notice" };
+    let label = if found.is_damage() { "CORRUPT" } else { "notice" };
     sentence(label, found, "", &found.detail())
 }
 
@@ -64,10 +64,7 @@ impl FindingText {
     ) -> FindingText {
         out.note_finding(found);
         let (color, label) = if found.is_damage() { (RED, corruption) } else { (YELLOW, notice) };
-        FindingText {
-            color,
-            text: sentence(label, found, place, &finding::reworded(&found.detail())),
-        }
+        FindingText { color, text: sentence(label, found, place, &found.detail()) }
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) fn print_record_text(
     damage: Option<&Finding>,
 ) -> CliResult<()> {
     let ForeignRecord { offset, size, is_skipped, .. } = *record;
-    let skipped = if is_skipped { "; its engine skips it after the damage" } else { "" };
+    let skipped = if is_skipped { "; its engine skips it after the corruption" } else { "" };
     let verdict = damage.map_or(String::new(), |found| format!("  {}", verdict(found)));
     dump.out.line(format_args!("{offset:#010x} {size:>8} {content}{skipped}{verdict}"))
 }

@@ -77,10 +77,7 @@ impl HexLayout {
         let Some(width) = self.width else { return out.line((start + label).trim_end()) };
 
         let label_width = width.saturating_sub(start.len()).max(LABEL_WIDTH_MIN);
-        for part in textwrap::wrap(
-            &crate::cli::finding::reworded(label),
-            wrapping(label_width).break_words(true),
-        ) {
+        for part in textwrap::wrap(label, wrapping(label_width).break_words(true)) {
             out.line(format!("{start}{part}").trim_end())?;
             start = " ".repeat(start.len());
         }

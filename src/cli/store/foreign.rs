@@ -161,7 +161,7 @@ pub(crate) fn survey(store: &ForeignStore, out: &Output) -> CliResult<ForeignSur
 pub(crate) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult {
     let mut status = Status::Done;
     for found in findings.iter().filter(|found| found.is_damage()) {
-        let line = finding::message(out, found);
+        let line = finding::line(out, found);
         out.error(line);
         status = Status::Damage;
     }
@@ -244,7 +244,7 @@ impl PairReader {
                 continue;
             }
 
-            let line = finding::message(out, &found);
+            let line = finding::line(out, &found);
             if !affects_status {
                 out.hint(line);
             } else if found.is_damage() {

@@ -245,7 +245,7 @@ fn limited(counts: &mut HashMap<u64, u64>, file: u64, lost: Finding) -> Finding 
     if *count <= FINDINGS_MAX {
         return lost;
     }
-    finding(lost.code, &lost.path, "more values in this file are damaged than are listed")
+    finding(lost.code, &lost.path, "more values in this file are corrupt than are listed")
 }
 
 fn invalid_value(it: &KeyVersion<'_>, file: &dyn File) -> Finding {

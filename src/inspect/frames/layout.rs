@@ -198,7 +198,7 @@ fn record<E>(regions: &mut RegionWriter<'_, E>, record: &LogRecord<'_>) -> Resul
         }
         LogRecord::End(end) => regions.field(8, "log end", offset(end.log_end))?,
         LogRecord::Gap(gap) => {
-            regions.field(8, "offset in the damaged log", offset(gap.offset))?;
+            regions.field(8, "offset in the corrupt WAL", offset(gap.offset))?;
             regions.field(8, "bytes left out", gap.size)?;
         }
         LogRecord::Time(time) => {

@@ -33,13 +33,13 @@ pub enum DeadReason {
     DroppedLog,
     /// The version is in a retained WAL or ingest, which reads do not search. If it is still needed,
     /// an SSTable has a copy.
-    #[strum(to_string = "only in an old log")]
+    #[strum(to_string = "only in a retained WAL")]
     OldLog,
     /// The version follows a torn tail, so recovery drops it.
     #[strum(to_string = "after a torn tail")]
     BehindTail,
     /// The version follows a corrupt region of the WAL.
-    #[strum(to_string = "after damage")]
+    #[strum(to_string = "after corruption")]
     BehindDamage,
     /// The version follows the end of the WAL that recovery determined.
     #[strum(to_string = "after the recovered end")]

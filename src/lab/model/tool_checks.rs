@@ -88,7 +88,7 @@ pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pa
     });
     expect_ok("`diff`", done)?;
     let damaged = totals.damaged;
-    ensure(damaged == 0, "no damage", format_args!("{damaged} findings, according to `diff`"))?;
+    ensure(damaged == 0, "no corruption", format_args!("{damaged} findings, according to `diff`"))?;
     Ok(pairs)
 }
 

@@ -5,8 +5,8 @@ const BUFFER_UNIT: usize = 4096;
 
 /// Why the check may not have got each confirmation at the moment when the program made it.
 pub(crate) const BUFFERED: &str = "the program seems to buffer its output, because several lines \
-    arrived in one write, so the test cannot see an early confirmation; flush each line (stdbuf -oL, \
-    or $| = 1 in Perl), and print lines that confirm nothing to standard error";
+    arrived in one write, so the test cannot see an early acknowledgment; flush each line (stdbuf -oL, \
+    or $| = 1 in Perl), and print lines that acknowledge nothing to standard error";
 pub(super) const UNFINISHED_LINE: &str = "the program's last line has no newline, so the check never \
     saw it; end that line with a newline, or print it to standard error";
 

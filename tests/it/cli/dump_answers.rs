@@ -16,7 +16,7 @@ fn messages_and_terminals_say_corrupt_and_pipes_keep_their_words() {
     let place = prepared(
         "beach load rows; beach flush; printf sand | dd of=$(ls s/*.sst) bs=1 seek=20000 conv=notrunc",
     );
-    assert!(shell(&place, "beach check").expect(3).text().contains("BT005 damage "));
+    assert!(shell(&place, "beach check").expect(3).text().contains("BT005 corruption "));
     let ran = shell(&place, "beach find --prefix order").expect(3).stderr_has("BT005 corruption ");
     assert!(!ran.err.contains("damage"), "{}", ran.err);
 

@@ -117,7 +117,7 @@ fn find_shows_earlier_values_with_their_times() {
     let values: Vec<_> = lines.iter().map(|it| (it[1], it[3])).collect();
     assert_eq!(values, [("#4", "3"), ("#2", "2"), ("#1", "1")]);
     assert!(lines[1][4].starts_with("shadowed by range delete #3 at 20"), "{lines:?}");
-    assert!(lines[2][4].contains("old log, shadowed by range delete #3 at 20"), "{lines:?}");
+    assert!(lines[2][4].contains("retained WAL, shadowed by range delete #3 at 20"), "{lines:?}");
     assert!(lines.iter().all(|it| it[it.len() - 1].starts_with("written 20")), "{lines:?}");
 
     let ran = place.run(["find", "k", "--values", "--decode", "uint-be", "--json"]).expect(0);

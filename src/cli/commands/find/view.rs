@@ -84,7 +84,7 @@ impl FindView {
             });
         }
         if matches!(status_word, "dead" | "hidden") {
-            notes.push(crate::cli::finding::reworded(&state.to_string()));
+            notes.push(state.to_string());
         }
         if let Some(Removal { seqno, is_range_delete: true }) = removal {
             let mut note = format!("deleted by range delete #{seqno}");
@@ -149,7 +149,7 @@ fn status(state: VersionFate) -> (Style, &'static str) {
         VersionFate::Expired => (DIM, "expired"),
         VersionFate::Unknown => (PLAIN, "unknown"),
         VersionFate::Hidden => (RED, "hidden"),
-        VersionFate::Dead(DeadReason::OldLog) => (DIM, "old WAL"),
+        VersionFate::Dead(DeadReason::OldLog) => (DIM, "retained"),
         VersionFate::Dead(_) => (DIM, "dead"),
     }
 }

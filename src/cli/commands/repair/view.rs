@@ -199,8 +199,7 @@ fn print_plan(out: &mut Output, plan: &RepairPlan, recovered: &[Loss]) -> CliRes
     let mut findings: Vec<_> = plan.findings.iter().collect();
     findings.sort_by_key(|found| !found.is_damage());
     let color = |is_certain: bool| if is_certain { RED } else { YELLOW };
-    let lines =
-        findings.iter().map(|it| (color(it.is_damage()), finding::message(out, it))).collect();
+    let lines = findings.iter().map(|it| (color(it.is_damage()), finding::line(out, it))).collect();
     let has_all_findings = print_section(out, "Findings", lines)?;
     if !plan.is_needed() {
         return Ok(has_all_findings);

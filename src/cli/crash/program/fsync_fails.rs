@@ -145,7 +145,7 @@ impl Reaction {
             fix += ". A second fsync does not write it";
         }
         if self.print.is_some() {
-            ("A change was confirmed although its fsync failed", fix)
+            ("A change was acknowledged although its fsync failed", fix)
         } else {
             ("The program relied on data whose fsync failed", fix)
         }

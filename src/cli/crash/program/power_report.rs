@@ -220,7 +220,7 @@ impl Report<'_> {
     fn headline(&self, kind: CauseKind) -> &'static str {
         match kind {
             CauseKind::MissingSync { harm, .. } if self.record.printed_line(harm).is_some() => {
-                "A confirmed change can be lost"
+                "An acknowledged change can be lost"
             }
             CauseKind::MissingSync { .. } | CauseKind::UnorderedStores { .. } => {
                 "Two changes can reach the disk in the wrong order"

@@ -77,7 +77,7 @@ impl TrialArgs {
 pub(super) const MORE_CAUSES: &str = "The search is incomplete, so there may be further causes.";
 
 /// The line of a summary about a check that passes whatever the program has printed.
-pub(super) const IGNORES_LINES: &str = "The check takes no printed line as a confirmation, so it tested only that the files stay intact.";
+pub(super) const IGNORES_LINES: &str = "The check takes no printed line as an acknowledgment, so it tested only that the files stay intact.";
 
 /// The advice of a test that found no failure before `--duration` ended it.
 pub(super) const MORE_TIME: &str = "the search is incomplete; raise --duration, or leave it out";

@@ -33,11 +33,9 @@ pub(super) fn check(dump: &mut Dump<'_>, path: &Path) -> CliResult {
 
     let (damaged, notices) = print(dump, found)?;
     let edits = totals.edits;
-    let is_terminal = dump.out.is_terminal();
     let (verdict, damage) = match damaged {
-        0 if is_terminal => ("intact", "no corruption".to_owned()),
-        0 => ("sound", "no damage".to_owned()),
-        count => (if is_terminal { "corrupt" } else { "damaged" }, plural(count, "problem")),
+        0 => ("intact", "no corruption".to_owned()),
+        count => ("corrupt", plural(count, "problem")),
     };
     dump.out.line(format!(
         "{verdict}: {}, {}, {damage}, {}",

@@ -49,7 +49,7 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
         let path = file.path().display();
         let problems = plural(diagnoses.len() as u64, "problem");
         dump.out.line(match diagnoses.len() {
-            0 => format!("{path}: sound, nothing to do"),
+            0 => format!("{path}: intact, nothing to do"),
             _ => format!("{path}: {problems}, of which {patched} can be fixed"),
         })?;
 

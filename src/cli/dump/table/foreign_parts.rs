@@ -204,6 +204,6 @@ pub(super) fn block_name(position: Option<u64>) -> String {
 }
 
 fn place(handle: ForeignHandle, name: &str, is_damaged: bool) -> String {
-    let verdict = if is_damaged { "DAMAGED" } else { "ok" };
+    let verdict = if is_damaged { "CORRUPT" } else { "ok" };
     format!("{:#010x} {:>8} {name:<11} {verdict}", handle.offset, handle.size)
 }

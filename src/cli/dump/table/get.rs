@@ -183,7 +183,7 @@ fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
             dump.out.report(fields!("filter", answer))?;
             dump.out.line(match answer {
                 FilterAnswer::None => "filter: none, every key passes",
-                FilterAnswer::Unknown => "filter: damaged, no answer",
+                FilterAnswer::Unknown => "filter: corrupt, no answer",
                 FilterAnswer::Negative => "filter: negative, the key is not here",
                 FilterAnswer::Passes => "filter: passes, the key may be here",
             })

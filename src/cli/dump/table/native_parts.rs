@@ -190,7 +190,7 @@ fn print_block(dump: &mut Dump<'_>, block: &BlockReport) -> CliResult<()> {
 /// Appends the line of a data block, without its finding.
 fn block_into(line: &mut Vec<u8>, out: &Output, block: &BlockReport) {
     let BlockReport { position, handle, .. } = block;
-    let verdict = if block.damage.is_some() { "DAMAGED" } else { "ok" };
+    let verdict = if block.damage.is_some() { "CORRUPT" } else { "ok" };
     // Writing to memory cannot fail.
     let _ =
         write!(line, "{:#010x} {:>8} block {position:<5} {verdict}", handle.offset, handle.size);

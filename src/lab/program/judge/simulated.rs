@@ -147,7 +147,7 @@ impl<'a> StateJudge<'a> {
     ) -> TestResult<bool> {
         if self.unjudged_count > 0 {
             return Err(TestError::NoVerdict(format!(
-                "the dump failed on the starting contents, and in {} before the first `ok`, so the test cannot tell whether those are damaged; let --dump succeed and print nothing if there is no database yet, or create the database with --setup",
+                "the dump failed on the starting contents, and in {} before the first `ok`, so the test cannot tell whether those are corrupt; let --dump succeed and print nothing if there is no database yet, or create the database with --setup",
                 plural(self.unjudged_count, "later state")
             )));
         }

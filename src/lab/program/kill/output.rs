@@ -38,7 +38,7 @@ impl ProgramOutput {
     /// Adds the bytes of one write. Fails on an invalid operation, and on too much output.
     pub(super) fn feed(&mut self, bytes: &[u8]) -> TestResult {
         if self.text.len() >= TEXT_SIZE_MAX {
-            let why = "the program printed more than 256 MiB in one run; let it print only its confirmations, or lower --wait";
+            let why = "the program printed more than 256 MiB in one run; let it print only its acknowledgments, or lower --wait";
             return Err(TestError::NoVerdict(why.to_owned()));
         }
         self.pattern.add_write(bytes);

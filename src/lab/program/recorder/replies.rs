@@ -70,9 +70,9 @@ impl Replies {
             format!("call {} ({})", index + 1, format!("{} {}", call.verb, call.path).trim_end())
         };
         Some(format!(
-            "a reply was sent after {} and before {}; if it confirms that write, a power cut can \
-             lose a confirmed change; send it after the sync, or, if that file holds no confirmed \
-             change, add --ignore {}",
+            "a reply was sent after {} and before {}; if it acknowledges that write, a power cut \
+             can lose an acknowledged change; send it after the sync, or, if that file holds no \
+             acknowledged change, add --ignore {}",
             describe(write),
             describe(sync),
             quote(&record.calls[write].path)

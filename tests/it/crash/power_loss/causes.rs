@@ -30,7 +30,7 @@ fn a_missing_directory_sync_is_reported_with_its_calls_its_fix_and_its_state() {
     let trial = settings_trial(&SAVE.replace("  sync .\n", ""));
     let (out, err) = trial.text("", 7);
     let cause = [
-        "1. A confirmed change can be lost, on ext4 too.",
+        "1. An acknowledged change can be lost, on ext4 too.",
         "      4  rename settings.new -> settings    not yet on the disk",
         "      5  print \"saved 1\"",
         "         -- power loss --",

@@ -23,7 +23,7 @@ fn a_confirmation_after_a_second_fsync_is_reported() {
     let trial = Trial::new("", &format!("{WRITE}; sync log || sync log; echo saved"), CHECK);
     let (out, err) = trial.with_failing_fsync("", 7);
     let expected = [
-        "1. A change was confirmed although its fsync failed.",
+        "1. A change was acknowledged although its fsync failed.",
         "      2  write log, 9 bytes at offset 0",
         "      3  fsync log    failed with EIO",
         "      4  fsync log",

@@ -40,7 +40,7 @@ fn a_check_that_rejects_any_damaged_file_can_pass() {
             );
             let (out, err) = trial.run(&line, 0);
             assert!(
-                out.contains("takes no printed line as a confirmation") && err.is_empty(),
+                out.contains("takes no printed line as an acknowledgment") && err.is_empty(),
                 "{out}{err}"
             );
         }

@@ -30,7 +30,7 @@ fn a_busy_service_passes_with_and_without_tracing() {
 fn a_silent_service_is_restarted_until_it_repeats_itself() {
     let options = "--cycles 0 --setup 'echo 0 > total' --check 'test -s total'";
     let service = |save: &str| format!("while sleep 0.02; do {save}; done");
-    test_service(options, &service("echo 1 > new; mv new total"), 0, "no damage was found");
+    test_service(options, &service("echo 1 > new; mv new total"), 0, "no corruption was found");
     test_service(options, &service("echo 1 > total"), 7, "the check fails after this kill");
 }
 
@@ -40,7 +40,7 @@ fn a_silent_service_is_restarted_until_it_repeats_itself() {
 fn a_service_may_fall_idle_but_not_because_of_a_kill() {
     let options = "--cycles 0 --setup 'mkdir in out; touch in/a in/b' --check '[ $(find in out -type f | wc -l) = 2 ]'";
     let work = "for name in $(ls in); do mv in/$name out; echo moved; done";
-    test_service(options, &format!("{work}; sleep 600"), 0, "no damage was found");
+    test_service(options, &format!("{work}; sleep 600"), 0, "no corruption was found");
 
     let locking = format!("until mkdir lock; do sleep 0.1; done; {work}; rmdir lock; sleep 600");
     test_service(options, &locking, 7, "without doing its work");
@@ -57,7 +57,7 @@ fn a_long_greeting_does_not_cut_the_creation_of_the_files_short() {
         )
     };
     let options = "--cycles 0 --check 'grep -q header db'";
-    test_service(options, &service("echo header > new; mv new db"), 0, "no damage was found");
+    test_service(options, &service("echo header > new; mv new db"), 0, "no corruption was found");
     test_service(options, &service("echo header > db"), 7, "even after the restart");
 }
 

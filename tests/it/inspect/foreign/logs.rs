@@ -270,13 +270,13 @@ fn corruption_in_a_wal_is_reported_with_its_offset() {
         it[0x110] ^= 16;
     });
     let parts = [
-        "0x00000000       11 hole  DAMAGED BW004",
-        "0x00000059       78 hole  DAMAGED BW004",
+        "0x00000000       11 hole  CORRUPT BW004",
+        "0x00000059       78 hole  CORRUPT BW004",
         "(bit 4 at 0x110)",
         "seqno 3, 1 op; its engine skips it",
         "between seqno 1 and 3, 1 operation missing",
         "201 operations",
-        "3 damaged places",
+        "3 corrupt places",
     ];
     assert_output(run_dump(&store, "beach-walDump", "db"), 3, &parts);
     let store = StoreCopy::of("small");
@@ -399,7 +399,7 @@ fn every_edit_tag_is_applied_and_an_incomplete_group_is_ignored() {
         L1 11 99 B \"c\" .. \"d\" L2 12 99 B \"e\" .. \"f\" L3 13 99 B \"g\" .. \"h\" \
         blob file 14: 5 values, 50 bytes; garbage: 1 value, 10 bytes \
         family 1, second: order other, logs count from 5 level table size keys L0 16 99 B \"i\" .. \"j\" \
-        log 4 is synced up to 0x22 log 5 is tracked it: 9 edits, no damage";
+        log 4 is synced up to 0x22 log 5 is tracked it: 9 edits, no corruption";
     assert_output((status, said), 0, &[version]);
 
     for wrong in ["4 8", "4 8 300 5"] {

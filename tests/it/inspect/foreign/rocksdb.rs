@@ -124,11 +124,11 @@ fn no_command_changes_the_store_and_writes_suggest_a_migration() {
 fn corruption_is_reported_and_the_rest_is_read() {
     type Corrupt = fn(&mut Vec<u8>);
     let cases: [(&str, Corrupt, usize, &str); 9] = [
-        ("000011.sst", |it| it[992] ^= 4, 311, "BT005 damage L"),
+        ("000011.sst", |it| it[992] ^= 4, 311, "BT005 corruption L"),
         ("000011.sst", |it| it[7990] ^= 4, 311, "BT004"),
         ("000011.sst", |it| it[2048..2560].fill(0), 297, "db/000011.sst@0x7cf+279"),
         ("000011.sst", |it| it.truncate(8439), 311, "BT011"),
-        ("000013.blob", |it| it[100] ^= 4, 310, "BS012 damage db/000013.blob@0x1e+"),
+        ("000013.blob", |it| it[100] ^= 4, 310, "BS012 corruption db/000013.blob@0x1e+"),
         ("000013.blob", |it| it.truncate(2800), 310, "BS012"),
         ("MANIFEST-000005", |it| it[20] ^= 4, 311, "BM002"),
         ("MANIFEST-000005", |it| it[20..30].fill(7), 311, "BM004"),
@@ -346,8 +346,8 @@ fn a_range_deletion_ends_with_its_table() {
 #[test]
 fn the_manifest_reveals_lost_logs_and_overlapping_tables() {
     for (edit, finding) in [
-        ("8196 15 2 1 1", "BW013 damage db/000015.log"),
-        ("8196 14 2 700 1", "BW007 damage db/000014.log@0x261+91"),
+        ("8196 15 2 1 1", "BW013 corruption db/000015.log"),
+        ("8196 14 2 700 1", "BW007 corruption db/000014.log@0x261+91"),
         ("100 5 11 9139 k! l! 1 9 100 5 15 2098 k1! m! 1 9 6 0 11 6 0 15 6 1 11 6 6 11", "BS001"),
     ] {
         let store = copy("base");

@@ -38,7 +38,7 @@ fn a_filter_hides_records_and_never_damage() {
     let nothing = beach.run(WAL, &["--key", "absent", &log]);
     assert_eq!(nothing.code, 3);
     assert!(!nothing.out.contains(" batch ok"), "{}", nothing.out);
-    assert!(nothing.out.contains("DAMAGED BW004"), "{}", nothing.out);
+    assert!(nothing.out.contains("CORRUPT BW004"), "{}", nothing.out);
     assert_eq!(beach.run(WAL, &["--enc", "hex", "--key", "xyz", &log]).code, 2);
 }
 

@@ -96,7 +96,7 @@ fn a_live_log_is_followed_into_its_successor() {
         let lines = following.read_until("\"third\"#3,PUT");
         let text = lines.join("\n");
         assert!(text.contains(" end   ok"), "{text}");
-        assert!(!text.contains("first") && !text.contains("DAMAGED"), "{text}");
+        assert!(!text.contains("first") && !text.contains("CORRUPT"), "{text}");
         db.close().expect("close");
         following.read_until(" close ok");
         assert_eq!(following.stop(signal).signal(), Some(signal.as_raw()));
@@ -122,7 +122,7 @@ fn records_that_recovery_writes_again_are_no_damage() {
     let db = Db::open(&left).expect("open");
     put_buffered(&db, "later");
     let text = following.read_until("\"later\"#3,PUT").join("\n");
-    assert!(!text.contains("\"again\"#2,PUT") && !text.contains("DAMAGED"), "{text}");
+    assert!(!text.contains("\"again\"#2,PUT") && !text.contains("CORRUPT"), "{text}");
 }
 
 /// A frame appears in parts, as from a slow writer, and is not printed until it is complete. A bad

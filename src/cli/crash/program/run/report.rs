@@ -27,13 +27,13 @@ pub(super) fn print(options: &KillOptions<'_>, report: &KillReport, out: &mut Ou
         out.sentence("", "the job runs only once: a second run fails even without a kill, so its final files got no restart")?;
     }
     if report.ignores_lines {
-        out.sentence("", "the check takes no printed line as a confirmation, so it tested only that the files stay intact")?;
+        out.sentence("", "the check takes no printed line as an acknowledgment, so it tested only that the files stay intact")?;
     }
 
     let verdict = if report.compares_keys {
         NOTHING_LOST
     } else {
-        "no damage was found: the check passed each time after the kills"
+        "no corruption was found: the check passed each time after the kills"
     };
     let limits = "; without tracing, the kills were only timed, and files outside the test's directory were not guarded";
     out.line(format_args!("{verdict}{}", if report.is_tracing { "" } else { limits }))?;
