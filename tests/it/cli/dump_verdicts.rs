@@ -73,7 +73,10 @@ fn the_dumps_and_check_agree_on_a_truncated_removed_or_swapped_file() {
             }
             for line in lines {
                 let ran = shell(&place, &line);
-                let says_intact = ran.code == 0 || ran.text().contains("no corruption");
+                // A pipe gets a verdict for each file, and a terminal gets one for all of them.
+                let has_one_verdict = line.contains("--pretty");
+                let says_intact =
+                    ran.code == 0 || (has_one_verdict && ran.text().contains("no corruption"));
                 assert_eq!(!says_intact, is_corrupt, "{line}: {}{}{context}", ran.text(), ran.err);
             }
         }
