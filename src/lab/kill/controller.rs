@@ -512,7 +512,8 @@ impl KillRun<'_> {
     }
 }
 
-/// Whether an error is the system's report of a full disk. A worker's errors arrive only as text.
+/// Whether an error is the system's or the store's report of a full disk. A worker's errors arrive
+/// only as text.
 fn is_about_space(message: &str) -> bool {
     let message = message.to_lowercase();
     ["no space left", "quota exceeded", "not enough space"].iter().any(|it| message.contains(it))
