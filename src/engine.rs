@@ -1,18 +1,15 @@
 //! The LSM engine: one directory, one writing process, any number of readers.
 //!
-//! Each of these modules uses only those listed after it, with one exception:
+//! Each of these modules uses only those listed after it:
 //!
 //! - `db`: the public handle;
 //! - `open`: reads CURRENT, the manifest and the WALs, distinguishes torn tails from corruption,
 //!   and makes the replayed writes durable;
 //! - `write`: the commit queue, WAL, flush, manifest and background workers;
+//! - `compaction`: chooses and runs the jobs;
 //! - `read`: gets, iterators, snapshots and the expiry clock;
 //! - `tree`: the files, and which of them are live at any time;
-//! - `compaction`: chooses and runs the jobs;
 //! - `memtable`.
-//!
-//! The exception is that `compaction` also uses `read` and `tree`, so those three form a cycle. It needs
-//! the readers' horizon to tell what is garbage, and the live SSTables to measure that garbage.
 //!
 //! A comment that starts with "Rule" and a number refers to that rule in
 //! `docs/internals/durability.md`. `docs/glossary.md` defines terms such as promise and mark.
