@@ -18,8 +18,8 @@
 //! `<!-- corrupts PATH... -->` names the stores that the session corrupts on purpose, and the check
 //! must report corruption in each of them.
 //!
-//! The quick tier checks only the README, unless `BEACH_MANUAL` is set. `UPDATE_GOLDEN=1` rewrites
-//! each wrong output, but an abridged output has to be corrected by hand.
+//! The quick tier checks only the README, unless `BEACH_MANUAL` is set. `BEACH_PAGE=docs/dumps.md` checks that
+//! page alone. `UPDATE_GOLDEN=1` rewrites each wrong output, but an abridged output has to be corrected by hand.
 #![allow(clippy::disallowed_methods, reason = "these tests read pages, not a store")]
 
 use std::fs;
@@ -346,12 +346,15 @@ fn every_page_shows_what_its_commands_print() {
         name.ends_with(".md") && page.lines().any(|line| line == "```console")
     });
     let pages: Vec<_> = pages.collect();
-    assert!(pages.iter().any(|(name, _)| *name == "README.md"), "the README has no commands");
-    let runs_all = cfg!(feature = "full-tests") || std::env::var_os("BEACH_MANUAL").is_some();
+    let chosen = std::env::var("BEACH_PAGE").ok();
+    let is_thorough = cfg!(feature = "full-tests") || std::env::var_os("BEACH_MANUAL").is_some();
+    let runs_all = is_thorough && chosen.is_none();
+    let chosen = chosen.as_deref().unwrap_or("README.md");
+    assert!(pages.iter().any(|(name, _)| *name == chosen), "{chosen} has no commands");
     let is_updating = std::env::var_os("UPDATE_GOLDEN").is_some();
 
     let mut wrong = Vec::new();
-    for (name, page) in pages.into_iter().filter(|(name, _)| runs_all || *name == "README.md") {
+    for (name, page) in pages.into_iter().filter(|(name, _)| runs_all || *name == chosen) {
         let mut sessions = Vec::new();
         for session in page.split(NEW_SESSION) {
             if !can_run(session) {
