@@ -251,13 +251,18 @@ pub fn is_refusal(error: &Error) -> bool {
 /// Like [`is_refusal`], but also true for a write that filled the disk part of the way through a
 /// temporary file. The content of such a file does not matter.
 pub(crate) fn is_lack_of_space(error: &Error) -> bool {
-    use ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
-    let Error::Io { source, path, .. } = error else { return false };
+    let Error::Io { path, .. } = error else { return false };
     let is_temporary = path.extension().is_some_and(|extension| extension == "tmp");
+    is_refusal(error) || (is_temporary && is_full_disk(error))
+}
+
+/// Whether a call failed for lack of space, even if it was a write that has changed its file.
+pub(crate) fn is_full_disk(error: &Error) -> bool {
+    use ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    let Error::Io { source, .. } = error else { return false };
     let cause = source.get_ref().and_then(|inner| inner.downcast_ref::<io::Error>());
     let kind = cause.map_or(source.kind(), io::Error::kind);
-    is_refusal(error)
-        || (is_temporary && matches!(kind, StorageFull | QuotaExceeded | FileTooLarge))
+    matches!(kind, StorageFull | QuotaExceeded | FileTooLarge)
 }
 
 /// Wraps the error of a write that may have written some bytes, so that [`is_refusal`] is false for

@@ -133,6 +133,21 @@ impl Db {
         self.close_with_progress(&|_| ControlFlow::Continue(()))
     }
 
+    /// Replaces [`crate::Error::Poisoned`] with the failure that has poisoned this handle.
+    #[cfg(feature = "lab")]
+    pub(crate) fn cause_of(&self, error: crate::Error) -> crate::Error {
+        match (&error, &self.writer) {
+            (crate::Error::Poisoned(_), Some(writer)) => writer.poison.reason().unwrap_or(error),
+            _ => error,
+        }
+    }
+
+    /// Like [`Db::close`], but a poisoned handle returns the failure that has poisoned it.
+    #[cfg(feature = "lab")]
+    pub(crate) fn close_with_cause(self) -> Result<()> {
+        self.clone().close().map_err(|error| self.cause_of(error))
+    }
+
     /// Whether every write of this handle has been fsynced.
     #[cfg(feature = "cli")]
     pub(crate) fn is_durable(&self) -> bool {

@@ -50,7 +50,7 @@ pub(crate) fn refusal(
 ) -> Error {
     let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
     let why = format!(
-        "not enough space for about {:.1} MiB, since the disk can spare only {:.1} MiB; {remedy}",
+        "that needs about {:.1} MiB, but the disk can spare only {:.1} MiB; {remedy}",
         mib(needed),
         mib(room)
     );

@@ -95,12 +95,12 @@ pub(crate) struct WriteState {
 pub(crate) struct Poison {
     set: AtomicBool,
     is_closed: AtomicBool,
-    reason: Mutex<Option<String>>,
+    reason: Mutex<Option<Error>>,
 }
 
 impl Poison {
     pub(crate) fn set(&self, error: &Error) {
-        self.reason.lock().get_or_insert_with(|| error.to_string());
+        self.reason.lock().get_or_insert_with(|| error.clone());
         self.set.store(true, Ordering::Release);
     }
 
@@ -132,9 +132,15 @@ impl Poison {
 
     pub(super) fn check_failure(&self) -> Result<()> {
         match &*self.reason.lock() {
-            Some(reason) => Err(Error::Poisoned(reason.clone())),
+            Some(reason) => Err(Error::Poisoned(reason.to_string())),
             None => Ok(()),
         }
+    }
+
+    /// Returns the failure that has stopped the writes.
+    #[cfg(feature = "lab")]
+    pub(crate) fn reason(&self) -> Option<Error> {
+        self.reason.lock().clone()
     }
 }
 

@@ -20,8 +20,8 @@ use crate::lab::model::rng::SeededRng;
 use crate::lab::model::tool_checks;
 use crate::runtime::Runtime;
 use crate::sys::processes::was_killed;
-use crate::vfs::Lock;
 use crate::vfs::os::OsVfs;
+use crate::vfs::{self, Lock};
 use crate::{Db, Error, Result};
 
 /// The time limit for a worker to open the store and acknowledge its first operation, or to close
@@ -126,6 +126,14 @@ pub enum EarlyEnd {
     Engine(Error),
     /// The worker could not be started, or its output could not be read.
     Process(std::io::Error),
+}
+
+impl EarlyEnd {
+    /// A call that fails for lack of space violates no guarantee.
+    fn full_disk(error: &dyn std::fmt::Display) -> EarlyEnd {
+        let why = format!("{error}; --dir names another place for the test");
+        EarlyEnd::Process(std::io::Error::new(std::io::ErrorKind::StorageFull, why))
+    }
 }
 
 impl From<Error> for EarlyEnd {
@@ -410,7 +418,9 @@ impl KillRun<'_> {
             replay: None,
             verdict: Verdict::Failed,
         };
-        let checked = if let Some(found) = failure {
+        let checked = if let (Some(error), None) = (&output.full_disk, &output.violation) {
+            Err(EarlyEnd::full_disk(error))
+        } else if let Some(found) = failure {
             let broken = Violation::new("a worker that runs without errors", found);
             Err(self.violation(number, broken, &output))
         } else {
@@ -472,16 +482,8 @@ impl KillRun<'_> {
     }
 
     /// Writes `artifact.json` for a violation, and returns the violation as the reason to end the
-    /// run. A failure for lack of space is no violation, and becomes an I/O error.
+    /// run.
     fn violation(&self, cycle: u64, mut broken: Violation, output: &WorkerReport) -> EarlyEnd {
-        let about_space = output.errors.iter().chain([&broken.found]).find(|it| is_about_space(it));
-        if output.violation.is_none()
-            && let Some(message) = about_space
-        {
-            let why = format!("{message}; --dir names another place for the test");
-            return EarlyEnd::Process(std::io::Error::new(std::io::ErrorKind::StorageFull, why));
-        }
-
         let acked =
             output.acked.iter().map(|ack| json!([ack.stream, ack.n, ack.seqno, ack.checkpoint]));
         let dir = std::path::absolute(&self.config.dir).unwrap_or_else(|_| self.config.dir.clone());
@@ -512,13 +514,6 @@ impl KillRun<'_> {
     }
 }
 
-/// Whether an error is the system's or the store's report of a full disk. A worker's errors arrive
-/// only as text.
-fn is_about_space(message: &str) -> bool {
-    let message = message.to_lowercase();
-    ["no space left", "quota exceeded", "not enough space"].iter().any(|it| message.contains(it))
-}
-
 /// A check of the store after a kill. It runs on a copy, so that the original stays unchanged.
 struct RecoveryCheck<'l> {
     test_dir: &'l TestDir,
@@ -539,7 +534,7 @@ impl RecoveryCheck<'_> {
 
         let began = self.runtime.monotonic_us();
         let db = self.expected.origin().options().open(self.test_dir.copy());
-        let db = expect_ok("opening the store", db).map_err(violated)?;
+        let db = self.expect_success("opening the store", db)?;
         let reopen_us = self.runtime.monotonic_us() - began;
         self.report.recoveries += u64::from(!db.recovery().clean);
         *self.replay = Some(Replay::of(&db));
@@ -549,7 +544,7 @@ impl RecoveryCheck<'_> {
         let replayed_bytes = db.recovery().replayed_bytes;
         let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
         if self.expected.origin() == StoreOrigin::New {
-            self.check_reopen(db).map_err(violated)?;
+            self.check_reopen(db)?;
             if let Some(what) = tool_checks::damage_in(&OsVfs, &self.test_dir.copy())? {
                 let expected = "a store in which `check` finds no corruption";
                 return Err(violated(Violation::new(expected, what)));
@@ -562,13 +557,28 @@ impl RecoveryCheck<'_> {
         Ok((Cycle { acknowledged, in_flight, replayed_bytes, reopen_us, ..unknown }, self.expected))
     }
 
+    /// Like [`expect_ok`], for a call that writes, and may therefore meet a full disk.
+    fn expect_success<T>(&self, what: &str, result: Result<T>) -> Result<T, EarlyEnd> {
+        if let Err(error) = &result
+            && vfs::is_full_disk(error)
+        {
+            return Err(EarlyEnd::full_disk(error));
+        }
+        expect_ok(what, result).map_err(|broken| EarlyEnd::Violation(self.cycle, broken))
+    }
+
     /// Closes or drops the recovered store, and reopens it. The content must be unchanged, and the
     /// store must accept a write.
-    fn check_reopen(&self, db: Db) -> Result<(), Violation> {
-        let open = || expect_ok("reopening the store", tiny_options().open(self.test_dir.copy()));
+    fn check_reopen(&self, db: Db) -> Result<(), EarlyEnd> {
+        let violated = |broken| EarlyEnd::Violation(self.cycle, broken);
+        let open = || {
+            self.expect_success("reopening the store", tiny_options().open(self.test_dir.copy()))
+        };
+        let close = |db: Db| self.expect_success("closing the store", db.close_with_cause());
+
         let last = db.stats().last_seqno.0;
         if self.cycle.is_multiple_of(2) {
-            expect_ok("closing the store", db.close())?;
+            close(db)?;
         } else {
             drop(db);
         }
@@ -576,14 +586,15 @@ impl RecoveryCheck<'_> {
         let db = open()?;
         self.expected.check_content(&db).map_err(|broken| {
             let found = format!("after the second open: {}", broken.found);
-            Violation { found, ..broken }
+            violated(Violation { found, ..broken })
         })?;
 
-        let written = expect_ok("a write", db.put("~~", "again"))?.0;
-        expect_ok("closing the store", db.close())?;
+        let put = db.put("~~", "again").map_err(|error| db.cause_of(error));
+        let written = self.expect_success("a write", put)?.0;
+        close(db)?;
         let db = open()?;
         let reopened = db.stats().last_seqno.0;
-        let is_present = expect_ok("a get", db.get("~~"))?.is_some();
+        let is_present = expect_ok("a get", db.get("~~")).map_err(violated)?.is_some();
         let presence = if is_present { "with" } else { "without" };
         let expected = format_args!("the last write at sequence number {}", last + 1);
         let is_last = written == last + 1 && reopened == last + 1 && is_present;
@@ -593,8 +604,9 @@ impl RecoveryCheck<'_> {
             format_args!(
                 "a write at {written}, and a reopened store at {reopened}, {presence} its key"
             ),
-        )?;
-        expect_ok("closing the store", db.close())
+        )
+        .map_err(violated)?;
+        close(db)
     }
 
     fn check_checkpoints(&mut self, db: &Db, acked: &[AckedOp]) -> Result<(), EarlyEnd> {
@@ -607,8 +619,8 @@ impl RecoveryCheck<'_> {
             }
 
             if !is_made && !self.test_dir.has_current(&dir)? {
-                let again = expect_ok("retrying an interrupted checkpoint", db.checkpoint(&dir));
-                again.map_err(violated)?;
+                let again = db.checkpoint(&dir).map_err(|error| db.cause_of(error));
+                self.expect_success("retrying an interrupted checkpoint", again)?;
                 self.report.checkpoints_again += 1;
                 continue;
             }

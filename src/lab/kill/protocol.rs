@@ -7,6 +7,8 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::{Error, vfs};
+
 /// The controller's instructions to a worker: which workload to run, and where each stream resumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WorkOrder {
@@ -61,12 +63,19 @@ pub(crate) enum WorkerMessage {
     Failed {
         /// The error.
         detail: String,
+        is_full_disk: bool,
     },
     /// A guarantee was violated.
     Broken {
         /// A description of the violation.
         detail: String,
     },
+}
+
+impl From<Error> for WorkerMessage {
+    fn from(error: Error) -> WorkerMessage {
+        WorkerMessage::Failed { detail: error.to_string(), is_full_disk: vfs::is_full_disk(&error) }
+    }
 }
 
 /// A summary of a worker's messages so far.
@@ -86,6 +95,8 @@ pub(crate) struct WorkerReport {
     pub(crate) snapshots_checked: u64,
     /// The errors that the store returned.
     pub(crate) errors: Vec<String>,
+    /// The first of those errors that a full disk has caused.
+    pub(super) full_disk: Option<String>,
     /// The last violation that the worker reported.
     pub(crate) violation: Option<String>,
     /// Whether the worker's output has ended.
@@ -103,7 +114,12 @@ impl WorkerReport {
             WorkerMessage::Compaction { job, .. } => self.compactions.retain(|it| *it != job),
             WorkerMessage::Ack(acked) => self.acked.push(acked),
             WorkerMessage::Looked => self.snapshots_checked += 1,
-            WorkerMessage::Failed { detail } => self.errors.push(detail),
+            WorkerMessage::Failed { detail, is_full_disk } => {
+                if is_full_disk && self.full_disk.is_none() {
+                    self.full_disk = Some(detail.clone());
+                }
+                self.errors.push(detail);
+            }
             WorkerMessage::Broken { detail } => self.violation = Some(detail),
         }
     }
@@ -164,7 +180,7 @@ mod tests {
             WorkerMessage::Ack(ack),
             WorkerMessage::Ack(AckedOp { checkpoint: Some(0), ..ack }),
             WorkerMessage::Looked,
-            WorkerMessage::Failed { detail: "no space".to_owned() },
+            WorkerMessage::Failed { detail: "no space".to_owned(), is_full_disk: true },
             WorkerMessage::Broken { detail: "a \"quoted\"\nword".to_owned() },
         ];
         for message in all {

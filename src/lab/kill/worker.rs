@@ -81,7 +81,7 @@ pub fn work(
 
     let worked = follow_order(config, runtime, input, &send);
     if let Err(error) = &worked {
-        send(WorkerMessage::Failed { detail: error.to_string() });
+        send(error.clone().into());
     }
     worked
 }
@@ -173,7 +173,7 @@ fn follow_order(
     let db = threads.stop();
     config.closing.store(true, Ordering::Relaxed);
     match db {
-        Some(db) => db.close(),
+        Some(db) => db.close_with_cause(),
         None => Ok(()),
     }
 }
@@ -277,9 +277,7 @@ impl WorkerContext {
         std::mem::forget(guard);
         match &done {
             Ok(()) => {}
-            Err(OpError::Engine(error)) => {
-                (self.send)(WorkerMessage::Failed { detail: error.to_string() })
-            }
+            Err(OpError::Engine(error)) => (self.send)(self.db.cause_of(error.clone()).into()),
             Err(OpError::Violation(broken)) => {
                 (self.send)(WorkerMessage::Broken { detail: broken.to_string() })
             }
@@ -436,6 +434,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::lab::kill::workload::WRITERS;
     use crate::runtime::threads::ThreadRuntime;
+    use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
+    use crate::vfs::sim::SimVfs;
 
     /// A worker's output, which a test reads afterwards.
     #[derive(Clone, Default)]
@@ -493,6 +493,35 @@ pub(crate) mod tests {
         text.split_inclusive('\n').map(|line| protocol::parse(line).unwrap()).collect()
     }
 
+    /// A failed append poisons the store. The later writes must still name its cause, whichever
+    /// thread reports first.
+    #[test]
+    fn every_error_says_whether_a_full_disk_has_caused_it() {
+        for (error, is_full) in [(FaultError::Short, true), (FaultError::Eio, false)] {
+            let vfs = FaultVfs::over_sim(SimVfs::new());
+            let db =
+                crate::Options::new().vfs(Arc::new(vfs.clone())).open("/no space left").unwrap();
+            db.put("tide", "low").unwrap();
+            let path_contains = ".wal".to_owned();
+            vfs.add(Fault {
+                op: OpKind::Write,
+                path_contains,
+                after: 0,
+                times: Times::Once,
+                error,
+            });
+
+            let first = db.put("tide", "high").unwrap_err();
+            let later = db.put("tide", "high").unwrap_err();
+            assert!(matches!(later, Error::Poisoned(_)), "{later}");
+            for error in [first, db.cause_of(later), db.close_with_cause().unwrap_err()] {
+                let detail = error.to_string();
+                let expected = WorkerMessage::Failed { detail, is_full_disk: is_full };
+                assert_eq!(WorkerMessage::from(error), expected);
+            }
+        }
+    }
+
     /// Runs a few hundred operations of each stream in this process. Each must be acknowledged in
     /// stream order, without errors. The worker must also check snapshots, create checkpoints, and
     /// close the store cleanly.
@@ -518,7 +547,7 @@ pub(crate) mod tests {
                 | WorkerMessage::Flush { .. }
                 | WorkerMessage::Compaction { .. }
                 | WorkerMessage::Dying { .. } => {}
-                WorkerMessage::Failed { detail } | WorkerMessage::Broken { detail } => {
+                WorkerMessage::Failed { detail, .. } | WorkerMessage::Broken { detail } => {
                     panic!("{detail}")
                 }
             }

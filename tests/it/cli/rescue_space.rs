@@ -50,10 +50,6 @@ fn a_command_either_fits_or_refuses_and_the_undo_still_works() {
             let case = format!("{command}, {free_mib} MiB, served: {is_served}: {}", ran.err);
             assert_eq!(ran.text(), if fits { "0\n192\n" } else { "5\n192\n" }, "{case}");
             assert!(fits || ran.err.contains(remedy), "{case}");
-            if !fits && command == "beach compact" {
-                // By these words, `beach-crash run` tells a full disk from a violation.
-                assert!(ran.err.contains("not enough space"), "{case}");
-            }
         }
     }
 }
