@@ -18,11 +18,11 @@ use std::process::{ExitStatus, Output, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
-use super::by_tier;
 use watchdog::Watch;
 
-/// How long a child may run, unless its test sets another limit.
-const TIMEOUT: Duration = Duration::from_secs(by_tier(5, 20) * 60);
+/// How long a child may run, unless its test sets another limit. The limit only ends a hang, so it must be far
+/// above what a busy machine needs for the slowest test, and the slow tests run in the quick tier's build too.
+const TIMEOUT: Duration = Duration::from_mins(20);
 
 /// The prefixes of the variables that every child inherits. The operating system, emulators and
 /// instrumented builds need them.
