@@ -34,7 +34,10 @@ fn a_new_cluster_keeps_the_stores_keys_and_reports_the_term_of_its_last_entry() 
     assert!(servers.beach(1, &["cluster", "status"]).1.contains(&address));
     assert_eq!(servers.beach(1, &["get", "tide"]).1, "low\n");
     let status = servers.status(1);
-    assert_eq!([&status["node"], &status["last_term"]], [7, 1]);
+    assert_eq!(status["node"], 7);
+    // `cluster init` writes an entry of term 0. A slow start can need more than one election.
+    assert!(status["term"].as_u64() > Some(0), "{status}");
+    assert_eq!(status["last_term"], status["term"]);
 }
 
 /// Follows "Restore a cluster from a backup" in `docs/server/cluster.md`. Then even a majority of the old
