@@ -111,7 +111,9 @@ fn beach_put_load_compact_and_the_server_pass() {
     if !can_trace() {
         return;
     }
-    let trial = Trial::new("beach put a 1; beach flush; beach put b 2", BEACH_SCRIPT, "");
+    // Each run must make the same calls, and a background job could race with `beach compact`.
+    let setup = "beach config auto-compact=off; beach put a 1; beach flush; beach put b 2";
+    let trial = Trial::new(setup, BEACH_SCRIPT, "");
     let mut servers = vec![""];
     if cfg!(feature = "server") {
         servers.push("--server 'beach serve --port 0' --ready 'test -S shop/SOCKET'");
