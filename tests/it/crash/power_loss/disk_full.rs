@@ -156,7 +156,9 @@ fn beach_put_load_compact_and_backup_pass() {
         beach compact >&2
         beach backup backups >&2"#;
     let line = "beach-crash disk-full --dir scratch --setup 'sh setup.sh' --db shop -- sh run.sh";
-    Trial::new("beach put a 1; beach flush; beach put b 2", program, "").run(line, 0);
+    // Each run must make the same calls, and a background job could race with `beach compact`.
+    let setup = "beach config auto-compact=off; beach put a 1; beach flush; beach put b 2";
+    Trial::new(setup, program, "").run(line, 0);
 }
 
 /// The first append fails whole, which is harmless. The 41st is the first that would be short.
