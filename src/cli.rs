@@ -1,42 +1,26 @@
-//! Code shared by the binaries: arguments, exit statuses, encodings, output.
+//! What all programs share: options, output, exit statuses and signals.
 //!
-//! [`run`] is the entry point of `beach`, and `run_with_server` that of `beach-server`. The other
-//! binaries use `args::Common`, `Output` and `run_program`, so that options, output and exit statuses
-//! are the same everywhere.
+//! Every program starts through [`run_parsed`], so that these behave the same everywhere. Code that only
+//! one program needs belongs in `commands`, `dump` or `crash`, and this module uses none of them.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 pub(crate) mod args;
-mod atomic_file;
-pub(crate) mod bulk;
-pub(crate) mod commands;
-#[cfg(not(target_family = "wasm"))]
-pub mod crash;
-#[cfg(all(feature = "server", unix))]
-mod demo_server;
-pub mod dump;
 pub(crate) mod exit;
 pub(crate) mod finding;
-mod input;
-mod inspection;
 #[cfg(target_family = "wasm")]
 mod no_progress;
 pub(crate) mod output;
-mod path_advice;
+pub(crate) mod path_advice;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod progress;
-#[cfg(all(feature = "server", unix))]
-pub(crate) mod raft_log;
-mod range;
+pub(crate) mod range;
 pub(crate) mod scratch;
 #[cfg(all(feature = "server", unix))]
-mod server_program;
+pub(crate) mod server_process;
 pub(crate) mod signals;
-mod store;
-pub(crate) mod tables;
+pub(crate) mod terminal_table;
 mod text_table;
-pub(crate) mod undo_file;
 pub(crate) mod waiting;
-mod wildcards;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -49,7 +33,6 @@ pub(crate) use crate::text::json::{KeyFields, Nullable};
 pub(crate) use crate::text::units::{counted, plural, size};
 pub(crate) use crate::text::{ByteString, Decoder, Encoding, ValueDecoder, encode, fields};
 pub(crate) use args::{Args, Common};
-pub(crate) use dump::Dump;
 pub(crate) use exit::{CliResult, CommandError, Status};
 #[cfg(target_family = "wasm")]
 pub(crate) use no_progress::NoBar as ProgressBar;
@@ -57,44 +40,7 @@ pub(crate) use output::Output;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::ShutdownGuard;
-pub(crate) use store::Session;
 pub(crate) use text_table::TextTable;
-
-/// Runs `beach` with these arguments, the program's name first.
-pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let words: Vec<OsString> = words.into_iter().collect();
-    #[cfg(all(feature = "server", unix))]
-    if args::needs_server_program(&words) {
-        let failure = server_program::replace_this_process(&words);
-        return finish_command(failure, &mut Output::standard(&Common::default())).into();
-    }
-    run_command(args::parse_beach(words), commands::dispatch)
-}
-
-/// Runs `beach-server` with these arguments, the program's name first. It accepts every command line
-/// of `beach`.
-#[cfg(feature = "server")]
-pub fn run_with_server(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let words: Vec<OsString> = words.into_iter().collect();
-    #[cfg(unix)]
-    if words.get(1).is_some_and(|word| word == args::crash::MEMBER_COMMAND) {
-        return crash::cluster::run_member(words);
-    }
-    #[cfg(unix)]
-    if args::needs_server_program(&words) {
-        let parsed = args::config::with_config_file(words).and_then(args::parse_beach);
-        return run_command(parsed, commands::dispatch_to_server);
-    }
-    run(words)
-}
-
-fn run_command(parsed: Result<Args, clap::Error>, dispatch: commands::Dispatch) -> ExitCode {
-    let work = |args: &Args, out: &mut Output| {
-        out.set_if_closed(IfClosed::of(args));
-        commands::run(args, &Session::default(), dispatch, out)
-    };
-    run_parsed(parsed, |args| &args.common, work)
-}
 
 /// Runs a program other than `beach` with these arguments, the program's name first.
 pub(crate) fn run_program<A: clap::Parser>(
@@ -113,7 +59,7 @@ pub(crate) fn run_program<A: clap::Parser>(
 }
 
 /// Runs a binary once its arguments are parsed; clap itself prints help, version and usage errors.
-fn run_parsed<A>(
+pub(crate) fn run_parsed<A>(
     parsed: Result<A, clap::Error>,
     common: impl Fn(&A) -> &args::Common,
     work: impl FnOnce(&A, &mut Output) -> CliResult,
@@ -145,7 +91,7 @@ fn run_parsed<A>(
 
 /// Flushes the output, reports the error if there is one, and returns the exit status. Every binary
 /// ends here.
-fn finish_command(outcome: CliResult, out: &mut Output) -> u8 {
+pub(crate) fn finish_command(outcome: CliResult, out: &mut Output) -> u8 {
     let status_so_far = outcome.as_ref().copied().unwrap_or(out.status_so_far());
     let flushed = out.flush_stdout();
     let failure = match (outcome, flushed) {

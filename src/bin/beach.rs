@@ -16,5 +16,5 @@ fn main() -> ExitCode {
     if let Some(program) = multicall::named_program() {
         return program(std::env::args_os());
     }
-    beachdb::cli::run(std::env::args_os())
+    beachdb::commands::run(std::env::args_os())
 }

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    beachdb::cli::dump::manifest(std::env::args_os())
+    beachdb::dump::manifest(std::env::args_os())
 }

@@ -9,5 +9,5 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     static_nss::use_only_built_in_sources();
-    beachdb::cli::run_with_server(std::env::args_os())
+    beachdb::commands::run_with_server(std::env::args_os())
 }

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    beachdb::cli::dump::table(std::env::args_os())
+    beachdb::dump::table(std::env::args_os())
 }

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    beachdb::cli::dump::wal(std::env::args_os())
+    beachdb::dump::wal(std::env::args_os())
 }

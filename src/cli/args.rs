@@ -8,8 +8,6 @@ mod appearance;
 mod bulk;
 pub(crate) mod command_table;
 pub(crate) mod compression;
-#[cfg(not(target_family = "wasm"))]
-pub(crate) mod crash;
 mod data;
 mod dump_options;
 mod dump_programs;
@@ -400,7 +398,7 @@ mod tests {
         definition::<WalArgs>().debug_assert();
         definition::<TableArgs>().debug_assert();
         definition::<ManifestArgs>().debug_assert();
-        definition::<crash::CrashArgs>().debug_assert();
+        definition::<crate::crash::args::CrashArgs>().debug_assert();
     }
 
     /// Tries each global option before the subcommand, and before and after its arguments.

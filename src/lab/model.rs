@@ -17,5 +17,5 @@ pub mod runner;
 mod saved_settings;
 pub(crate) mod series;
 mod space;
-pub(super) mod tool_checks;
+pub(crate) mod tool_checks;
 mod write_routes;

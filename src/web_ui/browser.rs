@@ -12,10 +12,10 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use crate::Error;
-use crate::cli::{self, Status};
+use crate::cli::Status;
 use crate::sys::streams::{stderr, stdout};
 use crate::text::json::{fields, line};
+use crate::{Error, commands, dump};
 use practice::PracticeStore;
 
 #[link(wasm_import_module = "host")]
@@ -42,10 +42,10 @@ extern "C" fn command(size: usize) -> u8 {
     let program = words.first().cloned().unwrap_or_default();
     let words = words.into_iter().map(OsString::from);
     let ended = match program.as_str() {
-        "beach" => cli::run(words),
-        "beach-walDump" => cli::dump::wal(words),
-        "beach-sstDump" => cli::dump::table(words),
-        "beach-manifest" => cli::dump::manifest(words),
+        "beach" => commands::run(words),
+        "beach-walDump" => dump::wal(words),
+        "beach-sstDump" => dump::table(words),
+        "beach-manifest" => dump::manifest(words),
         _ => {
             let wanted = "beach, beach-walDump, beach-sstDump or beach-manifest, and all quotes must be closed";
             let _ = writeln!(stderr(), "error: the command must begin with {wanted}");

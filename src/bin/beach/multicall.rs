@@ -5,7 +5,7 @@ use std::env::{self, ArgsOs};
 use std::path::Path;
 use std::process::ExitCode;
 
-use beachdb::cli::{self, dump};
+use beachdb::{commands, dump};
 
 type Program = fn(ArgsOs) -> ExitCode;
 
@@ -18,7 +18,7 @@ pub(crate) fn named_program() -> Option<Program> {
 fn program_at(path: &Path) -> Option<Program> {
     // The file system of macOS finds `beach-walDump` under the name `beach-waldump` too.
     match path.file_name()?.to_str()?.to_ascii_lowercase().as_str() {
-        "beach" => Some(cli::run),
+        "beach" => Some(commands::run),
         "beach-manifest" => Some(dump::manifest),
         "beach-sstdump" => Some(dump::table),
         "beach-waldump" => Some(dump::wal),

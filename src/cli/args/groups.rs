@@ -67,8 +67,8 @@ pub(super) fn is_relevant(id: &str, path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::crash::CrashArgs;
     use crate::cli::args::{Args, definition};
+    use crate::crash::args::CrashArgs;
 
     #[test]
     fn every_command_is_in_exactly_one_group() {

@@ -40,11 +40,11 @@ impl Write for Stdout {
 }
 
 impl Output {
-    pub(in crate::cli) fn if_closed(&self) -> IfClosed {
+    pub(crate) fn if_closed(&self) -> IfClosed {
         self.stdout.stream().if_closed
     }
 
-    pub(in crate::cli) fn set_if_closed(&mut self, if_closed: IfClosed) {
+    pub(crate) fn set_if_closed(&mut self, if_closed: IfClosed) {
         self.stdout.stream().if_closed = if_closed;
     }
 

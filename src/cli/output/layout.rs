@@ -5,7 +5,7 @@ use std::io;
 use super::terminal::{preferred_width, width_of};
 use super::{BOLD, CYAN, Output, Style};
 use crate::cli::args::ViewArgs;
-use crate::cli::{CliResult, TextTable, fields, size, tables};
+use crate::cli::{CliResult, TextTable, fields, size, terminal_table};
 use crate::{Level, LevelStats};
 
 /// Text is wrapped at this width, even on wider terminals.
@@ -69,7 +69,8 @@ impl Output {
     pub(crate) fn sentence(&mut self, indent: &str, text: &str) -> CliResult<()> {
         let Some(width) = self.width() else { return self.line(format_args!("{indent}{text}")) };
         let continued = format!("{indent}  ");
-        let options = tables::wrapping(width).initial_indent(indent).subsequent_indent(&continued);
+        let options =
+            terminal_table::wrapping(width).initial_indent(indent).subsequent_indent(&continued);
         for line in textwrap::wrap(text, options) {
             self.line(line)?;
         }

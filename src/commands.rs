@@ -1,0 +1,229 @@
+//! The program `beach`: its entry point, and its commands in the groups of the table below.
+//!
+//! | Folder | Commands |
+//! |---|---|
+//! | `data` | `put`, `get`, `del`, `scan` and the other commands on keys |
+//! | `import_export` | `load`, `dump`, `apply` and `changes` |
+//! | `inspection` | `stats`, `lsm`, `du`, `find`, `diff` and `explain` |
+//! | `tree_building` | `flush`, `compact` and `config` |
+//! | `rescue` | `backup`, `restore`, `checkpoint`, `rewind`, `check` and `repair` |
+//! | `serving` | `serve`, `cluster`, `user` and `cert` |
+//! | `learning` | `tour`, `play`, `bench`, `man` and `completions` |
+//!
+//! A command reaches its store only through its [`Session`].
+#![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
+
+mod data;
+mod import_export;
+mod inspection;
+mod learning;
+mod rescue;
+#[cfg(all(feature = "server", unix))]
+mod serving;
+mod tree_building;
+
+// The parts that several groups share.
+mod atomic_file;
+mod input;
+#[cfg(not(target_family = "wasm"))]
+mod prompt;
+#[cfg(all(feature = "server", unix))]
+mod server_program;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use crate::cli::args::Verb;
+use crate::cli::args::command_table::{Command, GlobalOption, IfClosed, Route, Row};
+use crate::cli::args::ignored::{self, IgnoredOption};
+use crate::cli::{self, Args, CliResult, CommandError, Output, args};
+use crate::dump;
+use crate::session::{self, Session};
+use data::{delete, keyspaces, kv, scan};
+use import_export::{apply, changes, export, load};
+use inspection::{diff, du, explain, find, lsm, stats};
+#[cfg(not(target_family = "wasm"))]
+use learning::{bench, manuals, tour};
+use rescue::{backup, check, checkpoint, repair, rewind};
+use tree_building::{compact, config, flush, single_job};
+
+/// Calls the function of a command: [`dispatch`] in `beach`, and `dispatch_to_server` in `beach-server`.
+type Dispatch = fn(&Args, &Verb, &Session, &mut Output) -> CliResult;
+
+/// Runs `beach` with these arguments, the program's name first.
+pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let words: Vec<OsString> = words.into_iter().collect();
+    #[cfg(all(feature = "server", unix))]
+    if args::needs_server_program(&words) {
+        let failure = server_program::replace_this_process(&words);
+        return cli::finish_command(failure, &mut Output::standard(&cli::Common::default())).into();
+    }
+    run_process(args::parse_beach(words), dispatch)
+}
+
+/// Runs `beach-server` with these arguments, the program's name first. It accepts every command line
+/// of `beach`.
+#[cfg(feature = "server")]
+pub fn run_with_server(words: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let words: Vec<OsString> = words.into_iter().collect();
+    #[cfg(unix)]
+    if words.get(1).is_some_and(|word| word == crate::crash::args::MEMBER_COMMAND) {
+        return crate::crash::lab_commands::cluster::run_member(words);
+    }
+    #[cfg(unix)]
+    if args::needs_server_program(&words) {
+        let parsed = args::config::with_config_file(words).and_then(args::parse_beach);
+        return run_process(parsed, dispatch_to_server);
+    }
+    run(words)
+}
+
+fn run_process(parsed: Result<Args, clap::Error>, dispatch: Dispatch) -> ExitCode {
+    let work = |args: &Args, out: &mut Output| {
+        out.set_if_closed(IfClosed::of(args));
+        run_command(args, &Session::default(), dispatch, out)
+    };
+    cli::run_parsed(parsed, |args| &args.common, work)
+}
+
+/// Runs one command.
+fn run_command(args: &Args, session: &Session, dispatch: Dispatch, out: &mut Output) -> CliResult {
+    let Some(verb) = &args.verb else {
+        #[cfg(not(target_family = "wasm"))]
+        return prompt::prompt(args, out);
+        #[cfg(target_family = "wasm")]
+        return Err(CommandError::Usage(
+            "no command given; beach --help lists the commands".to_owned(),
+        ));
+    };
+
+    let row = Command::of(verb).row();
+    if args.store.keyspace.is_some() && !row.uses(GlobalOption::Keyspace) {
+        let what = "--keyspace or --in does not apply to this command";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
+    if args.common.enc.is_some() && matches!(verb, Verb::Load(_) | Verb::Apply(_)) {
+        let what = "--enc does not apply to this command, whose input format defines how bytes are written";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
+    for ignored in &args.ignored {
+        out.warn(ignored);
+    }
+
+    if !row.shares_store() {
+        session.release()?;
+    }
+    if let Some(program) = &args.dump_program {
+        return dump::run(&program.args, out);
+    }
+
+    let session = &session.for_command(args, &row)?;
+    out.source.engine = session.foreign_engine();
+    warn_of_options_for_other_stores(args, &row, session, out);
+    if row.route == Route::Snapshot
+        && let Some(dir) = args.store.dir_if_given()
+    {
+        session::catch_up(args, dir, out)?;
+    }
+    dispatch(args, verb, session, out)
+}
+
+/// Warns about the options that the command would use on another kind of store.
+fn warn_of_options_for_other_stores(args: &Args, row: &Row, session: &Session, out: &mut Output) {
+    if row.route == Route::NoStore {
+        return;
+    }
+    let Some(dir) = args.store.dir_if_given() else { return };
+
+    let is_given = |option| row.uses(option) && args.gives(option);
+    if !session.is_foreign() {
+        for ignored in ignored::of_native_store(args).filter(|it| row.uses(it.option)) {
+            out.warn(ignored);
+        }
+    }
+    if is_given(GlobalOption::OldLogs) && row.writes_through_server() && session::is_served(dir) {
+        let context = "while a server has the store open; give it to `beach serve`";
+        out.warn(IgnoredOption::new(GlobalOption::OldLogs, context));
+    }
+}
+
+fn dispatch(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> CliResult {
+    match verb {
+        Verb::Get(options) => kv::get(args, options, session, out),
+        Verb::Exists(options) => kv::exists(args, &options.keys, session, out),
+        Verb::Ttl(options) => kv::ttl(args, &options.key, session, out),
+        Verb::Scan(options) => scan::scan(args, options, session, out),
+        Verb::Dump(options) => export::dump(args, options, session, out),
+        Verb::Keyspaces { drop: None, set_name: None } => keyspaces::list(args, session, out),
+        Verb::Lsm(options) => lsm::lsm(args, options, session, out),
+        Verb::Stats(options) => stats::stats(args, options, session, out),
+        Verb::Check { coverage } => check::check(args, *coverage, session, out),
+        Verb::Find(options) => find::find(args, options, session, out),
+        Verb::Explain(options) => explain::explain(args, options, session, out),
+        Verb::Du(options) => du::du(args, options, session, out),
+        Verb::Diff(options) => diff::diff(args, options, out),
+        Verb::Keys(_) => unreachable!("the parser converts `keys` to `scan`"),
+        Verb::Wal(_) | Verb::Sst(_) | Verb::Manifest(_) => {
+            unreachable!("`run` handles the dump programs")
+        }
+        _ if cfg!(target_family = "wasm") => Err(CommandError::needs_the_program()),
+        Verb::Put(options) => kv::put(args, options, session, out),
+        Verb::Incr(options) => kv::incr(args, options, session, out),
+        Verb::Expire(options) => kv::expire(args, options, session, out),
+        Verb::Rename(options) => kv::rename(args, options, session, out),
+        Verb::Del(options) => delete::del(args, options, session, out),
+        Verb::Apply(options) => apply::apply(args, options, session, out),
+        Verb::Load(options) => load::load(args, options, session, out),
+        Verb::Keyspaces { drop: Some(name), .. } => keyspaces::drop(args, name, session, out),
+        Verb::Keyspaces { set_name: Some(words), .. } => {
+            keyspaces::set_name(args, words, session, out)
+        }
+        Verb::Changes { since, follow } => {
+            changes::changes(args, since.as_deref(), *follow, session, out)
+        }
+        Verb::Config { changes } => config::config(args, changes, session, out),
+        Verb::Flush => flush::flush(args, session, out),
+        Verb::Checkpoint(destination) => {
+            checkpoint::checkpoint(args, destination.path(), session, out)
+        }
+        Verb::Backup(options) => backup::back_up(args, options, session, out),
+        Verb::Restore { backup } => backup::restore(args, backup, out),
+        Verb::Compact { range, job, .. } if job.is_given() => {
+            single_job::run_single_job(args, *job, range, session, out)
+        }
+        Verb::Compact { range, compression, erase_history, .. } => {
+            compact::compact(args, range, *compression, *erase_history, session, out)
+        }
+        Verb::Rewind(options) => rewind::rewind(args, options, session, out),
+        Verb::Repair(options) => repair::repair(args, options, out),
+        #[cfg(not(target_family = "wasm"))]
+        Verb::Bench(options) => bench::bench(args, options, session, out),
+        #[cfg(all(feature = "server", unix))]
+        Verb::Serve(_) | Verb::Cluster(_) | Verb::Play(_) | Verb::User(_) | Verb::Cert(_) => {
+            unreachable!("`beach-server` runs these commands")
+        }
+        #[cfg(not(target_family = "wasm"))]
+        Verb::Tour { dir, pause } => tour::tour(dir.as_deref(), *pause, session, out),
+        #[cfg(not(target_family = "wasm"))]
+        Verb::Completions { shell } => manuals::completions(*shell, out),
+        #[cfg(not(target_family = "wasm"))]
+        Verb::Man { dir: Some(dir), .. } => manuals::install_manuals(dir, out),
+        #[cfg(not(target_family = "wasm"))]
+        Verb::Man { command, .. } => manuals::man(command.as_deref(), out),
+        #[cfg(target_family = "wasm")]
+        Verb::Tour { .. } | Verb::Man { .. } => Err(CommandError::needs_the_program()),
+    }
+}
+
+/// Calls the commands that only `beach-server` contains.
+#[cfg(all(feature = "server", unix))]
+fn dispatch_to_server(args: &Args, verb: &Verb, session: &Session, out: &mut Output) -> CliResult {
+    match verb {
+        Verb::Serve(options) => serving::serve::serve(args, options, session, out),
+        Verb::Cluster(options) => serving::cluster::cluster(args, options, out),
+        Verb::Play(options) => learning::play::play(options, out),
+        Verb::User(options) => serving::user::user(args, options, session, out),
+        Verb::Cert(options) => serving::cert::cert(options, out),
+        _ => dispatch(args, verb, session, out),
+    }
+}

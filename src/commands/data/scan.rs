@@ -1,0 +1,363 @@
+//! `scan` and `keys`: list pairs in key order.
+
+mod level;
+
+use super::kv::hint_at_other_families;
+use super::records::RecordView;
+use crate::cli::args::ScanArgs;
+use crate::cli::range::KeyFilter;
+use crate::cli::{
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range,
+};
+#[cfg(all(feature = "server", unix))]
+use crate::cluster::record::RaftRecord;
+#[cfg(all(feature = "server", unix))]
+use crate::dump::raft_log;
+use crate::inspect::diff::LeftOut;
+use crate::inspect::utc;
+use crate::session::pairs::PairSource;
+#[cfg(all(feature = "server", unix))]
+use crate::session::remote::RemoteStore;
+use crate::session::{self, Session};
+use crate::text::expiry;
+use crate::{Attributes, Cursor, KeyInterval, Listing, ReadPlan};
+use level::Level;
+
+/// The keys that show whether a store is a Raft log.
+const RAFT_LOG_KEYS: &[&[u8]] = &[
+    #[cfg(all(feature = "server", unix))]
+    crate::cluster::RAFT_LOG_KEY.as_bytes(),
+];
+
+/// Lists pairs in key order.
+pub(crate) fn scan(
+    args: &Args,
+    options: &ScanArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    let filter = KeyFilter::new(&args.common, &options.keys)?;
+    let range = filter.range.clone();
+    range::hint_if_empty(&range, out);
+    let level = Level::of(&args.common, options)?;
+    let needs_rows =
+        options.ttl || options.keys.range.from.is_some() || options.keys.range.to.is_some();
+    if let Some(view) = RecordView::open(args, session, options.records, needs_rows, out)? {
+        return view.scan(args, options, out);
+    }
+
+    let mut printer = Printer::new(args, options, filter, level);
+    // With a pattern, any number of pairs may come before the last match.
+    let count = options
+        .limit
+        .filter(|_| printer.filter.is_only_a_range())
+        .and_then(|it| it.try_into().ok());
+    let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
+    let is_export =
+        count.is_none() && range == KeyInterval::default() && args.store.keyspace.is_none();
+    let is_plannable =
+        !is_export && printer.level.is_none() && !session.is_foreign() && !range::is_empty(&range);
+    if is_plannable {
+        return scan_listing(args, listing, printer, session, out);
+    }
+
+    let mut source = PairSource::open(args, session, out)?;
+    if session.is_foreign() {
+        hint_at_other_families(args, out);
+    }
+    #[cfg(all(feature = "server", unix))]
+    if let PairSource::Native(db, _) = &source {
+        printer.shows_entries = printer.may_show_entries() && crate::cluster::is_raft_log(db);
+    }
+    if let PairSource::Foreign(reader) = &source {
+        let has_expiry = reader.store.has_ttl(reader.keyspace);
+        printer.shows_expiry |= has_expiry && out.is_terminal() && !options.null;
+    }
+
+    let keyspace = source.selected_keyspace(args)?;
+    if let PairSource::Native(db, snapshot) = &source
+        && printer.level.is_some()
+        && !range::is_empty(&range)
+    {
+        let cursor = Level::start(snapshot, keyspace, &range, options.reverse)?;
+        printer.print_level(cursor, db.ahead_ms(), out)?;
+    } else {
+        source.visit_pairs(
+            keyspace,
+            range,
+            options.reverse,
+            out,
+            |key, value, attributes, out| printer.print(key, value, attributes, out),
+        )?;
+    }
+
+    let mut left_out = LeftOut::default();
+    if let PairSource::Foreign(reader) = &mut source {
+        if options.keys_only || options.count {
+            reader.left_out.wide = 0;
+        }
+        reader.hint_at_columns(out);
+        left_out = reader.left_out;
+    }
+    printer.end(source.end(out)?, left_out, out)
+}
+
+/// Lists one range of a BeachDB store. It asks the store's server if there is one. Otherwise it
+/// replays only the part of the WAL that the listing needs.
+fn scan_listing(
+    args: &Args,
+    listing: Listing<'_>,
+    mut printer: Printer<'_>,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    #[cfg(all(feature = "server", unix))]
+    if let Some(pairs) = RemoteStore::list(args, args.store.dir()?, listing, out) {
+        for pair in pairs {
+            printer.print(&pair.key, &pair.value, pair.attributes, out)?;
+        }
+        return printer.end(Status::Done, LeftOut::default(), out);
+    }
+
+    let plan = ReadPlan { keys: RAFT_LOG_KEYS, listing: Some(listing) };
+    let store =
+        session::read_planned(args, session, out, &session::single_pass_options(), plan, Ok)?;
+    #[cfg(all(feature = "server", unix))]
+    if printer.may_show_entries()
+        && let Ok(Some(owner)) = store.get(crate::Keyspace::DEFAULT, RAFT_LOG_KEYS[0])
+    {
+        printer.shows_entries = crate::cluster::is_raft_log_owner(&owner);
+    }
+
+    let ahead_ms = store.ahead_ms();
+    store.list(|pair| {
+        let attributes = expiry::to_system_clock(pair.attributes(), ahead_ms);
+        printer.print(pair.key(), pair.value(), attributes, out)
+    })?;
+    printer.end(Status::Done, LeftOut::default(), out)
+}
+
+/// Selects, counts and prints the pairs of a scan.
+struct Printer<'a> {
+    args: &'a Args,
+    options: &'a ScanArgs,
+    filter: KeyFilter,
+    level: Option<Level>,
+    count: u64,
+    /// Whether the pairs are printed as the entries of a Raft log.
+    #[cfg(all(feature = "server", unix))]
+    shows_entries: bool,
+    shows_expiry: bool,
+}
+
+impl<'a> Printer<'a> {
+    fn new(
+        args: &'a Args,
+        options: &'a ScanArgs,
+        filter: KeyFilter,
+        level: Option<Level>,
+    ) -> Printer<'a> {
+        Printer {
+            args,
+            options,
+            filter,
+            level,
+            count: 0,
+            #[cfg(all(feature = "server", unix))]
+            shows_entries: false,
+            shows_expiry: options.ttl,
+        }
+    }
+
+    /// Prints a pair if it is selected. Returns whether more pairs are wanted.
+    fn print(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        attributes: Attributes,
+        out: &mut Output,
+    ) -> CliResult<bool> {
+        let limit = self.options.limit.unwrap_or(u64::MAX);
+        let is_listed = self.level.as_ref().is_some_and(|it| it.listed_folder_of(key).is_some());
+        if self.count < limit && !is_listed && self.filter.matches(key) {
+            self.count += 1;
+            if let Some(folder) = self.level.as_mut().and_then(|level| level.enter(key)) {
+                self.print_folder(folder, out)?;
+                return Ok(self.count < limit);
+            }
+            #[cfg(all(feature = "server", unix))]
+            if self.shows_entries && raft_log::print(key, value, out)? {
+                return Ok(self.count < limit);
+            }
+            if !self.options.count {
+                print_pair(self, key, value, attributes, out)?;
+            }
+        }
+        Ok(self.count < limit)
+    }
+
+    /// Prints the keys and folders of `--delimiter`, without reading the keys inside the folders.
+    fn print_level(
+        &mut self,
+        mut cursor: Cursor,
+        ahead_ms: u64,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let mut has_key = cursor.valid();
+        while has_key {
+            let attributes = expiry::to_system_clock(cursor.attributes(), ahead_ms);
+            if !self.print(cursor.key(), cursor.value(), attributes, out)? {
+                break;
+            }
+            let Some(level) = &self.level else { break };
+            has_key = level.advance(&mut cursor, self.options.reverse)?;
+        }
+        Ok(())
+    }
+
+    fn print_folder(&self, folder: &[u8], out: &mut Output) -> CliResult<()> {
+        if self.options.count {
+            return Ok(());
+        }
+        if out.is_json() {
+            return out.report(fields!("folder", prefix: ByteString(folder)));
+        }
+        print_line(self, folder, None, Attributes::default(), out)
+    }
+
+    #[cfg(all(feature = "server", unix))]
+    fn raft_record(&self, key: &[u8], value: &[u8]) -> Option<RaftRecord> {
+        if self.shows_entries {
+            RaftRecord::of(crate::inspect::Op::Put { key, value })
+        } else {
+            None
+        }
+    }
+
+    #[cfg(not(all(feature = "server", unix)))]
+    fn raft_record(&self, _: &[u8], _: &[u8]) -> Option<()> {
+        None
+    }
+
+    /// Whether the entries of a Raft log are decoded. They are not if an option requests only a
+    /// count, the keys, the values or the raw bytes.
+    #[cfg(all(feature = "server", unix))]
+    fn may_show_entries(&self) -> bool {
+        let options = self.options;
+        let is_partial = options.count || options.keys_only || options.values_only;
+        let is_raw = options.null || self.args.common.enc.is_some();
+        !is_partial && !is_raw
+    }
+
+    fn end(self, status: Status, left_out: LeftOut, out: &mut Output) -> CliResult {
+        if self.options.count {
+            out.line(self.count)?;
+        }
+        out.end(
+            status,
+            fields!(records: self.count, ..left_out, undecoded: out.data.undecoded_count()),
+        )
+    }
+}
+
+fn print_pair(
+    printer: &Printer<'_>,
+    key: &[u8],
+    value: &[u8],
+    attributes: Attributes,
+    out: &mut Output,
+) -> CliResult<()> {
+    let options = printer.options;
+    let value = (!options.keys_only).then_some(value);
+    let shown_key = (!options.values_only).then_some(key);
+    if out.is_json() {
+        let decoded = value.and_then(|value| out.data.decoded_of(key, value));
+        let decoded_key = shown_key.and_then(|key| out.data.decoded_key(key));
+        let raft = value.and_then(|value| printer.raft_record(key, value));
+        let key = shown_key.map(ByteString);
+        let value = value.map(ByteString);
+        return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes, raft));
+    }
+    print_line(printer, key, value, attributes, out)
+}
+
+/// Prints a key and its value as text. A folder and a listing of keys have no value.
+fn print_line(
+    printer: &Printer<'_>,
+    key: &[u8],
+    value: Option<&[u8]>,
+    attributes: Attributes,
+    out: &mut Output,
+) -> CliResult<()> {
+    let Printer { args, options, shows_expiry, .. } = *printer;
+    if !options.null && !shows_expiry {
+        if options.keys_only {
+            return out.key_line(key);
+        }
+        if options.values_only
+            && args.common.decode.is_none()
+            && let Some(value) = value
+        {
+            return out.list_item(value);
+        }
+    }
+
+    let shown_key = (!options.values_only).then_some(key);
+    let is_plain = options.null && args.common.enc.is_none();
+    let is_pair = shown_key.is_some() && value.is_some();
+    let mut line = std::mem::take(&mut out.line_buffer);
+    line.clear();
+    if let Some(key) = shown_key {
+        if is_plain {
+            line.extend_from_slice(&out.data.plain_key(key))
+        } else {
+            out.data.user_key_into(&mut line, key)
+        }
+    }
+    if is_pair {
+        line.push(b'\t');
+    }
+    if let Some(value) = value {
+        if is_plain {
+            line.extend_from_slice(&out.data.plain_value(key, value))
+        } else {
+            out.data.value_of_into(&mut line, key, value)
+        }
+    }
+    if options.null && !is_unambiguous(&line, is_pair) {
+        return Err(CommandError::Usage(format!(
+            "key {} or its value contains a separator (tab or NUL); add --enc to print it",
+            Encoding::Escape.encode(key)
+        )));
+    }
+
+    if shows_expiry && (value.is_some() || options.keys_only) {
+        line.push(b'\t');
+        line.extend(attributes.expires_ms.map_or("-".to_owned(), utc).as_bytes());
+    }
+    line.push(if options.null { 0 } else { b'\n' });
+    out.bytes(&line)?;
+    out.line_buffer = line;
+    Ok(())
+}
+
+/// Whether a reader can recover the pair from this line by splitting the output at NUL bytes, and
+/// then at the first tab.
+fn is_unambiguous(line: &[u8], is_pair: bool) -> bool {
+    let tabs = line.iter().filter(|byte| **byte == b'\t').count();
+    !line.contains(&0) && (!is_pair || tabs == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Pairs that `xargs -0` could not split correctly.
+    #[test]
+    fn separators_within_a_pair_are_noticed() {
+        assert!(is_unambiguous(b"key\tvalue", true));
+        assert!(is_unambiguous(b"a\tkey", false));
+        assert!(!is_unambiguous(b"k\tey\tvalue", true));
+        assert!(!is_unambiguous(b"k\0ey", false));
+    }
+}

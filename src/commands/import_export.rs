@@ -1,0 +1,6 @@
+//! The commands that move data into and out of a store in bulk: `load`, `dump`, `apply` and `changes`.
+
+pub(super) mod apply;
+pub(super) mod changes;
+pub(super) mod export;
+pub(super) mod load;

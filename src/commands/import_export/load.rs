@@ -1,0 +1,427 @@
+//! `load`: imports a dump, or another program's CSV, TSV or JSON file.
+//!
+//! A refused input leaves a known state. A regular file is checked in a first pass, so nothing of it is
+//! stored. A pipe cannot be read twice, so exactly the records before the bad line are stored.
+
+use std::collections::HashMap;
+use std::io::{self, BufRead};
+
+use crate::bulk::{
+    DumpReader, InputError, InputRecord, Operation, Record, RepeatFinder, Repeats, check_sizes,
+};
+use crate::cli::args::LoadArgs;
+use crate::cli::{
+    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
+};
+use crate::commands::input::{self, RegularFile, to_command_error};
+use crate::operation::{BatchEnd, PendingBatch, stored_name};
+use crate::session::executor::Executor;
+use crate::session::{self, Session};
+use crate::text::expiry;
+use crate::{
+    Attributes, Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, SERVER_KEYSPACE, StoredKey,
+};
+
+/// A batch is written when it has this many records.
+const BATCH_COUNT: u64 = 1000;
+/// A batch is also written when it reaches this size in bytes.
+const BATCH_SIZE: usize = 4 << 20;
+
+/// A store may reject a key above this size, depending on its keyspace and on whether a server is
+/// running.
+const SAFE_KEY_SIZE: usize = KEY_SIZE_MAX - 16;
+
+/// The number of bad lines to report one by one; the others are only counted.
+const REPORTED_MAX: u64 = 10;
+
+/// Reads a dump, or another program's file, into the store.
+pub(crate) fn load(
+    args: &Args,
+    options: &LoadArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    // The other two modes need no first pass: `--sorted` is atomic, and `--lenient` refuses no line.
+    let needs_check = !options.sorted && !options.lenient;
+    let file = if needs_check { RegularFile::open(&options.file, session) } else { None };
+    let (input, size) = match &file {
+        Some(file) => (file.read(), Some(file.size)),
+        None => input::open(&options.file, session).map(|(input, size)| (Ok(input), size))?,
+    };
+    let reader = open_reader(input, options)?;
+    let mut loader = Loader {
+        options,
+        args,
+        reader,
+        progress: out.bytes_bar("load", size),
+        signals: ShutdownGuard::begin(),
+        repeats: RepeatFinder::new(args.store.dir()?),
+        loaded: 0,
+        unstored_line: None,
+        skipped: Skipped::default(),
+    };
+
+    let (ended, closed) = if options.sorted {
+        let had_directory = args.store.dir()?.exists();
+        let db = session.open(args, /* create */ true, out)?;
+        let ended = loader.ingest(&db);
+        if ended.is_ok() {
+            db.settle_at_close();
+        }
+        let closed = if ended.is_err() && db.recovery().created {
+            session::remove_new_store(args, session, db, had_directory, out)
+        } else {
+            session.close_after_writes(db, /* no_sync */ false, out)
+        };
+        (ended, closed)
+    } else {
+        // Write without fsync: closing the store syncs all batches at once, even after an error.
+        let mut writer = Executor::new(args, session, Durability::Buffered)?;
+        let checked =
+            file.map_or(Ok(()), |file| loader.check_file(file, session, &mut writer, out));
+        let ended = checked.and_then(|()| loader.write_batches(&mut writer, out));
+        if ended.is_ok() {
+            writer.settle_at_close()?;
+        }
+        let closed = writer.close(ended.is_err(), options.no_sync, out);
+        (ended, closed)
+    };
+
+    let Loader { loaded: records, unstored_line, skipped, repeats, progress, signals, .. } = loader;
+    drop(progress);
+    let ended = signals.check().and(ended);
+    let mut status =
+        ended.map_err(|failure| with_stored_count(failure, records, unstored_line, out))?;
+    closed?;
+
+    out.hint(format_args!("loaded {}, skipped {skipped}", plural(records, "record")));
+    let repeats = repeats.finish()?;
+    if let Some(Repeats { count, first_line, replaced_line }) = repeats {
+        out.warn(format_args!(
+            "{} replaced a different row with the same key; the first is in line {first_line}, and replaced the row in line {replaced_line}",
+            plural(count, "row")
+        ));
+        status = status.combine(Status::Losses);
+    }
+    let replaced = repeats.map(|it| it.count);
+    out.end(status, fields!(records, skipped: skipped.lines + skipped.objects, replaced))
+}
+
+fn open_reader(input: io::Result<Box<dyn BufRead>>, options: &LoadArgs) -> CliResult<DumpReader> {
+    let open = |input| DumpReader::open(input, options.format, options.table.clone());
+    input.map_err(InputError::Io).and_then(open).map_err(|why| to_command_error(&options.file, why))
+}
+
+/// Appends to an error message how many records were stored, and where the rest of the input begins.
+fn with_stored_count(
+    failure: CommandError,
+    stored: u64,
+    unstored_line: Option<u64>,
+    out: &mut Output,
+) -> CommandError {
+    let resume =
+        unstored_line.map(|line| format!(", so resume at line {line}")).unwrap_or_default();
+    let end = match stored {
+        0 => "nothing was stored".to_owned(),
+        1 => format!("1 record was stored{resume}"),
+        _ => format!("{stored} records were stored{resume}"),
+    };
+    match failure {
+        CommandError::Usage(text) => CommandError::Usage(format!("{text}; {end}")),
+        CommandError::Damaged(text) => CommandError::Damaged(format!("{text}; {end}")),
+        other => {
+            if stored > 0 || matches!(other, CommandError::Signal(_)) {
+                out.warn(format_args!("the load was stopped; {end}"));
+            }
+            other
+        }
+    }
+}
+
+/// The input that `--lenient` has skipped.
+#[derive(Debug, Default)]
+struct Skipped {
+    lines: u64,
+    /// The number of skipped objects, for JSON that does not have one object per line.
+    objects: u64,
+    /// The number of errors that caused input to be skipped.
+    problems: u64,
+}
+
+impl std::fmt::Display for Skipped {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let lines = plural(self.lines, "line");
+        let objects = plural(self.objects, "object");
+        match (self.lines, self.objects) {
+            (_, 0) => f.write_str(&lines),
+            (0, _) => f.write_str(&objects),
+            _ => write!(f, "{objects} and {lines}"),
+        }
+    }
+}
+
+struct Loader<'a> {
+    options: &'a LoadArgs,
+    args: &'a Args,
+    reader: DumpReader,
+    progress: ProgressBar,
+    /// Defers signals, so that an interrupted command can still report how much it has stored.
+    signals: ShutdownGuard,
+    repeats: RepeatFinder,
+    loaded: u64,
+    /// The line of the first record that was read but is not stored.
+    unstored_line: Option<u64>,
+    skipped: Skipped,
+}
+
+impl Loader<'_> {
+    /// Writes the records to SSTables, which are added to the store at the end, all or none.
+    fn ingest(&mut self, db: &Db) -> CliResult {
+        let mut keyspaces = HashMap::from([(None, session::keyspace(self.args, db)?)]);
+        let mut writer = db.ingest_writer()?;
+        let mut records = 0;
+        while let Some(item) = self.reader.next() {
+            self.signals.check()?;
+            let InputRecord { record, ttl, .. } =
+                item.map_err(|why| to_command_error(&self.options.file, why))?;
+            let Record { keyspace, key, value, attributes } = record;
+            session::check_named_keyspace(self.args, keyspace.as_deref())
+                .map_err(|why| to_command_error(&self.options.file, self.reader.error(why)))?;
+
+            let refused = |error, advice| match error {
+                Error::InvalidArgument(why) => to_command_error(
+                    &self.options.file,
+                    self.reader.error(format!("{why}{advice}")),
+                ),
+                other => other.into(),
+            };
+            let key =
+                stored_key(db, &mut keyspaces, keyspace, &key).map_err(|it| refused(it, ""))?;
+            let advice = "; sort the lines with LC_ALL=C sort, or leave out --sorted";
+            let mut attributes = expiry::to_store_clock(attributes, db.ahead_ms());
+            if let Some(ttl) = ttl {
+                attributes.expires_ms =
+                    Attributes::expiring_after(db.now_ms(), ttl.as_millis()).expires_ms;
+            }
+            let put = writer.put_with(&key, &value, attributes);
+            put.map_err(|error| refused(error, advice))?;
+
+            records += 1;
+            if records % BATCH_COUNT == 0 {
+                self.progress.set(self.reader.lines.position());
+            }
+        }
+
+        self.signals.check()?;
+        writer.commit()?;
+        self.loaded = records;
+        Ok(Status::Done)
+    }
+
+    /// Reads the whole file without storing it, and then begins to read it again.
+    fn check_file(
+        &mut self,
+        file: RegularFile,
+        session: &Session,
+        writer: &mut Executor<'_>,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let mut has_tried_keyspace = false;
+        while let Some(item) = self.reader.next() {
+            self.signals.check()?;
+            let record = item.map_err(|why| to_command_error(&self.options.file, why))?.record;
+            let name = record.keyspace.as_deref();
+            let mut refusal = session::check_named_keyspace(self.args, name).err();
+            refusal = refusal.or_else(|| stored_name(name?).err());
+            if refusal.is_none() && is_large(&record) {
+                has_tried_keyspace |= name.is_some();
+                refusal = try_record(record, writer, out)?;
+            }
+            if let Some(why) = refusal {
+                return Err(to_command_error(&self.options.file, self.reader.error(why)));
+            }
+        }
+
+        // A trial uses up the number of a new keyspace, for as long as the store stays open.
+        if has_tried_keyspace {
+            session.release()?;
+        }
+        self.reader = open_reader(file.read_again(), self.options)?;
+        Ok(())
+    }
+
+    fn write_batches(&mut self, writer: &mut Executor<'_>, out: &mut Output) -> CliResult {
+        let mut batch = writer.new_batch();
+        let mut status = Status::Done;
+        while let Some(item) = self.reader.next() {
+            // Check for a signal before using the item: Ctrl-C also ends the program that feeds
+            // this one, which may truncate the last line.
+            self.signals.check()?;
+            let problem = match item {
+                Ok(record) => self.add(record, &mut batch, writer, out)?,
+                Err(problem) => Some(problem),
+            };
+            if let Some(problem) = problem {
+                if !self.options.lenient || matches!(problem, InputError::Io(_)) {
+                    self.commit_or_fail(&mut batch, writer, out)?;
+                    self.unstored_line = self.reader.resume_line(&problem);
+                }
+                status = status.combine(self.tolerate(problem, out)?);
+            }
+        }
+
+        self.commit_or_fail(&mut batch, writer, out)?;
+        // Ask for the sequence number, because that creates the store even if the input had no
+        // records.
+        writer.seqno(out)?;
+        if self.skipped.problems > REPORTED_MAX && !out.is_json() {
+            out.warn(format_args!("{} more bad lines", self.skipped.problems - REPORTED_MAX));
+        }
+        Ok(status)
+    }
+
+    /// Adds a record to the batch, and commits the batch if it is full. Returns the input error if
+    /// only this record is rejected.
+    fn add(
+        &mut self,
+        input: InputRecord,
+        batch: &mut PendingBatch,
+        writer: &mut Executor<'_>,
+        out: &mut Output,
+    ) -> CliResult<Option<InputError>> {
+        let record = &input.record;
+        if record.keyspace.as_deref() == Some(SERVER_KEYSPACE) && writer.is_served(out)? {
+            let key = out.data.user_key(&record.key);
+            out.hint(format_args!(
+                "left out {key} of \"{SERVER_KEYSPACE}\", which the running server manages"
+            ));
+            return Ok(None);
+        }
+        if let Err(why) = session::check_named_keyspace(self.args, record.keyspace.as_deref()) {
+            return Ok(Some(self.reader.error(why)));
+        }
+        if !self.reader.is_dump() {
+            self.repeats.add(&input, self.reader.record_line())?;
+        }
+
+        // A record that may be rejected for its size gets its own batch, so that `--lenient` skips
+        // only that record.
+        let is_large = is_large(record);
+        if is_large {
+            self.commit_or_fail(batch, writer, out)?;
+        }
+        self.unstored_line.get_or_insert(self.reader.record_line());
+        let put = Operation::Put(input.record, input.ttl);
+        if let Err(why) = batch.push(self.reader.lines.number(), put) {
+            return Ok(Some(self.reader.error(why)));
+        }
+        if is_large {
+            return Ok(self.commit(batch, writer, out)?.map(|(_, why)| self.reader.error(why)));
+        }
+        if batch.count() >= BATCH_COUNT || batch.size_bytes() >= BATCH_SIZE {
+            self.commit_or_fail(batch, writer, out)?;
+        }
+        Ok(None)
+    }
+
+    /// Commits the batch. If the store rejects it, returns the line number and the reason.
+    fn commit(
+        &mut self,
+        batch: &mut PendingBatch,
+        writer: &mut Executor<'_>,
+        out: &mut Output,
+    ) -> CliResult<Option<(u64, String)>> {
+        let count = batch.count();
+        if let BatchEnd::Refused(line, why) = writer.commit(batch.take(), out)? {
+            return Ok(Some((line, why)));
+        }
+        self.loaded += count;
+        self.unstored_line = None;
+        self.progress.set(self.reader.lines.position());
+        Ok(None)
+    }
+
+    /// Commits the batch, and fails if the store rejects it.
+    fn commit_or_fail(
+        &mut self,
+        batch: &mut PendingBatch,
+        writer: &mut Executor<'_>,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        match self.commit(batch, writer, out)? {
+            Some((line, why)) => {
+                Err(to_command_error(&self.options.file, InputError::in_line(line, why)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// With `--lenient`, reports and skips a bad line or a bad end line; fails otherwise.
+    fn tolerate(&mut self, problem: InputError, out: &mut Output) -> CliResult {
+        let number = match problem {
+            InputError::Line { number, lines, .. } if self.options.lenient => {
+                self.skipped.problems += 1;
+                self.skipped.lines += lines.unwrap_or(0);
+                self.skipped.objects += u64::from(lines.is_none());
+                Some(number)
+            }
+            InputError::Damaged(_) if self.options.lenient => None,
+            _ => return Err(to_command_error(&self.options.file, problem)),
+        };
+
+        if out.is_json() {
+            out.report(fields!("skipped", why: problem.to_string(), line: number))?;
+        } else if number.is_none() || self.skipped.problems <= REPORTED_MAX {
+            out.warn(&problem);
+        }
+        Ok(Status::Losses)
+    }
+}
+
+/// Whether the store may refuse a record for its size.
+fn is_large(record: &Record) -> bool {
+    record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE
+}
+
+/// Returns the reason why the store would refuse a record, without storing it.
+fn try_record(
+    record: Record,
+    writer: &mut Executor<'_>,
+    out: &mut Output,
+) -> CliResult<Option<String>> {
+    // No key is both absent and empty, so the batch is never written.
+    let conditions =
+        [None, Some(Vec::new())].map(|value| Operation::Expect(None, b"-".to_vec(), value));
+    let mut batch = writer.new_batch();
+    for (line, operation) in (1..).zip([Operation::Put(record, None)].into_iter().chain(conditions))
+    {
+        if let Err(why) = batch.push(line, operation) {
+            return Ok(Some(why));
+        }
+    }
+    match writer.commit(batch, out)? {
+        BatchEnd::Refused(_, why) => Ok(Some(why)),
+        BatchEnd::Written(_) | BatchEnd::Unmet(_) => Ok(None),
+    }
+}
+
+/// Returns the stored key of a record, creating its keyspace if necessary. The keyspace prefix
+/// counts towards the key size limit.
+fn stored_key(
+    db: &Db,
+    keyspaces: &mut HashMap<Option<String>, Keyspace>,
+    name: Option<String>,
+    key: &[u8],
+) -> Result<StoredKey, Error> {
+    let keyspace = match keyspaces.get(&name) {
+        Some(keyspace) => *keyspace,
+        None => {
+            let stored = stored_name(name.as_deref().unwrap_or_default());
+            let keyspace = db.keyspace(&stored.map_err(Error::InvalidArgument)?)?;
+            *keyspaces.entry(name).or_insert(keyspace)
+        }
+    };
+    let key = keyspace.key(key);
+    check_sizes(&key.stored(), &[]).map_err(Error::InvalidArgument)?;
+    Ok(key)
+}

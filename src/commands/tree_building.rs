@@ -1,0 +1,6 @@
+//! The commands that build a tree by hand: `flush`, `compact` and `config`.
+
+pub(super) mod compact;
+pub(super) mod config;
+pub(super) mod flush;
+pub(super) mod single_job;

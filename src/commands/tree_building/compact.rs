@@ -1,0 +1,283 @@
+//! `compact`: compacts a range of keys and reports the result.
+
+use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use crate::cli::args::{CompressionArgs, RangeArgs};
+use crate::cli::{
+    Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, range, size,
+};
+use crate::commands::inspection::lsm;
+use crate::commands::rescue::undo_file;
+use crate::session::{self, Session};
+use crate::vfs::os::OsVfs;
+use crate::vfs::{Access, Vfs as _};
+use crate::{Db, Error, KeyInterval, LevelStats};
+
+/// How often the progress bar is updated and signals are checked.
+const TICK: Duration = Duration::from_millis(20);
+
+/// The part of a store that the command works on.
+struct Scope {
+    /// A range of user keys in the keyspace of `--in`, or `None` for the whole store.
+    range: Option<KeyInterval>,
+    erases_history: bool,
+}
+
+impl Scope {
+    /// Whether no key is selected, so that the command must change nothing.
+    fn is_empty(&self) -> bool {
+        self.range.as_ref().is_some_and(range::is_empty)
+    }
+}
+
+/// The result of a compaction.
+struct Compacted {
+    before: LevelStats,
+    after: LevelStats,
+    /// The number of entries that were only in the WAL.
+    flushed: u64,
+    /// The figures of [`crate::Stats::compaction_counters`].
+    counters: [u64; 6],
+    /// Whether the store still has the values of a recent delete.
+    has_open_undo: bool,
+}
+
+/// Compacts everything in the range into one sorted run.
+pub(crate) fn compact(
+    args: &Args,
+    options: &RangeArgs,
+    compression: CompressionArgs,
+    erases_history: bool,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    if erases_history && args.store.keyspace.is_some() {
+        let what = "--erase-history applies to the whole store; leave out --keyspace";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
+    let range = range::of(&args.common, options, None)?;
+    range::hint_if_empty(&range, out);
+    let is_partial = args.store.keyspace.is_some() || range != KeyInterval::default();
+    let scope = Scope { range: is_partial.then_some(range), erases_history };
+
+    let dir = args.store.dir()?;
+    let compacted = compact_scope(args, &scope, compression, session, out)?;
+    print(&compacted, retained_bytes(dir)?, out)?;
+
+    // An undo file has deleted values too, but it may be their only copy.
+    if erases_history && undo_file::warn_of_leftovers(dir, out) {
+        return Ok(Status::Losses);
+    }
+    Ok(Status::Done)
+}
+
+/// Returns the total size of the retained WALs and bulk loads.
+fn retained_bytes(dir: &Path) -> CliResult<u64> {
+    let names = OsVfs.list(dir)?.into_iter().filter(|name| name.ends_with(".old"));
+    // A server may remove a file meanwhile.
+    let sizes =
+        names.filter_map(|name| OsVfs.open(&dir.join(name), Access::Read).ok()?.size().ok());
+    Ok(sizes.sum())
+}
+
+fn compact_scope(
+    args: &Args,
+    scope: &Scope,
+    compression: CompressionArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult<Compacted> {
+    #[cfg(all(feature = "server", unix))]
+    if session::is_served(args.store.dir()?) {
+        if compression.is_given() {
+            let what = "a server has the store open; to change the compression, restart the server with --compression";
+            return Err(CommandError::Usage(what.to_owned()));
+        }
+        return compact_via_server(args, scope, session, out);
+    }
+
+    if let Some(warning) = compression.warning() {
+        out.warn(warning);
+    }
+    let db = if compression.is_given() {
+        session.reopen(args, /* create */ false, out, |options| compression.apply(options))?
+    } else {
+        session.open(args, /* create */ false, out)?
+    };
+    session::check_keyspace(args, &db, out)?;
+    compression.replace_saved(&db)?;
+    let range = match &scope.range {
+        Some(range) => range::in_keyspace(session::existing_keyspace(args, &db)?, range.clone()),
+        None => KeyInterval::default(),
+    };
+
+    // From here on, a signal cancels the running compaction and closes the store cleanly.
+    let shutdown = ShutdownGuard::begin();
+    let before = lsm::total(&db.tables());
+    let flushed = if scope.is_empty() { 0 } else { db.stats().memtable_entries };
+    if !scope.is_empty() {
+        let db: &Db = &db;
+        let work = || {
+            if scope.erases_history {
+                db.erase_history()
+            } else {
+                db.compact(range::bounds(&range))
+            }
+        };
+        run(db, Some(estimated_input_bytes(db, &range)), &work, &shutdown, out)?;
+    }
+
+    let after = lsm::total(&db.tables());
+    let counters = db.stats().compaction_counters().map(|(_, figure)| figure);
+    let has_open_undo = db.undo_room().is_some();
+    session.close(db, /* no_sync */ false, out)?;
+    shutdown.check()?;
+    Ok(Compacted { before, after, flushed, counters, has_open_undo })
+}
+
+/// Runs the compaction in the server that has the store open. The statistics include work that the
+/// server does for other clients meanwhile.
+#[cfg(all(feature = "server", unix))]
+fn compact_via_server(
+    args: &Args,
+    scope: &Scope,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult<Compacted> {
+    use crate::cli::waiting;
+    use crate::session::remote::RemoteStore;
+
+    let read_totals =
+        |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
+    let (before, flushed) = session::read(args, session, out, read_totals)?;
+    if scope.is_empty() {
+        // The server would take an empty end for a missing one.
+        let has_open_undo = RemoteStore::has_open_undo(args)?;
+        return Ok(Compacted {
+            before,
+            after: before,
+            flushed: 0,
+            counters: [0; 6],
+            has_open_undo,
+        });
+    }
+
+    let mut words = Vec::new();
+    if let Some(KeyInterval { from, to }) = &scope.range {
+        words.push(args.store.keyspace_name().as_bytes());
+        words.push(from.as_deref().unwrap_or_default());
+        words.push(to.as_deref().unwrap_or_default());
+    }
+    // The default is spelt out, because it was the opposite in a server that is not upgraded yet.
+    words.push(if scope.erases_history { b"ERASEHISTORY" } else { b"KEEPHISTORY" });
+    let counters = RemoteStore::compact(args, &words)?;
+    let Some(Ok(counters)) = counters.map(<[u64; 6]>::try_from) else {
+        let why = std::io::ErrorKind::ConnectionReset.into();
+        return Err(CommandError::trying("talk to the server that has the store open")(why));
+    };
+
+    let dir = args.store.dir()?;
+    let after = lsm::total(&waiting::retry_while_moved(|| Db::open_read_only(dir))?.tables());
+    let has_open_undo = RemoteStore::has_open_undo(args)?;
+    Ok(Compacted { before, after, flushed, counters, has_open_undo })
+}
+
+/// Runs `work` in a separate thread while this one shows progress and checks for signals. Returns
+/// `None` if a signal has cancelled the work.
+pub(super) fn run<T: Send>(
+    db: &Db,
+    input_bytes: Option<u64>,
+    work: &(dyn Fn() -> crate::Result<T> + Sync),
+    shutdown: &ShutdownGuard,
+    out: &Output,
+) -> CliResult<Option<T>> {
+    let mut progress = out.bytes_bar("compact", input_bytes);
+    let (sender, ended) = mpsc::channel();
+    let done = std::thread::scope(|scope| {
+        scope.spawn(move || {
+            // Cannot fail: the receiver waits for this message.
+            let _ = sender.send(work().map(Some));
+        });
+        loop {
+            match ended.recv_timeout(TICK) {
+                Ok(done) => break done,
+                Err(RecvTimeoutError::Timeout) => {}
+                // The thread panicked; the scope propagates that.
+                Err(RecvTimeoutError::Disconnected) => break Ok(None),
+            }
+            if shutdown.check().is_err() {
+                db.stop_compactions();
+            }
+            let stats = db.stats();
+            progress.set(stats.compacted_bytes_in + stats.compacting_bytes);
+        }
+    });
+
+    match done {
+        Err(Error::Poisoned(_)) if shutdown.check().is_err() => Ok(None),
+        done => done.map_err(CommandError::Engine),
+    }
+}
+
+/// Estimates how many bytes will be read: the memtable, plus the SSTables that overlap the range.
+fn estimated_input_bytes(db: &Db, range: &KeyInterval) -> u64 {
+    let tables = db.tables().into_iter().map(|(_, table)| table);
+    let touched = tables.filter(|it| range::overlaps(range, it));
+    touched.map(|table| table.size).sum::<u64>() + db.stats().memtable_bytes
+}
+
+/// Prints the tree's totals before and after, the work done, and the history that is left.
+fn print(compacted: &Compacted, retained_bytes: u64, out: &mut Output) -> CliResult<()> {
+    let Compacted { before, after, flushed, counters, has_open_undo } = compacted;
+    let [dropped_shadowed, dropped_tombstones, compactions, moves, read_bytes, written_bytes] =
+        *counters;
+    let flushed = *flushed;
+
+    out.line(format_args!("before:  {}", describe_totals(before)))?;
+    if flushed > 0 {
+        out.line(format_args!("flushed: {} from the WAL", plural(flushed, "entry")))?;
+    }
+    out.line(format_args!("after:   {}", describe_totals(after)))?;
+    out.line(format_args!(
+        "dropped: {}, {}",
+        plural(dropped_shadowed, "older version"),
+        plural(dropped_tombstones, "tombstone")
+    ))?;
+    let undo = if *has_open_undo { ", and the values of recent deletes" } else { "" };
+    if retained_bytes > 0 || *has_open_undo {
+        let retained = size(retained_bytes);
+        out.line(format_args!("kept:    {retained} of retained WALs{undo}"))?;
+        out.line(format_args!(
+            "         That history lets you undo writes; --erase-history erases it."
+        ))?;
+    }
+
+    out.summary(fields!(
+        tables_before: before.tables,
+        bytes_before: before.bytes,
+        entries_before: before.entries,
+        entries_flushed: flushed,
+        tables: after.tables,
+        bytes: after.bytes,
+        entries: after.entries,
+        dropped_shadowed,
+        dropped_tombstones,
+        compactions,
+        moves,
+        read_bytes,
+        written_bytes,
+        retained_bytes,
+        has_open_undo,
+    ))
+}
+
+fn describe_totals(tree: &LevelStats) -> String {
+    format!(
+        "{}, {}, {}",
+        plural(tree.tables, "SSTable"),
+        size(tree.bytes),
+        plural(tree.entries, "entry")
+    )
+}

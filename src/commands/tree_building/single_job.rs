@@ -1,0 +1,164 @@
+//! `compact --step` and `compact --level`: run one compaction job, and explain it.
+
+use super::compact;
+use crate::cli::args::{RangeArgs, SingleJobArgs};
+use crate::cli::{
+    Args, ByteString, CliResult, Output, ShutdownGuard, Status, TextTable, fields, plural, range,
+    size,
+};
+use crate::session::{self, Session};
+use crate::{Action, Cause, JobReport, JobTable, KeyInterval, Level};
+
+/// Runs or predicts the job, and prints it.
+pub(crate) fn run_single_job(
+    args: &Args,
+    options: SingleJobArgs,
+    range_options: &RangeArgs,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult {
+    if options.step && args.store.keyspace.is_some() {
+        let what = "--step applies to the whole store; leave out --keyspace";
+        return Err(crate::cli::CommandError::Usage(what.to_owned()));
+    }
+    let range = range::of(&args.common, range_options, None)?;
+    range::hint_if_empty(&range, out);
+    let is_partial = args.store.keyspace.is_some() || range != KeyInterval::default();
+    let range = is_partial.then_some(range);
+
+    let names = session::read(args, session, out, |db| Ok(db.snapshot().keyspace_names()))?;
+    out.data.keyspaces = names.unwrap_or_default();
+    let is_empty = range.as_ref().is_some_and(range::is_empty);
+    let report = if is_empty { None } else { request(args, options, range, session, out)? };
+
+    if let Some(report) = report {
+        return print(&report, out);
+    }
+    let summary = fields!(jobs: 0);
+    match options.level {
+        Some(level) => {
+            let place = if is_partial { " in that range" } else { "" };
+            out.line(format_args!("L{level} has no SSTable{place}, so nothing is merged"))?;
+            out.end(Status::Done, summary)
+        }
+        None => {
+            out.line("no compaction is due")?;
+            out.end(Status::Negative, summary)
+        }
+    }
+}
+
+fn request(
+    args: &Args,
+    options: SingleJobArgs,
+    range: Option<KeyInterval>,
+    session: &Session,
+    out: &mut Output,
+) -> CliResult<Option<JobReport>> {
+    #[cfg(all(feature = "server", unix))]
+    if session::is_served(args.store.dir()?) {
+        return request_from_server(args, options, range.as_ref());
+    }
+
+    // Without this option, the worker would go on with the jobs that this one makes due.
+    let db = session.reopen(args, /* create */ false, out, |it| it.auto_compact(false))?;
+    let shutdown = ShutdownGuard::begin();
+    let report = (|| {
+        session::check_keyspace(args, &db, out)?;
+        let range = match range {
+            Some(range) => range::in_keyspace(session::existing_keyspace(args, &db)?, range),
+            None => KeyInterval::default(),
+        };
+        let db: &crate::Db = &db;
+        let level = options.level.map(Level);
+        let work = || db.single_job(level, range::bounds(&range), options.dry_run);
+        compact::run(db, /* input_bytes */ None, &work, &shutdown, out)
+    })();
+
+    // The next command of a script must not inherit the option.
+    drop(db);
+    session.release()?;
+    shutdown.check()?;
+    Ok(report?.flatten())
+}
+
+#[cfg(all(feature = "server", unix))]
+fn request_from_server(
+    args: &Args,
+    options: SingleJobArgs,
+    range: Option<&KeyInterval>,
+) -> CliResult<Option<JobReport>> {
+    let level = options.level.map(|level| level.to_string());
+    let mut words: Vec<&[u8]> = Vec::new();
+    if options.dry_run {
+        words.push(b"DRYRUN");
+    }
+    words.extend(level.as_ref().map(String::as_bytes));
+    if let Some(KeyInterval { from, to }) = range {
+        words.push(args.store.keyspace_name().as_bytes());
+        words.push(from.as_deref().unwrap_or_default());
+        words.push(to.as_deref().unwrap_or_default());
+    }
+    session::remote::RemoteStore::compact_step(args, &words)
+}
+
+fn print(report: &JobReport, out: &mut Output) -> CliResult {
+    let JobReport {
+        job, cause, action, output_level, dropped_shadowed, dropped_tombstones, ..
+    } = *report;
+    let name = job.map_or("next job".to_owned(), |job| format!("job {job}"));
+    let inputs = plural(report.inputs.len() as u64, "SSTable");
+    let what = match (action, output_level) {
+        (Action::Merge, Some(level)) => format!("merge {inputs} into {level}"),
+        (Action::Move, Some(level)) => format!("move {inputs} to {level}, without a rewrite"),
+        _ => format!("drop {inputs}"),
+    };
+    out.line(format_args!("{name}: {what}"))?;
+    out.line(format_args!("cause: {cause} ({})", explanation(cause)))?;
+
+    let mut table = TextTable::new("role\tSSTable\tlevel\tbytes\tentries\ttombstones\tkeys");
+    for (role, tables) in [("input", &report.inputs), ("output", &report.outputs)] {
+        for JobTable { level, number, bytes, entries, tombstones, smallest, largest } in tables {
+            let keys = format!("{} .. {}", out.data.key(smallest), out.data.key(largest));
+            let counts = format!("{}\t{entries}\t{tombstones}", size(*bytes));
+            table.row(format_args!("{role}\t{number}.sst\t{level}\t{counts}\t{keys}"));
+
+            let keys = fields!(smallest: ByteString(smallest), largest: ByteString(largest));
+            out.report(fields!("table", role, level, number, bytes, entries, tombstones, ..keys))?;
+        }
+    }
+    out.table(&table)?;
+
+    if job.is_some() {
+        let versions = plural(dropped_shadowed, "older version");
+        out.line(format_args!("dropped: {versions}, {}", plural(dropped_tombstones, "tombstone")))?;
+    }
+    out.end(
+        Status::Done,
+        fields!(
+            jobs: 1,
+            job,
+            cause: <&str>::from(cause),
+            action,
+            output_level,
+            dropped_shadowed: job.map(|_| dropped_shadowed),
+            dropped_tombstones: job.map(|_| dropped_tombstones),
+        ),
+    )
+}
+
+fn explanation(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Runs => "L0 has enough sorted runs for a merge",
+        Cause::LevelFull(_) => "the level is larger than its target size",
+        Cause::Tombstones => "many of these tombstones have nothing left to hide",
+        Cause::Manual => "you asked for it",
+        Cause::Expired => "many of these values have expired",
+        Cause::Deleted => "much of this data is deleted or overwritten",
+        Cause::SmallTables => "the level has many small adjacent SSTables",
+        Cause::Recompression => "the bottom level has another compression",
+        Cause::NoOverlap => "no older data lies in the way",
+        Cause::TooManyLevels => "a store of this size needs fewer sorted runs",
+        Cause::UpperLevelsFull => "they hold too much in relation to L6",
+    }
+}
